@@ -379,6 +379,11 @@ impl Links {
 
     /// The connection or the dial of `endpoint` has ended.
     pub(super) fn down(&mut self, endpoint: usize, trouble: Trouble, now: Time, options: &Options) {
+        if self.is_within_node {
+            // Only the attempts are lost. Nothing would answer a new dial.
+            self.endpoints[endpoint].in_flight = 0;
+            return;
+        }
         let tries = self.endpoints[endpoint].failures;
         let wait = if trouble.lasting {
             FAULT_RETRY

@@ -5,6 +5,7 @@
 
 use crate::client::{Cause, ClientMachine, Effect, End, Input, Options, WriteId};
 use crate::kv::Op;
+use crate::machine::Machine;
 use crate::paxos::LogTime;
 use crate::time::Time;
 use crate::wire::{Code, Frame, Outcome, Reply, Request, RequestOp};
@@ -19,6 +20,18 @@ pub(super) struct ClusterView {
     pub(super) log_time: LogTime,
     /// When this was so.
     pub(super) at: Time,
+}
+
+impl ClusterView {
+    /// What `machine` knows at `now`.
+    pub(super) fn of(machine: &Machine, now: Time) -> ClusterView {
+        ClusterView {
+            id: machine.cluster_id(),
+            version: machine.state().version(),
+            log_time: machine.replica().log_time(now),
+            at: now,
+        }
+    }
 }
 
 /// A random id for a client; not 0, which is invalid.
@@ -39,7 +52,7 @@ pub(super) enum Task {
 /// The client of one connection, and the operation that is under way.
 #[derive(Debug, Default)]
 pub(super) struct LocalClient {
-    /// The cluster at the beginning of the last operation.
+    /// The last view of the cluster.
     cluster: ClusterView,
     /// Made for the first operation.
     client: Option<ClientMachine>,
@@ -70,7 +83,8 @@ impl LocalClient {
         self.client.as_ref().is_some_and(|client| client.open_operations() > 0)
     }
 
-    /// Sets the present view of the cluster. Without one, writes use version 1 of the protocol.
+    /// Sets the present view of the cluster, before [`LocalClient::begin`] and [`LocalClient::on_deadline`]: both may
+    /// name a write by its log time. Without a view, writes use version 1 of the protocol.
     pub(super) fn set_cluster(&mut self, cluster: ClusterView) {
         self.cluster = cluster;
     }
@@ -110,6 +124,9 @@ impl LocalClient {
 
     /// A backoff is over, or the operation's time is up.
     pub(super) fn on_deadline(&mut self, now: Time) -> Next {
+        if let Some(client) = &mut self.client {
+            client.set_cluster_clock(self.cluster.version, self.cluster.log_time, self.cluster.at);
+        }
         self.step(now, Input::Deadline)
     }
 
@@ -223,7 +240,7 @@ fn not_done(code: Code, detail: String) -> Outcome {
 mod tests {
     use super::*;
     use crate::kv::{Answer, Done, Previous, SessionRef};
-    use crate::paxos::Slot;
+    use crate::paxos::{NodeId, Slot};
     use crate::wire::Served;
     use bytes::Bytes;
 
@@ -406,6 +423,47 @@ mod tests {
         );
     }
 
+    /// A cluster of version 2, as seen at `now`.
+    fn cluster(log_time: u64, now: Time) -> ClusterView {
+        ClusterView {
+            id: 5,
+            version: 2,
+            log_time: LogTime(log_time),
+            at: now,
+        }
+    }
+
+    #[test]
+    fn the_address_of_a_leader_does_not_delay_the_next_attempt() {
+        let (mut client, id, _) = writing();
+        let refusal = Reply {
+            leader: Some((NodeId(2), "db2:7001".into())),
+            ..refused(Code::NoLeader)
+        };
+        assert!(matches!(client.on_reply(at(2), id, refusal), Next::Wait));
+        let again = client.deadline().unwrap();
+        assert!(again < at(100), "{again}");
+        asked(client.on_deadline(again));
+    }
+
+    #[test]
+    fn a_write_that_names_a_wrong_log_time_is_repeated_with_the_present_one() {
+        for (code, log_time) in [(Code::TooLate, 210_000), (Code::TooEarly, 1_000)] {
+            let mut client = LocalClient::default();
+            client.set_cluster(cluster(200_000, at(0)));
+            let (id, _) = asked(client.begin(at(0), del(), TIMEOUT, ID));
+            assert!(matches!(client.on_reply(at(1), id, refused(code)), Next::Wait));
+            client.set_cluster(cluster(log_time, at(1000)));
+            let (id, second) = asked(client.on_deadline(at(1000)));
+            let RequestOp::WriteOnce { valid_until, .. } = second.op else {
+                panic!("{second:?}");
+            };
+            assert_eq!((second.number, valid_until), (2, LogTime(log_time + 5_000)));
+            assert_eq!(ended(client.on_reply(at(1001), id, written())), written().outcome);
+            asked(client.begin(at(1002), get(), TIMEOUT, ID));
+        }
+    }
+
     #[test]
     fn an_open_that_is_lost_never_leaves_the_write_in_doubt() {
         let mut client = LocalClient::default();
@@ -419,12 +477,7 @@ mod tests {
     #[test]
     fn in_a_cluster_of_version_2_a_write_needs_no_session_and_can_be_settled() {
         let mut client = LocalClient::default();
-        client.set_cluster(ClusterView {
-            id: 5,
-            version: 2,
-            log_time: LogTime(70_000),
-            at: Time::ZERO,
-        });
+        client.set_cluster(cluster(70_000, at(0)));
         let (id, write) = asked(client.begin(at(0), del(), TIMEOUT, ID));
         let valid_until = LogTime(76_000);
         assert!(

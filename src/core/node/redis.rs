@@ -157,6 +157,7 @@ impl RedisConnection {
 
     /// A request must be repeated, or has failed.
     pub(super) fn on_deadline(&mut self, around: &mut Surroundings<'_>) -> MachineRequest {
+        self.client.set_cluster(around.cluster);
         let next = self.client.on_deadline(around.now);
         self.go_on(next, around)
     }

@@ -15,7 +15,7 @@
 //! * `write-stays-in-cluster`: A write whose outcome is in doubt is never sent to another cluster.
 //!
 //! `sending`: attempts, and what must be true before one. `replies`: what follows from the answers.
-//! `within_node`: the client of a debug port.
+//! `within_node`: the client inside a node.
 //!
 //! Not here: sockets and clocks (`pool`), the choice of an endpoint (`links`), the names of writes (`writes`), and what
 //! operations wait for (`operations`).

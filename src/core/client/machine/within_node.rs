@@ -1,4 +1,4 @@
-//! A client inside the node that answers it, for the debug port.
+//! A client inside the node that answers it, for the debug port and the Redis port.
 
 use super::ClientMachine;
 use crate::client::options::Options;
@@ -7,9 +7,13 @@ use crate::paxos::LogTime;
 use crate::time::Time;
 
 impl ClientMachine {
-    /// A client inside the node that answers it. Its one connection exists from the beginning. It stays open as long as
-    /// no attempt times out before its operation does.
+    /// A client inside the node that answers it. Its one connection is always open, and it dials no leader: the node
+    /// forwards requests.
     pub(crate) fn within_node(options: Options) -> ClientMachine {
+        let options = Options {
+            follow_leader: false,
+            ..options
+        };
         let mut client = ClientMachine::new(vec!["this node".into()], options);
         client.links.connect_within_node();
         client

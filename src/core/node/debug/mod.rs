@@ -34,6 +34,7 @@ use super::rights;
 use crate::access::{Identity, Right, SecretHash};
 use crate::client::WriteId;
 use crate::command::{DataCommand, FaultCommand, Form, ParseError, render};
+use crate::machine::Machine;
 use crate::paxos::NodeId;
 use crate::time::Time;
 use crate::wire::frame::DEBUG_REPLY_BYTES_MAX;
@@ -310,12 +311,7 @@ fn run_data(context: &mut Context<'_>, session: &mut Session, json: bool, comman
         }
     };
     (session.json, session.form) = (json, form);
-    session.data.set_cluster(ClusterView {
-        id: context.machine.cluster_id(),
-        version: context.machine.state().version(),
-        log_time: context.machine.replica().log_time(context.now),
-        at: context.now,
-    });
+    session.data.set_cluster(ClusterView::of(context.machine, context.now));
     let timeout = context.config.request_timeout;
     let next = session.data.begin(context.now, task, timeout, id);
     handle_next(session, next, context.out)
@@ -409,7 +405,8 @@ pub fn answer(session: &mut Session, now: Time, request: u64, reply: &Reply, out
 }
 
 /// Handles the session's deadline. Returns the next request, if any.
-pub fn on_deadline(session: &mut Session, now: Time, out: &mut Vec<u8>) -> MachineRequest {
+pub fn on_deadline(session: &mut Session, machine: &Machine, now: Time, out: &mut Vec<u8>) -> MachineRequest {
+    session.data.set_cluster(ClusterView::of(machine, now));
     let next = session.data.on_deadline(now);
     handle_next(session, next, out)
 }

@@ -189,7 +189,7 @@ impl Server {
             .find(|(_, (session, _))| session.deadline().is_some_and(|due| due <= now))
         {
             let (number, mut out) = (*number, Vec::new());
-            let asked = debug::on_deadline(session, now, &mut out);
+            let asked = debug::on_deadline(session, machine, now, &mut out);
             self.after_command(number, asked, out, now);
         }
         if let Some((number, trace)) = self.joiner.step(self.config.node) {

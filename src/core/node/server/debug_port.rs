@@ -226,15 +226,15 @@ impl Server {
     }
 
     /// The deadline of a debug session has passed.
-    pub(super) fn on_session_due(&mut self, number: u64, now: Time) {
+    pub(super) fn on_session_due(&mut self, number: u64, machine: &Machine, now: Time) {
         if let Some(Protocol::Redis(_)) = self.links.get(number).map(|link| &link.protocol) {
-            return self.on_redis_due(number, now);
+            return self.on_redis_due(number, machine, now);
         }
         let Some(Protocol::Debug(session)) = self.links.get_mut(number).map(|link| &mut link.protocol) else {
             return;
         };
         let mut out = Vec::new();
-        let asked = debug::on_deadline(session, now, &mut out);
+        let asked = debug::on_deadline(session, machine, now, &mut out);
         self.submit(number, asked, now);
         self.push_bytes(number, out.into());
         self.resume(number);

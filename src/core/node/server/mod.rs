@@ -586,7 +586,7 @@ impl Server {
             Overdue::Frame => self.refuse_link(number, ErrorCode::TooSlow, "a frame not finished in time", None, now),
             Overdue::Output => self.on_slow_reader(number, now),
             Overdue::User => self.on_user_due(number, now),
-            Overdue::Session => self.on_session_due(number, now),
+            Overdue::Session => self.on_session_due(number, machine, now),
             Overdue::Http => self.on_http_due(number, machine, now),
             Overdue::Linger => self.close(number, "", now),
         }

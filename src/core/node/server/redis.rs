@@ -176,7 +176,8 @@ impl Server {
     }
 
     /// A request of a connection must be repeated, or has failed.
-    pub(super) fn on_redis_due(&mut self, number: u64, now: Time) {
+    pub(super) fn on_redis_due(&mut self, number: u64, machine: &Machine, now: Time) {
+        self.observe_for_redis(machine, now);
         self.step_redis(number, now, |connection, _, around| connection.on_deadline(around));
         self.resume(number);
     }
@@ -190,12 +191,7 @@ impl Server {
 
     fn observe_for_redis(&mut self, machine: &Machine, now: Time) {
         let state = machine.state();
-        self.redis.cluster = ClusterView {
-            id: machine.cluster_id(),
-            version: state.version(),
-            log_time: machine.replica().log_time(now),
-            at: now,
-        };
+        self.redis.cluster = ClusterView::of(machine, now);
         self.redis.revision = state.revision();
         let facts = &mut self.redis.facts;
         facts.uptime = now.since(Time::ZERO);
