@@ -177,19 +177,27 @@ pub(super) fn client_info(_: Words<'_>) -> Parsed {
     Ok(ConnectionCommand::ClientInfo.into())
 }
 
+/// The types of connections that Redis has, with their flags in CLIENT LIST.
+const CLIENT_TYPES: [(&str, &str); 5] = [
+    ("normal", "N"),
+    ("pubsub", "P"),
+    ("master", "M"),
+    ("replica", "S"),
+    ("slave", "S"),
+];
+
 /// All connections are of type `normal`, or `pubsub` while they subscribe to something.
 pub(super) fn client_list(words: Words<'_>) -> Parsed {
-    let (mut ids, mut is_other_type) = (None, false);
+    let (mut ids, mut flag) = (None, None);
     match words {
         [] => {}
-        [option, kind] if is(option, "TYPE") => match ["normal", "master", "replica", "slave", "pubsub"] {
-            [normal, ..] if is(kind, normal) => {}
-            kinds if kinds.iter().any(|known| is(kind, known)) => is_other_type = true,
-            _ => {
+        [option, kind] if is(option, "TYPE") => {
+            let Some((_, of_type)) = CLIENT_TYPES.iter().find(|(name, _)| is(kind, name)) else {
                 let kind = String::from_utf8_lossy(kind);
                 return Err(Error::new(format!("ERR Unknown client type '{kind}'")));
-            }
-        },
+            };
+            flag = Some(*of_type);
+        }
         [option, numbers @ ..] if is(option, "ID") && !numbers.is_empty() => {
             let number = |word: &Bytes| number::parse(word).and_then(|number| u64::try_from(number).ok());
             let numbers = numbers
@@ -199,7 +207,7 @@ pub(super) fn client_list(words: Words<'_>) -> Parsed {
         }
         _ => return Err(error::SYNTAX),
     }
-    Ok(ConnectionCommand::ClientList { ids, is_other_type }.into())
+    Ok(ConnectionCommand::ClientList { ids, flag }.into())
 }
 
 pub(super) fn client_getname(_: Words<'_>) -> Parsed {

@@ -289,8 +289,8 @@ pub enum ConnectionCommand {
     ClientList {
         /// Only connections with these numbers.
         ids: Option<Vec<u64>>,
-        /// A type that no connection has was asked for.
-        is_other_type: bool,
+        /// Only connections with this flag, which shows their type.
+        flag: Option<&'static str>,
     },
     ClientGetName,
     ClientSetName {

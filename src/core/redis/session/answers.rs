@@ -89,13 +89,7 @@ impl Session {
             ConnectionCommand::Help { container } => help(container),
             ConnectionCommand::ClientId => Reply::Number(i64::try_from(self.id).unwrap_or(i64::MAX)),
             ConnectionCommand::ClientInfo => Reply::Text(self.describe(context.now, context.user()) + "\n"),
-            ConnectionCommand::ClientList { ids, is_other_type } => {
-                let mut lines = context.node.other_clients();
-                lines.push((self.id, self.describe(context.now, context.user())));
-                let is_wanted = |id| !is_other_type && ids.as_ref().is_none_or(|ids| ids.contains(&id));
-                let lines = lines.into_iter().filter(|(id, _)| is_wanted(*id));
-                Reply::Text(lines.map(|(_, line)| line + "\n").collect())
-            }
+            ConnectionCommand::ClientList { ids, flag } => self.list_clients(ids.as_deref(), flag, context),
             ConnectionCommand::ClientGetName => match self.name.is_empty() {
                 true => Reply::Null,
                 false => Reply::Bulk(self.name.clone()),
@@ -195,6 +189,19 @@ impl Session {
         self.name = Bytes::new();
         self.transaction = None;
         self.unwatch();
+    }
+
+    /// The reply to CLIENT LIST. Names have no spaces, so none can pass for a flag.
+    fn list_clients(&self, ids: Option<&[u64]>, flag: Option<&str>, context: &Context<'_>) -> Reply {
+        let mut lines = context.node.other_clients();
+        lines.push((self.id, self.describe(context.now, context.user())));
+        if let Some(ids) = ids {
+            lines.retain(|(id, _)| ids.contains(id));
+        }
+        if let Some(field) = flag.map(|flag| format!(" flags={flag} ")) {
+            lines.retain(|(_, line)| line.contains(&field));
+        }
+        Reply::Text(lines.into_iter().map(|(_, line)| line + "\n").collect())
     }
 
     /// The line of this connection in CLIENT LIST. `user`: the name of its user.

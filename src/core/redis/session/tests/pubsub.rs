@@ -145,3 +145,16 @@ fn a_user_subscribes_only_to_keys_that_it_may_read() {
     }
     assert_eq!(client.asides.len(), 1);
 }
+
+#[test]
+fn a_subscriber_is_listed_as_type_pubsub() {
+    let (mut store, mut client) = (Store::new(), Client::new());
+    client.talk(&mut store, "HELLO 3 | CLIENT SETNAME flags=M");
+    for (command, own) in [("SUBSCRIBE news", "pubsub"), ("UNSUBSCRIBE", "normal")] {
+        client.talk(&mut store, command);
+        for kind in ["normal", "pubsub", "master", "replica"] {
+            let list = client.talk(&mut store, &format!("CLIENT LIST TYPE {kind}"));
+            assert_eq!(list.contains("name=flags=M"), kind == own, "{kind}: {list}");
+        }
+    }
+}
