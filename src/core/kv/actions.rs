@@ -12,7 +12,7 @@ use super::txn::{ANSWER_BYTES_MAX, Action, ActionAnswer, ActionError, Condition,
 use crate::ids::LogTime;
 use bytes::Bytes;
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::btree_map::{BTreeMap, Entry};
 
 /// Upper bound on the encoded size of an action's answer without the value of a `get`.
 const ANSWER_HEAD_BYTES: usize = 64;
@@ -37,7 +37,7 @@ pub(super) type Changes<'a> = BTreeMap<&'a [u8], Option<NewValue<'a>>>;
 pub(super) struct NewValue<'a> {
     pub(super) value: Cow<'a, [u8]>,
     pub(super) expiry: Option<Expiry>,
-    /// The transaction created the key.
+    /// An earlier action removed the key, so it counts as created now, also if the store has it.
     pub(super) is_new: bool,
 }
 
@@ -100,8 +100,7 @@ impl<'a> Run<'_, 'a> {
         match action {
             Action::Get { .. } => self.get(key),
             Action::Put { value, ttl, .. } => {
-                let before = self.current(key).and_then(|current| current.expiry);
-                match self.expiry(*ttl, before) {
+                match self.expiry(key, *ttl) {
                     Ok(expiry) => self.set(key, Cow::Borrowed(value.as_ref()), expiry),
                     Err(Past) => self.remove(key),
                 }
@@ -163,7 +162,7 @@ impl<'a> Run<'_, 'a> {
         let Some(current) = self.current(key) else {
             return ActionAnswer::Absent;
         };
-        match self.expiry(ttl, current.expiry) {
+        match self.expiry(key, ttl) {
             Ok(expiry) => {
                 let value = current.value.to_vec();
                 self.set(key, Cow::Owned(value), expiry);
@@ -200,9 +199,8 @@ impl<'a> Run<'_, 'a> {
         if value.len() > VALUE_BYTES_MAX {
             return Err(ActionError::TooLarge);
         }
-        let before = self.current(key).and_then(|current| current.expiry);
         let length = value.len() as u64;
-        self.set(key, Cow::Owned(value), self.kept(before));
+        self.set(key, Cow::Owned(value), self.kept(key));
         Ok(ActionAnswer::Length(length))
     }
 
@@ -225,36 +223,41 @@ impl<'a> Run<'_, 'a> {
     }
 
     fn set(&mut self, key: &'a [u8], value: Cow<'a, [u8]>, expiry: Option<Expiry>) {
-        let is_new = match self.changes.get(key) {
-            Some(Some(changed)) => changed.is_new,
-            Some(None) => true,
-            None => self.store.get(key).is_none(),
-        };
-        self.changes.insert(key, Some(NewValue { value, expiry, is_new }));
+        let new = |is_new| Some(NewValue { value, expiry, is_new });
+        match self.changes.entry(key) {
+            Entry::Vacant(unchanged) => {
+                unchanged.insert(new(false));
+            }
+            Entry::Occupied(mut changed) => {
+                let is_new = changed.get().as_ref().is_none_or(|before| before.is_new);
+                changed.insert(new(is_new));
+            }
+        }
     }
 
     fn remove(&mut self, key: &'a [u8]) {
         self.changes.insert(key, None);
     }
 
-    /// When a key expires that this action changes. `before`: when it did so far.
-    fn expiry(&self, ttl: Ttl, before: Option<Expiry>) -> Result<Option<Expiry>, Past> {
+    /// When a key expires that this action changes.
+    fn expiry(&self, key: &[u8], ttl: Ttl) -> Result<Option<Expiry>, Past> {
         let after = |ms: u64| {
             let time = self.clock.log_time.0.saturating_add(ms);
             Some(Expiry::new(LogTime(time), self.index))
         };
         match ttl {
             Ttl::Never => Ok(None),
-            Ttl::Keep => Ok(self.kept(before)),
+            Ttl::Keep => Ok(self.kept(key)),
             Ttl::After(ms) => Ok(after(ms)),
             Ttl::At(unix_ms) if unix_ms <= self.clock.unix_ms => Err(Past),
             Ttl::At(unix_ms) => Ok(after(unix_ms - self.clock.unix_ms)),
         }
     }
 
-    /// The same time, with the number of this action (`expire-in-order`).
-    fn kept(&self, before: Option<Expiry>) -> Option<Expiry> {
-        before.map(|expiry| Expiry::new(expiry.time(), self.index))
+    /// The present expiry of the key, with the number of this action (`expire-in-order`).
+    fn kept(&self, key: &[u8]) -> Option<Expiry> {
+        let before = self.current(key)?.expiry?;
+        Some(Expiry::new(before.time(), self.index))
     }
 }
 

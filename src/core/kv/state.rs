@@ -216,6 +216,11 @@ impl State {
         self.store.prefetch(commands);
     }
 
+    /// Prefetches the first of these keys in parallel, before they are read one by one. Changes nothing.
+    pub fn prefetch_keys<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) {
+        self.store.prefetch_keys(keys.take(PREFETCHED_COMMANDS));
+    }
+
     /// The value of `key`.
     pub fn get(&self, key: &[u8]) -> Option<Versioned> {
         self.store.get(key).map(Stored::to_versioned)

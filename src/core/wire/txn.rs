@@ -6,6 +6,7 @@
 use super::answer::{put_versioned, take_versioned};
 use super::bytes::{ByteString, DecodeError, Reader, Writer};
 use super::command::{put_key, put_value, take_key, take_value};
+use crate::kv::txn::ACTIONS_MAX;
 use crate::kv::{Action, ActionAnswer, ActionError, Condition, Test, Ttl, Txn, TxnAnswer};
 
 const TEST_ABSENT: u8 = 1;
@@ -109,7 +110,11 @@ fn take_list<'a, T>(
 ) -> Result<Vec<T>, DecodeError> {
     let count = usize::from(from.u16(field)?);
     let count = from.items(count, 1, field)?;
-    (0..count).map(|_| take(from)).collect()
+    let mut items = Vec::with_capacity(count.min(ACTIONS_MAX));
+    for _ in 0..count {
+        items.push(take(from)?);
+    }
+    Ok(items)
 }
 
 fn take_condition<'a, B: ByteString<'a>>(from: &mut Reader<'a>) -> Result<Condition<B>, DecodeError> {

@@ -45,6 +45,12 @@ struct Confirmation {
     index: Slot,
 }
 
+impl Confirmation {
+    fn is_complete(&self, confirmed_round: u64, applied: Slot) -> bool {
+        self.round <= confirmed_round && self.index <= applied
+    }
+}
+
 /// Linearizable reads in the order of their steps, and stale reads.
 #[derive(Debug, Default)]
 pub(super) struct ReadQueue {
@@ -120,10 +126,21 @@ impl ReadQueue {
         self.new.extend(self.requested.drain(..).map(|waiting| waiting.read));
     }
 
+    /// The keys of the reads that [`ReadQueue::next_ready`] returns next, up to the first query.
+    pub(super) fn ready_keys(&self, confirmed_round: u64, applied: Slot) -> impl Iterator<Item = &[u8]> {
+        let is_ready = move |waiting: &&Waiting<Confirmation>| waiting.until.is_complete(confirmed_round, applied);
+        let confirmed = self.confirming.iter().take_while(is_ready).map(|waiting| &waiting.read);
+        let indexed = self.indexed.iter().take_while(move |waiting| waiting.until <= applied);
+        let ready = confirmed.chain(indexed.map(|waiting| &waiting.read));
+        ready.map_while(|read| match &read.what {
+            Lookup::Key(key) => Some(&**key),
+            Lookup::Query(_) => None,
+        })
+    }
+
     /// The next linearizable read that can be answered.
     pub(super) fn next_ready(&mut self, confirmed_round: u64, applied: Slot) -> Option<Read> {
-        let is_ready =
-            |Waiting { until, .. }: &Waiting<Confirmation>| until.round <= confirmed_round && until.index <= applied;
+        let is_ready = |waiting: &Waiting<Confirmation>| waiting.until.is_complete(confirmed_round, applied);
         if self.confirming.front().is_some_and(is_ready) {
             return self.confirming.pop_front().map(|waiting| waiting.read);
         }

@@ -180,6 +180,10 @@ impl Reads {
                 );
             }
         }
+        let keys = || self.queue.ready_keys(confirmed, state.applied());
+        if self.work_left > 0 && keys().nth(1).is_some() {
+            state.prefetch_keys(keys());
+        }
         while self.work_left > 0
             && let Some(read) = self.queue.next_ready(confirmed, state.applied())
         {
