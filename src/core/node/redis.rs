@@ -95,6 +95,11 @@ impl RedisConnection {
         self.session().is_waiting()
     }
 
+    /// Whether there is nothing to do without further input.
+    pub(super) fn needs_input(&self) -> bool {
+        self.session().needs_input()
+    }
+
     /// Whether the connection closes after its output is sent.
     pub(super) fn has_ended(&self) -> bool {
         self.session().has_ended()

@@ -106,10 +106,7 @@ impl Server {
                 self.close_after(number, words.into(), now);
                 return true;
             }
-            self.observe_for_redis(machine, now);
-            let has_asked = self.step_redis(number, now, |connection, input, around| {
-                connection.receive(input, around)
-            });
+            let has_asked = self.links.get(number).is_some_and(has_commands) && self.run_commands(number, machine, now);
             let Some(link) = self.links.get_mut(number) else {
                 return false;
             };
@@ -131,6 +128,12 @@ impl Server {
             return true;
         }
         false
+    }
+
+    /// Returns whether a command has led to a request.
+    fn run_commands(&mut self, number: u64, machine: &Machine, now: Time) -> bool {
+        self.observe_for_redis(machine, now);
+        self.step_redis(number, now, RedisConnection::receive)
     }
 
     /// Passes the reply to a request on to its connection.
@@ -302,4 +305,10 @@ impl Server {
         }
         self.inputs.push(Input::Client { id, request }.into());
     }
+}
+
+/// Whether a connection may have a command to run before its socket is read.
+fn has_commands(link: &Link) -> bool {
+    let needs_input = matches!(&link.protocol, Protocol::Redis(connection) if connection.needs_input());
+    !needs_input || !link.connection.input.is_empty()
 }

@@ -6,7 +6,7 @@ use crate::kv::Range;
 use crate::redis::error::Error;
 use crate::redis::resp::Reply;
 use bytes::Bytes;
-use std::cmp::Ordering;
+use std::sync::LazyLock;
 
 /// A row of the table.
 #[derive(Debug)]
@@ -993,14 +993,27 @@ fn unlisted(words: &[Bytes], unknown: Error) -> Parsed<(&'static Spec, Command)>
 
 /// The row with this name, in capitals or not. A blank or `|` is before the name of a subcommand.
 pub fn by_name(name: &[u8]) -> Option<&'static Spec> {
-    let found = TABLE.binary_search_by(|spec| compare(spec.name.as_bytes(), name));
-    found.ok().map(|index| &TABLE[index])
+    // Every command comes here, so the search compares numbers that lie close together.
+    static PREFIXES: LazyLock<Vec<u64>> =
+        LazyLock::new(|| TABLE.iter().map(|spec| prefix(spec.name.as_bytes())).collect());
+    let wanted = prefix(name);
+    let first = PREFIXES.partition_point(|prefix| *prefix < wanted);
+    let similar = PREFIXES[first..].iter().take_while(|prefix| **prefix == wanted).count();
+    TABLE[first..first + similar]
+        .iter()
+        .find(|spec| spec.name.bytes().eq(lowered(name)))
 }
 
-/// Compares a name in lower case with one in any.
-fn compare(lower: &[u8], name: &[u8]) -> Ordering {
-    let lowered = |byte: &u8| if *byte == b'|' { b' ' } else { byte.to_ascii_lowercase() };
-    lower.iter().copied().cmp(name.iter().map(lowered))
+/// A name as the table has it.
+fn lowered(name: &[u8]) -> impl Iterator<Item = u8> {
+    name.iter()
+        .map(|byte| if *byte == b'|' { b' ' } else { byte.to_ascii_lowercase() })
+}
+
+/// The first eight bytes of a name, as a number that sorts like them.
+fn prefix(name: &[u8]) -> u64 {
+    let bytes = lowered(name).zip((0..8).rev());
+    bytes.fold(0, |prefix, (byte, place)| prefix | u64::from(byte) << (8 * place))
 }
 
 impl Spec {

@@ -8,15 +8,15 @@ use crate::redis::resp::reply::{OK, Reply};
 use bytes::Bytes;
 
 impl KeyCommand {
-    /// The actions that do the same as the command; `None`: it depends on the present values in another way.
-    pub fn actions(&self) -> Option<Vec<Action>> {
-        Some(match self {
-            KeyCommand::Get { key } => vec![get(key)],
-            KeyCommand::GetDel { key } => vec![get(key), del(key)],
+    /// Appends the actions that do the same as the command. `false`: it depends on the present values in another way.
+    pub fn push_actions(&self, actions: &mut Vec<Action>) -> bool {
+        match self {
+            KeyCommand::Get { key } => actions.push(get(key)),
+            KeyCommand::GetDel { key } => actions.extend([get(key), del(key)]),
             KeyCommand::GetEx {
                 key,
                 ttl: Ok(ttl @ (Ttl::After(_) | Ttl::At(_))),
-            } => vec![get(key), expire(key, *ttl)],
+            } => actions.extend([get(key), expire(key, *ttl)]),
             KeyCommand::Set {
                 key,
                 value,
@@ -24,37 +24,38 @@ impl KeyCommand {
                 ttl,
                 answer,
             } => match answer {
-                SetAnswer::Previous => vec![get(key), put(key, value, *ttl)],
-                SetAnswer::Done | SetAnswer::Number => vec![put(key, value, *ttl)],
+                SetAnswer::Previous => actions.extend([get(key), put(key, value, *ttl)]),
+                SetAnswer::Done | SetAnswer::Number => actions.push(put(key, value, *ttl)),
             },
             KeyCommand::MSet {
                 pairs,
                 if_absent: false,
-            } => put_all(pairs),
-            KeyCommand::Append { key, suffix } => vec![Action::Append {
+            } => actions.extend(put_all(pairs)),
+            KeyCommand::Append { key, suffix } => actions.push(Action::Append {
                 key: key.clone(),
                 suffix: suffix.clone(),
-            }],
-            KeyCommand::SetRange { key, offset, part } => vec![Action::SetRange {
+            }),
+            KeyCommand::SetRange { key, offset, part } => actions.push(Action::SetRange {
                 key: key.clone(),
                 offset: *offset,
                 part: part.clone(),
-            }],
-            KeyCommand::Add { key, by } => vec![Action::Add {
+            }),
+            KeyCommand::Add { key, by } => actions.push(Action::Add {
                 key: key.clone(),
                 by: *by,
-            }],
-            KeyCommand::IncrByFloat { key, by } => vec![Action::AddDecimal {
+            }),
+            KeyCommand::IncrByFloat { key, by } => actions.push(Action::AddDecimal {
                 key: key.clone(),
                 by: by.clone(),
-            }],
-            KeyCommand::Del { keys } => keys.iter().map(del).collect(),
-            KeyCommand::Expire { key, ttl, only } if *only == OnlyExpiry::default() => vec![expire(key, *ttl)],
-            _ => return None,
-        })
+            }),
+            KeyCommand::Del { keys } => actions.extend(keys.iter().map(del)),
+            KeyCommand::Expire { key, ttl, only } if *only == OnlyExpiry::default() => actions.push(expire(key, *ttl)),
+            _ => return false,
+        }
+        true
     }
 
-    /// The reply from the answers to [`KeyCommand::actions`]. It takes as many as there were actions.
+    /// The reply from the answers to [`KeyCommand::push_actions`]. It takes as many as there were actions.
     pub fn reply(&self, answers: &mut impl Iterator<Item = ActionAnswer>) -> Reply {
         let mut next = || answers.next().unwrap_or(ActionAnswer::Absent);
         match self {

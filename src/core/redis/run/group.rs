@@ -20,6 +20,8 @@ const REPLIES_BYTES_MAX: usize = 4 << 20;
 const REPLY_BYTES_MAX: usize = 64 << 20;
 /// Reads of values among the actions of one transaction. Two of the largest do not fit into its answer.
 const DIRECT_READS_MAX: usize = 1;
+/// A group with a second command gets memory for this number of them.
+const PIPELINE_COMMANDS: usize = 16;
 
 /// A key whose change prevents a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -146,6 +148,12 @@ impl Group {
         }
         self.keys += keys;
         self.bytes += bytes;
+        // Most groups are one command, and the others a pipeline.
+        match self.commands.len() {
+            0 => self.commands.reserve_exact(1),
+            1 => self.commands.reserve_exact(PIPELINE_COMMANDS - 1),
+            _ => {}
+        }
         self.commands.push(command);
         Ok(())
     }
@@ -398,7 +406,10 @@ impl Group {
     fn finish_part(&mut self, replies: Vec<Reply>, unix_ms: u64) -> Next {
         self.has_changed_keys |= !self.present_part().iter().all(KeyCommand::is_read);
         self.reply_bytes += bytes_of(&replies);
-        self.replies.extend(replies);
+        match self.replies.is_empty() {
+            true => self.replies = replies,
+            false => self.replies.extend(replies),
+        }
         self.part = 0;
         if self.is_transaction {
             return Next::Done(std::mem::take(&mut self.replies));
@@ -482,8 +493,8 @@ fn direct(commands: &[KeyCommand]) -> Option<Vec<Action>> {
         return None; // reads need no entry in the log
     }
     let mut actions = Vec::with_capacity(commands.len());
-    for command in commands {
-        actions.extend(command.actions()?);
+    if !commands.iter().all(|command| command.push_actions(&mut actions)) {
+        return None;
     }
     let reads = actions.iter().filter(|action| matches!(action, Action::Get { .. }));
     (reads.count() <= DIRECT_READS_MAX).then_some(actions)

@@ -240,6 +240,11 @@ impl Session {
         !matches!(self.work, Work::Nothing)
     }
 
+    /// Whether there is nothing to do without further input.
+    pub fn needs_input(&self) -> bool {
+        !self.is_waiting() && self.ahead.is_none() && !self.has_ended
+    }
+
     /// Whether the connection must be closed after its output is sent.
     pub fn has_ended(&self) -> bool {
         self.has_ended
@@ -269,7 +274,7 @@ impl Session {
     /// Nothing more has arrived: the client has sent what follows after it could read the replies so far. Returns `false`
     /// if there is something to do all the same.
     pub fn on_pause(&mut self) -> bool {
-        let rests = !self.is_waiting() && self.ahead.is_none() && !self.has_ended;
+        let rests = self.needs_input();
         if rests {
             self.pipeline = Pipeline::default();
         }
