@@ -30,12 +30,24 @@ pub(super) struct Operations {
 impl Operations {
     /// Adds an operation to the queue, and returns its serial, which is above all earlier ones.
     pub(super) fn push(&mut self, operation: Operation) -> u64 {
+        let serial = self.next_serial();
+        self.insert(serial, operation);
+        self.ready.push_back(serial);
+        serial
+    }
+
+    /// Takes a serial above all earlier ones.
+    pub(super) fn next_serial(&mut self) -> u64 {
         self.serial += 1;
+        self.serial
+    }
+
+    /// Adds the operation with the last serial, but not to the queue.
+    pub(super) fn insert(&mut self, serial: u64, operation: Operation) {
+        assert_eq!(serial, self.serial, "serials ascend");
         self.callers += usize::from(operation.is_caller());
         self.wake_at(operation.deadline);
-        self.open.push_back((self.serial, Box::new(operation)));
-        self.ready.push_back(self.serial);
-        self.serial
+        self.open.push_back((serial, Box::new(operation)));
     }
 
     fn place(&self, serial: u64) -> Option<usize> {

@@ -3,12 +3,13 @@
 //! The client library names each write, repeats attempts and decides what is certain about the outcome. Its one endpoint
 //! is this node, whose machine serves or forwards each request. Time is an argument; nothing here waits.
 
+use crate::client::machine::FirstAttempt;
 use crate::client::{Cause, ClientMachine, Effect, End, Input, Options, WriteId};
-use crate::kv::Op;
+use crate::kv::{Answer, Op};
 use crate::machine::Machine;
 use crate::paxos::LogTime;
 use crate::time::Time;
-use crate::wire::{Code, Frame, Outcome, Reply, Request, RequestOp};
+use crate::wire::{Code, Frame, Outcome, Reply, Request, RequestOp, Served};
 use std::time::Duration;
 
 /// What this node knows of the cluster.
@@ -56,6 +57,8 @@ pub(super) struct LocalClient {
     cluster: ClusterView,
     /// Made for the first operation.
     client: Option<ClientMachine>,
+    /// The operation, until `client` has to take it over.
+    first: Option<FirstAttempt>,
     /// Number of operations so far.
     operations: u64,
     /// Id of the last request.
@@ -80,7 +83,7 @@ pub(super) enum Next {
 impl LocalClient {
     /// Whether an operation is under way.
     pub(super) fn is_busy(&self) -> bool {
-        self.client.as_ref().is_some_and(|client| client.open_operations() > 0)
+        self.first.is_some() || self.client.as_ref().is_some_and(|client| client.open_operations() > 0)
     }
 
     /// Sets the present view of the cluster, before [`LocalClient::begin`] and [`LocalClient::on_deadline`]: both may
@@ -110,7 +113,14 @@ impl LocalClient {
         self.operations += 1;
         let (token, deadline) = (self.operations, now + timeout);
         let input = match task {
-            Task::Request(op) => Input::Submit { token, op, deadline },
+            Task::Request(op) => match client.begin_first(now, token, op, deadline) {
+                Ok((first, request)) => {
+                    self.request_id = first.request_id;
+                    self.first = Some(first);
+                    return Next::Ask(self.request_id, request);
+                }
+                Err(op) => Input::Submit { token, op, deadline },
+            },
             Task::Settle(write) => Input::Settle { token, write, deadline },
         };
         self.step(now, input)
@@ -118,6 +128,9 @@ impl LocalClient {
 
     /// When [`LocalClient::on_deadline`] is due.
     pub(super) fn deadline(&self) -> Option<Time> {
+        if let Some(first) = &self.first {
+            return Some(first.deadline);
+        }
         let client = self.client.as_ref().filter(|_| self.is_busy());
         client.and_then(ClientMachine::deadline)
     }
@@ -134,6 +147,13 @@ impl LocalClient {
     pub(super) fn on_reply(&mut self, now: Time, request_id: u64, reply: Reply) -> Next {
         if request_id != self.request_id || !self.is_busy() {
             return Next::Wait; // the operation that it belongs to has ended
+        }
+        if let (Some(client), Some(first)) = (&mut self.client, &self.first)
+            && is_carried_out(&reply.outcome)
+        {
+            client.end_first(first);
+            self.first = None;
+            return Next::End(reply.outcome);
         }
         self.refusal = None;
         let mut is_final = false;
@@ -160,6 +180,7 @@ impl LocalClient {
 
     /// The request that closes the session when the connection ends. Nobody waits for its answer.
     pub(super) fn close(&mut self, timeout: Duration) -> Option<(u64, Request)> {
+        self.first = None;
         let session = self.client.take()?.session()?;
         let request = Request {
             deadline_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX),
@@ -174,6 +195,9 @@ impl LocalClient {
     fn step(&mut self, now: Time, input: Input) -> Next {
         let mut effects = Vec::new();
         if let Some(client) = &mut self.client {
+            if let Some(first) = self.first.take() {
+                client.take_over(now, first);
+            }
             client.step(now, input, &mut effects);
         }
         self.next(effects).unwrap_or(Next::Wait)
@@ -220,6 +244,15 @@ impl LocalClient {
     }
 }
 
+/// Whether this is the result of an operation. A write that another client has settled has none.
+fn is_carried_out(outcome: &Outcome) -> bool {
+    match outcome {
+        Outcome::Done(Served::Done(done)) => !matches!(done.answer, Answer::Never),
+        Outcome::Done(_) => true,
+        Outcome::NotDone { .. } | Outcome::Unknown { .. } => false,
+    }
+}
+
 /// Whether a refusal stays the same for as long as an operation lasts, though another node might answer otherwise.
 fn is_final_here(code: Code) -> bool {
     matches!(
@@ -239,9 +272,8 @@ fn not_done(code: Code, detail: String) -> Outcome {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::{Answer, Done, Previous, SessionRef};
+    use crate::kv::{Done, Previous, SessionRef};
     use crate::paxos::{NodeId, Slot};
-    use crate::wire::Served;
     use bytes::Bytes;
 
     const TIMEOUT: Duration = Duration::from_secs(5);
@@ -462,6 +494,36 @@ mod tests {
             assert_eq!(ended(client.on_reply(at(1001), id, written())), written().outcome);
             asked(client.begin(at(1002), get(), TIMEOUT, ID));
         }
+    }
+
+    #[test]
+    fn a_first_attempt_keeps_its_name_and_its_doubt_when_the_client_takes_over() {
+        let mut client = LocalClient::default();
+        client.set_cluster(cluster(70_000, at(0)));
+        let (id, _) = asked(client.begin(at(0), del(), TIMEOUT, ID));
+        assert_eq!(ended(client.on_reply(at(1), id, written())), written().outcome);
+        assert_eq!(client.deadline(), None);
+
+        let (lost_id, first) = asked(client.begin(at(2), del(), TIMEOUT, ID));
+        assert_eq!((first.number, first.low), (2, 2));
+        assert!(
+            matches!(client.on_reply(at(3), id, written()), Next::Wait),
+            "an old reply"
+        );
+        assert!(matches!(client.on_reply(at(3), lost_id, lost()), Next::Wait));
+        client.set_cluster(cluster(71_000, at(100)));
+        let (id, second) = asked(client.on_deadline(at(100)));
+        assert_eq!((second.session, second.number, second.op), (first.session, 2, first.op));
+        assert_eq!(ended(client.on_reply(at(101), id, written())), written().outcome);
+
+        let (id, _) = asked(client.begin(at(102), del(), TIMEOUT, ID));
+        let settled = ended(client.on_reply(at(103), id, done(Answer::Never)));
+        assert!(matches!(settled, Outcome::NotDone { .. }), "{settled:?}");
+
+        asked(client.begin(at(200), del(), TIMEOUT, ID));
+        assert_eq!(client.deadline(), Some(at(5200)));
+        assert!(matches!(ended(client.on_deadline(at(5200))), Outcome::Unknown { .. }));
+        assert_eq!(client.unknown_write().map(|write| write.number), Some(4));
     }
 
     #[test]

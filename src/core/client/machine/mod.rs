@@ -26,6 +26,8 @@ mod sending;
 mod within_node;
 
 pub use crate::client::io::{Effect, Input};
+#[cfg(feature = "server")]
+pub(crate) use within_node::FirstAttempt;
 
 use crate::client::backoff::{RetryBudget, full_jitter};
 use crate::client::links::{Links, Trouble};

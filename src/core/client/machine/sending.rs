@@ -6,11 +6,11 @@ use crate::client::operation::{Attempt, Operation, Wait};
 use crate::client::outcome::{Cause, Failure};
 use crate::client::writes::{WriteName, Writes};
 use crate::time::Time;
-use crate::wire::{Code, Frame};
+use crate::wire::{Code, Frame, Request};
 use std::time::Duration;
 
 /// Whether an operation can be sent to a connected endpoint.
-enum Readiness {
+pub(super) enum Readiness {
     Ready,
     /// Too many writes are outstanding.
     Later,
@@ -67,33 +67,52 @@ impl ClientMachine {
             .operations
             .get_mut(serial)
             .expect("taken from the queue, still there");
-        let low = operation.name.map_or(0, |name| self.writes.low(&name));
-        let until = operation.attempt_until(now, self.options.attempt_timeout);
-        operation.tries += 1;
-        operation.attempts += 1;
-        let attempt = Attempt {
-            request_id: (serial << TRY_BITS) | (operation.attempts & ((1 << TRY_BITS) - 1)),
-            endpoint,
-            sent: now,
-            until,
-        };
-        operation.wait = Wait::Answer(attempt);
+        let timeout = self.options.attempt_timeout;
+        let (attempt, request) = begin_attempt(now, (serial, operation), endpoint, timeout, &mut self.writes);
         effects.push(Effect::Send {
             endpoint,
             request_id: attempt.request_id,
-            frame: Frame::Request(operation.request(now, low)),
+            frame: Frame::Request(request),
         });
-        if operation.name.is_some() {
-            self.writes.on_sent(now);
-        }
         self.operations.wake_at(attempt.until);
         self.links.sent(endpoint, now);
     }
 }
 
+/// Begins the next attempt of an operation that is ready. `timeout`: that of a first attempt.
+pub(super) fn begin_attempt(
+    now: Time,
+    (serial, operation): (u64, &mut Operation),
+    endpoint: usize,
+    timeout: Duration,
+    writes: &mut Writes,
+) -> (Attempt, Request) {
+    let low = operation.name.map_or(0, |name| writes.low(&name));
+    let until = operation.attempt_until(now, timeout);
+    operation.tries += 1;
+    operation.attempts += 1;
+    let attempt = Attempt {
+        request_id: (serial << TRY_BITS) | (operation.attempts & ((1 << TRY_BITS) - 1)),
+        endpoint,
+        sent: now,
+        until,
+    };
+    operation.wait = Wait::Answer(attempt);
+    if operation.name.is_some() {
+        writes.on_sent(now);
+    }
+    (attempt, operation.request(now, low))
+}
+
 /// Checks whether an operation can go to this endpoint. A write gets its name now and not earlier, because a number that
 /// was never sent would hold back the low mark.
-fn prepare(now: Time, operation: &mut Operation, endpoint: usize, links: &mut Links, writes: &mut Writes) -> Readiness {
+pub(super) fn prepare(
+    now: Time,
+    operation: &mut Operation,
+    endpoint: usize,
+    links: &mut Links,
+    writes: &mut Writes,
+) -> Readiness {
     let needs = operation.op.version();
     if links.version_of(endpoint) < needs {
         // It would close the connection if it got a request that it does not know.
