@@ -59,6 +59,11 @@ impl Machine {
         self.clients.await_apply()
     }
 
+    /// Whether clients wait for batches that this node has proposed.
+    pub fn has_proposed_writes(&self) -> bool {
+        self.clients.waiting().proposed_batches > 0
+    }
+
     /// Whether writes wait that no further input is needed for: the window has had room again since the last turn
     /// proposed.
     pub fn has_writes_to_propose(&self) -> bool {

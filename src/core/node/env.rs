@@ -33,6 +33,12 @@ pub trait Environment {
     /// The system's poll failed, and the loop cannot continue.
     fn gather(&mut self, machine: &Machine, wait: Option<Duration>, inputs: &mut Vec<TurnInput>) -> io::Result<()>;
 
+    /// Whether [`Environment::gather`] has left the requests of clients unread, so that answers can leave first. Then
+    /// [`Environment::gather_more`] must follow in this turn, and reads them.
+    fn has_postponed_clients(&self) -> bool {
+        false
+    }
+
     /// Appends the inputs that arrived since this turn's [`Environment::gather`], without waiting.
     ///
     /// # Errors

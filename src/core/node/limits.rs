@@ -16,6 +16,9 @@ pub const TURN_INPUTS_MAX: usize = 2048;
 /// Number of connections that close while a turn collects input, after which it reads from no further client. Each takes
 /// some system calls, and ten thousand at once would delay heartbeats for longer than an election timeout.
 pub const TURN_CLOSES_MAX: usize = 256;
+/// If at least this many clients are ready together with votes, answers leave before these clients are read. Fewer are
+/// not worth the second poll.
+pub const POSTPONED_CLIENTS_MIN: usize = 4;
 /// Size of the buffer into which the event loop reads from all connections, and so of one `read`.
 pub const READ_CHUNK_BYTES: usize = 64 * 1024;
 /// Time for which a node polls without sleeping while it waits for peers to confirm a few reads: two round trips on one

@@ -134,7 +134,7 @@ pub struct Link {
     pub is_version_1: bool,
     /// The other side has closed its direction. Its requests still get their replies.
     pub ended: bool,
-    /// The deadline of this link in the timer queue of the server.
+    /// The time of this link in the timer queue of the server. It is not after its deadline.
     pub armed: Option<Time>,
 }
 

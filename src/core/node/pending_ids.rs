@@ -16,6 +16,11 @@ impl PendingIds {
         self.noted.is_empty()
     }
 
+    /// Number of pending ids, with duplicates.
+    pub fn len(&self) -> usize {
+        self.noted.len()
+    }
+
     /// Adds an id. It may be pending already.
     pub fn note(&mut self, number: u64) {
         self.noted.push(number);

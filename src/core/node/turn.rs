@@ -14,8 +14,8 @@
 //! * `deadlines-after-inputs`: A deadline counts only after everything was read that had arrived before it. So a node
 //!   that was blocked, by its disk or by the scheduler, first reads the heartbeats that wait in its sockets.
 //! * `apply-in-same-turn`: Chosen entries are applied in the same turn. Clients that wait for them are answered before
-//!   the batch is proposed, so their next requests can join it. Clients that send without waiting are answered after
-//!   the batch, before the sync. If no client waits, the node first syncs and votes.
+//!   the batch is proposed, so their next requests can join it. Clients that send without waiting may be answered
+//!   after the batch, before the sync. If no client waits, the node first syncs and votes.
 //!
 //! * `arrivals`: the size and the kind of what arrived. `unsynced`: records that are not on disk yet. `finish`: the
 //!   clean end.
@@ -240,12 +240,19 @@ impl<F: Files> Turn<F> {
     /// not delayed.
     fn gather_and_answer(&mut self, env: &mut impl Environment) -> Result<Time, Fatal> {
         let mut now = self.gather(env)?;
+        let mut expected = 0;
+        if env.has_postponed_clients() {
+            // The answered clients prepare their next requests while the others are read.
+            self.step_inputs(now, env)?;
+            expected = self.answer_now(env)?;
+            now = self.gather_more(env)?;
+        }
         let is_pipelined = is_pipelined(&self.inputs);
         self.step_inputs(now, env)?;
         if is_pipelined {
             return Ok(now);
         }
-        let mut expected = self.answer_now(env)?;
+        expected += self.answer_now(env)?;
         for _ in 0..MORE_GATHERS_MAX {
             if expected < self.gather_again_min {
                 break;

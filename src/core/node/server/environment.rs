@@ -86,8 +86,13 @@ impl Environment for Server {
         Ok(())
     }
 
+    fn has_postponed_clients(&self) -> bool {
+        !self.ready_clients.is_empty()
+    }
+
     fn gather_more(&mut self, machine: &Machine, inputs: &mut Vec<TurnInput>) -> io::Result<()> {
-        self.poll_and_read(machine, Some(Duration::ZERO))?;
+        self.poll_and_read_peers(machine, Some(Duration::ZERO))?;
+        self.read_clients(machine);
         self.move_inputs(inputs);
         Ok(())
     }

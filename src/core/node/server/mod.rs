@@ -5,7 +5,7 @@
 //! * `no-readiness-is-lost`: A connection that may have unread bytes is in `ready`, or it is paused and the end of the
 //!   pause puts it there, or its socket will report new bytes. The same holds for `dirty` and unsent bytes.
 //! * `poll-waits-only-when-idle`: The poll waits only while `ready`, `dirty` and `inputs` are empty.
-//! * `timer-matches-link`: `timers` holds the present deadline of each connection (`Link::armed`).
+//! * `timer-matches-link`: `timers` holds the deadline of each connection, or an earlier time (`Link::armed`).
 //! * `link-detaches-once`: A connection that ends is removed from the records of its peer once (`Server::detach`).
 //! * `waiting-client-is-read-again`: A client that is not read for lack of memory is read again when there is memory.
 //!
@@ -47,8 +47,8 @@ use super::http::Hosts;
 use super::input::TurnInput;
 use super::joiner::Joiner;
 use super::limits::{
-    BUSY_POLL_TIME, EVENTS_PER_POLL, POLLS_PER_GATHER, READ_CHUNK_BYTES, TURN_CLOSES_MAX, TURN_INPUTS_MAX,
-    TURN_READ_BYTES,
+    BUSY_POLL_TIME, EVENTS_PER_POLL, POLLS_PER_GATHER, POSTPONED_CLIENTS_MIN, READ_CHUNK_BYTES, TURN_CLOSES_MAX,
+    TURN_INPUTS_MAX, TURN_READ_BYTES,
 };
 use super::link::{Link, Overdue, Protocol};
 use super::logging::LogLimiter;
@@ -114,6 +114,8 @@ pub struct Server {
     redis: RedisPort,
     /// Connections to read in this turn, or in the next one, which then does not wait.
     ready: PendingIds,
+    /// Those of them that are no peers, from the poll until they are read. Empty between turns.
+    ready_clients: PendingIds,
     /// The client that was read last. The next turn begins with the client of the next higher number.
     served_last: u64,
     /// Connections with unsent output whose socket may accept some.
@@ -237,6 +239,7 @@ impl Server {
             http_hosts: config.known_hosts(),
             redis,
             ready: PendingIds::default(),
+            ready_clients: PendingIds::default(),
             served_last: 0,
             dirty: PendingIds::default(),
             taken: Vec::new(),
@@ -357,7 +360,10 @@ impl Server {
         self.commands.begin_turn();
         self.pause();
         self.take_users(machine, self.clock);
-        self.poll_and_read(machine, wait)?;
+        self.poll_and_read_peers(machine, wait)?;
+        if !self.should_answer_first(machine) {
+            self.read_clients(machine);
+        }
         self.watch_waits_at = None;
         let now = self.clock;
         // After a signal to end, this may be the last turn.
@@ -379,32 +385,42 @@ impl Server {
         Ok(())
     }
 
-    /// Waits for the sockets, and reads those that are ready.
-    fn poll_and_read(&mut self, machine: &Machine, wait: Option<Duration>) -> io::Result<()> {
+    /// Waits for the sockets, and reads the peers that are ready. All other connections move to `ready_clients`.
+    fn poll_and_read_peers(&mut self, machine: &Machine, wait: Option<Duration>) -> io::Result<()> {
         self.measure_turn();
         self.poll_all(wait, machine.awaits_few_reads_only())?;
         let now = self.clock;
         self.awake_since = Some((now, self.metrics.syncs.sum()));
         self.accept_all(machine, now);
         self.resume_stalled();
-        self.serve_ready(machine, now);
+        let mut ready = std::mem::take(&mut self.taken);
+        self.ready.take(&mut ready);
+        for number in &ready {
+            let link = self.links.get(*number);
+            match link.is_some_and(|link| link.peer().is_some() || link.is_new_from_member()) {
+                true => self.serve(*number, machine, now),
+                false => self.ready_clients.note(*number),
+            }
+        }
+        self.taken = ready;
         Ok(())
     }
 
-    /// Reads all peers that are ready, and clients until the turn has enough input. The remaining clients come first in
-    /// the next turn, which does not wait. So a thousand busy clients delay neither heartbeats nor each other for long.
-    fn serve_ready(&mut self, machine: &Machine, now: Time) {
+    /// Whether the turn should answer clients before it reads others: peers may have sent the votes on their writes.
+    /// Not if a timer is due, which must see all input (`deadlines-after-inputs`).
+    fn should_answer_first(&self, machine: &Machine) -> bool {
+        self.ready_clients.len() >= POSTPONED_CLIENTS_MIN
+            && !self.inputs.is_empty()
+            && machine.has_proposed_writes()
+            && !self.has_due_timer(self.clock)
+    }
+
+    /// Reads the clients that are ready, until the turn has enough input. The remaining clients come first in the next
+    /// turn, which does not wait. So a thousand busy clients delay neither heartbeats nor each other for long.
+    fn read_clients(&mut self, machine: &Machine) {
+        let now = self.clock;
         let mut others = std::mem::take(&mut self.taken);
-        self.ready.take(&mut others);
-        // One pass serves the peers and removes them from the list.
-        others.retain(|number| {
-            let link = self.links.get(*number);
-            let is_peer = link.is_some_and(|link| link.peer().is_some() || link.is_new_from_member());
-            if is_peer {
-                self.serve(*number, machine, now);
-            }
-            !is_peer
-        });
+        self.ready_clients.take(&mut others);
         let (bytes_before, links_before) = (self.metrics.bytes_in, self.links.len());
         let first = others.partition_point(|number| *number <= self.served_last);
         for number in others[first..].iter().chain(&others[..first]).copied() {
@@ -543,32 +559,36 @@ impl Server {
         self.arm(number);
     }
 
-    /// Updates the deadline of a connection in the timer queue (`timer-matches-link`).
+    /// Puts the deadline of a connection into the timer queue (`timer-matches-link`). An earlier time stays there until
+    /// it is due: most deadlines end or move with the next reply, and each would cost two changes of the queue.
     fn arm(&mut self, number: u64) {
         let Some(link) = self.links.get_mut(number) else {
             return;
         };
-        let deadline = link.deadline();
-        if deadline == link.armed {
+        let is_earlier = |deadline: &Time| link.armed.is_none_or(|armed| *deadline < armed);
+        let Some(deadline) = link.deadline().filter(is_earlier) else {
             return;
-        }
-        if let Some(old) = link.armed.take() {
+        };
+        if let Some(old) = link.armed.replace(deadline) {
             self.timers.remove(&(old, number));
         }
-        link.armed = deadline;
-        self.timers.extend(deadline.map(|at| (at, number)));
+        self.timers.insert((deadline, number));
+    }
+
+    fn has_due_timer(&self, now: Time) -> bool {
+        self.timers.first().is_some_and(|(at, _)| *at <= now)
     }
 
     fn on_timers(&mut self, machine: &Machine, now: Time) {
-        if self.timers.first().is_none_or(|(at, _)| *at > now) {
-            return;
+        let mut due = Vec::new();
+        while self.has_due_timer(now)
+            && let Some((_, number)) = self.timers.pop_first()
+        {
+            if let Some(link) = self.links.get_mut(number) {
+                link.armed = None;
+                due.push(number);
+            }
         }
-        let due: Vec<u64> = self
-            .timers
-            .iter()
-            .take_while(|(at, _)| *at <= now)
-            .map(|(_, number)| *number)
-            .collect();
         for number in due {
             let overdue = self.links.get(number).and_then(|link| link.overdue(now));
             if let Some(overdue) = overdue {

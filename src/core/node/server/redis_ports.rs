@@ -89,6 +89,7 @@ impl Server {
             Protocol::Redis(connection) => {
                 connection.sentinel().is_some() == (port == Port::Sentinel)
                     && !connection.is_waiting()
+                    && !link.connection.may_read()
                     && link.connection.input.is_empty()
                     && link.connection.output_len() == 0
             }

@@ -28,6 +28,8 @@ struct RecordingEnvironment {
     requests: Vec<TurnInput>,
     /// Inputs that arrive while a turn answers, a list for each further gather.
     late_arrivals: VecDeque<Vec<Input>>,
+    /// The first gather of a turn leaves clients unread.
+    postpones: bool,
     lines: Vec<String>,
     /// The slot that opened the last session.
     opened: Slot,
@@ -56,6 +58,10 @@ impl Environment for RecordingEnvironment {
         }
         inputs.extend(next.into_iter().map(TurnInput::from).chain(self.requests.drain(..)));
         Ok(())
+    }
+
+    fn has_postponed_clients(&self) -> bool {
+        self.postpones
     }
 
     fn gather_more(&mut self, _: &Machine, inputs: &mut Vec<TurnInput>) -> io::Result<()> {
@@ -366,6 +372,18 @@ fn what_the_answered_ask_next_joins_the_turn() {
 }
 
 #[test]
+fn postponed_clients_are_read_after_the_answers_and_join_the_batch() {
+    let disk = SimDisk::new(10);
+    let (mut turn, mut env) = one_leader(&disk);
+    env.lines.clear();
+    env.postpones = true;
+    env.arrivals.push_back(vec![stale_read(1, Slot::ZERO)]);
+    env.late_arrivals.push_back(vec![open(2)]);
+    turn.run(&mut env).unwrap();
+    assert_eq!(env.lines, ["reply 1 done", "more", "sync", "synced", "reply 2 done"]);
+}
+
+#[test]
 fn a_turn_ends_however_much_comes_while_it_answers() {
     let disk = SimDisk::new(11);
     let (mut turn, mut env) = one_leader(&disk);
@@ -595,7 +613,7 @@ fn ask(turn: &mut Turn<SimDisk>, env: &mut RecordingEnvironment, number: u64, op
     try_ask(turn, env, number, op).unwrap_or_else(|fatal| panic!("request {number}: {fatal}"))
 }
 
-/// The same of a node that may end late_arrivals.
+/// The same of a node that may end meanwhile.
 fn try_ask(
     turn: &mut Turn<SimDisk>,
     env: &mut RecordingEnvironment,
