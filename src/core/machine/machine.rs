@@ -489,7 +489,7 @@ impl Machine {
         let round = if by_lease {
             Some(self.replica.confirmed_round())
         } else {
-            self.replica.begin_round(now, &mut self.out)
+            self.replica.begin_read_round(now, &mut self.out)
         };
         let Some(round) = round else { return };
         let mut index = self.replica.learner().chosen_upto();

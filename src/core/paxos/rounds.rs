@@ -25,6 +25,8 @@ pub struct Rounds {
     /// the next pair.
     carried: VecDeque<(Slot, u64)>,
     answered: BTreeMap<NodeId, u64>,
+    /// The members whose answers confirmed `confirmed`, without those that answered later.
+    confirmed_by: VoterSet,
 }
 
 /// When a round began, before any of its messages was sent: on the clock of the timers, and on the clock that counts
@@ -71,6 +73,11 @@ impl Rounds {
         self.confirmed
     }
 
+    /// The quorum that was first to answer the last confirmed round; `None`: no round is confirmed.
+    pub fn fastest_quorum(&self) -> Option<VoterSet> {
+        Some(self.confirmed_by).filter(|quorum| !quorum.is_empty())
+    }
+
     /// When the last confirmed round began.
     pub fn confirmed_begun(&self) -> Option<Time> {
         self.confirmed_begun.map(|begun| begun.at)
@@ -87,7 +94,15 @@ impl Rounds {
         *highest = (*highest).max(round.min(self.last));
         // The highest round that a quorum has reached is confirmed.
         let answered = |node| self.answered.get(&node).copied().unwrap_or(0);
-        self.confirm(reached_by_quorum(members, answered));
+        let reached = reached_by_quorum(members, answered);
+        if reached > self.confirmed {
+            let mut quorum = VoterSet::EMPTY;
+            for node in members.voters().iter().filter(|node| answered(**node) >= reached) {
+                members.add(&mut quorum, *node);
+            }
+            self.confirmed_by = quorum;
+        }
+        self.confirm(reached);
     }
 
     /// Drops the answers of `node`, which lost the state that gave them.

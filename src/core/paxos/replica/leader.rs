@@ -8,10 +8,14 @@ use crate::paxos::message::{Heartbeat, HeartbeatAck};
 use crate::paxos::outbox::{Note, Outbox, Write};
 use crate::paxos::proposer::{Phase2, QuorumReport};
 use crate::paxos::rounds::{LastHeard, Rounds};
-use crate::paxos::{Ballot, Entry, LogTime, Message, NodeId, Slot, Voter};
+use crate::paxos::{Ballot, Entry, LogTime, Message, NodeId, Slot, Voter, VoterSet};
 use crate::time::Time;
 use std::collections::BTreeMap;
 use std::time::Duration;
+
+/// For this time after a round with all peers, rounds for reads ask only the fastest quorum. If a member of it stops
+/// answering, a read waits at most this long for the next round with all peers.
+const QUORUM_ROUNDS_FOR: Duration = Duration::from_millis(5);
 
 /// The state of a leader.
 #[derive(Clone, Debug)]
@@ -28,7 +32,10 @@ pub(super) struct Leader {
     pub(super) first_time: LogTime,
     /// When the last new entry was proposed.
     pub(super) last_entry_at: Time,
-    heartbeat_at: Time,
+    /// The last round that asked all peers, and when it began.
+    full_round: (u64, Time),
+    /// When the last round for reads began.
+    read_round_at: Option<Time>,
     proposed: Proposed,
     /// The deadline for fetching the entries that phase 1 reported as chosen.
     fetch_due: Option<Time>,
@@ -77,8 +84,28 @@ impl Proposed {
 }
 
 impl Leader {
+    /// When the next round with all peers is due: early, if a round with fewer is not confirmed.
+    fn heartbeat_at(&self, config: &Config) -> Time {
+        let (round, begun) = self.full_round;
+        match self.rounds.last() > self.rounds.confirmed().max(round) {
+            true => begun + QUORUM_ROUNDS_FOR.min(config.timing.heartbeat),
+            false => begun + config.timing.heartbeat,
+        }
+    }
+
+    /// The members that a round for reads asks; `None`: all. Beside writes any follower may be waiting for its disk, so
+    /// the fastest quorum changes from round to round.
+    fn quorum_for_reads(&self, now: Time) -> Option<VoterSet> {
+        let is_recent = |at: Time| now < at + QUORUM_ROUNDS_FOR;
+        let is_writing = self.phase2.open_size().0 > 0 || is_recent(self.last_entry_at);
+        let is_reading = self.read_round_at.is_some_and(is_recent);
+        self.rounds
+            .fastest_quorum()
+            .filter(|_| is_reading && !is_writing && is_recent(self.full_round.1))
+    }
+
     pub(super) fn deadline(&self, config: &Config) -> Time {
-        let mut next = self.heartbeat_at.min(
+        let mut next = self.heartbeat_at(config).min(
             self.heard
                 .quorum_until(&config.membership, config.timing.election_timeout),
         );
@@ -99,7 +126,7 @@ impl Leader {
         let until = self
             .heard
             .quorum_until(&config.membership, config.timing.election_timeout);
-        let mut timers = vec![("heartbeat", self.heartbeat_at), ("step_down", until)];
+        let mut timers = vec![("heartbeat", self.heartbeat_at(config)), ("step_down", until)];
         let resend = self.phase2.oldest_sent().map(|sent| sent + resend_after(config));
         timers.extend(resend.map(|due| ("resend_accept", due)));
         timers.extend(self.challenge.as_ref().map(|(_, until)| ("challenge", *until)));
@@ -148,7 +175,8 @@ impl Replica {
             since: now,
             first_time,
             last_entry_at: now,
-            heartbeat_at: now,
+            full_round: (0, now),
+            read_round_at: None,
             proposed: Proposed::default(),
             peers: BTreeMap::new(),
         }));
@@ -292,13 +320,31 @@ impl Replica {
     /// Begins a round of confirmation with a heartbeat to all peers. Returns its number, or `None` if this node does
     /// not lead.
     pub fn begin_round(&mut self, now: Time, out: &mut Outbox) -> Option<u64> {
+        self.begin_round_with(now, None, out)
+    }
+
+    /// As [`Replica::begin_round`], for reads. Their rounds may follow each other closely, and then most of them ask only
+    /// a quorum. To the other peers this is the same as a lost heartbeat.
+    pub fn begin_read_round(&mut self, now: Time, out: &mut Outbox) -> Option<u64> {
+        let Proposer::Leader(leader) = &mut self.proposer else {
+            return None;
+        };
+        let asked = leader.quorum_for_reads(now);
+        leader.read_round_at = Some(now);
+        self.begin_round_with(now, asked, out)
+    }
+
+    /// `asked`: the members that get a heartbeat; `None`: all.
+    fn begin_round_with(&mut self, now: Time, asked: Option<VoterSet>, out: &mut Outbox) -> Option<u64> {
         let (votes, clock) = (self.votes(), self.grants.clock());
         let Proposer::Leader(leader) = &mut self.proposer else {
             return None;
         };
         let (round, ballot) = (leader.rounds.begin(now, clock), leader.phase2.ballot);
-        leader.heartbeat_at = now + self.config.timing.heartbeat;
-        leader.proposed.mark(now, self.config.timing.heartbeat);
+        if asked.is_none() {
+            leader.full_round = (round, now);
+            leader.proposed.mark(now, self.config.timing.heartbeat);
+        }
         if votes {
             leader.heard.hear(self.config.node, now);
             leader.rounds.answer(&self.config.membership, self.config.node, round);
@@ -306,7 +352,8 @@ impl Replica {
             self.renew_lease(); // a cluster of one
             self.confirm_log_clock();
         }
-        for node in self.others() {
+        let is_asked = |node: &NodeId| asked.is_none_or(|asked| self.config.membership.has(asked, *node));
+        for node in self.others().filter(is_asked) {
             self.send_heartbeat_to(now, node, out);
         }
         Some(round)
@@ -423,7 +470,7 @@ impl Replica {
             }
         }
         if let Proposer::Leader(leader) = &self.proposer
-            && now >= leader.heartbeat_at
+            && now >= leader.heartbeat_at(&self.config)
         {
             self.begin_round(now, out);
         }
