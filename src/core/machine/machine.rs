@@ -14,6 +14,7 @@ use super::io::{Effect, Input, Note, RequestId, Settings};
 use super::notices::Notices;
 use super::shutdown::Shutdown;
 use super::translate;
+use super::vote_wait::VoteWait;
 use super::watches::Watches;
 use crate::kv::State;
 use crate::paxos::{Health, Membership, Message, NodeId, Outbox, Replica, Role, Slot};
@@ -34,6 +35,7 @@ pub struct Machine {
     pub(super) state: State,
     pub(super) identity: Identity,
     pub(super) clients: Clients,
+    vote_wait: VoteWait,
     pub(super) watches: Watches,
     pub(super) shutdown: Option<Shutdown>,
     notices: Notices,
@@ -65,6 +67,7 @@ impl Machine {
         Machine {
             identity: Identity::new(&settings, &membership),
             clients: Clients::new(&settings),
+            vote_wait: VoteWait::default(),
             watches: Watches::new(settings.page_bytes),
             state: State::under(settings.rules, settings.seed),
             replica: Replica::new(settings.replica_config(membership)),
@@ -195,6 +198,7 @@ impl Machine {
         [
             self.replica.deadline(),
             self.clients.deadline(),
+            self.next_batch_at(),
             self.watches.deadline(),
             self.shutdown.as_ref().and_then(Shutdown::deadline),
         ]
@@ -499,13 +503,17 @@ impl Machine {
         self.clients.reads.begin_round(round, index, by_lease);
     }
 
+    /// Until when queued writes wait for the votes on the last batch. A full batch cannot grow, and does not wait.
+    pub(super) fn next_batch_at(&self) -> Option<Time> {
+        self.vote_wait
+            .until()
+            .filter(|_| self.clients.writes.has_partial_batch())
+    }
+
     /// One batch for each slot, as long as writes wait and the window has room.
     fn propose_writes(&mut self, now: Time, effects: &mut Vec<Effect>) {
-        loop {
+        while self.has_writes_to_propose() {
             let agreement = Agreement::of(&self.replica, &self.identity);
-            if !self.clients.writes.can_propose(&agreement) {
-                return;
-            }
             let unix_ms = (self.state.version() > 1).then_some(self.unix_ms);
             let stamps = (self.replica.log_time(now), unix_ms);
             let Some(batch) = self.clients.writes.next_batch(now, stamps, &agreement, effects) else {
@@ -515,12 +523,14 @@ impl Machine {
                 .replica
                 .propose(now, batch.entry.clone(), &mut self.out)
                 .expect("this node leads: only then can writes be proposed");
+            self.vote_wait.on_proposed(now, slot, batch.writes());
             self.clients.writes.on_proposed(slot, batch);
         }
     }
 
     fn on_synced(&mut self, now: Time, up_to: u64, effects: &mut Vec<Effect>) {
         self.out.note_synced(up_to);
+        self.vote_wait.on_synced(now);
         let has_news = self.identity.synced(up_to);
         self.begin_incarnation(now, effects);
         for (node, incarnation) in self.identity.newly_known(up_to) {
@@ -612,6 +622,7 @@ impl Machine {
             .set_needs_time(self.state.needs_time(), self.state.next_expiry());
         self.replica.propose_due_entry(now, &mut self.out);
         self.replica.release(now, &mut self.out);
+        self.vote_wait.update(now, self.replica.learner().chosen_upto());
         self.drain(effects);
         // A leader that steps down first replies to the writes that are chosen: otherwise their outcome would be
         // unknown.

@@ -33,6 +33,7 @@ mod tests;
 mod translate;
 mod upgrade;
 mod views;
+mod vote_wait;
 mod watches;
 
 pub use bounds::Bounded;

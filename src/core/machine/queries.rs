@@ -68,7 +68,7 @@ impl Machine {
     /// proposed.
     pub fn has_writes_to_propose(&self) -> bool {
         let agreement = Agreement::of(&self.replica, &self.identity);
-        self.clients.writes.can_propose(&agreement)
+        self.clients.writes.can_propose(&agreement) && self.next_batch_at().is_none()
     }
 
     /// Whether a few reads wait for other nodes and nothing else does: then polling without sleep is worth its CPU

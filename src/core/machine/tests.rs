@@ -2,6 +2,7 @@
 
 mod cluster;
 mod node_list;
+mod under_load;
 mod upgrade;
 
 use super::*;

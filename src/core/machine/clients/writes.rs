@@ -88,6 +88,11 @@ impl Writes {
         matches!(agreement.role, Role::Leader(_)) && !self.queue.is_empty() && self.has_window(agreement)
     }
 
+    /// Whether writes are queued, and a batch has room for more.
+    pub(in crate::machine) fn has_partial_batch(&self) -> bool {
+        !self.queue.is_empty() && self.queue.bytes() < self.batch_bytes
+    }
+
     fn has_window(&self, agreement: &Agreement<'_>) -> bool {
         let slots = agreement.open_slots.max(self.proposed.len());
         (slots as u64) < self.window_slots && agreement.open_bytes < self.window_bytes
@@ -234,6 +239,11 @@ impl ProposedBatch {
             };
             reply(requester, outcome, agreement, effects);
         }
+    }
+
+    /// Number of its writes.
+    pub(in crate::machine) fn writes(&self) -> usize {
+        self.waiters.len()
     }
 
     fn is_version(&self) -> bool {

@@ -202,16 +202,38 @@ impl Cluster {
         }
     }
 
+    /// A node takes all its inputs in one turn, whose sync takes this long. Nothing else is delivered.
+    pub(super) fn turn_with_all(&mut self, id: NodeId, sync: Duration) {
+        let (own, others): (VecDeque<_>, _) = self.inputs.drain(..).partition(|(to, _)| *to == id);
+        self.inputs = others;
+        self.decide(id, own.into_iter().map(|(_, input)| input));
+        self.now = self.now + sync;
+        self.sync(id);
+    }
+
+    /// The receivers of the inputs that are on their way.
+    pub(super) fn receivers(&self) -> Vec<NodeId> {
+        self.inputs.iter().map(|(to, _)| *to).collect()
+    }
+
     fn turn(&mut self, id: NodeId, input: Input) {
+        self.decide(id, [input]);
+        self.sync(id);
+    }
+
+    fn decide(&mut self, id: NodeId, inputs: impl IntoIterator<Item = Input>) {
         let Some(node) = self.nodes.get_mut(&id) else { return };
         let (clock, unix_ms) = (Boottime(self.now.0), 0);
         let mut effects = Vec::new();
-        for input in [Input::Clock { clock, unix_ms }, input, Input::Gathered] {
+        for input in [Input::Clock { clock, unix_ms }]
+            .into_iter()
+            .chain(inputs)
+            .chain([Input::Gathered])
+        {
             node.machine.step(self.now, input, &mut effects);
         }
         node.machine.apply(self.now, &mut effects);
         self.carry_out(id, effects);
-        self.sync(id);
     }
 
     fn sync(&mut self, id: NodeId) {
