@@ -75,6 +75,8 @@ pub(super) struct Operation {
     pub(super) attempts: u64,
     /// How many times a connected endpoint was not asked because it could not serve this operation.
     pub(super) passed_over: usize,
+    /// Of a watch: a node has forgotten changes after its position, so there are some.
+    pub(super) is_behind: bool,
     /// Whether an attempt that may have reached a log was lost. Never reset.
     fate_open: bool,
     /// The last failure.
@@ -93,6 +95,7 @@ impl Operation {
             tries: 0,
             attempts: 0,
             passed_over: 0,
+            is_behind: false,
             fate_open: false,
             failure: None,
         }
@@ -140,9 +143,14 @@ impl Operation {
         if let RequestOp::Watch { after, .. } = &mut self.op {
             changes.changes.retain(|change| change.revision > *after);
             changes.revision = changes.revision.max(*after);
+            self.is_behind &= changes.revision == *after;
             *after = changes.revision;
         }
-        (self.tries, self.passed_over, self.failure) = (0, 0, None);
+        (self.tries, self.failure) = (0, None);
+        // A node that is cut off replies without the missing changes, as often as it is asked.
+        if !self.is_behind {
+            self.passed_over = 0;
+        }
         if let Wait::Answer(attempt) = &mut self.wait {
             (attempt.sent, attempt.until) = (now, now + WATCH_SILENCE_MAX);
         }

@@ -75,6 +75,7 @@ impl ClientMachine {
             {
                 // Each node remembers other changes: those since its own start.
                 operation.passed_over += 1;
+                operation.is_behind = true;
                 operation.refuse_attempt(Failure::new(Cause::Compacted, ""));
                 self.links.answered(endpoint);
                 self.links.cannot_serve(endpoint);

@@ -136,6 +136,24 @@ fn progress_keeps_a_quiet_watch_at_its_node() {
 }
 
 #[test]
+fn a_node_that_is_cut_off_does_not_hide_that_all_others_have_forgotten_the_changes() {
+    for revision in [0, 5] {
+        let mut script = Script::watching();
+        script.answer("a", compacted(90));
+        script.goes_on_at("b", 2);
+        script.answer("b", changes(revision, &[]));
+        assert_eq!(script.reported(), (vec![], 5));
+        script.lost("a");
+        script.lost("b");
+        script.goes_on_at("c", 3);
+        script.answer("c", compacted(90));
+        script.goes_on_at("a", 1);
+        script.answer("a", compacted(90));
+        assert_eq!(script.ends, [(1, End::Done(Served::Compacted { after: 90 }))]);
+    }
+}
+
+#[test]
 fn what_one_node_has_forgotten_another_may_remember() {
     let mut script = Script::watching();
     script.answer("a", compacted(90));
