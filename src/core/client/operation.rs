@@ -75,8 +75,8 @@ pub(super) struct Operation {
     pub(super) attempts: u64,
     /// How many times a connected endpoint was not asked because it could not serve this operation.
     pub(super) passed_over: usize,
-    /// Of a watch: a node has forgotten changes after its position, so there are some.
-    pub(super) is_behind: bool,
+    /// Of a watch: a node has forgotten the changes from its position up to this revision. `None` after any progress.
+    pub(super) compacted: Option<u64>,
     /// Whether an attempt that may have reached a log was lost. Never reset.
     fate_open: bool,
     /// The last failure.
@@ -95,7 +95,7 @@ impl Operation {
             tries: 0,
             attempts: 0,
             passed_over: 0,
-            is_behind: false,
+            compacted: None,
             fate_open: false,
             failure: None,
         }
@@ -143,12 +143,12 @@ impl Operation {
         if let RequestOp::Watch { after, .. } = &mut self.op {
             changes.changes.retain(|change| change.revision > *after);
             changes.revision = changes.revision.max(*after);
-            self.is_behind &= changes.revision == *after;
+            self.compacted = self.compacted.filter(|_| changes.revision == *after);
             *after = changes.revision;
         }
         (self.tries, self.failure) = (0, None);
         // A node that is cut off replies without the missing changes, as often as it is asked.
-        if !self.is_behind {
+        if self.compacted.is_none() {
             self.passed_over = 0;
         }
         if let Wait::Answer(attempt) = &mut self.wait {

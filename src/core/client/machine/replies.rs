@@ -70,12 +70,12 @@ impl ClientMachine {
                 let end = End::Done(Served::Changes(changes));
                 effects.push(Effect::Finished { token, end });
             }
-            Outcome::Done(Served::Compacted { .. })
+            Outcome::Done(Served::Compacted { after })
                 if is_watch && operation.passed_over + 1 < self.links.all().len() =>
             {
                 // Each node remembers other changes: those since its own start.
                 operation.passed_over += 1;
-                operation.is_behind = true;
+                operation.compacted = Some(after);
                 operation.refuse_attempt(Failure::new(Cause::Compacted, ""));
                 self.links.answered(endpoint);
                 self.links.cannot_serve(endpoint);

@@ -3,10 +3,10 @@
 use super::{ClientMachine, Effect, TRY_BITS};
 use crate::client::links::Links;
 use crate::client::operation::{Attempt, Operation, Wait};
-use crate::client::outcome::{Cause, Failure};
+use crate::client::outcome::{Cause, End, Failure};
 use crate::client::writes::{WriteName, Writes};
 use crate::time::Time;
-use crate::wire::{Code, Frame, Request};
+use crate::wire::{Code, Frame, Request, Served};
 use std::time::Duration;
 
 /// Whether an operation can be sent to a connected endpoint.
@@ -56,7 +56,10 @@ impl ClientMachine {
         // The node may run a newer build by now. A connection that carries nothing shows no end of its process.
         self.links.close_idle(endpoint, now, effects);
         if operation.passed_over >= self.links.all().len() && !operation.is_in_doubt() {
-            return self.give_up(serial, effects);
+            return match operation.compacted {
+                Some(after) => self.finish(serial, End::Done(Served::Compacted { after }), effects),
+                None => self.give_up(serial, effects),
+            };
         }
         self.links.cannot_serve(endpoint);
         self.retry(now, serial, Duration::ZERO);

@@ -154,6 +154,20 @@ fn a_node_that_is_cut_off_does_not_hide_that_all_others_have_forgotten_the_chang
 }
 
 #[test]
+fn nodes_of_an_older_build_do_not_hide_that_the_others_have_forgotten_the_changes() {
+    let mut script = Script::watching();
+    script.answer("a", compacted(90));
+    for (name, node) in [("b", 2), ("c", 3)] {
+        let mut hello = node_hello(node);
+        hello.version_max = 1;
+        script.connected(name);
+        script.frame(name, 0, Frame::Hello(hello));
+        script.wait(200);
+    }
+    assert_eq!(script.ends, [(1, End::Done(Served::Compacted { after: 90 }))]);
+}
+
+#[test]
 fn what_one_node_has_forgotten_another_may_remember() {
     let mut script = Script::watching();
     script.answer("a", compacted(90));
