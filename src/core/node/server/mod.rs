@@ -2,8 +2,9 @@
 //!
 //! Each connection has a number that is never used again. The number is its token in the poll, its key in this module,
 //! and its id in requests to the machine. So a late event or reply cannot reach a newer connection. Invariants:
-//! * `no-readiness-is-lost`: A connection that may have unread bytes is in `ready`, or it is paused and the end of the
-//!   pause puts it there, or its socket will report new bytes. The same holds for `dirty` and unsent bytes.
+//! * `no-readiness-is-lost`: A connection that may have unread bytes is in `ready` or `ready_clients`, or it is paused
+//!   and the end of the pause puts it there, or its socket will report new bytes. The same holds for `dirty` and unsent
+//!   bytes.
 //! * `poll-waits-only-when-idle`: The poll waits only while `ready`, `dirty` and `inputs` are empty.
 //! * `timer-matches-link`: `timers` holds the deadline of each connection, or an earlier time (`Link::armed`).
 //! * `link-detaches-once`: A connection that ends is removed from the records of its peer once (`Server::detach`).
