@@ -8,6 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 
 // After the end of a connection, a command that was on the way may still run for this time.
 const FATE_OPEN_MS = 3000
+const PATIENCE_MS = 30000
 const NOT_DONE = /^(LOADING|TRYAGAIN|NOTDONE|MISCONF) /
 
 const lines = createInterface({ input: process.stdin })[Symbol.asyncIterator]()
@@ -35,6 +36,8 @@ export async function holdALock(call) {
   assert.equal(await lock('a'), 'OK')
   console.log('locked')
   await lines.next()
+  // The killed node may be that of this client, which may learn of it only when its next command fails.
+  assert.equal(await read(call, 'lock'), 'a')
   assert.equal(await lock('b'), null)
   assert.equal(await call(['DELIFEQ', 'lock', 'b']), 0)
   assert.equal(await call(['DELIFEQ', 'lock', 'a']), 1)
@@ -57,7 +60,7 @@ export async function countUp(call) {
       }
       breaks += 1
       await sleep(FATE_OPEN_MS)
-      now = await read(call)
+      now = Number(await read(call, 'sum'))
       assert.ok(now === total || now === total + 1, `${now} after ${total}`)
       total = now
       continue
@@ -68,11 +71,14 @@ export async function countUp(call) {
   console.log(`${total} ${breaks}`)
 }
 
-async function read(call) {
+/** Reads a key, and tries again until the client has found a node that serves. */
+async function read(call, key) {
+  const deadline = performance.now() + PATIENCE_MS
   for (;;) {
     try {
-      return Number(await call(['GET', 'sum']))
-    } catch {
+      return await call(['GET', key])
+    } catch (error) {
+      if (performance.now() > deadline) throw error
       await sleep(50)
     }
   }

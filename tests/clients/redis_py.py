@@ -13,6 +13,7 @@ from redis.sentinel import Sentinel
 
 # After the end of a connection, a command that was on the way may still run for this time.
 FATE_OPEN = 3
+PATIENCE = 30
 NOT_DONE = ("TRYAGAIN", "NOTDONE", "MISCONF")
 
 
@@ -48,8 +49,10 @@ def run_all_commands():
 
 def hold_a_lock(client):
     lock = client.lock("lock", timeout=60)
-    assert lock.acquire(blocking=False)
+    assert lock.acquire(blocking=False, token="a")
     step("locked")
+    # The killed node may be that of this client, which may learn of it only when its next command fails.
+    assert read(client, "lock") == b"a"
     other = client.lock("lock", timeout=60)
     assert not other.acquire(blocking=False)
     lock.extend(60)
@@ -73,17 +76,21 @@ def count_up(client):
                 continue
             breaks += 1
             time.sleep(FATE_OPEN)
-            now = read(client)
+            now = int(read(client, "sum") or 0)
             assert total <= now <= total + 1, (now, total)
             total = now
     print(total, breaks, flush=True)
 
 
-def read(client):
+def read(client, key):
+    """Reads a key, and tries again until the client has found a node that serves."""
+    deadline = time.monotonic() + PATIENCE
     while True:
         try:
-            return int(client.get("sum") or 0)
+            return client.get(key)
         except redis.RedisError:
+            if time.monotonic() > deadline:
+                raise
             time.sleep(0.05)
 
 

@@ -82,12 +82,11 @@ fn the_scripts_run_every_command() {
 /// Runs a script with a cluster of its own.
 fn run_script(mut command: Command) {
     let mut cluster = start_cluster(3, &REDIS_FLAGS);
+    // A client connects to the first node in its list, so it loses its connection together with the leader.
+    let (mut ids, leader) = (cluster.ids(), cluster.wait_for_leader());
+    ids.sort_by_key(|id| *id != leader);
     let addresses = |address: fn(&TestCluster, u16) -> SocketAddr| {
-        let addresses: Vec<String> = cluster
-            .ids()
-            .iter()
-            .map(|id| address(&cluster, *id).to_string())
-            .collect();
+        let addresses: Vec<String> = ids.iter().map(|id| address(&cluster, *id).to_string()).collect();
         addresses.join(",")
     };
     command
