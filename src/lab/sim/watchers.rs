@@ -43,6 +43,8 @@ pub(super) struct Watches {
     watchers: BTreeMap<usize, Watcher>,
     /// What the node of each request has sent, by connection and request id.
     requests: BTreeMap<(u64, u64), WatchPosition>,
+    /// The run waits for the watches. A client that still began anew every few seconds would never leave a silent node.
+    is_finishing: bool,
 }
 
 #[derive(Debug)]
@@ -115,13 +117,17 @@ impl World {
 
     /// Begins a watch. The client ends the one that it has, or dies.
     pub(super) fn watch(&mut self, client: usize) -> Result<(), Violation> {
-        let of_client = self.watches.watchers.get_mut(&client);
-        if of_client.is_some_and(|watcher| watcher.is_restless && watcher.token.is_some() && watcher.rng.bool()) {
-            return self.crash_client(client);
-        }
         let Some(watcher) = self.watches.watchers.get_mut(&client) else {
             return Ok(());
         };
+        if watcher.token.is_some() {
+            if self.watches.is_finishing {
+                return Ok(());
+            }
+            if watcher.is_restless && watcher.rng.bool() {
+                return self.crash_client(client);
+            }
+        }
         watcher.last_token += 1;
         let (token, WatchPosition { range, after }) = (watcher.last_token, watcher.position.clone());
         let (earlier, is_restless) = (watcher.token.replace(token), watcher.is_restless);
@@ -227,6 +233,7 @@ impl World {
         let is_served = self.majority().iter().any(|node| self.nodes[*node].build().version > 1);
         let revision = self.shared.checks.borrow().revision();
         let begun = self.now;
+        self.watches.is_finishing = true;
         let knows_all = |watcher: &Watcher| watcher.position.after >= revision;
         while is_served && !self.watches.watchers.values().all(knows_all) {
             if self.now.since(begun) > PATIENCE * (self.nodes.len() as u32 + 1) {
