@@ -30,6 +30,8 @@ impl Machine {
         // All slots that phase 1 finds are open at once, also beyond the window. An acceptor limits their number.
         let open = window.saturating_add(AHEAD_SLOTS_MAX);
         let (open_slots, _) = self.replica.open_size();
+        // A change of the version does not wait for room in the window, which may always be full under load.
+        let batches = window.saturating_add(usize::from(self.clients.writes.await_version()));
         let waiting = self.clients.waiting();
         let row = |what, held, most| Bounded { what, held, most };
         [
@@ -43,7 +45,7 @@ impl Machine {
             ),
             row("requests relayed", waiting.relays, requests),
             row("bytes of requests relayed", waiting.relay_bytes, bytes),
-            row("batches that clients wait for", waiting.proposed_batches, window),
+            row("batches that clients wait for", waiting.proposed_batches, batches),
             row("slots open", open_slots, open),
             row(
                 "bytes of applied entries in memory",

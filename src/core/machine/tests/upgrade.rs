@@ -220,6 +220,26 @@ fn a_second_request_waits_for_the_change_that_is_proposed() {
     );
 }
 
+/// `queues-are-bounded`
+#[test]
+fn the_change_is_the_only_entry_beyond_a_full_window() {
+    let mut cluster = upgraded();
+    let leader = cluster.leader();
+    cluster.cut_off.extend(others(leader));
+    let window = cluster.machine(leader).settings.window_slots as usize;
+    let writes = vec![RequestOp::Write(Op::Open); window + 1];
+    for op in writes.into_iter().chain(vec![RequestOp::FinishUpgrade; 2]) {
+        cluster.request(leader, op);
+        cluster.deliver();
+    }
+    let machine = cluster.machine(leader);
+    assert!(machine.has_open_upgrade());
+    assert_eq!(machine.clients.waiting().proposed_batches, window + 1);
+    for size in machine.bounded() {
+        assert!(size.held <= size.most, "{size:?}");
+    }
+}
+
 #[test]
 fn a_node_that_was_away_takes_the_version_from_a_snapshot() {
     let mut cluster = upgraded();
