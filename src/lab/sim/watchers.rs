@@ -43,7 +43,7 @@ pub(super) struct Watches {
     watchers: BTreeMap<usize, Watcher>,
     /// What the node of each request has sent, by connection and request id.
     requests: BTreeMap<(u64, u64), WatchPosition>,
-    /// The run waits for the watches. A client that still began anew every few seconds would never leave a silent node.
+    /// The run waits for the watches. A client that still restarted every few seconds would never leave a silent node.
     is_finishing: bool,
 }
 
