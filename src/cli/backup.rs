@@ -125,7 +125,7 @@ pub fn run(global: &Global, args: &BackupArgs) -> io::Result<u8> {
             Ok(exit::NOT_DONE)
         }
         Err(BackupError::File(error)) => {
-            print_error(&error.to_string());
+            print_error(&error.finding().to_string());
             Ok(code(&error))
         }
         Err(BackupError::NoSource(reasons)) => {

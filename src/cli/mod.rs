@@ -8,6 +8,7 @@
 //!   report. [`reports`]: where they get what the nodes did.
 //! * [`lock`]: a command that runs once at a time in the cluster.
 //! * [`inspect`]: the contents of a node's files. [`backup`] and [`restore`]: a cluster's state in one file, and back.
+//!   `data_file`: their input, from files and pipes.
 //! * [`export`] and [`import`]: keys and values as lines of JSON, and back.
 //! * [`load`]: `run` and `bench`; also a script under `synod cluster --run`, which may kill and start nodes.
 //! * [`certs`]: the certificates of a cluster.
@@ -23,6 +24,7 @@ pub mod backup;
 pub mod bundle;
 pub mod certs;
 pub mod data;
+mod data_file;
 pub mod debug;
 mod debug_port;
 pub mod doctor;

@@ -3,27 +3,37 @@
 //! The whole backup is verified before anything is created. Each directory then has the same snapshot, without the
 //! sessions and clients of the old cluster ([`crate::storage::backup`]). Nodes that start on them found a new cluster.
 
+use super::data_file::{self, DataFile};
 use super::{Global, Output, exit};
 use crate::console::{print_error, report};
 use crate::kv::item::Summary;
 use crate::storage::identity::IDENTITY_NAME;
-use crate::storage::{Disk, OpenError, backup};
+use crate::storage::{Disk, Failure, OpenError, backup};
 use clap::Args;
 use serde_json::{Value, json};
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
+/// From this protocol version on, a restored cluster raises its revision by itself.
+const VERSION_WITH_RISING_REVISIONS: u16 = 3;
+
+/// An exit code and a message.
+type Refusal = (u8, String);
+
 /// Create the data directories of a new cluster from a backup
 #[derive(Args, Debug)]
 pub struct RestoreArgs {
-    /// A file written by `synod backup`
+    /// A file written by `synod backup`, or a pipe; - means standard input
     #[arg(value_name = "FILE")]
     backup: PathBuf,
     /// A directory to create, or an empty one; once for each node of the new cluster. The `lost+found` of a new volume
     /// may be in it
     #[arg(long = "data-dir", required = true, value_name = "DIR")]
     data_dirs: Vec<PathBuf>,
+    /// Give all changes in the new cluster revisions above N, and so all fencing tokens. Use the same N for every node
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(..=backup::MIN_REVISION_MAX))]
+    min_revision: Option<u64>,
 }
 
 /// Runs the command and returns the exit code.
@@ -40,11 +50,14 @@ pub fn run(global: &Global, args: &RestoreArgs) -> io::Result<u8> {
     match restore(args) {
         Ok(summary) => {
             report(words(global.output, &summary, &args.data_dirs).as_bytes());
+            if let Some(warning) = revision_warning(&summary, args.min_revision) {
+                print_error(&warning);
+            }
             Ok(exit::DONE)
         }
-        Err(error) => {
-            print_error(&error.to_string());
-            Ok(code(&error))
+        Err((code, message)) => {
+            print_error(&message);
+            Ok(code)
         }
     }
 }
@@ -95,14 +108,64 @@ fn names(directory: &Path) -> io::Result<Vec<String>> {
         .collect()
 }
 
-fn restore(args: &RestoreArgs) -> Result<Summary, OpenError> {
-    let path = args.backup.display().to_string();
-    let open = || File::open(&args.backup).map_err(|source| crate::storage::Failure::new("read", path.clone(), source));
-    let proven = backup::prove(open()?, &path)?;
+/// Opens the backup; returns it and its name.
+fn open(path: &Path) -> Result<(File, String), Refusal> {
+    if data_file::is_terminal(path) {
+        let message = "a backup is binary: name a file, or pipe one into `synod restore -`";
+        return Err((exit::USAGE, message.into()));
+    }
+    let input = DataFile::open(path).map_err(|message| (exit::NOT_DONE, message))?;
+    let name = input.name.clone();
+    if !input.is_backup() {
+        let message = input.foreign_format("synod restore - --data-dir DIR");
+        let message = message.unwrap_or_else(|| match (input.is_empty(), input.is_own()) {
+            (true, _) => format!("{name} is empty; check the command that wrote it"),
+            (_, true) => format!("{name} is a file of a data directory, not a backup; `synod backup` writes one"),
+            _ => format!("{name} is not a backup: it does not begin like a file that `synod backup` writes"),
+        });
+        return Err((exit::DAMAGED, message));
+    }
+    let file = input.into_file().map_err(|message| (exit::NOT_DONE, message))?;
+    Ok((file, name))
+}
+
+fn restore(args: &RestoreArgs) -> Result<Summary, Refusal> {
+    let (file, name) = open(&args.backup)?;
+    let reopen = || {
+        let file = file.try_clone();
+        file.map_err(|source| refusal(Failure::new("read", name.clone(), source).into()))
+    };
+    let min_revision = args.min_revision.unwrap_or(0);
+    let proven = backup::prove_with_min_revision(reopen()?, &name, min_revision).map_err(refusal)?;
     for directory in &args.data_dirs {
-        backup::begin_cluster(open()?, &path, &proven, &Disk::new(directory))?;
+        backup::begin_cluster(reopen()?, &name, &proven, &Disk::new(directory)).map_err(refusal)?;
     }
     Ok(proven.header.summary)
+}
+
+/// The next step that the error itself gives is for a node's directory, and does not fit a backup.
+fn refusal(error: OpenError) -> Refusal {
+    let next_step = match error {
+        OpenError::Damage(_) => "; restore another copy of it, or an older backup",
+        _ => "",
+    };
+    (code(&error), format!("{}{next_step}", error.finding()))
+}
+
+/// A warning if every restore of this backup begins at the same revision.
+fn revision_warning(backup: &Summary, min_revision: Option<u64>) -> Option<String> {
+    let start = backup.revision + backup::REVISION_GAP;
+    let cause = match min_revision {
+        _ if backup.version >= VERSION_WITH_RISING_REVISIONS => return None,
+        Some(min_revision) if min_revision >= start => return None,
+        Some(min_revision) => format!("--min-revision {min_revision} changes nothing"),
+        None => format!("this backup has protocol version {}", backup.version),
+    };
+    Some(format!(
+        "warning: {cause}: every restore of it begins at revision {start}. If its cluster was restored before, revisions \
+         and fencing tokens may repeat. To prevent that, restore all nodes with the same --min-revision N, above every \
+         revision used so far; the current Unix time in microseconds is a good N"
+    ))
 }
 
 /// A summary of the backup, as members of a JSON object.
@@ -147,6 +210,20 @@ fn words(output: Output, summary: &Summary, directories: &[PathBuf]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_restore_that_can_repeat_revisions_warns() {
+        let warns = |version, min_revision| {
+            let backup = Summary {
+                version,
+                revision: 7,
+                ..Summary::default()
+            };
+            revision_warning(&backup, min_revision).is_some_and(|warning| warning.contains("--min-revision N"))
+        };
+        assert!(warns(1, None) && warns(2, None) && warns(2, Some(1000)));
+        assert!(!warns(2, Some(1 << 40)) && !warns(3, None) && !warns(3, Some(1000)));
+    }
 
     #[test]
     fn a_new_volume_counts_as_empty_and_other_files_are_named() {

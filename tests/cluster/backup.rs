@@ -3,8 +3,9 @@
 use super::{Writers, verify};
 use crate::support::{self, RawClient, TestCluster, client, start_cluster};
 use serde_json::Value;
+use std::io::Write;
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 use synod::cluster::LocalCluster;
 use synod::kv::{Answer, Done, Op, SessionRef};
@@ -15,6 +16,18 @@ use synod::wire::{Code, Outcome, RequestOp, Served};
 fn synod(words: &[&str]) -> Output {
     let synod = Command::new(env!("CARGO_BIN_EXE_synod")).args(words).output();
     synod.expect("synod runs")
+}
+
+/// Runs `synod` with a pipe as its standard input.
+fn synod_reading(input: &[u8], words: &[&str]) -> Output {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
+    command.args(words).stdin(Stdio::piped());
+    let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
+    let mut child = child.expect("synod runs");
+    let mut pipe = child.stdin.take().expect("it is piped");
+    let _ = pipe.write_all(input); // a foreign file is refused before its end
+    drop(pipe);
+    child.wait_with_output().expect("synod ends")
 }
 
 fn text(path: &Path) -> &str {
@@ -113,6 +126,91 @@ fn a_backup_taken_under_load_starts_a_new_cluster() {
 
     damage_is_refused_by_name(place.path(), &second);
     check_restored_cluster((&first, &second), &shown, &old_id, session);
+}
+
+/// The bytes of a backup of protocol version 2.
+fn golden_backup() -> Vec<u8> {
+    let lines = include_str!("../golden/snapshot-2.hex").lines();
+    let hex: String = lines.filter_map(|line| line.split(' ').nth(1)).collect();
+    let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).expect("it is hex");
+    (0..hex.len()).step_by(2).map(byte).collect()
+}
+
+#[test]
+fn a_backup_comes_from_a_pipe_as_from_a_file() {
+    let place = tempfile::tempdir().expect("a temporary directory can be created");
+    let (bytes, file) = (golden_backup(), place.path().join("backup"));
+    std::fs::write(&file, &bytes).expect("it can be written");
+    let mut snapshots = Vec::new();
+    for (number, source) in [text(&file), "-", "/dev/stdin"].into_iter().enumerate() {
+        let directories = ["a", "b"].map(|name| place.path().join(format!("{name}{number}")));
+        let [a, b] = [text(&directories[0]), text(&directories[1])];
+        let (code, words) = refusal(&synod_reading(
+            &bytes,
+            &["restore", source, "--data-dir", a, "--data-dir", b],
+        ));
+        assert!(code == Some(0) && words.contains("--min-revision"), "{source}: {words}");
+        for directory in directories {
+            let mut files = std::fs::read_dir(directory).expect("it was created");
+            let snapshot = files.next().expect("it has a file").expect("it can be listed");
+            snapshots.push(std::fs::read(snapshot.path()).expect("it can be read"));
+        }
+        let inspected = synod_reading(&bytes, &["inspect", source]);
+        assert_eq!(refusal(&inspected), (Some(0), String::new()), "{source}");
+    }
+    assert!(snapshots.iter().all(|snapshot| *snapshot == snapshots[0]));
+}
+
+#[test]
+fn restore_and_inspect_tell_foreign_files_from_damaged_backups() {
+    let place = tempfile::tempdir().expect("a temporary directory can be created");
+    let (file, target) = (place.path().join("input"), place.path().join("target"));
+    let backup = golden_backup();
+    let bad_magic = [b"R", &backup[1..]].concat();
+    let cases: [(&[u8], &str, i32); 6] = [
+        (b"\x1f\x8b\x08\0\0\0\0\0\0\x03", "gzip -dc FILE | synod", 2),
+        (b"{\"key\":\"a\",\"value\":\"b\"}\n", "synod import", 2),
+        (b"\x89PNG\r\n\x1a\n\0\0", "a backup", 2),
+        (b"", "is empty", 2),
+        (&backup[..backup.len() - 40], "is damaged", 6),
+        (&bad_magic, "is damaged", 6),
+    ];
+    for (bytes, expected, code_of_inspect) in cases {
+        std::fs::write(&file, bytes).expect("it can be written");
+        for source in [text(&file), "-"] {
+            let restore = synod_reading(bytes, &["restore", source, "--data-dir", text(&target)]);
+            for (output, expected_code) in [
+                (restore, 6),
+                (synod_reading(bytes, &["inspect", source]), code_of_inspect),
+            ] {
+                let (code, words) = refusal(&output);
+                assert!(
+                    code == Some(expected_code) && words.contains(expected),
+                    "{code:?}: {words}"
+                );
+                assert_eq!(words.contains("damaged"), code_of_inspect == 6, "{words}");
+                assert!(!words.contains("vote") && !target.exists(), "{words}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_cluster_restored_with_a_minimum_revision_continues_above_it() {
+    const MIN_REVISION: u64 = 1_800_000_000_000_000;
+    let place = tempfile::tempdir().expect("a temporary directory can be created");
+    let directory = place.path().join("1");
+    let restore = |min_revision: u64| {
+        let flag = format!("--min-revision={min_revision}");
+        let words = ["restore", "-", "--data-dir", text(&directory), &flag];
+        refusal(&synod_reading(&golden_backup(), &words))
+    };
+    assert_eq!(restore(1 << 53).0, Some(2), "JSON numbers would lose precision");
+    assert_eq!(restore(MIN_REVISION), (Some(0), String::new()));
+    let mut cluster = support::launch_in(place, 1, &[]);
+    cluster.wait_for_leader();
+    let revision = client(&cluster.addresses(), Duration::from_secs(15)).put("new", "value");
+    assert!(revision.expect("writes are served") > MIN_REVISION);
 }
 
 fn damage_is_refused_by_name(place: &Path, backup: &Path) {

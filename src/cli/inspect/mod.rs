@@ -11,15 +11,19 @@ mod printer;
 mod show;
 mod text;
 
+use super::data_file::{self, DataFile};
 use super::{Global, exit};
 use crate::console::print_error;
 use crate::storage::inspect::{self, Ended, Kind, log::LogWalk};
+use crate::text::TextFault;
 use clap::Args;
 use printer::{InspectError, Printer};
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+/// Most bytes of hex on standard input, which is read into memory.
+const HEX_BYTES_MAX: u64 = 256 << 20;
 /// Suffixes of files that have no useful contents, with the reason.
 const LEFTOVERS: [(&str, &str); 3] = [
     (".spare", "room on the disk, kept for the next start"),
@@ -30,7 +34,8 @@ const LEFTOVERS: [(&str, &str); 3] = [
 /// Print the contents of data files, data directories, backups or hex: exit 0 if they are intact, 6 if they are damaged
 #[derive(Args, Debug)]
 pub struct InspectArgs {
-    /// Files (log segments, snapshots, IDENTITY) or data directories; `-`: hex on standard input
+    /// Files or pipes (backups, log segments, snapshots, IDENTITY), or data directories; `-`: such a file or hex on
+    /// standard input
     #[arg(required_unless_present = "hex", value_name = "FILE")]
     files: Vec<PathBuf>,
     /// Bytes in hex: a frame, a record, a body, or the contents of a file. Spaces are ignored, and so is the rest of a
@@ -66,21 +71,43 @@ pub fn run(global: &Global, args: &InspectArgs) -> io::Result<u8> {
 }
 
 fn show_path(path: &Path, printer: &mut Printer) -> Result<(), InspectError> {
-    if path.as_os_str() == "-" {
-        let hex = crate::text::read(path, u64::MAX).map_err(|error| InspectError::Unknown(error.to_string()))?;
-        return hex::show_hex(&hex, printer);
-    }
-    let failed = |error| InspectError::Unknown(format!("{}: {error}", path.display()));
-    if fs::metadata(path).map_err(failed)?.is_dir() {
+    if !data_file::is_stdin(path) && path.is_dir() {
         return show_directory(path, printer);
     }
-    let (file, kind, name) = open(path)?;
-    let Some(kind) = kind else {
-        return Err(InspectError::Unknown(format!(
-            "{name}: neither a log segment nor a snapshot nor an IDENTITY"
-        )));
+    let input = DataFile::open(path).map_err(InspectError::Unknown)?;
+    let name = input.name.clone();
+    if let Some(message) = input.foreign_format("synod inspect -") {
+        return Err(InspectError::Unknown(message));
+    }
+    let unknown = InspectError::Unknown(match input.is_empty() {
+        true => format!("{name} is empty"),
+        false => format!("{name} is not a backup, a snapshot, a log segment or an IDENTITY file"),
+    });
+    if !input.is_own() {
+        if data_file::is_stdin(path) && !input.is_empty() {
+            return hex::show_hex(&read_text(input)?, printer);
+        }
+        // A regular file with a damaged beginning may still be recognised by its name.
+        if !input.is_seekable() {
+            return Err(unknown);
+        }
+    }
+    let damaged_backup = input.is_backup().then_some(Kind::Snapshot);
+    let file = input.into_file().map_err(InspectError::Unknown)?;
+    let kind = Kind::of(&file, &name).map_err(|failure| InspectError::Ended(failure.into()))?;
+    show_file(&file, &name, kind.or(damaged_backup).ok_or(unknown)?, printer)
+}
+
+fn read_text(input: DataFile) -> Result<String, InspectError> {
+    let (name, mut bytes) = (input.name.clone(), Vec::new());
+    let text = match input.into_reader().take(HEX_BYTES_MAX + 1).read_to_end(&mut bytes) {
+        Err(error) => Err(TextFault::Io(error)),
+        Ok(length) if length as u64 > HEX_BYTES_MAX => Err(TextFault::TooLong {
+            bytes_max: HEX_BYTES_MAX,
+        }),
+        Ok(_) => crate::text::decode(bytes),
     };
-    show_file(&file, &name, kind, printer)
+    text.map_err(|cause| InspectError::Unknown(format!("{name} is neither a backup nor hex: {cause}")))
 }
 
 /// Opens a file read-only and determines its kind.

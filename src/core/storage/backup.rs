@@ -7,7 +7,8 @@
 //! * `restore-keeps-keys`: The keys of a restored snapshot are those of the backup, with their revisions and remaining
 //!   times to live. Log time and slot continue from there. All nodes restored from one backup have the same bytes.
 //! * `restore-raises-revision`: The store's revision is far above that of the backup, which the old cluster may have
-//!   passed since. So nothing that the old cluster numbered looks newer than a change in the new one.
+//!   passed since. So nothing that the old cluster numbered looks newer than a change in the new one. The
+//!   operator can set a higher minimum.
 //! * `restore-drops-sessions`: It contains no session and no record of a client. A late request from a client of the old
 //!   cluster is refused, because it names another cluster or a session that does not exist, and never runs.
 //!
@@ -29,6 +30,10 @@ const SYNC_BYTES: u64 = 8 << 20;
 /// old cluster could run for another hour before it reaches it.
 pub const REVISION_GAP: u64 = 1 << 32;
 
+/// The highest minimum revision of a restore. Revisions stay below 2^53 for 7 trillion more changes, so that programs
+/// which read JSON numbers as doubles compare them correctly.
+pub const MIN_REVISION_MAX: u64 = 9_000_000_000_000_000;
+
 /// A backup that was read to its end and verified.
 #[derive(Clone, Debug)]
 pub struct Proven {
@@ -44,9 +49,17 @@ pub struct Proven {
 /// # Errors
 /// [`OpenError::Damage`], [`OpenError::NewerFormat`], [`OpenError::Failed`].
 pub fn prove<F: File>(file: F, path: &str) -> Result<Proven, OpenError> {
+    prove_with_min_revision(file, path, 0)
+}
+
+/// Like [`prove`], for a new cluster whose changes all have revisions above `min_revision`.
+///
+/// # Errors
+/// As [`prove`].
+pub fn prove_with_min_revision<F: File>(file: F, path: &str, min_revision: u64) -> Result<Proven, OpenError> {
     let mut reader = SnapshotReader::over(file, path)?;
     let header = reader.header().clone();
-    let restored = restored(header.summary).ok_or_else(|| {
+    let restored = restored(header.summary, min_revision).ok_or_else(|| {
         let what = format!("its revision {} leaves none for a new cluster", header.summary.revision);
         reader.damage(0, what)
     })?;
@@ -75,9 +88,9 @@ pub fn prove<F: File>(file: F, path: &str) -> Result<Proven, OpenError> {
 }
 
 /// The position of the new cluster in the log (`restore-raises-revision`). `None`: the revision would be too high. The
-/// digest depends on the revision, so that nodes found no cluster with a node that an older build restored.
-fn restored(backup: Summary) -> Option<Summary> {
-    let revision = backup.revision + REVISION_GAP;
+/// digest depends on the revision, so that nodes that were restored to different revisions found no cluster.
+fn restored(backup: Summary, min_revision: u64) -> Option<Summary> {
+    let revision = (backup.revision + REVISION_GAP).max(min_revision);
     let mut digest = Digest::resume(backup.digest);
     digest.word(revision);
     (revision <= COUNT_MAX).then_some(Summary {
@@ -200,6 +213,24 @@ mod tests {
         restore(&disk, slot, &again).unwrap();
         let bytes = |disk: &SimDisk| disk.contents(&snapshot_name(slot));
         assert_eq!(bytes(&target), bytes(&again), "every node begins with the same bytes");
+    }
+
+    #[test]
+    fn a_minimum_revision_only_raises_and_is_part_of_the_base() {
+        let (disk, mut state) = (SimDisk::new(1), state_of_version_2(40, 100));
+        let slot = write(&disk, &mut state);
+        let restored_with = |min_revision| {
+            let (open, target) = (|| disk.open(&snapshot_name(slot)).unwrap(), SimDisk::new(2));
+            let proven = prove_with_min_revision(open(), "out.snap", min_revision).unwrap();
+            begin_cluster(open(), "out.snap", &proven, &target).unwrap();
+            let loading = Loading::begin(&target, &snapshot_name(slot), State::new()).unwrap();
+            let (_, restored) = loading.finish().unwrap();
+            (restored.revision(), restored.digest())
+        };
+        let (plain, raised) = (restored_with(0), restored_with(MIN_REVISION_MAX));
+        assert_eq!(restored_with(5), plain);
+        assert_eq!(raised.0, MIN_REVISION_MAX);
+        assert_ne!(raised.1, plain.1, "nodes with different revisions found no cluster");
     }
 
     #[test]
