@@ -11,6 +11,8 @@
 #[cfg(feature = "server")]
 pub mod cli;
 
+#[cfg(feature = "server")]
+use synod_core::platform;
 #[cfg(feature = "tls")]
 pub use synod_core::tls;
 #[cfg(feature = "server")]

@@ -16,6 +16,7 @@
 //! * [`certs`]: makes the certificates of a cluster.
 //! * [`access`]: users, their secrets and rights. No I/O.
 //! * [`command`]: the definitions of commands, shared by command line, debug port and scripts.
+//! * [`platform`]: everything that differs between operating systems.
 //!
 //! Small helpers: [`ids`] has the number types that `paxos` and `kv` share, [`console`] writes the output of commands,
 //! [`environment`] reads variables as values of flags, [`process`] measures this process, [`text`] decodes text files,
@@ -41,6 +42,7 @@ pub mod machine;
 #[cfg(feature = "server")]
 pub mod node;
 pub mod paxos;
+pub mod platform;
 #[cfg(feature = "server")]
 pub mod process;
 #[cfg(feature = "server")]

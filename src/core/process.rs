@@ -2,6 +2,7 @@
 //!
 //! Benchmarks read them on both sides: a node reports them in STATUS, and the load generator reads its own.
 
+pub use crate::platform::resident_bytes;
 use rustix::time::{ClockId, clock_gettime};
 use std::time::Duration;
 
@@ -11,14 +12,6 @@ pub fn cpu_time() -> Duration {
     let spent = clock_gettime(ClockId::ProcessCPUTime);
     let whole = u64::try_from(spent.tv_sec).unwrap_or(0);
     Duration::from_secs(whole) + Duration::from_nanos(u64::try_from(spent.tv_nsec).unwrap_or(0))
-}
-
-/// Resident memory, bytes; `None` where the system has no `/proc`.
-pub fn resident_bytes() -> Option<u64> {
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-    let kib: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
-    Some(kib * 1024)
 }
 
 #[cfg(test)]

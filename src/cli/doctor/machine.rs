@@ -172,9 +172,8 @@ fn clock() -> Finding {
             "set it, and keep it right with NTP: certificates would be refused",
         );
     }
-    let source = fs::read_to_string("/sys/devices/system/clocksource/clocksource0/current_clocksource");
-    match source.as_deref().map(str::trim_ascii_end) {
-        Ok(source) if !FAST_CLOCKS.contains(&source) => Finding::hint(
+    match crate::platform::clock_source() {
+        Some(source) if !FAST_CLOCKS.contains(&source.as_str()) => Finding::hint(
             "clock",
             format!("the system reads the time from {source}, which is slow"),
             "if the machine is sound, boot it with clocksource=tsc",

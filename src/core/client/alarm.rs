@@ -5,6 +5,7 @@
 //! On Linux, a timer descriptor ends the last milliseconds of a wait, and wakes the poll like a socket does. Elsewhere
 //! the timeout of the poll is used.
 
+use crate::platform::Timer;
 use mio::{Registry, Token};
 use std::io;
 use std::time::Duration;
@@ -15,31 +16,13 @@ const FINE_BELOW: Duration = Duration::from_millis(5);
 /// The timer of one poll.
 #[derive(Debug)]
 pub(super) struct Alarm {
-    #[cfg(target_os = "linux")]
-    timer: std::os::fd::OwnedFd,
+    timer: Timer,
 }
 
 impl Alarm {
     /// Creates a timer that wakes the poll of `registry` with `token`.
-    #[cfg(target_os = "linux")]
     pub(super) fn new(registry: &Registry, token: Token) -> io::Result<Alarm> {
-        use rustix::time::{TimerfdClockId, TimerfdFlags, timerfd_create};
-        use std::os::fd::AsRawFd;
-        let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
-        let timer = timerfd_create(TimerfdClockId::Monotonic, flags)?;
-        // Edge-triggered: each expiry is a separate event, and nobody has to read the descriptor.
-        registry.register(
-            &mut mio::unix::SourceFd(&timer.as_raw_fd()),
-            token,
-            mio::Interest::READABLE,
-        )?;
-        Ok(Alarm { timer })
-    }
-
-    /// There is no timer, so the timeout of the poll is used.
-    #[cfg(not(target_os = "linux"))]
-    pub(super) fn new(_: &Registry, _: Token) -> io::Result<Alarm> {
-        Ok(Alarm {})
+        Timer::new(registry, token).map(|timer| Alarm { timer })
     }
 
     /// The timeout for a poll that must wake in `wait` or earlier.
@@ -47,29 +30,10 @@ impl Alarm {
         if wait >= FINE_BELOW {
             return Some(wait - Duration::from_millis(1));
         }
-        if wait.is_zero() || self.set(wait).is_err() {
+        if wait.is_zero() || self.timer.set(wait).is_err() {
             return Some(wait);
         }
         None
-    }
-
-    #[cfg(target_os = "linux")]
-    fn set(&self, wait: Duration) -> io::Result<()> {
-        use rustix::time::{Itimerspec, TimerfdTimerFlags, Timespec, timerfd_settime};
-        let once = Itimerspec {
-            it_interval: Timespec { tv_sec: 0, tv_nsec: 0 },
-            it_value: Timespec {
-                tv_sec: 0,
-                tv_nsec: wait.subsec_nanos().into(),
-            },
-        };
-        timerfd_settime(&self.timer, TimerfdTimerFlags::empty(), &once)?;
-        Ok(())
-    }
-
-    #[cfg(not(target_os = "linux"))]
-    fn set(&self, _: Duration) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
     }
 }
 

@@ -5,6 +5,7 @@
 //!
 //! Not here: the signals of a node (`node::signals`).
 
+use crate::platform::is_signal_ignored;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 use signal_hook::{flag, low_level};
@@ -77,23 +78,10 @@ pub fn clean_up_with(clean_up: impl FnOnce() + Send + 'static) -> io::Result<()>
 /// # Errors
 /// The system refuses a handler or the thread.
 pub fn on_each(signals: &[i32], on_signal: impl FnMut(i32) + Send + 'static) -> io::Result<()> {
-    let mut received = Signals::new(signals.iter().filter(|signal| !is_ignored(**signal)))?;
+    let mut received = Signals::new(signals.iter().filter(|signal| !is_signal_ignored(**signal)))?;
     let wait = move || received.forever().for_each(on_signal);
     thread::Builder::new().name("signals".into()).spawn(wait)?;
     Ok(())
-}
-
-/// Whether this process was started with a signal ignored. False on systems without `/proc`.
-pub fn is_ignored(signal: i32) -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    is_in_mask(&status, signal)
-}
-
-/// Whether the line `SigIgn` of `/proc/PID/status` contains a signal.
-fn is_in_mask(status: &str, signal: i32) -> bool {
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
-    mask.is_some_and(|mask| mask >> (signal - 1) & 1 == 1)
 }
 
 /// Ends the process by the signal that was received. Returns if there was none.
@@ -102,19 +90,5 @@ pub fn die() {
     if signal != 0 {
         // This fails only for an unknown signal number.
         let _ = low_level::emulate_default_handler(signal);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use signal_hook::consts::SIGHUP;
-
-    #[test]
-    fn an_ignored_signal_is_found_in_the_mask_of_the_process() {
-        let status = |mask| format!("Name:\tsynodd\nSigBlk:\tffffffffffffffff\nSigIgn:\t{mask}\nSigCgt:\t0\n");
-        assert!(is_in_mask(&status("0000000000001001"), SIGHUP));
-        assert!(!is_in_mask(&status("0000000000001000"), SIGHUP));
-        assert!(!is_in_mask("", SIGHUP));
     }
 }

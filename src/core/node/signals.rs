@@ -1,7 +1,7 @@
 //! Requests from outside: SIGTERM, SIGINT and the end of the launcher's pipe end the process; SIGHUP makes it read its
 //! files again, or ends it if it has none to read. Each is a source of the event loop's poll, so no thread is needed.
 
-use crate::console::signals::is_ignored;
+use crate::platform;
 use mio::net::UnixStream;
 use mio::unix::SourceFd;
 use mio::{Interest, Registry, Token};
@@ -59,7 +59,7 @@ impl Signals {
             pipe::register(SIGHUP, far.try_clone()?)?;
         }
         // `nohup` starts a process with SIGHUP ignored, and it must not end the process then.
-        let hangup = (!reloads && !is_ignored(SIGHUP)).then_some(SIGHUP);
+        let hangup = (!reloads && !platform::is_signal_ignored(SIGHUP)).then_some(SIGHUP);
         for signal in [SIGTERM, SIGINT].into_iter().chain(hangup) {
             flag::register_conditional_shutdown(signal, EXIT_DURING_START, Arc::clone(&is_starting))?;
             // The order matters: the first signal must find the flag unset, and sets it for the second.
@@ -106,8 +106,7 @@ impl Signals {
 /// # Errors
 /// Standard input cannot be polled, for example because it is a file or `/dev/null`.
 pub fn watch_parent(registry: &Registry, token: Token) -> io::Result<()> {
-    #[cfg(any(target_os = "linux", target_os = "android"))]
-    rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::CONT))?;
+    platform::continue_when_parent_dies()?;
     let stdin = io::stdin().as_raw_fd();
     registry.register(&mut SourceFd(&stdin), token, Interest::READABLE)
 }

@@ -1,6 +1,7 @@
 //! Socket options of the node.
 
 use super::limits::{KEEPALIVE_AFTER, KEEPALIVE_EVERY, KEEPALIVE_PROBES, UNACKNOWLEDGED_TIMEOUT, UNSENT_BYTES_MAX};
+use crate::platform;
 use mio::net::{TcpListener, TcpStream};
 use socket2::{SockRef, TcpKeepalive};
 use std::io;
@@ -31,18 +32,9 @@ pub fn set_options(stream: &TcpStream) {
 
 /// As [`set_options`], for a connection on the binary port. A program that stops reading is disconnected; a person who
 /// follows `tail -f` on the debug port may read slowly.
-#[cfg(any(target_os = "linux", target_os = "android"))]
 pub fn set_options_of_program(stream: &TcpStream) {
     set_options(stream);
-    let socket = SockRef::from(stream);
-    let _ = socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED_TIMEOUT));
     // The socket becomes writable after the other side has read a little. This distinguishes a slow reader from one
     // that hangs.
-    let _ = socket.set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
-}
-
-/// As [`set_options`], for a connection on the binary port.
-#[cfg(not(any(target_os = "linux", target_os = "android")))]
-pub fn set_options_of_program(stream: &TcpStream) {
-    set_options(stream);
+    let _ = platform::limit_unsent_data(&SockRef::from(stream), UNACKNOWLEDGED_TIMEOUT, UNSENT_BYTES_MAX);
 }

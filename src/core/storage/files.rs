@@ -15,7 +15,6 @@
 use std::fmt;
 use std::fs;
 use std::io::{self, IoSlice, Write};
-use std::num::NonZeroU64;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -369,7 +368,7 @@ impl File for fs::File {
 
     fn forget_cached(&self, offset: u64, length: u64) {
         // On a system that cannot do so, the scrub reads from memory and finds less damage. Nothing else depends on it.
-        if let Err(error) = rustix::fs::fadvise(self, offset, NonZeroU64::new(length), rustix::fs::Advice::DontNeed) {
+        if let Err(error) = crate::platform::drop_cached_pages(self, offset, length) {
             log::debug!("a file stays in the page cache: {error}");
         }
     }
@@ -412,10 +411,7 @@ fn warn_if_volatile(directory: &Path) {
 
 /// Whether the file system of this directory loses synced data: its name, and the moment at which it does.
 pub fn volatile_file_system(directory: &Path) -> Option<(&'static str, &'static str)> {
-    #[cfg(any(target_os = "linux", target_os = "android"))]
-    return volatile(rustix::fs::statfs(directory).ok()?.f_type as u32);
-    #[cfg(not(any(target_os = "linux", target_os = "android")))]
-    return None;
+    volatile(crate::platform::file_system_magic(directory)?)
 }
 
 /// Name of a volatile file system, by its magic number, and the moment at which it loses its files.

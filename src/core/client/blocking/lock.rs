@@ -7,10 +7,10 @@ use crate::client::lock::{TTL_DEFAULT, TTL_MIN, key_of};
 use crate::client::{Cause, End, Failure};
 use crate::kv::txn::TTL_MS_MAX;
 use crate::kv::{Condition, Range};
+use crate::platform;
 use crate::time::Time;
 use crate::wire::{Code, RequestOp};
 use bytes::Bytes;
-use rustix::time::{ClockId, clock_gettime};
 use std::io;
 use std::ops::Deref;
 use std::process;
@@ -313,11 +313,5 @@ impl Drop for Lock {
 
 /// The clock of locks. It also counts while the machine is suspended, as the clocks of the others do.
 fn now() -> Time {
-    #[cfg(target_os = "linux")]
-    const CLOCK: ClockId = ClockId::Boottime;
-    #[cfg(not(target_os = "linux"))]
-    const CLOCK: ClockId = ClockId::Monotonic;
-    let now = clock_gettime(CLOCK);
-    let whole = Duration::from_secs(u64::try_from(now.tv_sec).unwrap_or(0));
-    Time::ZERO + whole + Duration::from_nanos(u64::try_from(now.tv_nsec).unwrap_or(0))
+    Time::ZERO + platform::boottime()
 }

@@ -390,11 +390,7 @@ fn is_of_one_connection(error: &io::Error) -> bool {
         Errno::TIMEDOUT,
     ];
     let code = error.raw_os_error();
-    #[cfg(any(target_os = "linux", target_os = "android"))]
-    if code == Some(Errno::NONET.raw_os_error()) {
-        return true;
-    }
-    OF_ONE_CONNECTION.iter().any(|errno| code == Some(errno.raw_os_error()))
+    crate::platform::is_off_network(error) || OF_ONE_CONNECTION.iter().any(|errno| code == Some(errno.raw_os_error()))
 }
 
 #[cfg(test)]

@@ -71,9 +71,7 @@ impl Environment for Server {
     }
 
     fn boottime(&mut self) -> Boottime {
-        let now = clock_gettime(ClockId::Boottime);
-        let (seconds, nanos) = (now.tv_sec.unsigned_abs(), now.tv_nsec.unsigned_abs());
-        Boottime(seconds.saturating_mul(1_000_000_000).saturating_add(nanos))
+        Boottime(u64::try_from(crate::platform::boottime().as_nanos()).unwrap_or(u64::MAX))
     }
 
     fn unix_ms(&mut self) -> u64 {

@@ -1,0 +1,188 @@
+//! The calls of Linux.
+
+use super::Process;
+use mio::unix::SourceFd;
+use mio::{Interest, Registry, Token};
+use rustix::io::Errno;
+use rustix::process::{Pid, Signal, getpid, set_child_subreaper, set_parent_process_death_signal};
+use rustix::time::{
+    ClockId, Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime,
+};
+use std::num::NonZeroU64;
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use std::{fs, io};
+
+pub(super) const BOOTTIME: ClockId = ClockId::Boottime;
+
+/// A timer that wakes a poll with a precision of microseconds.
+#[derive(Debug)]
+pub struct Timer(OwnedFd);
+
+impl Timer {
+    /// Creates a timer that wakes the poll of `registry` with `token`.
+    pub fn new(registry: &Registry, token: Token) -> io::Result<Timer> {
+        let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
+        let timer = timerfd_create(TimerfdClockId::Monotonic, flags)?;
+        // Edge-triggered: each expiry is a separate event, and nobody has to read the descriptor.
+        registry.register(&mut SourceFd(&timer.as_raw_fd()), token, Interest::READABLE)?;
+        Ok(Timer(timer))
+    }
+
+    /// Wakes the poll once, after `wait`, which is not zero.
+    pub fn set(&self, wait: Duration) -> io::Result<()> {
+        let once = Itimerspec {
+            it_interval: Timespec { tv_sec: 0, tv_nsec: 0 },
+            it_value: wait.try_into().map_err(io::Error::other)?,
+        };
+        timerfd_settime(&self.0, TimerfdTimerFlags::empty(), &once)?;
+        Ok(())
+    }
+}
+
+/// The kernel's name for the hardware from which it reads the time, such as `tsc`.
+pub fn clock_source() -> Option<String> {
+    let source = fs::read_to_string("/sys/devices/system/clocksource/clocksource0/current_clocksource").ok()?;
+    Some(source.trim_ascii_end().into())
+}
+
+/// Drops a part of a file from the page cache. Unsynced pages stay, and the kernel begins to write them.
+pub fn drop_cached_pages(file: &fs::File, offset: u64, length: u64) -> io::Result<()> {
+    rustix::fs::fadvise(file, offset, NonZeroU64::new(length), rustix::fs::Advice::DontNeed)?;
+    Ok(())
+}
+
+/// The magic number of the file system that holds `path`, as in `statfs(2)`.
+pub fn file_system_magic(path: &Path) -> Option<u32> {
+    Some(rustix::fs::statfs(path).ok()?.f_type as u32)
+}
+
+/// Closes a connection whose data stays unacknowledged for `timeout`, and makes it writable only while less than
+/// `unsent_bytes_max` wait to be sent.
+#[cfg(feature = "server")]
+pub fn limit_unsent_data(socket: &socket2::Socket, timeout: Duration, unsent_bytes_max: u32) -> io::Result<()> {
+    let timed = socket.set_tcp_user_timeout(Some(timeout));
+    socket.set_tcp_notsent_lowat(unsent_bytes_max).and(timed)
+}
+
+/// Whether this is `ENONET`, with which `accept` reports the failure of one new connection.
+pub fn is_off_network(error: &io::Error) -> bool {
+    error.raw_os_error() == Some(Errno::NONET.raw_os_error())
+}
+
+/// Resident memory of this process, bytes.
+pub fn resident_bytes() -> Option<u64> {
+    let kib: u64 = own_status("VmRSS:")?.strip_suffix("kB")?.trim().parse().ok()?;
+    Some(kib * 1024)
+}
+
+/// Whether this process ignores a signal, as it does SIGHUP under `nohup`.
+pub fn is_signal_ignored(signal: i32) -> bool {
+    let process = fs::read("/proc/self/stat").ok().and_then(|stat| parse_stat(&stat));
+    process.is_some_and(|process| process.ignores(signal))
+}
+
+/// Whether a signal with this `si_code` came from the kernel, as Ctrl-C does, and not from `kill`. `None`: unknown.
+pub fn is_signal_from_kernel(si_code: i32) -> Option<bool> {
+    const SI_KERNEL: i32 = 0x80;
+    Some(si_code == SI_KERNEL)
+}
+
+/// Asks for SIGCONT when the thread that started this process ends.
+pub fn continue_when_parent_dies() -> io::Result<()> {
+    Ok(set_parent_process_death_signal(Some(Signal::CONT))?)
+}
+
+/// Whether descendants that lose their parent become children of this process, instead of `init`.
+pub fn adopt_orphans(is_on: bool) -> io::Result<()> {
+    Ok(set_child_subreaper(is_on.then(getpid))?)
+}
+
+/// Sets the name that `ps`, `pkill` and `killall` see: at most 15 bytes.
+pub fn set_process_name(name: &str) -> io::Result<()> {
+    fs::write("/proc/self/comm", name)
+}
+
+/// A path that starts the program of this process again, even after an upgrade has replaced its file.
+pub fn own_program() -> io::Result<PathBuf> {
+    let link = Path::new("/proc/self/exe");
+    match link.exists() {
+        true => Ok(link.into()),
+        false => std::env::args_os()
+            .next()
+            .map(PathBuf::from)
+            .ok_or_else(|| Errno::NOENT.into()),
+    }
+}
+
+/// The process with this id, which may be a zombie.
+pub fn process(pid: Pid) -> Option<Process> {
+    parse_stat(&fs::read(format!("/proc/{}/stat", pid.as_raw_nonzero())).ok()?)
+}
+
+/// All processes, zombies included. They are read one by one, so those that start or change their parent meanwhile may
+/// be missing or out of date. `None`: `/proc` is not mounted, or shows another PID namespace.
+pub fn processes() -> Option<Vec<Process>> {
+    let pid_of = |name: &Path| Pid::from_raw(name.to_str()?.parse::<i32>().ok()?.max(0));
+    if pid_of(&fs::read_link("/proc/self").ok()?) != Some(getpid()) {
+        return None;
+    }
+    let entries = fs::read_dir("/proc").ok()?.flatten();
+    let pids = entries.filter_map(|entry| pid_of(entry.file_name().as_ref()));
+    Some(pids.filter_map(process).collect())
+}
+
+/// The value of a line of `/proc/self/status`.
+fn own_status(label: &str) -> Option<String> {
+    let status = fs::read_to_string("/proc/self/status").ok()?;
+    Some(status.lines().find_map(|line| line.strip_prefix(label))?.trim().into())
+}
+
+/// Parses `/proc/PID/stat`. The second field is a name in parentheses, which may contain any bytes.
+fn parse_stat(stat: &[u8]) -> Option<Process> {
+    let stat = String::from_utf8_lossy(stat);
+    let (pid, rest) = (stat.split_once(' ')?.0, stat.rsplit_once(") ")?.1);
+    let fields: Vec<&str> = rest.split(' ').collect();
+    // The numbers are those of `proc(5)`.
+    let field = |number: usize| fields.get(number - 3).copied();
+    let id = |text: &str| Pid::from_raw(text.parse::<i32>().ok()?.max(0));
+    Some(Process {
+        pid: id(pid)?,
+        parent: id(field(4)?),
+        group: id(field(5)?),
+        session: id(field(6)?),
+        started_ticks: field(22)?.parse().ok()?,
+        ignored_signals: field(33)?.parse().ok()?,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_name_of_a_process_cannot_forge_its_fields() {
+        let rest = b"S 7 8 0 0 -1 4194304 1 0 0 0 0 0 0 0 20 0 1 0 4711 1 1 1 1 1 1 0 0 0 0 4097 0 0 0 0 17 0\n";
+        let process = parse_stat(&[b"42 (a) S 1 1 \xff\n) ", &rest[..]].concat()).unwrap();
+        let expected = Process {
+            pid: Pid::from_raw(42).unwrap(),
+            parent: Pid::from_raw(7),
+            group: Pid::from_raw(8),
+            session: None,
+            started_ticks: 4711,
+            ignored_signals: 0x1001,
+        };
+        assert_eq!(process, expected);
+        assert!(process.ignores(Signal::HUP.as_raw()) && !process.ignores(Signal::INT.as_raw()));
+        assert_eq!(parse_stat(b"42 (a) S 7"), None);
+    }
+
+    #[test]
+    fn this_process_is_in_the_table_and_ignores_sigpipe() {
+        let own = processes().unwrap().into_iter().find(|process| process.pid == getpid());
+        assert_eq!(own.unwrap().parent, rustix::process::getppid());
+        assert!(is_signal_ignored(Signal::PIPE.as_raw()), "every Rust program does");
+        assert!(!is_signal_ignored(Signal::KILL.as_raw()));
+    }
+}
