@@ -9,6 +9,7 @@
 #   make test-clients [REDIS_SERVER=redis-server] [REDIS_CLI=redis-cli]   random commands get the replies of a real Redis; its clients work with TLS, and while nodes are killed
 #   make test-page [CHROMIUM=chromium]  the page of the debug port in a real browser
 #   make lint                           rustfmt, clippy and docs, warnings as errors
+#   make check-macos                    type-check both programs for macOS; needs the Rust target aarch64-apple-darwin
 #   make build                          target/release/synodd and target/release/synod: quick to build
 #   make install [PREFIX=/usr/local] [DESTDIR=dir]   both with every optimisation (minutes), manual pages, completions, a systemd unit, a dashboard
 #   make run-workload [WORKLOAD=...]    a workload script against the cluster of run-cluster
@@ -66,7 +67,7 @@ REDIS_BENCHMARK ?= redis-benchmark
 CLIENTS = $(CURDIR)/target/clients
 
 .DEFAULT_GOAL := help
-.PHONY: help build install run-cluster run-workload bench bench-full bench-targets bench-plot bench-failover bench-memory bench-overload bench-scale bench-disk bench-scan bench-one-put bench-micro bench-limits torture test test-upgrade test-reconnect test-promtool test-prometheus test-page test-clients soak soak-memory sim lessons lessons-page model fuzz lint scripts clean-data clean bench-watch bench-expiry bench-tls bench-release bench-page bench-redis
+.PHONY: help build install run-cluster run-workload bench bench-full bench-targets bench-plot bench-failover bench-memory bench-overload bench-scale bench-disk bench-scan bench-one-put bench-micro bench-limits torture test test-upgrade test-reconnect test-promtool test-prometheus test-page test-clients soak soak-memory sim lessons lessons-page model fuzz lint check-macos scripts clean-data clean bench-watch bench-expiry bench-tls bench-release bench-page bench-redis
 
 help:
 	@sed -n 's/^#   //p' Makefile
@@ -80,15 +81,15 @@ install:
 
 # The programs in BUILT, and what they write themselves.
 install-files:
-	install -D -t $(TO)/bin $(BUILT)/synodd $(BUILT)/synod
-	install -d $(TO)/share/bash-completion/completions $(TO)/share/zsh/site-functions \
+	install -d $(TO)/bin $(TO)/share/synod $(TO)/share/bash-completion/completions $(TO)/share/zsh/site-functions \
 		$(TO)/share/fish/vendor_completions.d $(TO)/lib/systemd/system
+	install $(BUILT)/synodd $(BUILT)/synod $(TO)/bin
 	$(BUILT)/synod completions bash >$(TO)/share/bash-completion/completions/synod
 	$(BUILT)/synod completions zsh >$(TO)/share/zsh/site-functions/_synod
 	$(BUILT)/synod completions fish >$(TO)/share/fish/vendor_completions.d/synod.fish
 	$(BUILT)/synod man --dir $(TO)/share/man/man1
 	sed 's|/usr/local/bin/|$(PREFIX)/bin/|' dist/synodd@.service >$(TO)/lib/systemd/system/synodd@.service
-	install -D -m 644 -t $(TO)/share/synod dist/grafana-dashboard.json
+	install -m 644 dist/grafana-dashboard.json $(TO)/share/synod
 
 run-cluster: build
 	@$(SYNOD) cluster --nodes $(NODES) --base-port $(PORT) $(if $(TLS),--tls)
@@ -218,6 +219,11 @@ lint:
 	$(CARGO) clippy --locked --all-targets -- -D warnings
 	$(CARGO) clippy --locked -p synod --no-default-features --lib --examples -- -D warnings
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --no-deps --document-private-items
+
+# Nothing is linked, so `true` can stand in for the C tools that the build script of `ring` calls.
+check-macos:
+	CC_aarch64_apple_darwin=true CXX_aarch64_apple_darwin=true AR_aarch64_apple_darwin=true \
+		$(CARGO) check --locked --target aarch64-apple-darwin
 
 scripts:
 	RECORD=1 $(CARGO) test --locked --test all scripts::
