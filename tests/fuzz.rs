@@ -12,8 +12,10 @@
 //!   histories, HTTP requests.
 //! * [`client`]: the state machine of the client. [`redis`]: a connection of a client of Redis, and [`resp`] its parsers.
 //!   [`node`]: a real node, with fuzzed clients, peers and debug connections.
+//! * [`boundaries`]: the limits of every numeric argument. [`store`]: the cluster in memory behind it and [`redis`].
 //! * [`driver`], [`mutate`]: the fuzzer.
 
+mod boundaries;
 mod client;
 mod disk;
 mod driver;
@@ -21,5 +23,6 @@ mod mutate;
 mod node;
 mod redis;
 mod resp;
+mod store;
 mod text;
 mod wire;

@@ -1,23 +1,11 @@
 //! Arbitrary bytes on a connection that speaks the protocol of Redis, with a store behind it.
 
 use super::driver::{Target, fuzz};
+use super::store::{Store, UNIX_MS};
 use bytes::BytesMut;
 use synod::access::{Identity, Users};
-use synod::kv::{Answer, Applied, Command, Done, EntryContent, State, Writer};
-use synod::paxos::LogTime;
 use synod::redis::session::{Context, Facts, Node, Session, Shared};
 use synod::time::Time;
-use synod::wire::{Outcome, RequestOp, Served};
-
-const UNIX_MS: u64 = 1_700_000_000_000;
-const NOW: LogTime = LogTime(1_000);
-
-/// A cluster with one client.
-#[derive(Default)]
-struct Store {
-    state: State,
-    writes: u64,
-}
 
 impl Node for Store {
     fn unix_us(&self) -> u64 {
@@ -41,53 +29,8 @@ impl Node for Store {
     }
 }
 
-impl Store {
-    fn serve(&mut self, op: RequestOp) -> Outcome {
-        if let Err((code, detail)) = op.check() {
-            return Outcome::NotDone {
-                code,
-                retry_after_ms: 0,
-                detail,
-            };
-        }
-        let answer = match op {
-            RequestOp::Get { key } => self.state.get(&key).map_or(Answer::NotFound, Answer::Found),
-            RequestOp::Query(query) => Answer::Page(Box::new(self.state.query(&query, NOW))),
-            RequestOp::Write(op) => return self.write(op),
-            other => panic!("{other:?}"),
-        };
-        let (slot, revision) = (self.state.applied(), self.state.revision());
-        Outcome::Done(Served::Done(Done { slot, revision, answer }))
-    }
-
-    fn write(&mut self, op: synod::kv::Op) -> Outcome {
-        self.writes += 1;
-        let writer = Writer::Client {
-            id: 7,
-            valid_until: LogTime(5_000),
-        };
-        let (number, low) = (self.writes, self.writes);
-        let content = EntryContent::Commands {
-            unix_ms: Some(UNIX_MS),
-            commands: vec![Command {
-                writer,
-                number,
-                low,
-                op,
-            }],
-        };
-        let mut applied = Vec::new();
-        let slot = self.state.applied().next();
-        self.state.apply_entry(slot, NOW, &content, &mut applied);
-        match applied.pop() {
-            Some(Applied::Done(done)) => Outcome::Done(Served::Done(done)),
-            other => panic!("{other:?}"),
-        }
-    }
-}
-
 /// All replies to input that arrives in pieces of this length.
-fn replies(input: &[u8], piece: usize) -> Vec<u8> {
+pub(super) fn replies(input: &[u8], piece: usize) -> Vec<u8> {
     let (mut store, mut shared) = (Store::default(), Shared::default());
     let mut session = Session::new(1, "client".into(), Time::ZERO);
     let (mut unread, mut out) = (BytesMut::new(), Vec::new());
@@ -114,6 +57,7 @@ fn replies(input: &[u8], piece: usize) -> Vec<u8> {
         }
         assert!(!session.is_waiting(), "nothing is under way, and the session waits");
     }
+    store.check_snapshot();
     out
 }
 
@@ -195,6 +139,7 @@ fn fuzzed_redis_requests_have_the_same_replies_however_their_bytes_arrive() {
     ];
     let seeds = [
         "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n*2\r\n$3\r\nGET\r\n$1\r\nk\r\n",
+        "SET k v\nPEXPIREAT k 9223372036854775807\nPTTL k\n",
         "SET k v EX 10\nINCR n\nAPPEND k w\nGET k\nTTL k\nRENAME k l\nMGET k l n\n",
         "WATCH k\nMULTI\nSET k 1\nINCR k\nGET k\nEXEC\nDEL k n\n",
         "HELLO 3 SETNAME me\nMSET a 1 b 2 c 3\nSCAN 0 COUNT 2\nKEYS [ab]\nDBSIZE\nFLUSHALL\n",

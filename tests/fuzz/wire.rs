@@ -4,12 +4,13 @@ use super::driver::{Target, fuzz};
 use crate::support::examples::examples;
 use byteorder::{BigEndian, ByteOrder};
 use bytes::{Bytes, BytesMut};
-use synod::kv::EntryContent;
+use synod::kv::{Action, EntryContent, Op, Ttl};
 use synod::paxos::{Ballot, Entry, EntryKind, Incarnation, Message, NodeId, Slot, Start};
+use synod::wire::bytes::COUNT_MAX;
 use synod::wire::frame::{self, FRAME_BYTES_MAX, FrameType, HEADER_BYTES, HELLO_BYTES_MAX, Header};
 use synod::wire::hello::Base;
 use synod::wire::record::{self, RecordKind};
-use synod::wire::{Code, Frame, Outcome, Record, RosterEntry, Served, body};
+use synod::wire::{Code, Frame, Outcome, Record, Request, RosterEntry, Served, body};
 
 /// Length and checksum.
 const PREFIX_BYTES: usize = 8;
@@ -97,10 +98,22 @@ fn describe_frame(header: Header, body: Bytes, taken: &[u8]) -> String {
     }
 }
 
-/// Whether a frame of this kind may contain fields or codes of a later version, which this version does not keep.
+fn has_latest_date(request: &Request) -> bool {
+    let Some(Op::Txn(txn)) = request.op.write() else {
+        return false;
+    };
+    txn.actions().any(|action| match action {
+        Action::Put { ttl, .. } | Action::Expire { ttl, .. } => *ttl == Ttl::At(COUNT_MAX),
+        _ => false,
+    })
+}
+
+/// Whether a frame of this kind may contain fields or codes of a later version, which this version does not keep, or
+/// a date that was clamped.
 fn may_have_more(decoded: &Frame) -> bool {
     match decoded {
         Frame::Hello(hello) => hello.version_max > 1,
+        Frame::Request(request) | Frame::Forward { request, .. } => has_latest_date(request),
         Frame::Reply(reply) | Frame::ForwardReply(reply) => matches!(
             reply.outcome,
             Outcome::Done(Served::Nodes(_)) | Outcome::NotDone { code: Code::Other, .. }

@@ -8,6 +8,7 @@
 //! * `apply-without-holes`: Entries are applied in slot order without gaps. One that cannot be applied stops the node.
 
 use super::agreement::Agreement;
+use super::apply_guard;
 use super::clients::{Clients, Requester, check, check_valid_until, not_done, not_founded, reply};
 use super::identity::{Identity, Origin, Records};
 use super::io::{Effect, Input, Note, RequestId, Settings};
@@ -602,7 +603,9 @@ impl Machine {
             let commands = content.commands();
             let mut applied = Vec::with_capacity(commands.len().max(1));
             self.state.share(&entry.body);
-            self.state.apply_entry(slot, entry.stamp, &content, &mut applied);
+            apply_guard::catch_panic(slot, || {
+                self.state.apply_entry(slot, entry.stamp, &content, &mut applied)
+            })?;
             self.replica.note_digest(slot, self.state.digest());
             if let Some(batch) = self.clients.writes.take_proposed(slot) {
                 let agreement = Agreement::of(&self.replica, &self.identity);

@@ -15,6 +15,7 @@
 //! 5. Do not wait in the next turn if `Synced` produced records; else wait until `deadline` at most.
 
 mod agreement;
+mod apply_guard;
 mod bounds;
 mod clients;
 mod damage;

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod node_list;
+mod undecodable;
 mod under_load;
 mod upgrade;
 

@@ -85,6 +85,16 @@ impl Batch {
         command::put_command(command, &mut Writer::new(&mut self.body));
     }
 
+    /// Appends a command that came from a client (`entries-decode`).
+    ///
+    /// # Errors
+    /// Why nodes could not decode it. The batch is unchanged.
+    pub fn try_push(&mut self, command: &Command) -> Result<(), DecodeError> {
+        command::put_decodable(command, &mut self.body)?;
+        self.count += 1;
+        Ok(())
+    }
+
     /// Finishes the entry.
     pub fn seal(mut self) -> Entry {
         BigEndian::write_u32(&mut self.body[self.count_at..], self.count);

@@ -5,7 +5,7 @@
 //! [`Request::check`](super::Request::check) refuses those that are too long with an error code, whereas a decoding error
 //! would close the client's connection.
 
-use super::bytes::{ByteString, DecodeError, Field, Reader, Writer};
+use super::bytes::{ByteString, COUNT_MAX, DecodeError, Field, Reader, Writer};
 use super::txn::{put_txn, take_txn, txn_bytes};
 use super::{Request, RequestOp};
 use crate::kv::{Command, Expect, Op, Query, Range, RangeContent, SessionRef, Writer as Author};
@@ -73,8 +73,27 @@ pub(super) fn put_command(command: &Command, out: &mut Writer<'_>) {
     put_op(&command.op, op_bit(command.writer), out);
 }
 
+/// `entries-decode`: Appends `command` to `body` if nodes of every version can decode it.
+///
+/// The check runs the real decoder over borrowed bytes, which allocates only for a transaction.
+///
+/// # Errors
+/// Why it cannot be decoded. `body` is unchanged.
+pub(super) fn put_decodable(command: &Command, body: &mut Vec<u8>) -> Result<(), DecodeError> {
+    let start = body.len();
+    put_command(command, &mut Writer::new(body));
+    let mut from = Reader::copying(&body[start..]);
+    let decoded = Head::take(&mut from).and_then(|head| take_after::<&[u8]>(&head, &mut from).map(drop));
+    decoded
+        .and_then(|()| from.finish())
+        .inspect_err(|_| body.truncate(start))
+}
+
 pub(super) fn take_command<'a, B: ByteString<'a>>(from: &mut Reader<'a>) -> Result<Command<B>, DecodeError> {
-    let head = Head::take(from)?;
+    take_after(&Head::take_clamped(from)?, from)
+}
+
+fn take_after<'a, B: ByteString<'a>>(head: &Head, from: &mut Reader<'a>) -> Result<Command<B>, DecodeError> {
     let byte = from.u8("op")?;
     Ok(Command {
         writer: head.author(byte),
@@ -100,6 +119,17 @@ impl Head {
             word: from.count("session opened")?,
             number: from.count("number")?,
             low: from.count("low")?,
+        })
+    }
+
+    /// For a command in the log. Version 0.2.0 logged a `settle` with any number, and stopped at it. No node has applied
+    /// one, so clamping is safe.
+    fn take_clamped(from: &mut Reader<'_>) -> Result<Head, DecodeError> {
+        Ok(Head {
+            id: from.u128("session id")?,
+            word: from.count("session opened")?,
+            number: from.u64("number")?.min(COUNT_MAX),
+            low: from.u64("low")?.min(COUNT_MAX),
         })
     }
 

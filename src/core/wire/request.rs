@@ -1,6 +1,6 @@
 //! Requests of clients, their replies, and the classes of outcomes.
 
-use super::bytes::DecodeError;
+use super::bytes::{COUNT_MAX, DecodeError};
 use super::nodes::NodeList;
 use super::txn::txn_bytes;
 use crate::kv::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
@@ -365,7 +365,7 @@ impl Request {
         let is_write = !matches!(op, Op::Open | Op::Close);
         let is_named = self.session.id != 0 && valid_until.0 > 0;
         if is_write && is_named && self.low >= 1 && self.low <= self.number {
-            return Ok(());
+            return check_counter("write number", self.number).and_then(|()| check_counter("time", valid_until.0));
         }
         let words = "a client without a session names its id, a number, a low mark up to it, and a time";
         Err((Code::BadRequest, format!("{}: {words}", op.name())))
@@ -401,17 +401,21 @@ impl Request {
 }
 
 impl RequestOp {
-    /// Checks only the sizes of keys and values, before there is a session.
+    /// Checks only sizes and ranges, before there is a session.
     ///
     /// # Errors
     /// As [`Request::check`].
     pub fn check(&self) -> Result<(), (Code, String)> {
         match self {
             RequestOp::Status | RequestOp::FinishUpgrade | RequestOp::Nodes | RequestOp::Unwatch { .. } => Ok(()),
-            RequestOp::Get { key } | RequestOp::GetStale { key, .. } => check_key(key),
+            RequestOp::Get { key } => check_key(key),
+            RequestOp::GetStale { key, at_least } => check_key(key).and_then(|()| check_counter("slot", at_least.0)),
             RequestOp::Write(op) | RequestOp::WriteOnce { op, .. } => check_op(op),
-            RequestOp::Query(query) | RequestOp::QueryStale { query, .. } => check_query(query),
-            RequestOp::Watch { range, .. } => check_range(range),
+            RequestOp::Query(query) => check_query(query),
+            RequestOp::QueryStale { query, at_least } => {
+                check_query(query).and_then(|()| check_counter("slot", at_least.0))
+            }
+            RequestOp::Watch { range, after } => check_range(range).and_then(|()| check_counter("revision", *after)),
         }
     }
 }
@@ -422,8 +426,17 @@ fn check_query(query: &Query) -> Result<(), (Code, String)> {
             check_count("keys", keys.len(), KEYS_MAX)?;
             keys.iter().try_for_each(check_key)
         }
-        Query::Range(range) | Query::Changes { range, .. } => check_range(range),
+        Query::Range(range) => check_range(range),
+        Query::Changes { range, after } => check_range(range).and_then(|()| check_counter("revision", *after)),
     }
+}
+
+/// A receiver cannot decode a higher counter, and would close the connection with all requests on it.
+fn check_counter(what: &str, value: u64) -> Result<(), (Code, String)> {
+    if value <= COUNT_MAX {
+        return Ok(());
+    }
+    Err((Code::BadRequest, format!("{what} {value} is above the limit of 2^62")))
 }
 
 fn check_range(range: &Range) -> Result<(), (Code, String)> {

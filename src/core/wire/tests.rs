@@ -3,7 +3,7 @@
 mod requests;
 mod values;
 
-use super::bytes::Reader;
+use super::bytes::{COUNT_MAX, Reader};
 use super::frame::{self, FRAME_BYTES_MAX, FrameType, HELLO_BYTES_MAX, Header};
 use super::hello::{self, Base, HelloKind, NodeHello};
 use super::message::ErrorCode;
@@ -40,6 +40,8 @@ fn encodes_again(decoded: &Frame, header: Header, body: &[u8]) -> bool {
     }
     let may_have_more = match decoded {
         Frame::Hello(hello) => hello.version_max > 1,
+        // A later date is clamped.
+        Frame::Request(_) | Frame::Forward { .. } => again.windows(8).any(|word| word == COUNT_MAX.to_be_bytes()),
         Frame::Reply(reply) | Frame::ForwardReply(reply) => matches!(
             reply.outcome,
             Outcome::Done(Served::Nodes(_)) | Outcome::NotDone { code: Code::Other, .. }

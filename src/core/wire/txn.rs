@@ -4,7 +4,7 @@
 //! a condition does not hold.
 
 use super::answer::{put_versioned, take_versioned};
-use super::bytes::{ByteString, DecodeError, Reader, Writer};
+use super::bytes::{ByteString, COUNT_MAX, DecodeError, Reader, Writer};
 use super::command::{put_key, put_value, take_key, take_value};
 use crate::kv::txn::ACTIONS_MAX;
 use crate::kv::{Action, ActionAnswer, ActionError, Condition, Test, Ttl, Txn, TxnAnswer};
@@ -209,7 +209,7 @@ fn put_ttl(ttl: Ttl, out: &mut Writer<'_>) {
     let (tag, ms) = match ttl {
         Ttl::Never => (TTL_NEVER, None),
         Ttl::After(ms) => (TTL_AFTER, Some(ms)),
-        Ttl::At(ms) => (TTL_AT, Some(ms)),
+        Ttl::At(ms) => (TTL_AT, Some(ms.min(COUNT_MAX))), // version 0.2.0 cannot decode a later date
         Ttl::Keep => (TTL_KEEP, None),
     };
     out.u8(tag);
@@ -222,7 +222,8 @@ fn take_ttl(from: &mut Reader<'_>) -> Result<Ttl, DecodeError> {
     Ok(match from.u8("ttl")? {
         TTL_NEVER => Ttl::Never,
         TTL_AFTER => Ttl::After(from.count("ttl")?),
-        TTL_AT => Ttl::At(from.count("ttl")?),
+        // Version 0.2.0 logged later dates and stopped at them. No node has applied one, so clamping is safe.
+        TTL_AT => Ttl::At(from.u64("ttl")?.min(COUNT_MAX)),
         TTL_KEEP => Ttl::Keep,
         byte => return Err(DecodeError::Unknown { field: "ttl", byte }),
     })

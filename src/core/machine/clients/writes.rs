@@ -1,4 +1,8 @@
 //! Writes at a leader: the queue, and the batches that were proposed.
+//!
+//! Invariant:
+//! * `entries-decode`: A leader proposes only commands that it has decoded. The Redis and debug ports build their
+//!   requests without the request decoder, and a chosen entry that cannot be decoded stops every node.
 
 use super::reply::{Requester, not_done, refused, reply};
 use super::write_queue::{QueuedWrite, WriteQueue};
@@ -8,7 +12,7 @@ use crate::machine::io::{Effect, Settings};
 use crate::paxos::{Entry, EntryKind, LogTime, Role, Slot};
 use crate::time::Time;
 use crate::wire::body::Batch;
-use crate::wire::{Code, Outcome, Served};
+use crate::wire::{Code, DecodeError, Outcome, Served};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -103,7 +107,7 @@ impl Writes {
         self.has_window(agreement) && agreement.open_bytes + bytes <= self.window_bytes
     }
 
-    /// Takes the next batch from the queue; `None` if all writes in it had expired. Only here can a write expire
+    /// Takes the next batch from the queue; `None` if all writes in it had expired or were refused. Only here can a write expire
     /// without an unknown outcome: no client waits for it any more, and it was not proposed.
     pub(in crate::machine) fn next_batch(
         &mut self,
@@ -123,8 +127,11 @@ impl Writes {
                 reply(write.requester, not_done(Code::Expired), agreement, effects);
                 continue;
             }
+            if let Err(error) = batch.try_push(&write.command) {
+                reply(write.requester, undecodable(&error), agreement, effects);
+                continue;
+            }
             bytes += write.bytes;
-            batch.push(&write.command);
             waiters.push(Waiter {
                 requester: Some(write.requester),
                 deadline: write.deadline,
@@ -206,6 +213,14 @@ impl Writes {
     pub(super) fn take_expired_proposed(&mut self, now: Time) -> Vec<Requester> {
         let batches = self.proposed.values_mut();
         batches.flat_map(|batch| batch.take_expired(now)).collect()
+    }
+}
+
+fn undecodable(error: &DecodeError) -> Outcome {
+    Outcome::NotDone {
+        code: Code::BadRequest,
+        retry_after_ms: 0,
+        detail: format!("the command cannot be stored in the log: {error}"),
     }
 }
 

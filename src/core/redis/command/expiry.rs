@@ -8,6 +8,9 @@ use bytes::Bytes;
 
 /// Redis adds the present Unix time in milliseconds to a duration, and refuses those that overflow.
 const DURATION_MS_MAX: i64 = i64::MAX - (1 << 41);
+/// Latest date, in Unix milliseconds: about the year 287,000. Entries and the store hold it unchanged, so PTTL has the
+/// same reply within a transaction as after it.
+const DATE_MS_MAX: u64 = (1 << 53) - 1;
 
 /// How a number states a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,11 +49,12 @@ impl Unit {
         (self.is_unix_time || ms <= DURATION_MS_MAX).then_some(ms)
     }
 
-    /// Times in the past remove the key. A duration of more than ten years is shortened to that.
+    /// Times in the past remove the key. A duration of more than ten years is shortened to that, and a date to
+    /// [`DATE_MS_MAX`].
     fn ttl(self, ms: i64) -> Ttl {
         let ms = u64::try_from(ms).unwrap_or(0);
         match self.is_unix_time {
-            true => Ttl::At(ms),
+            true => Ttl::At(ms.min(DATE_MS_MAX)),
             false if ms == 0 => Ttl::At(0),
             false => Ttl::After(ms.min(TTL_MS_MAX)),
         }

@@ -1,0 +1,296 @@
+//! Boundary values in every numeric argument of every port. Each is refused, or passes through encode, decode, apply and
+//! snapshot.
+
+use super::redis::replies;
+use super::store::{NOW, Store, UNIX_MS};
+use super::wire::frames;
+use crate::support::{TestCluster, client, launch_in, start_cluster};
+use bytes::{Bytes, BytesMut};
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::Path;
+use std::time::Duration;
+use synod::cluster::local::REDIS_ADDRESS;
+use synod::kv::command::VALUE_BYTES_MAX;
+use synod::kv::txn::TTL_MS_MAX;
+use synod::kv::{Op, SessionRef};
+use synod::paxos::Slot;
+use synod::wire::frame::{self, FRAME_BYTES_MAX};
+use synod::wire::{Frame, FrameType, Outcome, Request, RequestOp};
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The limits of the integer types, of the formats and of the store, with their neighbours.
+fn boundaries() -> Vec<i128> {
+    let powers = [31, 32, 53, 62, 63, 64].map(|bits| 1_i128 << bits);
+    let limits = [
+        0,
+        -(1 << 63),
+        TTL_MS_MAX.into(),
+        UNIX_MS.into(),
+        VALUE_BYTES_MAX as i128,
+    ];
+    // Seconds that become the highest milliseconds.
+    let seconds = [(1 << 62) / 1000, i128::from(i64::MAX) / 1000];
+    let all = powers.into_iter().chain(limits).chain(seconds);
+    all.flat_map(|limit| [limit - 1, limit, limit + 1]).collect()
+}
+
+/// `line` with each of its numbers in turn replaced by each boundary. A unit after the number stays.
+fn variants(line: &str) -> Vec<String> {
+    let words: Vec<&str> = line.split(' ').collect();
+    let mut variants = Vec::new();
+    for (index, word) in words.iter().enumerate() {
+        let unit = word.trim_start_matches(|c: char| c == '-' || c.is_ascii_digit());
+        if word[..word.len() - unit.len()].parse::<i64>().is_ok() {
+            variants.extend(boundaries().into_iter().map(|value| {
+                let (mut words, number) = (words.clone(), format!("{value}{unit}"));
+                words[index] = &number;
+                words.join(" ")
+            }));
+        }
+    }
+    variants
+}
+
+fn run_case(input: impl std::fmt::Debug, case: impl FnOnce()) {
+    assert!(catch_unwind(AssertUnwindSafe(case)).is_ok(), "failed for {input:?}");
+}
+
+/// One call of every Redis command, and the numeric options that those calls lack.
+fn redis_lines() -> Vec<String> {
+    let calls: Vec<(Vec<String>, serde_json::Value)> =
+        serde_json::from_str(include_str!("../clients/commands.json")).expect("calls and their replies");
+    let calls = calls.into_iter().map(|(words, _)| words);
+    let plain = calls.filter(|words| words.iter().all(|word| !word.contains([' ', '\'', '"', '\n'])));
+    let mut lines: Vec<String> = plain.map(|words| words.join(" ")).collect();
+    for unit in ["EX", "PX", "EXAT", "PXAT"] {
+        lines.extend(["SET k v", "SET k v XX GET", "GETEX k"].map(|head| format!("{head} {unit} 1")));
+    }
+    let more = [
+        "EXPIRE k 1 LT",
+        "PEXPIRE k 1 GT",
+        "EXPIREAT k 1 NX",
+        "PEXPIREAT k 1",
+        "PEXPIREAT k 1 LT",
+        "BITCOUNT k 0 1 BIT",
+        "BITPOS k 1 0 1 BIT",
+        "BITFIELD k OVERFLOW SAT INCRBY i64 0 1",
+        "BITFIELD k SET u8 0 1 GET i8 0",
+        "LCS k n IDX MINMATCHLEN 1",
+        "SCAN 0 COUNT 1",
+    ];
+    lines.extend(more.map(String::from));
+    lines
+}
+
+#[test]
+fn boundary_values_of_the_redis_port_are_applied_or_refused() {
+    // What follows reads the result, and stores it again under another key.
+    let (before, after) = (
+        "MSET k 10 n 10 e 10 s hello\nEXPIRE e 100",
+        "PEXPIRETIME k\nCOPY k copy\nPING",
+    );
+    for line in redis_lines().iter().flat_map(|line| variants(line)) {
+        // In a transaction, the node computes a command's result itself.
+        for input in [
+            format!("{before}\n{line}\n{after}\n"),
+            format!("{before}\nMULTI\n{line}\nCOPY k moved\nEXEC\n{after}\n"),
+        ] {
+            run_case(&input, || {
+                assert!(replies(input.as_bytes(), input.len()).ends_with(b"PONG\r\n"))
+            });
+        }
+    }
+}
+
+/// The data commands of the debug port and the command line that take a number.
+const DATA_LINES: [&str; 13] = [
+    "put k v --ttl 1ms",
+    "put k v --ttl 1s",
+    "expire k 1ms",
+    "expire k 1days",
+    "incr k 1",
+    "cas k --version 1 v",
+    "cas k --version 1 v --ttl 1ms",
+    "get k --stale --at-least 1",
+    "get k n --stale --at-least 1",
+    "list --limit 1",
+    "watch k --from 1",
+    "txn if k version 1; incr k 1; else; put n v --ttl 1ms",
+    "txn expire k 1s",
+];
+
+#[test]
+fn boundary_values_of_text_commands_are_applied_or_refused() {
+    let op = |line: &str| synod::command::parse_line(line)?.into_request_op();
+    for template in DATA_LINES {
+        op(template).unwrap_or_else(|error| panic!("{template}: {error}"));
+        for line in variants(template) {
+            run_case(&line, || {
+                let mut store = Store::default();
+                store.serve(op("put k 10").expect("a valid command"));
+                if let Ok(op) = op(&line) {
+                    store.serve(op);
+                }
+                store.check_snapshot();
+            });
+        }
+    }
+}
+
+/// Writes each boundary over every four and eight bytes of every request in `protocol.md`, so no field is left out.
+#[test]
+fn boundary_values_of_the_binary_port_are_applied_or_refused() {
+    let mut applied = 0;
+    for bytes in frames() {
+        let framed = frame::next_frame(&mut BytesMut::from(&bytes[..]), FRAME_BYTES_MAX);
+        let (header, body) = framed.expect("a valid frame").expect("a whole frame");
+        if header.frame_type != FrameType::Request {
+            continue;
+        }
+        let decode = |body| match frame::decode(header, body) {
+            Ok(Frame::Request(request)) => Some(request),
+            _ => None,
+        };
+        let original = decode(body.clone()).expect("the example decodes");
+        for (width, value) in [4, 8]
+            .into_iter()
+            .flat_map(|width| boundaries().into_iter().map(move |v| (width, v)))
+        {
+            for at in 0..=body.len() - width {
+                let mut changed = body.to_vec();
+                changed[at..at + width].copy_from_slice(&value.to_be_bytes()[16 - width..]);
+                let Some(request) = decode(Bytes::from(changed)) else {
+                    continue;
+                };
+                run_case(request.clone(), || {
+                    applied += u32::from(serve_binary(request, &original));
+                });
+            }
+        }
+    }
+    assert!(applied > 1_000, "only {applied} writes were applied");
+}
+
+/// Returns whether `request` was a write that ran. The session and the time of the example become valid ones, unless
+/// the boundary changed them.
+fn serve_binary(mut request: Request, original: &Request) -> bool {
+    let mut store = Store::default();
+    let (id, opened) = (request.session.id, Slot::ZERO);
+    store.request(Request {
+        session: SessionRef { id, opened },
+        ..Request::without_session(RequestOp::Write(Op::Open))
+    });
+    if request.session.opened == original.session.opened && request.session.opened != Slot::ZERO {
+        request.session.opened = store.state.applied();
+    }
+    if let (RequestOp::WriteOnce { valid_until, .. }, RequestOp::WriteOnce { valid_until: old, .. }) =
+        (&mut request.op, &original.op)
+        && valid_until == old
+    {
+        *valid_until = NOW;
+    }
+    let is_write = request.op.write().is_some();
+    let outcome = store.request(request);
+    if is_write {
+        store.check_snapshot();
+    }
+    is_write && matches!(outcome, Outcome::Done(_))
+}
+
+/// Sends `lines` and `quit` to a text port, and returns all replies.
+fn exchange(address: SocketAddr, lines: &[String]) -> String {
+    let mut stream = TcpStream::connect(address).expect("the node listens");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
+    let input = format!("{}\nquit\n", lines.join("\n"));
+    stream.write_all(input.as_bytes()).expect("the node reads");
+    let mut replies = String::new();
+    stream.read_to_string(&mut replies).expect("the node replies");
+    replies
+}
+
+fn get(cluster: &TestCluster, key: &'static str) -> Option<Bytes> {
+    let found = client(&cluster.addresses(), TIMEOUT).get(key);
+    found.expect("the cluster serves").map(|found| found.value)
+}
+
+/// The commands that only a real node has, at the leader and through a follower.
+#[test]
+fn a_cluster_serves_and_restarts_after_boundary_values() {
+    let mut cluster = start_cluster(3, &["--redis-listen", REDIS_ADDRESS]);
+    let leader = cluster.wait_for_leader();
+    client(&cluster.addresses(), TIMEOUT).put("k", "v").expect("a write");
+    let status = cluster.status(leader).expect("a status");
+    let id = status["cluster_id"].as_str().expect("the cluster's id");
+    let views = ["slots 1 1", "digests 1 1", "sessions 1", "tail 1", "report 1"];
+    let views: Vec<String> = views.into_iter().flat_map(variants).collect();
+    let mut settles = Vec::new();
+    for (client, value) in (1_u128..).zip(boundaries()) {
+        settles.push(format!("settle {id}-{client:032x}-{value:x}-1000"));
+    }
+    let too_high = |lines: &[String]| lines.iter().filter(|line| line.contains("-4000000000000001-")).count();
+    assert_eq!(too_high(&settles), 1);
+    for node in [leader, leader % 3 + 1] {
+        for lines in views.chunks(50) {
+            exchange(cluster.debug_address(node), lines);
+        }
+        let replies = exchange(cluster.debug_address(node), &settles);
+        assert!(replies.contains("is above the limit of 2^62"), "{replies}");
+        let never = [format!("PEXPIREAT k {}", i64::MAX)];
+        assert_eq!(exchange(cluster.redis_address(node), &never), ":1\r\n+OK\r\n");
+    }
+    cluster.ask(leader, "snapshot").expect("the node replies");
+    let has_snapshot = |nodes: &synod::cluster::local::LocalCluster| {
+        let files = std::fs::read_dir(nodes.data_dir(leader)).expect("the data directory");
+        let mut names = files.flatten().map(|file| file.file_name());
+        names.any(|name| synod::storage::snapshot::snapshot_of(&name.to_string_lossy()).is_some())
+    };
+    assert!(cluster.wait_until(TIMEOUT, has_snapshot));
+    cluster.kill_all();
+    for node in cluster.ids() {
+        cluster.start_node(node).expect("the node starts");
+    }
+    assert_eq!(get(&cluster, "k"), Some("v".into()));
+    cluster.rest(Duration::from_millis(1)); // fails if a node has ended
+}
+
+/// Starts the node whose data directory is in `tests/fixtures/NAME`. Version 0.2.0 wrote it, and stops at every start.
+fn start_from_fixture(name: &str) -> TestCluster {
+    let directory = tempfile::tempdir().expect("a directory");
+    let data = directory.path().join("1");
+    std::fs::create_dir(&data).expect("a directory");
+    let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures").join(name);
+    for file in ["IDENTITY", "wal-0000000001.log"] {
+        // Offsets and bytes in hex, without lines of zeros. The last offset is the length.
+        let text = std::fs::read_to_string(fixture.join(format!("{file}.hex"))).expect("the fixture");
+        let mut bytes = Vec::new();
+        for line in text.lines() {
+            let (offset, hex) = line.split_once(' ').unwrap_or((line, ""));
+            bytes.resize(usize::from_str_radix(offset, 16).expect("an offset"), 0);
+            let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).expect("a byte");
+            bytes.extend((0..hex.len()).step_by(2).map(byte));
+        }
+        std::fs::write(data.join(file), bytes).expect("the file is written");
+    }
+    let mut cluster = launch_in(directory, 1, &[]);
+    cluster.wait_for_leader();
+    cluster
+}
+
+#[test]
+fn a_released_directory_with_a_date_above_the_limit_starts() {
+    // `put k v`, then `PEXPIREAT k 9223372036854775807`.
+    let cluster = start_from_fixture("date-above-limit");
+    assert_eq!(get(&cluster, "k"), Some("v".into()));
+    let reply = exchange(cluster.debug_address(1), &["ttl k".into()]);
+    assert!(reply.contains("ttl_ms 900"), "the entry was applied: {reply}");
+}
+
+#[test]
+fn a_released_directory_with_a_write_number_above_the_limit_starts() {
+    // `settle` on the debug port, of write 2^64 - 1.
+    let cluster = start_from_fixture("number-above-limit");
+    assert_eq!(get(&cluster, "k"), None);
+}
