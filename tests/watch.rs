@@ -1,14 +1,20 @@
 //! `synod watch` against real nodes.
 
 use crate::support::{TestCluster, client, start_cluster};
-use std::io::{BufRead, BufReader};
+use rustix::process::Signal;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
 use std::process::{Child, Command, Output, Stdio};
-use std::sync::mpsc::{Receiver, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::thread;
 use std::time::Duration;
+use synod::cluster::LocalCluster;
+use synod::cluster::local::REDIS_ADDRESS;
 
 /// Timeout of every wait, which is sufficient on a busy machine, too.
 const PATIENCE: Duration = Duration::from_secs(30);
+/// Far longer than a watch needs to leave a node, and shorter than it waits for a list. The simulator checks the exact time.
+const LEAVES_WITHIN: Duration = Duration::from_secs(15);
 /// Writes while the node of a watch dies.
 const WRITES: u64 = 400;
 
@@ -38,15 +44,22 @@ fn output(cluster: &TestCluster, words: &[&str]) -> (Option<i32>, String, String
 
 /// Starts a watch. Returns its lines as they arrive.
 fn watch(cluster: &TestCluster, words: &[&str]) -> (Running, Receiver<String>) {
-    let spawned = synod(cluster, words).stdout(Stdio::piped()).spawn();
+    let spawned = synod(cluster, words)
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn();
     let mut running = Running(spawned.expect("synod runs"));
-    let stdout = running.0.stdout.take().expect("it is piped");
+    let lines = lines_of(running.0.stdout.take().expect("it is piped"));
+    (running, lines)
+}
+
+fn lines_of(output: impl Read + Send + 'static) -> Receiver<String> {
     let (sender, lines) = channel();
     thread::spawn(move || {
-        let mut read = BufReader::new(stdout).lines().map_while(Result::ok);
+        let mut read = BufReader::new(output).lines().map_while(Result::ok);
         read.try_for_each(|line| sender.send(line))
     });
-    (running, lines)
+    lines
 }
 
 fn next(lines: &Receiver<String>) -> String {
@@ -104,6 +117,12 @@ fn a_command_runs_for_each_change(cluster: &TestCluster) {
     assert_eq!((code, stdout.as_str()), (Some(7), expected), "{error}");
     let before = client.revision().expect("a revision") - 1;
     assert!(error.contains(&format!("--from {before} ")), "{error}");
+
+    let (code, _, error) = output(cluster, &["watch", "--prefix", "job/", "--initial", "--", "false"]);
+    assert!(
+        code == Some(1) && error.contains("--initial") && !error.contains("--from"),
+        "{error}"
+    );
 
     let (code, _, error) = output(cluster, &["watch", "color", "--", "no-such-command"]);
     assert!(code == Some(127) && error.contains("not found"), "{error}");
@@ -183,4 +202,104 @@ fn forgotten_changes_end_a_watch(cluster: &mut TestCluster) {
         code == Some(3) && error.contains("compacted") && error.contains("--initial"),
         "{error}"
     );
+}
+
+/// The node that serves a watch, among those that are not left out.
+fn node_of_watch(cluster: &TestCluster, left_out: u16) -> u16 {
+    let serves = |id: &u16| *id != left_out && cluster.status(*id).is_some_and(|status| status["watches"] == 1);
+    cluster.ids().into_iter().find(serves).expect("a node serves the watch")
+}
+
+/// Sends a request to a text port, and returns the lines of the replies.
+fn subscribe(address: std::net::SocketAddr, request: &str) -> (TcpStream, Receiver<String>) {
+    let mut stream = TcpStream::connect(address).expect("the port is open");
+    stream.write_all(request.as_bytes()).expect("it can be sent");
+    let lines = lines_of(stream.try_clone().expect("a second handle"));
+    (stream, lines)
+}
+
+#[test]
+fn watches_leave_a_node_that_is_paused_or_cut_off() {
+    let mut cluster = start_cluster(3, &["--allow-faults", "--redis-listen", REDIS_ADDRESS]);
+    let mut client = client(&cluster.addresses(), PATIENCE);
+    client.put("k", "first").expect("put");
+    let (_watch, lines) = watch(&cluster, &["watch", "k", "--from", "0"]);
+    assert!(next(&lines).ends_with("first"));
+    let mut is_shown = |value: &'static str| {
+        client.put("k", value).expect("put");
+        lines
+            .recv_timeout(LEAVES_WITHIN)
+            .is_ok_and(|line| line.ends_with(value))
+    };
+
+    let paused = node_of_watch(&cluster, 0);
+    assert!(cluster.signal(paused, Signal::STOP));
+    let has_left = is_shown("paused");
+    assert!(cluster.signal(paused, Signal::CONT) && has_left);
+    let has_quorum = |nodes: &LocalCluster| nodes.status(paused).is_some_and(|status| status["has_quorum"] == true);
+    assert!(cluster.wait_until(PATIENCE, has_quorum));
+
+    let isolated = node_of_watch(&cluster, paused);
+    let (_redis, messages) = subscribe(cluster.redis_address(isolated), "SUBSCRIBE __keyspace@0__:k\r\n");
+    let (_debug, local) = subscribe(cluster.debug_address(isolated), "watch k\n");
+    let has_all = |nodes: &LocalCluster| nodes.status(isolated).is_some_and(|status| status["watches"] == 3);
+    assert!(cluster.wait_until(PATIENCE, has_all));
+    cluster.ask(isolated, "fault isolate 60s").expect("it answers");
+    assert!(is_shown("isolated"));
+    let error = std::iter::repeat_with(|| next(&messages)).find(|line| line.starts_with('-'));
+    assert!(error.is_some_and(|error| error.contains("cut off")));
+    assert_eq!(messages.recv_timeout(PATIENCE), Err(RecvTimeoutError::Disconnected));
+    assert_eq!(cluster.status(isolated).expect("it runs")["watches"], 1);
+    assert!(
+        local.try_iter().all(|line| !line.starts_with("ERR")),
+        "the debug port keeps its watch"
+    );
+}
+
+#[test]
+fn a_watch_survives_a_clean_restart_and_ends_with_its_cluster() {
+    let mut cluster = start_cluster(1, &[]);
+    let place = tempfile::tempdir().expect("a temporary directory can be created");
+    let backup = place.path().join("backup").display().to_string();
+    let put =
+        |cluster: &TestCluster, key: &'static str| client(&cluster.addresses(), PATIENCE).put(key, "v").expect("put");
+    // With a longer history, one more change does not cause an early progress report.
+    for key in ["a", "b", "c", "k"] {
+        put(&cluster, key);
+    }
+    let (mut running, lines) = watch(&cluster, &["watch", "k", "--from", "3"]);
+    let notes = lines_of(running.0.stderr.take().expect("it is piped"));
+    assert_eq!(next(&lines), "4\tput\tk\tv");
+
+    // The node starts from the backup's snapshot, and remembers no earlier change.
+    put(&cluster, "other");
+    assert_eq!(output(&cluster, &["backup", &backup]).0, Some(0));
+    assert!(cluster.signal(1, Signal::TERM));
+    cluster.wait_for_end(1);
+    let note = next(&notes);
+    assert!(
+        note.contains("waiting") && note.contains(&cluster.addresses()[0]),
+        "{note}"
+    );
+    cluster.start_node(1).expect("it starts again");
+    assert_eq!(put(&cluster, "k"), 6);
+    assert_eq!(next(&lines), "6\tput\tk\tv");
+    assert!(next(&notes).contains("resumed"));
+
+    assert!(cluster.kill_node(1));
+    let directory = cluster.data_dir(1).display().to_string();
+    std::fs::remove_dir_all(&directory).expect("the node is dead");
+    assert_eq!(
+        output(&cluster, &["restore", &backup, "--data-dir", &directory]).0,
+        Some(0)
+    );
+    cluster.start_node(1).expect("it starts again");
+    let reason = std::iter::repeat_with(|| next(&notes)).find(|note| note.contains("not done"));
+    assert!(
+        reason
+            .as_ref()
+            .is_some_and(|reason| reason.contains("cluster_replaced")),
+        "{reason:?}"
+    );
+    assert_eq!(running.0.wait().expect("it ends").code(), Some(6));
 }

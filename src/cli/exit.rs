@@ -51,7 +51,7 @@ pub fn of(end: &End) -> u8 {
         End::NotDone(failure) => match failure.cause {
             Cause::Rejected(_) => NO,
             Cause::NoEndpoint => UNREACHABLE,
-            Cause::Protocol => PROTOCOL,
+            Cause::Protocol | Cause::ClusterReplaced => PROTOCOL,
             Cause::Code(_)
             | Cause::ConnectionLost
             | Cause::Deadline

@@ -165,7 +165,9 @@ fn show_undone(global: &Global, end: &End, write: Option<WriteId>) -> Vec<u8> {
         ));
     }
     match failure.cause {
-        Cause::Compacted => print_error("--initial shows the present keys first, and then every change"),
+        Cause::Compacted | Cause::ClusterReplaced => {
+            print_error("--initial shows the present keys first, and then every change")
+        }
         Cause::NoEndpoint => print_error("are the nodes up? --endpoints, or SYNOD_ENDPOINTS, says where they are"),
         Cause::Code(Code::NotSupported) if !failure.detail.contains("finish-upgrade") => {
             print_error("once all nodes run this version, `synod finish-upgrade` makes the cluster support it");

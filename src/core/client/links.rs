@@ -6,13 +6,14 @@
 //! current endpoint. After a failure, the next endpoint is tried at once, and the failed one is dialled again after a
 //! wait with full jitter.
 //!
-//! A client belongs to the first cluster that answers it from its log ([`Links::bind`]), which needs a majority. A
+//! A client belongs to the first cluster that gives it an answer which needs a majority ([`Links::bind`]). A
 //! HELLO is not enough: a single node with the directory of another cluster could draw clients away from the majority
 //! that serves.
 
 use super::backoff::full_jitter;
 use super::cluster_clock::ClusterClock;
 use super::io::Effect;
+use super::keepalive::Keepalive;
 use super::options::{FAULT_RETRY, LEARNED_MAX, LINK_IDLE_MAX, Options, ReadsFrom, TLS_TIMEOUT};
 use crate::paxos::NodeId;
 use crate::time::Time;
@@ -66,6 +67,19 @@ pub(super) struct Endpoint {
     has_refused: bool,
     /// The node has served a request on this connection.
     has_served: bool,
+    /// Set from the time a watch is sent until no attempt is left on the connection.
+    keepalive: Option<Keepalive>,
+    /// Set if the node that answered last belongs to another cluster than this client.
+    foreign: Option<Foreign>,
+}
+
+/// What a node of another cluster says about this client's cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Foreign {
+    /// This client's cluster has not served since the node appeared, and may have been replaced.
+    Successor,
+    /// It has served since. The node is in the wrong place, or the address is wrong.
+    Stray,
 }
 
 /// Why a connection ended.
@@ -74,6 +88,8 @@ pub(super) struct Trouble {
     pub(super) detail: String,
     /// Another attempt is useless for now: wrong version, wrong cluster, or invalid bytes.
     pub(super) lasting: bool,
+    /// The node belongs to another cluster than the one that this client is bound to.
+    is_foreign: bool,
 }
 
 /// All endpoints of one client. There is at least one.
@@ -103,6 +119,7 @@ impl Trouble {
         Trouble {
             detail: detail.into(),
             lasting: false,
+            is_foreign: false,
         }
     }
 
@@ -110,6 +127,7 @@ impl Trouble {
         Trouble {
             detail: detail.into(),
             lasting: true,
+            is_foreign: false,
         }
     }
 
@@ -124,8 +142,8 @@ impl Trouble {
                 | ErrorCode::Replaced
         );
         Trouble {
-            detail: format!("the node said {code}: {detail}"),
             lasting,
+            ..Trouble::passing(format!("the node said {code}: {detail}"))
         }
     }
 }
@@ -148,6 +166,8 @@ impl Endpoint {
             in_flight: 0,
             has_refused: false,
             has_served: false,
+            keepalive: None,
+            foreign: None,
         }
     }
 
@@ -209,6 +229,18 @@ impl Links {
         } else {
             self.endpoints[endpoint].cluster_id
         }
+    }
+
+    /// The cluster that this client belongs to; 0: none has answered yet.
+    pub(super) fn cluster_id(&self) -> u64 {
+        self.cluster_id
+    }
+
+    /// A description of a node whose cluster may have replaced this client's.
+    pub(super) fn successor(&self) -> Option<String> {
+        let is_successor = |endpoint: &&Endpoint| endpoint.foreign == Some(Foreign::Successor);
+        let address = &self.endpoints.iter().find(is_successor)?.address;
+        Some(format!("{address} is not a node of cluster {:016x}", self.cluster_id))
     }
 
     /// Accepts only nodes of this cluster from now on.
@@ -325,6 +357,7 @@ impl Links {
         found.link = Link::Up;
         found.failures = 0;
         found.failure = None;
+        found.foreign = None;
         found.heard = now;
         found.used = now;
         self.unreachable_since = None;
@@ -342,7 +375,7 @@ impl Links {
         Ok(())
     }
 
-    /// Binds the client to the cluster of an endpoint that answered from its log. Returns the endpoints whose
+    /// Binds the client to the cluster of an endpoint whose answer needed a majority. Returns the endpoints whose
     /// connections must be closed before the answer is used, with the reasons.
     ///
     /// The answer may open a session, which exists in this cluster only. So no attempt of its writes may reach another
@@ -371,10 +404,13 @@ impl Links {
     }
 
     fn foreign(&self, cluster_id: u64) -> Trouble {
-        Trouble::lasting(format!(
-            "the node belongs to cluster {cluster_id:016x}, the others to {:016x}",
-            self.cluster_id
-        ))
+        let own = self.cluster_id;
+        Trouble {
+            is_foreign: true,
+            ..Trouble::lasting(format!(
+                "the node belongs to cluster {cluster_id:016x}, the others to {own:016x}"
+            ))
+        }
     }
 
     /// The connection or the dial of `endpoint` has ended.
@@ -399,6 +435,10 @@ impl Links {
         lost.in_flight = 0;
         lost.has_refused = false;
         lost.has_served = false;
+        lost.keepalive = None;
+        if trouble.is_foreign {
+            lost.foreign.get_or_insert(Foreign::Successor);
+        }
         if self.hinted == Some(endpoint) {
             self.hinted = None;
         }
@@ -418,6 +458,8 @@ impl Links {
     pub(super) fn served(&mut self, endpoint: usize) {
         self.endpoints[endpoint].has_refused = false;
         self.endpoints[endpoint].has_served = true;
+        let foreign = self.endpoints.iter_mut().filter_map(|other| other.foreign.as_mut());
+        foreign.for_each(|foreign| *foreign = Foreign::Stray);
     }
 
     /// The meaning of an ERROR frame from this endpoint.
@@ -428,6 +470,7 @@ impl Links {
         let was_allowed = code == ErrorCode::NotAllowed && self.endpoints[endpoint].has_served;
         Trouble {
             lasting: trouble.lasting && !was_allowed,
+            is_foreign: code == ErrorCode::WrongCluster && self.cluster_id != 0,
             ..trouble
         }
     }
@@ -504,6 +547,33 @@ impl Links {
     pub(super) fn heard(&mut self, endpoint: usize, now: Time) {
         self.endpoints[endpoint].heard = now;
         self.endpoints[endpoint].used = now;
+        self.keep_alive(endpoint, now);
+    }
+
+    /// A watch is sent to this endpoint.
+    pub(super) fn start_keepalive(&mut self, endpoint: usize, now: Time) {
+        if !self.is_within_node {
+            self.endpoints[endpoint].keepalive.get_or_insert(Keepalive::Quiet(now));
+        }
+    }
+
+    /// Something has arrived, so the connection works.
+    pub(super) fn keep_alive(&mut self, endpoint: usize, now: Time) {
+        if let Some(keepalive) = &mut self.endpoints[endpoint].keepalive {
+            *keepalive = Keepalive::Quiet(now);
+        }
+    }
+
+    /// A PING was sent.
+    pub(super) fn pinged(&mut self, endpoint: usize, now: Time, options: &Options) {
+        self.endpoints[endpoint].keepalive = Some(Keepalive::pinged(now, options.attempt_timeout));
+    }
+
+    /// The connections that need a PING, or have not answered one in time.
+    pub(super) fn keepalives_due(&self, now: Time) -> Vec<(usize, Keepalive)> {
+        let all = self.endpoints.iter().enumerate();
+        let kept = all.filter_map(|(place, endpoint)| Some((place, endpoint.keepalive?)));
+        kept.filter(|(_, keepalive)| keepalive.deadline() <= now).collect()
     }
 
     /// An attempt was sent.
@@ -514,8 +584,11 @@ impl Links {
 
     /// An attempt has ended.
     pub(super) fn answered(&mut self, endpoint: usize) {
-        let in_flight = &mut self.endpoints[endpoint].in_flight;
-        *in_flight = in_flight.saturating_sub(1);
+        let endpoint = &mut self.endpoints[endpoint];
+        endpoint.in_flight = endpoint.in_flight.saturating_sub(1);
+        if endpoint.in_flight == 0 {
+            endpoint.keepalive = None;
+        }
     }
 
     /// Lets other endpoints be tried beside a TLS handshake that takes long. It may still succeed: a busy node serves one
@@ -540,7 +613,7 @@ impl Links {
             .collect()
     }
 
-    /// When a dial or handshake is overdue or, if an operation waits for a connection, when the next dial is allowed.
+    /// When a dial, handshake or keepalive is due or, if an operation waits for a connection, when the next dial is allowed.
     pub(super) fn deadline(&self, wanted: bool) -> Option<Time> {
         let dials = self.endpoints.iter().filter_map(|endpoint| match endpoint.link {
             Link::Dialling(until) | Link::Greeting(until) => Some(until),
@@ -550,7 +623,9 @@ impl Links {
         let next = (wanted && !self.is_open(self.current))
             .then(|| self.endpoints.iter().map(|endpoint| endpoint.retry_at).min())
             .flatten();
-        dials.chain(slow).chain(next).min()
+        let keepalives = self.endpoints.iter().filter_map(|endpoint| endpoint.keepalive);
+        let keepalives = keepalives.map(Keepalive::deadline);
+        dials.chain(slow).chain(next).chain(keepalives).min()
     }
 
     /// Closes unused connections, except for the current one.
@@ -580,6 +655,7 @@ impl Links {
             if endpoint.link != Link::Down {
                 endpoint.link = Link::Down;
                 endpoint.slow_at = None;
+                endpoint.keepalive = None;
                 effects.push(Effect::Close { endpoint: place });
             }
         }
@@ -622,10 +698,10 @@ impl Links {
         let words: Vec<String> = words.collect();
         let down = self.endpoints.iter().all(|endpoint| endpoint.link == Link::Down);
         Some(Trouble {
-            detail: words.join("; "),
             lasting: down
                 && failures.len() == self.endpoints.len()
                 && failures.iter().all(|(_, (_, lasting))| *lasting),
+            ..Trouble::passing(words.join("; "))
         })
     }
 }

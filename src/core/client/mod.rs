@@ -27,6 +27,7 @@ mod connection;
 #[cfg(feature = "server")]
 mod dial;
 mod io;
+mod keepalive;
 mod links;
 pub mod lock;
 pub mod machine;
@@ -52,7 +53,7 @@ mod writes;
 pub use io::{Effect, Input};
 pub use machine::ClientMachine;
 pub use options::{Options, ReadsFrom};
-pub use outcome::{Cause, End, Failure};
+pub use outcome::{Cause, End, Failure, Outage};
 pub use pool::{Completion, Pool};
 pub use security::Security;
 pub use write_id::{NotAWriteId, WriteId};

@@ -17,7 +17,8 @@ const SETTLED_PART: u32 = 4;
 /// How many times the timeout of an attempt doubles.
 const ATTEMPT_DOUBLINGS_MAX: u32 = 3;
 
-/// A watch goes on at another node after this time without a reply. Nodes report progress more than twice as often.
+/// A watch goes on at another node after this time without a reply, even if its node answers PING. Nodes report progress
+/// more than twice as often. This is how a watch leaves a cut-off node of version 0.2.0, which does not end it.
 const WATCH_SILENCE_MAX: Duration = Duration::from_secs(25);
 
 /// The purpose of an operation.
@@ -77,6 +78,8 @@ pub(super) struct Operation {
     pub(super) passed_over: usize,
     /// Of a watch: a node has forgotten the changes from its position up to this revision. `None` after any progress.
     pub(super) compacted: Option<u64>,
+    /// Since when it has waited for a node that serves it. `None`: it is a watch, and one does.
+    pub(super) unserved_since: Option<Time>,
     /// Whether an attempt that may have reached a log was lost. Never reset.
     fate_open: bool,
     /// The last failure.
@@ -96,6 +99,7 @@ impl Operation {
             attempts: 0,
             passed_over: 0,
             compacted: None,
+            unserved_since: Some(now),
             fate_open: false,
             failure: None,
         }
@@ -146,7 +150,7 @@ impl Operation {
             self.compacted = self.compacted.filter(|_| changes.revision == *after);
             *after = changes.revision;
         }
-        (self.tries, self.failure) = (0, None);
+        (self.tries, self.failure, self.unserved_since) = (0, None, None);
         // A node that is cut off replies without the missing changes, as often as it is asked.
         if self.compacted.is_none() {
             self.passed_over = 0;

@@ -23,6 +23,13 @@ pub const TLS_TIMEOUT: Duration = Duration::from_secs(5);
 pub const LINK_IDLE_MAX: Duration = Duration::from_secs(1);
 /// Longest wait for the answer to CLOSE.
 pub const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// A connection with a watch is sent a PING after this time without input.
+pub(super) const PING_AFTER: Duration = Duration::from_secs(2);
+/// It is closed if nothing arrives within this time after the PING, or within [`Options::attempt_timeout`] if that is
+/// longer.
+pub(super) const PONG_TIMEOUT: Duration = Duration::from_millis(1500);
+/// A watch ends if no node has served it for this time, and another cluster has appeared at one of the endpoints.
+pub(super) const REPLACED_AFTER: Duration = Duration::from_secs(10);
 /// Most addresses that are learned from leader hints, in addition to the configured ones.
 pub const LEARNED_MAX: usize = 16;
 /// Most open operations of one machine. Further ones are refused as not done.

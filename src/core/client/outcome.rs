@@ -3,6 +3,7 @@
 use crate::kv::ActionError;
 use crate::wire::{Code, Served};
 use std::fmt;
+use std::time::Duration;
 
 /// The outcome of an operation, which all of its attempts determine.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,6 +23,18 @@ pub struct Failure {
     pub cause: Cause,
     /// Number of attempts.
     pub tries: u32,
+    /// Further explanation for a person; may be empty.
+    pub detail: String,
+}
+
+/// A time in which no node serves a watch. The watch keeps trying, and misses no change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Outage {
+    /// How long it has lasted.
+    pub duration: Duration,
+    /// The last failure.
+    pub cause: Cause,
     /// Further explanation for a person; may be empty.
     pub detail: String,
 }
@@ -49,6 +62,8 @@ pub enum Cause {
     Rejected(ActionError),
     /// The lock is not certain to be held any more.
     LockLost,
+    /// Another cluster has taken the place of the one that served a watch, as after a restore.
+    ClusterReplaced,
 }
 
 impl End {
@@ -63,7 +78,12 @@ impl End {
                 Cause::Code(Code::SessionExpired | Code::NumberForgotten) => true,
                 Cause::Code(code) => code.is_retryable(),
                 Cause::NoEndpoint | Cause::ConnectionLost | Cause::Deadline | Cause::TooManyOperations => true,
-                Cause::Protocol | Cause::Closed | Cause::Compacted | Cause::Rejected(_) | Cause::LockLost => false,
+                Cause::Protocol
+                | Cause::Closed
+                | Cause::Compacted
+                | Cause::Rejected(_)
+                | Cause::LockLost
+                | Cause::ClusterReplaced => false,
             },
         }
     }
@@ -115,6 +135,7 @@ impl Cause {
             Cause::Compacted => "compacted",
             Cause::Rejected(error) => error.name(),
             Cause::LockLost => "lock_lost",
+            Cause::ClusterReplaced => "cluster_replaced",
         }
     }
 
@@ -130,6 +151,7 @@ impl Cause {
             Cause::Compacted => "no node remembers all changes since that revision",
             Cause::Rejected(error) => error.words(),
             Cause::LockLost => "another may have the lock",
+            Cause::ClusterReplaced => "another cluster has replaced the one that was watched, as after a restore",
         }
     }
 }
@@ -161,14 +183,25 @@ fn code_words(code: Code) -> &'static str {
     }
 }
 
+fn write_cause(f: &mut fmt::Formatter<'_>, cause: Cause, detail: &str) -> fmt::Result {
+    write!(f, "{}: {}", cause.name(), cause.words())?;
+    match detail {
+        "" => Ok(()),
+        detail => write!(f, " ({detail})"),
+    }
+}
+
+impl fmt::Display for Outage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write_cause(f, self.cause, &self.detail)
+    }
+}
+
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.cause.name(), self.cause.words())?;
-        if !self.detail.is_empty() {
-            write!(f, " ({})", self.detail)?;
-        }
+        write_cause(f, self.cause, &self.detail)?;
         match self.tries {
-            0 if self.cause == Cause::LockLost => Ok(()),
+            0 if matches!(self.cause, Cause::LockLost | Cause::ClusterReplaced) => Ok(()),
             0 => write!(f, "; never sent"),
             1 => write!(f, "; 1 attempt"),
             tries => write!(f, "; {tries} attempts"),

@@ -183,6 +183,11 @@ impl Pool {
         self.step_now(client, Input::Unwatch { token });
     }
 
+    /// The state machine of a client.
+    pub(super) fn machine(&self, client: usize) -> &ClientMachine {
+        &self.members[client].machine
+    }
+
     /// See [`ClientMachine::unknown_write`].
     pub fn unknown_write(&self, client: usize, token: u64) -> Option<WriteId> {
         self.members[client].machine.unknown_write(token)
@@ -285,6 +290,7 @@ impl Pool {
                 self.dirty.push(place);
             }
             let now = self.now();
+            self.members[client].machine.on_bytes(now, endpoint);
             self.step_frames(place, now);
             match outcome {
                 ReadOutcome::More => {}
@@ -331,6 +337,7 @@ impl Pool {
                 .is_some_and(|deadline| deadline <= now)
             {
                 self.step(client, now, Input::Deadline);
+                self.flush(); // the time for an answer is running, and the caller's next turn may be late
             } else {
                 self.set_alarm(client);
             }

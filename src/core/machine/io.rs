@@ -72,6 +72,8 @@ pub enum Input {
     Client { id: RequestId, request: Request },
     /// The connection of a client that has watched something is closed.
     ClientGone { connection: u64 },
+    /// This watch shows what this node applies, and stays even if the node is cut off.
+    PinWatch { id: RequestId },
     /// The users of these watches may not read their keys any more.
     ForbidWatches { watches: Vec<RequestId> },
     /// All inputs of this turn were stepped: close the batch, and begin a round of confirmation for waiting reads.

@@ -69,7 +69,7 @@ impl Machine {
             identity: Identity::new(&settings, &membership),
             clients: Clients::new(&settings),
             vote_wait: VoteWait::default(),
-            watches: Watches::new(settings.page_bytes),
+            watches: Watches::new(settings.page_bytes, settings.election_timeout),
             state: State::under(settings.rules, settings.seed),
             replica: Replica::new(settings.replica_config(membership)),
             settings,
@@ -182,13 +182,14 @@ impl Machine {
             Input::Duel { is_on } => self.replica.set_duel(now, is_on, &mut self.out),
             Input::Corrupt => self.state.corrupt(),
             Input::ClientGone { connection } => return self.watches.end_connection(connection),
+            Input::PinWatch { id } => return self.watches.pin(id),
             Input::ForbidWatches { watches } if self.settings.rules.permit_by_present_file => {
                 return self.watches.refuse(watches, Code::Forbidden, effects);
             }
             Input::ForbidWatches { .. } => return,
             Input::Shutdown => {
                 self.shutdown.get_or_insert_with(|| Shutdown::begin(now));
-                self.watches.refuse_all(Code::ShuttingDown, effects);
+                self.watches.shut_down(effects);
             }
         }
         self.after_step(now, effects);
@@ -460,10 +461,8 @@ impl Machine {
     /// Reports what was applied in this turn to the clients that watch it. `has_room`: whether a connection takes further
     /// output.
     pub fn report_changes(&mut self, now: Time, has_room: &mut dyn FnMut(u64) -> bool, effects: &mut Vec<Effect>) {
-        if !self.watches.is_empty() {
-            let age = self.replica.age(now);
-            self.watches.report(now, &self.state, age, has_room, effects);
-        }
+        let age = self.replica.age(now);
+        self.watches.report(now, &self.state, age, has_room, effects);
     }
 
     // The turn.

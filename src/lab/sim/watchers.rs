@@ -15,6 +15,7 @@ use super::world::World;
 use crate::client::End;
 use crate::client::machine::Input as ClientInput;
 use crate::kv::{Range as KeyRange, RangeContent};
+use crate::machine::PROGRESS_EVERY;
 use crate::wire::{Frame, Outcome, Reply, Request, RequestOp, Served};
 use fastrand::Rng;
 use std::collections::BTreeMap;
@@ -27,14 +28,16 @@ const WATCHERS_MAX: usize = 2;
 const FIRST_NAME: usize = 1 << 16;
 /// Longest pause between two watches of a client, microseconds.
 const PAUSE_US: u64 = 200_000;
-/// Longest time that a restless client keeps a watch, microseconds. The state machine waits longer for a silent node.
+/// Longest time that a restless client keeps a watch, microseconds.
 const RESTLESS_US: u64 = 6_000_000;
 /// After one list in this number, another client ends its watch and begins the next.
 const ENDS_ITSELF: u32 = 30;
 /// No run is as long.
 const FOREVER: Duration = Duration::from_secs(86_400);
-/// After the faults, a client may need this time for each node that is cut off, and once more.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// After the faults, a client has all changes of its range within this time, even if its node stays cut off.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// Each further node that stays cut off may cost a connect timeout and a backoff.
+const PATIENCE_PER_NODE: Duration = Duration::from_millis(1500);
 
 /// All watches of a run.
 #[derive(Debug, Default)]
@@ -43,8 +46,6 @@ pub(super) struct Watches {
     watchers: BTreeMap<usize, Watcher>,
     /// What the node of each request has sent, by connection and request id.
     requests: BTreeMap<(u64, u64), WatchPosition>,
-    /// The run waits for the watches. A client that still restarted every few seconds would never leave a silent node.
-    is_finishing: bool,
 }
 
 #[derive(Debug)]
@@ -120,13 +121,8 @@ impl World {
         let Some(watcher) = self.watches.watchers.get_mut(&client) else {
             return Ok(());
         };
-        if watcher.token.is_some() {
-            if self.watches.is_finishing {
-                return Ok(());
-            }
-            if watcher.is_restless && watcher.rng.bool() {
-                return self.crash_client(client);
-            }
+        if watcher.is_restless && watcher.token.is_some() && watcher.rng.bool() {
+            return self.crash_client(client);
         }
         watcher.last_token += 1;
         let (token, WatchPosition { range, after }) = (watcher.last_token, watcher.position.clone());
@@ -228,20 +224,27 @@ impl World {
         self.shared.checks.borrow().unless_ignored(checked)
     }
 
-    /// After the faults, every watch must learn everything that has changed.
+    /// After the faults, every watch must receive its changes (`watch-leaves-lost-node`). That other keys have changed, it
+    /// learns with the next progress report.
     pub(super) fn finish_watches(&mut self) -> Result<(), Violation> {
         let is_served = self.majority().iter().any(|node| self.nodes[*node].build().version > 1);
         let revision = self.shared.checks.borrow().revision();
         let begun = self.now;
-        self.watches.is_finishing = true;
+        let further_nodes = (self.nodes.len() - self.majority().len()).saturating_sub(1);
+        let patience = PATIENCE + PATIENCE_PER_NODE * further_nodes as u32;
         let knows_all = |watcher: &Watcher| watcher.position.after >= revision;
         while is_served && !self.watches.watchers.values().all(knows_all) {
-            if self.now.since(begun) > PATIENCE * (self.nodes.len() as u32 + 1) {
+            let waited = self.now.since(begun);
+            let lacks_change =
+                |watcher: &Watcher| self.shared.checks.borrow().lacks_change(&watcher.position, revision);
+            if waited > patience + PROGRESS_EVERY
+                || waited > patience && self.watches.watchers.values().any(lacks_change)
+            {
                 let known = self.watches.watchers.values().map(|watcher| watcher.position.after);
                 return Err(Violation {
                     rule: "liveness",
                     text: format!(
-                        "clients know all changes up to {:?}, of {revision}",
+                        "after {waited:?}, clients know all changes up to {:?}, of {revision}",
                         known.collect::<Vec<_>>()
                     ),
                 });
@@ -265,4 +268,65 @@ fn range(rng: &mut Rng) -> KeyRange {
     };
     let content = [RangeContent::Values, RangeContent::Keys][rng.usize(0..2)];
     KeyRange { content, ..range }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sim::{FaultSet, Transcript};
+    use crate::time::Time;
+
+    /// Makes the node of a watch fail, and checks that the watch is up to date again within the promised time.
+    fn leaves_node_after(fail: fn(&mut World, usize)) {
+        for seed in 1..=6 {
+            let options = Options {
+                nodes: Some(3),
+                faults: FaultSet::NONE,
+                clients: Some(1),
+                lanes: Some(1),
+                watchers: Some(1),
+                lockers: Some(0),
+                users: Some(false),
+                read_lease: Some(Duration::ZERO),
+                ..Options::new(seed)
+            };
+            let mut world = World::new(&options, Transcript::default());
+            for watcher in world.watches.watchers.values_mut() {
+                (watcher.is_restless, watcher.position.range) = (false, KeyRange::default());
+            }
+            let node_of_watch = |world: &World| {
+                let serves = |machine: &crate::machine::Machine| machine.watched().next().is_some();
+                world.nodes.iter().position(|node| node.machine().is_some_and(serves))
+            };
+            let check = |ran: Result<(), Violation>| ran.unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
+            check(world.run_to(Time::from_millis(2_000)));
+            let node = node_of_watch(&world).unwrap_or_else(|| panic!("seed {seed}: nobody serves the watch"));
+            fail(&mut world, node);
+            let (failed_at, before) = (world.now, world.shared.checks.borrow().revision());
+            check(world.run_to(failed_at + PATIENCE - Duration::from_millis(500)));
+            let revision = world.shared.checks.borrow().revision();
+            assert!(revision > before, "seed {seed}: nothing was written");
+            check(world.run_to(failed_at + PATIENCE));
+            let mut watchers = world.watches.watchers.values();
+            assert!(
+                watchers.all(|watcher| watcher.position.after >= revision),
+                "seed {seed}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_watch_leaves_a_node_that_is_cut_off() {
+        leaves_node_after(|world, node| {
+            for other in (0..world.nodes.len()).filter(|other| *other != node) {
+                world.network.cut(node, other, world.now);
+                world.network.cut(other, node, world.now);
+            }
+        });
+    }
+
+    #[test]
+    fn a_watch_leaves_a_node_that_is_paused() {
+        leaves_node_after(|world, node| world.nodes[node].paused_until = world.now + FOREVER);
+    }
 }

@@ -59,11 +59,10 @@ impl Hook {
             Err(error) => (format!("cannot be run: {error}"), exit::of_start(&error)),
         };
         print_error(&format!(
-            "{} {what}, for the change of {} at revision {}; --from {} continues with this change",
+            "{} {what}, for the change of {} at revision {}",
             self.program.display(),
             quote(&change.key),
-            change.revision,
-            change.revision - 1
+            change.revision
         ));
         Some(code)
     }

@@ -1,9 +1,11 @@
 //! `synod watch`: each change as it happens, as a line or as a run of a command.
 //!
 //! * `backlog`: changes that were received and wait. `hook`: the command that runs for each change.
+//! * `present`: the keys for `--initial`.
 
 mod backlog;
 mod hook;
+mod present;
 
 use super::{refuse, show_failure, text};
 use crate::cli::{Global, Output, exit};
@@ -15,11 +17,15 @@ use crate::console::{is_output_closed, print, print_all, print_error};
 use crate::kv::{KeyChange, Range};
 use backlog::Backlog;
 use hook::Hook;
+use present::Present;
 use std::io;
 use std::time::Duration;
 
 /// While nothing changes, the watch looks after this time whether it was interrupted, or nobody reads its output.
 const LOOK: Duration = Duration::from_millis(200);
+
+/// An outage is reported after this time. Moving to another node takes less.
+const OUTAGE_REPORTED_AFTER: Duration = Duration::from_secs(2);
 
 /// Where the changes begin.
 enum Start {
@@ -72,12 +78,12 @@ pub(super) fn run(global: &Global, client: &mut Client, mut command: DataCommand
     }
 }
 
-type Begun = Result<(Vec<KeyChange>, Watch), ParseError>;
+type Begun = Result<(Present, Watch), ParseError>;
 
 /// Begins the watch. Returns the present keys, too, if they come first.
 fn begin(client: &mut Client, range: Range, start: Start) -> Result<Begun, Error> {
     match start {
-        Start::Now => Ok(Ok((Vec::new(), client.watch(range, None)?))),
+        Start::Now => Ok(Ok((Present::new(), client.watch(range, None)?))),
         Start::After(after) => {
             // This also finds out whether there is a cluster. The watch itself would wait for one.
             let revision = client.revision()?;
@@ -85,36 +91,39 @@ fn begin(client: &mut Client, range: Range, start: Start) -> Result<Begun, Error
                 let words = format!("--from {after} is in the future: the revision of the store is {revision}");
                 return Ok(Err(ParseError::usage(words)));
             }
-            Ok(Ok((Vec::new(), client.watch(range, Some(after))?)))
+            Ok(Ok((Present::new(), client.watch(range, Some(after))?)))
         }
         Start::Present => {
-            let snapshot = client.scan(range.clone())?;
-            let mut present: Vec<KeyChange> = snapshot
-                .entries
-                .into_iter()
-                .map(|entry| KeyChange {
-                    revision: entry.value.version,
-                    key: entry.key,
-                    value: Some(entry.value.value),
-                })
-                .collect();
-            // In the order of their last changes, so that revisions ascend in all of the output.
-            present.sort_by_key(|change| change.revision);
-            Ok(Ok((present, client.watch(range, Some(snapshot.revision))?)))
+            let (present, revision) = Present::read(client, range.clone())?;
+            Ok(Ok((present, client.watch(range, Some(revision))?)))
         }
     }
 }
 
 impl Sink {
     /// Handles the present keys and then every change, until one of them ends the command.
-    fn follow(&self, global: &Global, client: &Client, present: Vec<KeyChange>, mut watch: Watch) -> io::Result<u8> {
-        let backlog = Backlog::of(move |timeout| watch.next_within(timeout))?;
-        let mut present = present.into_iter().map(Ok);
+    fn follow(&self, global: &Global, client: &Client, mut present: Present, mut watch: Watch) -> io::Result<u8> {
+        let mut is_waiting = false;
+        let backlog = Backlog::of(move |timeout| {
+            let next = watch.next_within(timeout)?;
+            report_outage(&watch, &mut is_waiting);
+            Ok(next)
+        })?;
+        while !client.is_interrupted()
+            && let Some(change) = present.next()?
+        {
+            if let Some(code) = self.take(&change)? {
+                // Not `--from`: the nodes may have forgotten the change that set this key.
+                return Ok(self.end(code, "--initial begins again with the present keys"));
+            }
+        }
+        drop(present);
         while !client.is_interrupted() {
-            match present.next().or_else(|| backlog.next(LOOK)) {
+            match backlog.next(LOOK) {
                 Some(Ok(change)) => {
                     if let Some(code) = self.take(&change)? {
-                        return Ok(code);
+                        let next_step = format!("--from {} continues with this change", change.revision - 1);
+                        return Ok(self.end(code, &next_step));
                     }
                 }
                 Some(Err(error)) => return fail(global, error),
@@ -123,6 +132,14 @@ impl Sink {
             }
         }
         Err(io::ErrorKind::Interrupted.into())
+    }
+
+    /// Says how to continue after a command that failed, and passes on the exit code.
+    fn end(&self, code: u8, next_step: &str) -> u8 {
+        if matches!(self, Sink::Run(_)) && code != exit::INTERRUPTED {
+            print_error(next_step);
+        }
+        code
     }
 
     /// Handles one change. Returns an exit code if it was the last one.
@@ -137,6 +154,18 @@ impl Sink {
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(Some(exit::DONE)),
             Err(error) => Err(error),
         }
+    }
+}
+
+/// Says once that no node serves the watch, and once that one does again. `is_waiting`: the first was said.
+fn report_outage(watch: &Watch, is_waiting: &mut bool) {
+    match watch.outage() {
+        Some(outage) if !*is_waiting && outage.duration >= OUTAGE_REPORTED_AFTER => {
+            *is_waiting = true;
+            print_error(&format!("the watch is waiting for the cluster: {outage}"));
+        }
+        None if std::mem::take(is_waiting) => print_error("the watch has resumed"),
+        _ => {}
     }
 }
 

@@ -140,7 +140,7 @@ impl Client {
         let endpoints: Vec<String> = endpoints.iter().map(|endpoint| endpoint.as_ref().to_string()).collect();
         let options = with_own_ids(options)?;
         Ok(Client {
-            pool: pool(&endpoints, &options, &security)?,
+            pool: pool(ClientMachine::new(endpoints.clone(), options.clone()), &security)?,
             endpoints,
             options,
             security,
@@ -286,7 +286,8 @@ impl Client {
     /// After an interruption, they would repeat an operation that nobody waits for.
     fn start_again(&mut self) -> io::Result<()> {
         self.options = with_own_ids(self.options.clone())?;
-        self.pool = pool(&self.endpoints, &self.options, &self.security)?;
+        let machine = ClientMachine::new(self.endpoints.clone(), self.options.clone());
+        self.pool = pool(machine, &self.security)?;
         self.process = process::id();
         Ok(())
     }
@@ -343,9 +344,9 @@ fn with_own_ids(mut options: Options) -> io::Result<Options> {
     Ok(options)
 }
 
-fn pool(endpoints: &[String], options: &Options, security: &Security) -> io::Result<Pool> {
+fn pool(machine: ClientMachine, security: &Security) -> io::Result<Pool> {
     let mut pool = Pool::with_security(security.clone())?;
-    pool.add(ClientMachine::new(endpoints.to_vec(), options.clone()));
+    pool.add(machine);
     Ok(pool)
 }
 

@@ -1,7 +1,8 @@
 //! Watching a range: each change once, in order, also across the death of a node.
 
 use super::{Client, Error, pool, with_own_ids};
-use crate::client::outcome::{Cause, End, Failure};
+use crate::client::machine::ClientMachine;
+use crate::client::outcome::{Cause, End, Failure, Outage};
 use crate::client::pool::Pool;
 use crate::kv::{KeyChange, KeyChanges, Query, Range};
 use crate::time::Time;
@@ -11,6 +12,9 @@ use std::time::Duration;
 
 /// A watch has no deadline. This is far enough.
 const FOREVER: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
+
+/// The only operation of a watch's client.
+const TOKEN: u64 = 1;
 
 /// The changes of a range: [`Client::watch`].
 ///
@@ -33,7 +37,8 @@ impl Client {
     /// happens to single nodes. Without a revision, the watch begins with the first change after this call.
     ///
     /// Nodes remember about 32 MiB of changes. After a longer pause the watch ends with [`Cause::Compacted`]: read the
-    /// range again ([`Client::scan`]), and watch it after the revision of that.
+    /// range again ([`Client::scan`]), and watch it after the revision of that. If the cluster is replaced, as by a restore,
+    /// the watch ends with [`Cause::ClusterReplaced`]: do the same with a new client.
     ///
     /// # Errors
     /// [`Error::NotDone`] if the present revision cannot be read, and [`Error::Io`].
@@ -43,8 +48,11 @@ impl Client {
             None => self.revision()?,
         };
         let options = with_own_ids(self.options.clone()).map_err(Error::Io)?;
-        let mut pool = pool(&self.endpoints, &options, &self.security).map_err(Error::Io)?;
-        pool.submit(pool.now(), 0, 1, RequestOp::Watch { range, after }, FOREVER);
+        // `after` is a revision of the cluster that has answered this client.
+        let cluster_id = self.pool.machine(0).cluster_id();
+        let machine = ClientMachine::new(self.endpoints.clone(), options).of_cluster(cluster_id);
+        let mut pool = pool(machine, &self.security).map_err(Error::Io)?;
+        pool.submit(pool.now(), 0, TOKEN, RequestOp::Watch { range, after }, FOREVER);
         Ok(Watch {
             pool,
             waiting: VecDeque::new(),
@@ -79,6 +87,11 @@ impl Watch {
     /// Every change up to this revision was returned. Another watch can go on after it.
     pub fn revision(&self) -> u64 {
         self.waiting.front().map_or(self.received, |next| next.revision - 1)
+    }
+
+    /// Why no node serves the watch, as far as the last call has found. `None`: one does.
+    pub fn outage(&self) -> Option<Outage> {
+        self.pool.machine(0).outage(self.pool.now(), TOKEN)
     }
 
     fn next_until(&mut self, until: Option<Time>) -> Result<Option<KeyChange>, Error> {

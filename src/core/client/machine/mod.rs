@@ -13,15 +13,17 @@
 //!   (`operation`).
 //! * `low-mark-below-open-operations`: The low mark of a request is never above the number of an open operation.
 //! * `write-stays-in-cluster`: A write whose outcome is in doubt is never sent to another cluster.
+//! * `watch-stays-in-cluster`: A watch never resumes in another cluster, whose revisions name other changes.
 //!
 //! `sending`: attempts, and what must be true before one. `replies`: what follows from the answers.
-//! `within_node`: the client inside a node.
+//! `watches`: what only watches need. `within_node`: the client inside a node.
 //!
 //! Not here: sockets and clocks (`pool`), the choice of an endpoint (`links`), the names of writes (`writes`), and what
 //! operations wait for (`operations`).
 
 mod replies;
 mod sending;
+mod watches;
 #[cfg(feature = "server")]
 mod within_node;
 
@@ -31,7 +33,7 @@ pub(crate) use within_node::FirstAttempt;
 
 use crate::client::backoff::{RetryBudget, full_jitter};
 use crate::client::links::{Links, Trouble};
-use crate::client::operation::{Attempt, Operation, Purpose, Wait};
+use crate::client::operation::{Operation, Purpose, Wait};
 use crate::client::operations::Operations;
 use crate::client::options::{CLOSE_TIMEOUT, OPERATIONS_MAX, Options};
 use crate::client::outcome::{Cause, End, Failure};
@@ -40,14 +42,12 @@ use crate::client::writes::{WriteName, Writes};
 use crate::kv::Op;
 use crate::paxos::NodeId;
 use crate::time::Time;
-use crate::wire::{Code, Frame, Request, RequestOp};
+use crate::wire::{Code, Frame, RequestOp};
 use std::time::Duration;
+use watches::end_watch;
 
 /// Low bits of a request id, which count the attempts of one operation.
 const TRY_BITS: u32 = 8;
-
-/// In the id of the request that ends a watch. No serial is as high.
-const UNWATCH_BIT: u64 = 1 << 63;
 
 /// One client of a cluster.
 #[derive(Debug)]
@@ -81,6 +81,11 @@ impl ClientMachine {
     pub fn of_cluster(mut self, cluster_id: u64) -> ClientMachine {
         self.links.require_cluster(cluster_id);
         self
+    }
+
+    /// The cluster that this client belongs to; 0: none has answered yet.
+    pub(super) fn cluster_id(&self) -> u64 {
+        self.links.cluster_id()
     }
 
     /// The write of an operation that ended as unknown, if it can be decided with [`Input::Settle`]. Only the last ones
@@ -171,19 +176,6 @@ impl ClientMachine {
         self.writes.leave_idle_session(now);
     }
 
-    /// Forgets a watch, and tells the node that serves it.
-    fn unwatch(&mut self, token: u64, effects: &mut Vec<Effect>) {
-        let is_it = |operation: &Operation| operation.purpose == Purpose::Caller(token) && operation.is_watch();
-        for serial in self.operations.find(is_it) {
-            let removed = self.operations.remove(serial);
-            let Some(attempt) = removed.as_ref().and_then(|operation| operation.attempt()) else {
-                continue;
-            };
-            self.links.answered(attempt.endpoint);
-            effects.push(end_watch(attempt));
-        }
-    }
-
     /// Why an operation is refused without an attempt.
     fn refusal(&self, op: &RequestOp) -> Option<Failure> {
         if let Some(failure) = self.refusal_now() {
@@ -251,9 +243,10 @@ impl ClientMachine {
 
     /// Schedules the next attempt after a backoff. The deadline of the operation may come first.
     fn retry(&mut self, now: Time, serial: u64, at_least: Duration) {
-        let Some(operation) = self.operations.get(serial) else {
+        let Some(operation) = self.operations.get_mut(serial) else {
             return;
         };
+        operation.unserved_since.get_or_insert(now);
         let (base, max) = (self.options.backoff_base, self.options.backoff_max);
         let jitter = full_jitter(self.links.rng(), base, max, operation.tries.saturating_sub(1));
         let until = now + jitter.max(at_least) + self.budget.spend(now);
@@ -292,6 +285,7 @@ impl ClientMachine {
                 effects,
             );
         }
+        self.check_keepalives(now, effects);
         if self.operations.wake().is_some_and(|wake| wake <= now) {
             for serial in self.operations.late(now) {
                 self.give_up(serial, effects);
@@ -413,6 +407,7 @@ impl ClientMachine {
 
     /// Continues after any input: opens the session, connects an endpoint, and sends operations.
     fn proceed(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        self.end_replaced_watches(now, effects);
         self.give_up_unreachable(now, effects);
         self.send_ready(now, effects);
         if let Some(deadline) = self.operations.session_deadline() {
@@ -483,16 +478,6 @@ impl ClientMachine {
         self.links.close(effects);
         self.closed = true;
         effects.push(Effect::Closed);
-    }
-}
-
-/// Tells a node that this attempt of a watch has ended.
-fn end_watch(attempt: &Attempt) -> Effect {
-    let request_id = attempt.request_id;
-    Effect::Send {
-        endpoint: attempt.endpoint,
-        request_id: request_id | UNWATCH_BIT,
-        frame: Frame::Request(Request::without_session(RequestOp::Unwatch { request_id })),
     }
 }
 

@@ -33,9 +33,7 @@ impl ClientMachine {
         reply: Reply,
         effects: &mut Vec<Effect>,
     ) {
-        // Only a majority can answer from the log. An answer from the node's own state proves nothing about its
-        // cluster.
-        if matches!(reply.outcome, Outcome::Done(Served::Done(_))) {
+        if self.binds(&reply.outcome) {
             for (other, trouble) in self.links.bind(endpoint) {
                 self.drop_link(now, other, trouble, effects);
             }
@@ -108,6 +106,18 @@ impl ClientMachine {
                 operation.lose_attempt(Failure::new(Cause::Code(code), ""));
                 self.retry(now, serial, Duration::ZERO);
             }
+        }
+    }
+
+    /// Whether an answer may be used only if it comes from this client's cluster, and makes it that if there is none yet.
+    /// Only a majority can answer from the log, or let a node know the age of its state.
+    fn binds(&self, outcome: &Outcome) -> bool {
+        let is_bound = self.links.cluster_id() != 0;
+        match outcome {
+            Outcome::Done(Served::Done(_)) => true,
+            Outcome::Done(Served::Changes(list)) => is_bound || list.age_ms != u32::MAX,
+            Outcome::Done(Served::Compacted { .. }) => is_bound,
+            _ => false,
         }
     }
 

@@ -72,6 +72,9 @@ impl ClientMachine {
             .expect("taken from the queue, still there");
         let timeout = self.options.attempt_timeout;
         let (attempt, request) = begin_attempt(now, (serial, operation), endpoint, timeout, &mut self.writes);
+        if operation.is_watch() {
+            self.links.start_keepalive(endpoint, now);
+        }
         effects.push(Effect::Send {
             endpoint,
             request_id: attempt.request_id,

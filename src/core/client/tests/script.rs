@@ -112,6 +112,18 @@ impl Script {
         self.now = end;
     }
 
+    /// Lets time pass while the node of `name` answers every PING. Those are left out of the trace.
+    pub(super) fn wait_with_pongs(&mut self, name: &str, ms: u64) {
+        let ping = format!("{name}< PING");
+        for _ in 0..ms {
+            self.wait(1);
+            if self.trace.last() == Some(&ping) {
+                self.trace.pop();
+                self.frame(name, 0, Frame::Pong { nonce: 0 });
+            }
+        }
+    }
+
     /// Lets time pass until there is an effect, for at most a second.
     pub(super) fn wait_until_it_acts(&mut self) {
         for _ in 0..1_000 {

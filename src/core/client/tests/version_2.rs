@@ -362,9 +362,9 @@ impl Script {
 fn a_silent_watch_goes_on_at_another_node() {
     let mut script = Script::with_watch();
     assert_eq!((script.did(), script.received()), ("2: done".into(), (7, vec![6, 7])));
-    script.wait(24_000);
-    assert_eq!(script.did(), "");
-    script.wait(1_500);
+    script.wait(3_000);
+    assert_eq!(script.did(), "a< PING");
+    script.wait(1_000);
     assert_eq!(script.did(), "close a; connect b");
     script.up_2("b", 2);
     script.did();
@@ -378,7 +378,7 @@ fn a_silent_watch_goes_on_at_another_node() {
 fn lists_for_an_earlier_attempt_of_a_watch_do_not_count() {
     let mut script = Script::with_watch();
     let first = script.requests.last().expect("the watch").1;
-    script.wait(24_900);
+    script.wait_with_pongs("a", 24_900);
     script.submit(3, get());
     script.answer("a", done(9, Answer::NotFound));
     script.did();

@@ -5,7 +5,8 @@ use crate::client::machine::Input;
 use crate::client::outcome::{Cause, End};
 use crate::kv::{KeyChange, KeyChanges, Range};
 use crate::time::Time;
-use crate::wire::{Code, Frame, Outcome, Reply, RequestOp, Served};
+use crate::wire::message::ErrorCode;
+use crate::wire::{Code, Frame, HelloKind, Outcome, Reply, RequestOp, Served};
 use bytes::Bytes;
 
 /// Longer than any pause between two reports of a node that hears a leader.
@@ -67,6 +68,30 @@ impl Script {
         (revisions, position)
     }
 
+    /// Lets time pass. Dials of these endpoints reach another cluster, and all others are refused.
+    fn wait_among_strangers(&mut self, names: &[&str], ms: u64) {
+        for _ in 0..ms / 10 {
+            self.wait(10);
+            for line in std::mem::take(&mut self.trace) {
+                match line.strip_prefix("connect ") {
+                    Some(name) if names.contains(&name) => {
+                        self.connected(name);
+                        let (code, detail) = (ErrorCode::WrongCluster, String::new());
+                        self.frame(name, 0, Frame::Error { code, detail });
+                    }
+                    Some(name) => self.refused(name),
+                    None => {}
+                }
+            }
+        }
+    }
+
+    /// The cause of the only end since the last call of [`Script::reported`].
+    fn cause(&self) -> Option<Cause> {
+        assert!(self.ends.len() <= 1, "{:?}", self.ends);
+        self.ends.first()?.1.failure().map(|failure| failure.cause)
+    }
+
     fn id_of_last_request(&self) -> u64 {
         self.requests.last().expect("a request was sent").1
     }
@@ -102,7 +127,7 @@ fn a_watch_leaves_a_node_that_has_no_news_and_ignores_what_it_sends_later() {
     let first = script.id_of_last_request();
     script.answer("a", changes(6, &[6]));
     script.did();
-    script.wait(SILENCE_MS - 1);
+    script.wait_with_pongs("a", SILENCE_MS - 1);
     script.frame("a", 0, Frame::Ping { nonce: 1 });
     assert_eq!(script.did(), "a< PONG");
     script.wait(1);
@@ -126,11 +151,88 @@ fn a_watch_leaves_a_node_that_has_no_news_and_ignores_what_it_sends_later() {
 }
 
 #[test]
+fn a_watch_leaves_a_node_that_answers_no_ping() {
+    let mut script = Script::watching();
+    script.answer("a", changes(6, &[]));
+    script.did();
+    script.wait(3_499);
+    assert_eq!(script.did(), "a< PING");
+    assert_eq!(script.client.outage(script.now, 1), None);
+    script.wait(1);
+    assert_eq!(script.did(), "close a; connect b");
+    let outage = script.client.outage(script.now, 1).expect("no node serves it");
+    assert!(outage.detail.contains("a: no answer to a ping"), "{outage}");
+    script.goes_on_at("b", 2);
+    assert_eq!(script.position(), 6);
+}
+
+#[test]
+fn neither_a_slow_list_nor_a_busy_caller_costs_the_connection() {
+    let mut script = Script::watching();
+    script.answer("a", changes(6, &[]));
+    script.did();
+    for _ in 0..10 {
+        script.wait(1_000);
+        script.client.on_bytes(script.now, 0);
+    }
+    assert_eq!(script.did(), "");
+    script.now = script.now + std::time::Duration::from_secs(10);
+    script.wait(1_000);
+    assert_eq!(script.did(), "a< PING");
+}
+
+#[test]
+fn a_watch_ends_when_its_cluster_is_replaced() {
+    for (replaced, ends_after_ms) in [(&["a", "b", "c"][..], 100), (&["b"], 11_000)] {
+        let mut script = Script::watching();
+        script.answer("a", changes(6, &[]));
+        script.reported();
+        script.lost("a");
+        script.wait_among_strangers(replaced, ends_after_ms);
+        assert_eq!(script.cause(), Some(Cause::ClusterReplaced), "{replaced:?}");
+        assert_eq!(script.client.open_operations(), 0);
+    }
+}
+
+#[test]
+fn a_watch_takes_no_list_from_a_cluster_that_was_founded_after_the_handshake() {
+    let mut script = Script::watching();
+    script.answer("a", changes(6, &[]));
+    script.reported();
+    script.lost("a");
+    let mut hello = hello_of(2, 0);
+    if let HelloKind::Node(node) = &mut hello.kind {
+        node.founded = false;
+    }
+    script.connected("b");
+    script.frame("b", 0, Frame::Hello(hello));
+    script.wait(100);
+    script.did();
+    script.answer("b", changes(9, &[9]));
+    assert!(script.did().starts_with("close b") && script.ends.is_empty());
+}
+
+#[test]
+fn a_stray_node_does_not_make_an_outage_look_like_a_replacement() {
+    let mut script = Script::watching();
+    script.answer("a", changes(6, &[]));
+    script.lost("a");
+    script.connected("b");
+    script.frame("b", 0, Frame::Hello(hello_of(2, CLUSTER + 1)));
+    script.goes_on_at("c", 3);
+    script.answer("c", changes(6, &[]));
+    script.reported();
+    script.lost("c");
+    script.wait_among_strangers(&["b"], 30_000);
+    assert_eq!((script.cause(), script.client.open_operations()), (None, 1));
+}
+
+#[test]
 fn progress_keeps_a_quiet_watch_at_its_node() {
     let mut script = Script::watching();
     for _ in 0..5 {
         script.answer("a", changes(5, &[]));
-        script.wait(SILENCE_MS - 1);
+        script.wait_with_pongs("a", SILENCE_MS - 1);
     }
     assert!(!script.did().contains("connect"));
 }
@@ -208,7 +310,7 @@ fn the_end_of_a_watch_reaches_its_node() {
     script.submit(2, RequestOp::Watch { range, after: 5 });
     script.answer("a", changes(5, &[]));
     script.did();
-    script.wait(DEADLINE_MS);
+    script.wait_with_pongs("a", DEADLINE_MS);
     assert_eq!(script.did(), "a< unwatch; 2: not_done deadline_passed");
 }
 

@@ -9,9 +9,13 @@
 //!   revisions, and all changes of one revision together. If the node has forgotten one of them, the watch ends.
 //! * `watches-are-bounded`: Watches take at most [`WATCHES_BYTES_MAX`]. A turn reports at most about [`TURN_BYTES_MAX`]
 //!   to all of them, and the next turn begins with the watches that had to wait.
+//! * `watch-leaves-lost-node`: A node that is cut off ([`contact`]) or shuts down tells each watch its position and ends
+//!   it, so that its client resumes there at another node.
 //!
 //! Not here: the changes themselves (`kv::changes`), and the client that goes on at another node (`client`).
 
+mod contact;
+mod progress;
 mod ranges;
 #[cfg(test)]
 mod tests;
@@ -22,13 +26,15 @@ use crate::kv::{KeyChange, KeyChanges, Range, RangeContent, Recorded, State};
 use crate::time::Time;
 use crate::wire::{Code, Outcome, Reply, Served};
 use bytes::Bytes;
+use contact::Contact;
+use progress::Progress;
 use ranges::Ranges;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::time::Duration;
 
-/// Pause between two reports of progress to a watch.
-pub const PROGRESS_EVERY: Duration = Duration::from_secs(10);
+pub use progress::PROGRESS_EVERY;
+
 /// Most memory of all watches of a node.
 const WATCHES_BYTES_MAX: usize = 64 << 20;
 /// About the memory of a watch without the bounds of its range.
@@ -40,6 +46,8 @@ const TURN_BYTES_MAX: usize = 8 << 20;
 /// Nor does it look at further changes for watches that are behind after this many. Watches with more news than that
 /// fall behind.
 const TURN_CHANGES_MAX: usize = 30_000;
+/// Most progress reports in a turn.
+const TURN_PROGRESS_MAX: usize = 2_000;
 
 /// All watches of a node.
 #[derive(Debug)]
@@ -51,8 +59,8 @@ pub(super) struct Watches {
     behind: BTreeSet<RequestId>,
     /// Watches that know more than this node, by the revision that they know.
     ahead: BTreeSet<(u64, RequestId)>,
-    /// When the next report of progress to each watch is due.
-    progress: BTreeSet<(Time, RequestId)>,
+    progress: Progress,
+    contact: Contact,
     /// Memory of all watches.
     bytes: usize,
     /// Changes for one watch end after this many bytes.
@@ -68,8 +76,12 @@ struct Watch {
     range: Range,
     /// All changes up to this revision were reported. `None`: up to `reported`.
     position: Option<u64>,
+    /// The revision that its request named.
+    begun_after: u64,
     /// Nothing was reported yet.
     is_new: bool,
+    /// It shows what this node applies, so it stays when the node is cut off.
+    is_pinned: bool,
     /// When the next report of progress is due.
     progress_at: Time,
 }
@@ -107,23 +119,20 @@ enum Next {
 
 impl Watches {
     /// `page_bytes`: changes for one watch end after this many bytes.
-    pub(super) fn new(page_bytes: usize) -> Watches {
+    pub(super) fn new(page_bytes: usize, election_timeout: Duration) -> Watches {
         Watches {
             watches: BTreeMap::new(),
             ranges: Ranges::default(),
             reported: 0,
             behind: BTreeSet::new(),
             ahead: BTreeSet::new(),
-            progress: BTreeSet::new(),
+            progress: Progress::default(),
+            contact: Contact::new(election_timeout),
             bytes: 0,
             page_bytes,
             has_more: false,
             next_behind: FIRST,
         }
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.watches.is_empty()
     }
 
     /// Number of watches.
@@ -136,9 +145,10 @@ impl Watches {
         self.has_more && !self.behind.is_empty()
     }
 
-    /// When progress is due.
+    /// When progress is due, or the watches must leave this node.
     pub(super) fn deadline(&self) -> Option<Time> {
-        self.progress.first().map(|(at, _)| *at)
+        let progress = self.progress.deadline()?;
+        Some(self.contact.deadline().map_or(progress, |lost| lost.min(progress)))
     }
 
     /// Begins a watch of the changes after a revision.
@@ -159,18 +169,27 @@ impl Watches {
         self.end(id);
         if self.watches.is_empty() {
             self.reported = state.revision();
+            self.progress = Progress::begin(now, self.reported);
         }
         self.bytes += bytes;
         let watch = Watch {
             range,
             position: Some(after),
+            begun_after: after,
             is_new: true,
-            progress_at: now + PROGRESS_EVERY,
+            is_pinned: false,
+            progress_at: self.progress.schedule(now, id),
         };
-        self.progress.insert((watch.progress_at, id));
         self.watches.insert(id, watch);
         self.behind.insert(id);
         Ok(())
+    }
+
+    /// Keeps a watch at this node even if the node is cut off.
+    pub(super) fn pin(&mut self, id: RequestId) {
+        if let Some(watch) = self.watches.get_mut(&id) {
+            watch.is_pinned = true;
+        }
     }
 
     /// Ends a watch without a reply.
@@ -185,7 +204,7 @@ impl Watches {
                 self.ahead.remove(&(position, id));
             }
         }
-        self.progress.remove(&(watch.progress_at, id));
+        self.progress.cancel(watch.progress_at, id);
         self.bytes -= watch_bytes(&watch.range);
     }
 
@@ -194,6 +213,31 @@ impl Watches {
         let (first, last) = (RequestId { connection, request: 0 }, last_of(connection));
         let ended: Vec<RequestId> = self.watches.range(first..=last).map(|(id, _)| *id).collect();
         ended.into_iter().for_each(|id| self.end(id));
+    }
+
+    /// Ends all watches because the node shuts down.
+    pub(super) fn shut_down(&mut self, effects: &mut Vec<Effect>) {
+        let all = self.watches.keys().copied().collect();
+        self.send_away(all, &not_done(Code::ShuttingDown), effects);
+    }
+
+    /// Ends watches after a last progress report (`watch-leaves-lost-node`). Without it a quiet watch would resume at an
+    /// older revision, which the next node may have forgotten.
+    fn send_away(&mut self, watches: Vec<RequestId>, refusal: &Outcome, effects: &mut Vec<Effect>) {
+        for id in watches {
+            let watch = &self.watches[&id];
+            let revision = watch.position.unwrap_or(self.reported);
+            if revision > watch.begun_after {
+                let progress = KeyChanges {
+                    revision,
+                    age_ms: AGE_UNKNOWN,
+                    changes: Vec::new(),
+                };
+                effects.push(answer(id, Outcome::Done(Served::Changes(progress))));
+            }
+            self.end(id);
+            effects.push(answer(id, refusal.clone()));
+        }
     }
 
     /// Ends all watches with this refusal.
@@ -225,9 +269,15 @@ impl Watches {
         has_room: &mut dyn FnMut(u64) -> bool,
         effects: &mut Vec<Effect>,
     ) {
+        self.contact.on_age(now, age);
+        if self.watches.is_empty() {
+            return;
+        }
         let mut reports = Reports {
             state,
-            age_ms: age.map_or(u32::MAX, |age| u32::try_from(age.as_millis() + 1).unwrap_or(u32::MAX)),
+            age_ms: age.map_or(AGE_UNKNOWN, |age| {
+                u32::try_from(age.as_millis() + 1).unwrap_or(AGE_UNKNOWN)
+            }),
             effects,
             has_room,
             connection: None,
@@ -248,7 +298,17 @@ impl Watches {
         if !self.behind.is_empty() {
             self.catch_up(&mut reports);
         }
-        self.report_progress(now, age, &mut reports);
+        if self.contact.is_lost() {
+            let free = self.watches.iter().filter(|(_, watch)| !watch.is_pinned);
+            let free = free.map(|(id, _)| *id).collect();
+            let refusal = Outcome::NotDone {
+                code: Code::NoLeader,
+                retry_after_ms: 0,
+                detail: "this node is cut off from the majority, or far behind it".into(),
+            };
+            self.send_away(free, &refusal, reports.effects);
+        }
+        self.report_progress(now, &mut reports);
     }
 
     /// Reports the changes of this turn to the watches that know everything before.
@@ -334,7 +394,8 @@ impl Watches {
             self.watches.get_mut(&id).expect("it is behind"),
             reports.state.revision(),
         );
-        let is_new = std::mem::take(&mut watch.is_new);
+        // A confirmation just before a refusal would reset the client's backoff.
+        let is_new = std::mem::take(&mut watch.is_new) && !self.contact.is_lost();
         let position = watch.position.expect("it is behind");
         if position > now_at {
             self.behind.remove(&id);
@@ -367,15 +428,15 @@ impl Watches {
         }
     }
 
-    /// Reports to quiet watches that nothing has changed, if this node has heard from a leader since the last time.
-    fn report_progress(&mut self, now: Time, age: Option<Duration>, reports: &mut Reports<'_>) {
-        let has_news = age.is_some_and(|age| age < PROGRESS_EVERY);
-        while let Some((_, id)) = self.progress.first().copied().filter(|(at, _)| *at <= now) {
-            self.progress.pop_first();
+    /// Tells the watches whose turn it is how far they have come.
+    fn report_progress(&mut self, now: Time, reports: &mut Reports<'_>) {
+        let known_after = reports.state.changes_known_after();
+        self.progress.on_history(now, known_after, self.reported);
+        for _ in 0..TURN_PROGRESS_MAX {
+            let Some(id) = self.progress.take_due(now) else { return };
             let watch = self.watches.get_mut(&id).expect("its progress is due");
-            watch.progress_at = now + PROGRESS_EVERY;
-            self.progress.insert((watch.progress_at, id));
-            if has_news && !self.behind.contains(&id) && reports.has_room(id.connection) {
+            watch.progress_at = self.progress.schedule(now, id);
+            if !self.behind.contains(&id) && reports.has_room(id.connection) {
                 reports.send(id, self.reported, News::default());
             }
         }
@@ -459,6 +520,9 @@ impl Reports<'_> {
         self.effects.push(Effect::WatchReply { id, reply, expired });
     }
 }
+
+/// In a list, in place of the age of the state.
+const AGE_UNKNOWN: u32 = u32::MAX;
 
 /// Before the id of any watch.
 const FIRST: RequestId = RequestId {

@@ -5,6 +5,12 @@ use crate::kv::{Action, Op, Ttl, Txn};
 use crate::wire::Served;
 use fastrand::Rng;
 
+const FRESH: Option<Duration> = Some(Duration::from_millis(4));
+
+fn new_watches() -> Watches {
+    Watches::new(PAGE_BYTES, Duration::from_millis(300))
+}
+
 fn id(connection: u64, request: u64) -> RequestId {
     RequestId { connection, request }
 }
@@ -86,7 +92,7 @@ fn some_range(rng: &mut Rng) -> Range {
 fn each_watch_reports_each_change_of_its_range_once() {
     for seed in 0..60 {
         let mut rng = Rng::with_seed(seed);
-        let (mut log, mut watches, mut watchers) = (ClientLog::new(), Watches::new(PAGE_BYTES), Vec::new());
+        let (mut log, mut watches, mut watchers) = (ClientLog::new(), new_watches(), Vec::new());
         for turn in 0..80 {
             for _ in 0..rng.usize(0..4) {
                 write(&mut log, &mut rng);
@@ -169,32 +175,120 @@ fn progress(revision: u64, age_ms: u32) -> Served {
     })
 }
 
+/// Watch 7 of a key that never changes, at revision 10.
+fn quiet_watch() -> (ClientLog, Watches) {
+    let (mut log, mut watches) = (ClientLog::new(), new_watches());
+    (0..10).for_each(|_| drop(log.write(put_of("k", "v"))));
+    begin(&mut watches, id(1, 7), Range::of_key("other"), 10, &log.state);
+    let told = report(&mut watches, Time::ZERO, &log.state, FRESH);
+    assert_eq!(told, [(7, progress(10, 5))], "the watch is set");
+    (log, watches)
+}
+
+/// Each reply as its request, and its revision or code.
+fn replies(effects: Vec<Effect>) -> Vec<String> {
+    let describe = |effect| match effect {
+        Effect::WatchReply { id, reply, .. } => match reply.outcome {
+            Outcome::Done(Served::Changes(list)) => format!("{} at {}", id.request, list.revision),
+            Outcome::NotDone { code, .. } => format!("{} {}", id.request, code.name()),
+            other => panic!("{other:?}"),
+        },
+        other => panic!("{other:?}"),
+    };
+    effects.into_iter().map(describe).collect()
+}
+
+fn replies_at(watches: &mut Watches, ms: u64, state: &State, age: Option<Duration>) -> Vec<String> {
+    let mut effects = Vec::new();
+    watches.report(Time::from_millis(ms), state, age, &mut |_| true, &mut effects);
+    replies(effects)
+}
+
 #[test]
-fn progress_is_reported_only_with_news_from_a_leader() {
-    let (mut log, mut watches) = (ClientLog::new(), Watches::new(PAGE_BYTES));
-    log.write(put_of("k", "v"));
-    let range = Range::of_key("other");
-    watches
-        .begin(Time::ZERO, id(1, 7), (range, 1), &log.state)
-        .expect("there is room");
-    let fresh = Some(Duration::from_millis(4));
-    let told = report(&mut watches, Time::ZERO, &log.state, fresh);
-    assert_eq!(told, [(7, progress(1, 5))], "the watch is set");
+fn progress_is_reported_at_intervals() {
+    let (mut log, mut watches) = quiet_watch();
     let later = |times: u32| Time::ZERO + PROGRESS_EVERY * times;
     log.write(put_of("k", "v"));
-    assert_eq!(report(&mut watches, Time::from_millis(9_999), &log.state, fresh), []);
-    assert_eq!(report(&mut watches, later(1), &log.state, fresh), [(7, progress(2, 5))]);
-    assert_eq!(report(&mut watches, later(2), &log.state, None), []);
-    assert_eq!(report(&mut watches, later(3), &log.state, Some(PROGRESS_EVERY)), []);
-    assert_eq!(report(&mut watches, later(4), &log.state, fresh), [(7, progress(2, 5))]);
+    assert_eq!(report(&mut watches, Time::from_millis(9_999), &log.state, FRESH), []);
+    assert_eq!(
+        report(&mut watches, later(1), &log.state, FRESH),
+        [(7, progress(11, 5))]
+    );
+    assert_eq!(
+        report(&mut watches, later(2), &log.state, FRESH),
+        [(7, progress(11, 5))]
+    );
     watches.end_connection(1);
-    assert_eq!(report(&mut watches, later(5), &log.state, fresh), []);
-    assert!(watches.is_empty() && watches.deadline().is_none() && watches.bytes == 0);
+    assert_eq!(report(&mut watches, later(3), &log.state, FRESH), []);
+    assert!(watches.len() == 0 && watches.deadline().is_none() && watches.bytes == 0);
+}
+
+#[test]
+fn a_quiet_watch_is_told_a_new_position_before_its_old_one_is_forgotten() {
+    let (mut log, mut watches) = quiet_watch();
+    let (large, mut position, mut reports) = (vec![b'v'; 1 << 20], 10, 0);
+    for step in 1..=60 {
+        log.write(put_of("k", large.clone()));
+        for (_, served) in report(&mut watches, Time::from_millis(100 * step), &log.state, FRESH) {
+            let Served::Changes(list) = served else {
+                panic!("{served:?}")
+            };
+            (position, reports) = (list.revision, reports + 1);
+        }
+        assert!(position >= log.state.changes_known_after(), "step {step}");
+    }
+    assert!(reports <= 6, "{reports} reports in six seconds");
+}
+
+#[test]
+fn a_node_that_shuts_down_tells_a_quiet_watch_its_position() {
+    let (mut log, mut watches) = quiet_watch();
+    log.write(put_of("k", "v"));
+    assert_eq!(report(&mut watches, Time::from_millis(1), &log.state, FRESH), []);
+    begin(&mut watches, id(1, 8), Range::of_key("k"), 3, &log.state); // it has not received its changes
+    let mut effects = Vec::new();
+    watches.shut_down(&mut effects);
+    assert_eq!(replies(effects), ["7 at 11", "7 shutting_down", "8 shutting_down"]);
+}
+
+#[test]
+fn a_node_that_is_cut_off_ends_its_watches_after_three_seconds() {
+    let (mut log, mut watches) = quiet_watch();
+    log.write(put_of("k", "v"));
+    begin(&mut watches, id(2, 8), Range::of_key("other"), 11, &log.state);
+    watches.pin(id(2, 8));
+    let at = |watches: &mut Watches, ms| replies_at(watches, ms, &log.state, Some(Duration::from_millis(ms)));
+    assert_eq!(at(&mut watches, 1_000), ["8 at 11"]);
+    assert_eq!(watches.deadline(), Some(Time::from_millis(3_000)));
+    assert!(at(&mut watches, 2_999).is_empty());
+    assert_eq!(at(&mut watches, 3_000), ["7 at 11", "7 no_leader"]);
+    assert!(watches.deadline() > Some(Time::from_millis(3_000)));
+
+    // New watches get what the node has, and no confirmation.
+    begin(&mut watches, id(1, 9), Range::of_key("other"), 11, &log.state);
+    assert_eq!(at(&mut watches, 3_001), ["9 no_leader"]);
+    begin(&mut watches, id(1, 9), Range::of_key("other"), 11, &log.state);
+    assert_eq!(replies_at(&mut watches, 3_002, &log.state, FRESH), ["9 at 11"]);
+}
+
+#[test]
+fn an_election_or_a_stall_of_the_node_ends_no_watch() {
+    let (log, mut watches) = quiet_watch();
+    let stalled = Some(Duration::from_secs(5));
+    for (ms, age) in [
+        (100, None),
+        (2_000, None),
+        (2_050, FRESH),
+        (7_050, stalled),
+        (7_100, FRESH),
+    ] {
+        assert!(replies_at(&mut watches, ms, &log.state, age).is_empty(), "at {ms} ms");
+    }
 }
 
 #[test]
 fn a_watch_ends_when_its_changes_are_forgotten() {
-    let (mut log, mut watches) = (ClientLog::new(), Watches::new(PAGE_BYTES));
+    let (mut log, mut watches) = (ClientLog::new(), new_watches());
     let begin = |watches: &mut Watches, request, after, state: &State| {
         let range = Range::of_prefix("k");
         watches
@@ -222,7 +316,7 @@ fn a_watch_ends_when_its_changes_are_forgotten() {
 
 #[test]
 fn a_revision_that_fits_no_frame_ends_the_watch_after_those_before_it() {
-    let (mut log, mut watches) = (ClientLog::new(), Watches::new(PAGE_BYTES));
+    let (mut log, mut watches) = (ClientLog::new(), new_watches());
     let range = Range::of_prefix("");
     log.write(put_of("k1", vec![b'v'; 1 << 20]));
     log.write(put_of("k2", vec![b'v'; 1 << 20]));
@@ -253,7 +347,7 @@ fn begin(watches: &mut Watches, id: RequestId, range: Range, after: u64, state: 
 
 #[test]
 fn watches_of_a_closed_connection_leave_no_work() {
-    let (mut log, mut watches) = (ClientLog::new(), Watches::new(PAGE_BYTES));
+    let (mut log, mut watches) = (ClientLog::new(), new_watches());
     for _ in 0..3 {
         log.write(put_of("k", vec![b'v'; PAGE_BYTES]));
     }
@@ -266,7 +360,7 @@ fn watches_of_a_closed_connection_leave_no_work() {
 
 #[test]
 fn a_watch_that_begins_again_has_one_report_of_progress() {
-    let (log, mut watches) = (ClientLog::new(), Watches::new(PAGE_BYTES));
+    let (log, mut watches) = (ClientLog::new(), new_watches());
     for _ in 0..9 {
         begin(&mut watches, id(1, 1), Range::of_key("k"), 0, &log.state);
     }
@@ -274,17 +368,14 @@ fn a_watch_that_begins_again_has_one_report_of_progress() {
     report(&mut watches, Time::ZERO, &log.state, fresh);
     let told = report(&mut watches, Time::ZERO + PROGRESS_EVERY, &log.state, fresh);
     assert_eq!(told, [(1, progress(0, 1))]);
-    assert_eq!(
-        (watches.progress.len(), watches.bytes),
-        (1, watch_bytes(&Range::of_key("k")))
-    );
+    assert_eq!(watches.bytes, watch_bytes(&Range::of_key("k")));
 }
 
 /// Each turn has a change for all, and reports to a few.
 #[test]
 fn watches_that_had_to_wait_come_first() {
     const WATCHES: u64 = 60;
-    let (mut log, mut watches) = (ClientLog::new(), Watches::new(PAGE_BYTES));
+    let (mut log, mut watches) = (ClientLog::new(), new_watches());
     for number in 0..WATCHES {
         begin(&mut watches, id(number, number), Range::of_key("k"), 0, &log.state);
     }
@@ -300,7 +391,7 @@ fn watches_that_had_to_wait_come_first() {
 
 #[test]
 fn watches_with_much_news_fall_behind_and_others_do_not() {
-    let (mut log, mut watches) = (ClientLog::new(), Watches::new(PAGE_BYTES));
+    let (mut log, mut watches) = (ClientLog::new(), new_watches());
     for number in 0..200 {
         begin(&mut watches, id(1, number), Range::of_prefix("many/"), 0, &log.state);
     }

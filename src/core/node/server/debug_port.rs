@@ -189,7 +189,8 @@ impl Server {
             if let Some(link) = self.links.get_mut(number) {
                 link.has_watched = true;
             }
-            return self.inputs.push(Input::Client { id, request }.into());
+            self.inputs.push(Input::Client { id, request }.into());
+            return self.inputs.push(Input::PinWatch { id }.into());
         }
         let Some(text_bytes) = self.room_for_text(&request) else {
             let (outcome, leader) = (busy_for(Duration::ZERO), None);

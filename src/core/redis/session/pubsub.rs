@@ -1,7 +1,7 @@
 //! SUBSCRIBE and its family: the channels of a connection, each with a watch of the store behind it.
 //!
 //! The answer comes at once, and every change after it has its message. A subscription that cannot go on, because the node
-//! has forgotten a change or shuts down, ends the connection: clients then connect and subscribe again.
+//! has forgotten a change, is cut off or shuts down, ends the connection: clients then connect and subscribe again.
 //!
 //! Not here: which messages a change has (`redis::channels`).
 
@@ -167,6 +167,9 @@ impl Session {
                 code: Code::ShuttingDown,
                 ..
             } => "this node is shutting down",
+            Outcome::NotDone {
+                code: Code::NoLeader, ..
+            } => "this node is cut off from the majority",
             _ => "this node does not serve at present",
         };
         let error = Error::new(format!("ERR the subscription has ended: {why}"));

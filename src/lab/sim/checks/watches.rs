@@ -49,6 +49,12 @@ impl Checks {
         fail("watch-without-gaps", text)
     }
 
+    /// Whether a receiver has yet to get a change of its range up to this revision.
+    pub fn lacks_change(&self, position: &WatchPosition, revision: u64) -> bool {
+        let WatchPosition { range, after } = position;
+        !self.expected.changes_within(range, *after, revision).is_empty()
+    }
+
     /// The revision of the last change that any node has applied.
     pub fn revision(&self) -> u64 {
         self.expected.summary().1

@@ -248,6 +248,7 @@ fn simple(word: &str) -> Option<Expectation> {
         Cause::TooManyOperations,
         Cause::Closed,
         Cause::Compacted,
+        Cause::ClusterReplaced,
     ];
     let causes = causes.into_iter().chain(Code::ALL.into_iter().map(Cause::Code));
     let cause = || {
