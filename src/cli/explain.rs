@@ -5,6 +5,7 @@
 use super::reports::ReportsFrom;
 use super::{Global, Output, exit};
 use crate::console::{print, print_error};
+use crate::text::escape;
 use crate::trace::explain::explain;
 use clap::Args;
 use serde_json::json;
@@ -43,7 +44,7 @@ pub fn run(global: &Global, args: &ExplainArgs) -> io::Result<u8> {
         .any(|request| key.is_none() || request.key.as_deref() == key);
     let lines = explain(&trace, key);
     let text = match global.output {
-        Output::Json => json!({ "known": is_known, "sentences": lines }).to_string(),
+        Output::Json => escape::json(json!({ "known": is_known, "sentences": lines })),
         Output::Text => lines.join("\n"),
     };
     print(format!("{text}\n").as_bytes())?;

@@ -11,6 +11,7 @@ use crate::console::{counted, print, print_error, print_note, print_with};
 use crate::kv::Range;
 use crate::kv::command::KEY_BYTES_MAX;
 use crate::kv::query::Entry;
+use crate::text::escape;
 use clap::Args;
 use serde_json::{Map, Value};
 use std::ffi::OsString;
@@ -89,5 +90,5 @@ fn line(entry: &Entry) -> Vec<u8> {
         // A key whose time is over may still be there for a moment.
         object.insert("ttl_ms".into(), ttl_ms.max(1).into());
     }
-    format!("{}\n", Value::Object(object)).into_bytes()
+    escape::json_line(Value::Object(object)).into_bytes()
 }

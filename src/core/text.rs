@@ -4,7 +4,12 @@
 //! is UTF-8 with LF. Legacy code pages are refused, with the number of the first line that is not valid, because
 //! nothing in such a file names its code page.
 //!
+//! * [`stream`]: the same for input of any length. [`escape`]: text in JSON output and in XML.
+//!
 //! Not here: values (`put KEY @FILE`), which are bytes and stay unchanged.
+
+pub mod escape;
+pub mod stream;
 
 use std::fmt;
 use std::fs::File;

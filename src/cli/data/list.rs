@@ -12,6 +12,7 @@ use crate::command::{DataCommand, render};
 use crate::console::{print, print_with};
 use crate::kv::query::Entry;
 use crate::kv::{Range, RangeContent};
+use crate::text::escape;
 use serde_json::json;
 use std::io::{self, Write};
 
@@ -107,7 +108,7 @@ struct Form {
 impl Form {
     fn render(self, entry: &Entry) -> Vec<u8> {
         match self.output {
-            Output::Json => render::entry_json(entry, self.has_values).to_string().into_bytes(),
+            Output::Json => escape::json(render::entry_json(entry, self.has_values)).into_bytes(),
             Output::Text => text::entry_line(entry, self.has_values),
         }
     }

@@ -4,6 +4,7 @@ use super::{show, text};
 use crate::cli::Output;
 use crate::console::print_error;
 use crate::storage::inspect::{Ended, Part};
+use crate::text::escape;
 use serde_json::{Map, Value, json};
 use std::io::{self, BufWriter, Write};
 
@@ -83,7 +84,7 @@ impl Printer {
     }
 
     fn line(&mut self, value: &Value) -> io::Result<()> {
-        writeln!(self.out, "{value}")
+        writeln!(self.out, "{}", escape::json(value))
     }
 
     pub(super) fn finish(&mut self) -> io::Result<()> {

@@ -17,6 +17,7 @@ use super::reports::ReportsFrom;
 use super::{Global, Output, exit};
 use crate::command::render::quote;
 use crate::console::{print, print_error, print_note};
+use crate::text::escape;
 use crate::trace::Trace;
 use crate::trace::joined::Micros;
 use crate::units::parse_positive_duration;
@@ -90,7 +91,7 @@ pub fn run(global: &Global, args: &TraceArgs) -> io::Result<u8> {
         },
     };
     if global.output == Output::Json {
-        print(format!("{}\n", part.to_json()).as_bytes())?;
+        print(escape::json_line(part.to_json()).as_bytes())?;
         return Ok(exit::DONE);
     }
     let mut scene = Scene::of(&part);

@@ -5,6 +5,7 @@
 //! Not here: what is shown ([`super::scene`]).
 
 use super::scene::{Event, Kind, Scene};
+use crate::text::escape;
 use crate::trace::joined::Micros;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,13 +33,13 @@ pub(super) fn picture(scene: &Scene, title: &str) -> String {
          <title>{}</title>\n<style>{STYLE}</style>\n\
          <defs><marker id=\"head\" viewBox=\"0 0 8 8\" refX=\"8\" refY=\"4\" markerWidth=\"8\" markerHeight=\"8\" \
          orient=\"auto\"><path class=\"head\" d=\"M0 0 8 4 0 8z\"/></marker></defs>\n",
-        escaped(title)
+        escape::xml(title)
     );
     for (lane, name) in scene.lanes().iter().enumerate() {
         let x = place(lane);
         svg += &format!(
             "<text x=\"{x}\" y=\"20\" text-anchor=\"middle\">{}</text>",
-            escaped(name)
+            escape::xml(name)
         );
         svg += &format!("<line class=\"lane\" x1=\"{x}\" y1=\"30\" x2=\"{x}\" y2=\"{bottom}\"/>\n");
     }
@@ -57,8 +58,8 @@ pub(super) fn picture(scene: &Scene, title: &str) -> String {
 }
 
 fn draw(event: &Event, top: f64, bottom: f64, ms: f64) -> String {
-    let (from, to, label) = (place(event.from), place(event.to), escaped(&event.label));
-    let why = event.why.as_ref().map(|(_, why)| format!(". {}", escaped(why)));
+    let (from, to, label) = (place(event.from), place(event.to), escape::xml(&event.label));
+    let why = event.why.as_ref().map(|(_, why)| format!(". {}", escape::xml(why)));
     let time = format!("<title>{ms:.3} ms: {label}{}</title>", why.unwrap_or_default());
     match event.kind {
         Kind::Sync => {
@@ -117,18 +118,4 @@ fn heights(events: &[Event]) -> BTreeMap<Micros, f64> {
         (moment, height)
     });
     heights.collect()
-}
-
-/// Text within an element or an attribute. XML permits no control characters.
-fn escaped(text: &str) -> String {
-    let escaped = text.chars().map(|char| match char {
-        '&' => "&amp;".into(),
-        '<' => "&lt;".into(),
-        '>' => "&gt;".into(),
-        '"' => "&quot;".into(),
-        '\'' => "&#39;".into(),
-        char if char.is_control() => " ".into(),
-        char => char.to_string(),
-    });
-    escaped.collect()
 }

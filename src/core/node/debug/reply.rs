@@ -5,6 +5,7 @@
 //! with `OK` or `ERR`, and no value contains a line break, so the end of a reply is unambiguous.
 
 use crate::command::render::quote;
+use crate::text::escape;
 use serde_json::{Map, Value};
 
 /// The text for `null` and for an empty list.
@@ -37,10 +38,10 @@ pub(super) fn err(out: &mut Vec<u8>, code: &str, words: &str) {
     }
 }
 
-/// Writes one line. Control characters are escaped, so that it remains one line.
+/// Writes one line. Control characters are escaped, so that it remains one line, and JSON remains valid.
 pub(super) fn push_line(out: &mut Vec<u8>, line: &str) {
     if line.contains(char::is_control) {
-        let escaped: String = line
+        let escaped: String = escape::json(line)
             .chars()
             .flat_map(|character| match character {
                 character if character.is_control() => character.escape_default().collect::<Vec<char>>(),
@@ -145,7 +146,9 @@ mod tests {
     #[test]
     fn json_is_one_line_whatever_it_holds() {
         let mut out = Vec::new();
-        show(&mut out, true, &json!({ "reason": "a\nOK\u{7f}" }));
+        let view = json!({ "reason": "a\nOK\u{7f}\u{9b}" });
+        show(&mut out, true, &view);
+        assert_eq!(serde_json::from_slice::<Value>(&out).unwrap(), view);
         assert_eq!(out.iter().filter(|byte| **byte == b'\n').count(), 1);
         ok(&mut out, "");
         err(&mut out, "no_leader", "line\nbreak");

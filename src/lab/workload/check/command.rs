@@ -4,11 +4,12 @@ use super::edn;
 use super::verdict::{Method, Verdict};
 use super::{check_by, timeline};
 use crate::console::{print, print_error};
-use crate::text;
+use crate::text::{self, escape};
 use crate::workload::history::{History, ReadError};
 use clap::Args;
 use serde_json::{Value, json};
-use std::io;
+use std::fs::File;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -22,6 +23,11 @@ const FILE: u8 = 2;
 const UNDECIDED: u8 = 4;
 /// Exit code: the input is not a history.
 const MALFORMED: u8 = 6;
+
+/// The beginning of a long input, which is parsed before the rest is read.
+const HEAD_BYTES: u64 = 1 << 20;
+/// With this many bad lines in it, the rest is not read.
+const HEAD_BAD_LINES_MAX: u64 = 100;
 
 /// Check that a history is linearizable (exit 0), or show why it is not (exit 1)
 ///
@@ -53,12 +59,9 @@ pub struct CheckArgs {
 
 /// Runs `synod check` and returns its exit code. `as_json`: print the verdict as one line of JSON.
 pub fn run(args: &CheckArgs, as_json: bool) -> u8 {
-    let text = match text::read(&args.file, u64::MAX) {
+    let text = match read(&args.file) {
         Ok(text) => text,
-        Err(error) => {
-            print_error(&error.to_string());
-            return FILE;
-        }
+        Err(error) => return report_error(&args.file, &error),
     };
     let input = text.as_bytes();
     if args.edn {
@@ -73,6 +76,43 @@ pub fn run(args: &CheckArgs, as_json: bool) -> u8 {
     }
 }
 
+/// Reads a history as text. `-` is standard input.
+fn read(file: &Path) -> Result<String, ReadError> {
+    match file == Path::new("-") {
+        true => read_from(io::stdin().lock()),
+        false => read_from(File::open(file).map_err(ReadError::Io)?),
+    }
+}
+
+/// A history may be as large as memory, so its length has no bound. Instead, long input must begin like a history.
+fn read_from(input: impl Read) -> Result<String, ReadError> {
+    let decode = |bytes| text::decode(bytes).map_err(|fault| ReadError::Io(io::Error::other(fault.to_string())));
+    let mut input = text::stream::utf8(input).map_err(ReadError::Io)?;
+    let mut bytes = Vec::new();
+    input
+        .by_ref()
+        .take(HEAD_BYTES)
+        .read_to_end(&mut bytes)
+        .map_err(ReadError::Io)?;
+    if bytes.len() as u64 == HEAD_BYTES {
+        // Cut between two characters.
+        let end = bytes
+            .iter()
+            .rposition(u8::is_ascii)
+            .map_or(bytes.len(), |last| last + 1);
+        let head = decode(bytes[..end].to_vec())?;
+        // The cut makes at most the last event bad, which may be the only one.
+        let begins_well = head.trim_start().starts_with(['{', '[', '(', '#', ';']);
+        if let Err(ReadError::Malformed(bad)) = edn::read_either(head.as_bytes())
+            && (bad.count >= HEAD_BAD_LINES_MAX || !begins_well)
+        {
+            return Err(ReadError::Malformed(bad));
+        }
+        input.read_to_end(&mut bytes).map_err(ReadError::Io)?;
+    }
+    decode(bytes)
+}
+
 fn convert(file: &Path, done: Result<(), ReadError>) -> u8 {
     match done {
         Ok(()) => LINEARIZABLE,
@@ -84,7 +124,7 @@ fn convert(file: &Path, done: Result<(), ReadError>) -> u8 {
 fn report_error(file: &Path, error: &ReadError) -> u8 {
     match error {
         ReadError::Io(cause) => {
-            print_error(&format!("{}: {cause}", file.display()));
+            print_error(&format!("{}: {cause}", text::name(file)));
             FILE
         }
         ReadError::Malformed(malformed) => {
@@ -98,7 +138,7 @@ fn check_history(history: &History, args: &CheckArgs, as_json: bool) -> u8 {
     let method = args.method.unwrap_or_else(|| Method::of(history));
     let verdict = check_by(method, history, args.max_time);
     let text = if as_json {
-        format!("{}\n", verdict_json(&verdict))
+        escape::json_line(verdict_json(&verdict))
     } else {
         verdict_text(&verdict, args.max_time)
     };
@@ -186,6 +226,24 @@ pub fn verdict_json(verdict: &Verdict) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn endless_input_that_is_no_history_is_refused_by_its_beginning() {
+        for piece in [
+            "\0",
+            "y",
+            &format!("{}\n", "y".repeat(999)),
+            &format!("{{\"key\":\"{}\"}}\n", "k".repeat(999)),
+        ] {
+            let bytes = piece.repeat(2 * HEAD_BYTES as usize / piece.len());
+            let mut rest = bytes.as_bytes();
+            assert!(read_from(&mut rest).is_err(), "{piece}");
+            assert!(!rest.is_empty(), "all of {piece} was read");
+        }
+        let value = "ü".repeat(HEAD_BYTES as usize);
+        let long = format!(r#"{{"process":0,"type":"invoke","f":"put","key":"k","value":"{value}","time":1}}"#);
+        assert!(read_from(long.as_bytes()).is_ok_and(|text| text == long));
+    }
 
     #[test]
     fn the_exit_code_says_how_it_ended() {

@@ -51,7 +51,9 @@ pub fn to_edn(input: impl BufRead, mut out: impl Write) -> Result<(), ReadError>
 /// # Errors
 /// Those of [`to_edn`].
 pub fn to_jsonl(input: impl BufRead, mut out: impl Write) -> Result<(), ReadError> {
-    convert(input, |event, time| writeln!(out, "{}", event.to_json(time)))
+    convert(input, |event, time| {
+        writeln!(out, "{}", crate::text::escape::json(event.to_json(time)))
+    })
 }
 
 fn convert(input: impl BufRead, mut write: impl FnMut(&Event, Option<u64>) -> io::Result<()>) -> Result<(), ReadError> {

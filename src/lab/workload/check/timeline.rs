@@ -1,6 +1,7 @@
 //! Draws a contradiction as text or SVG: one row for each operation, with time from left to right, not to scale.
 
 use super::verdict::Violation;
+use crate::text::escape;
 use crate::workload::history::{End, Function, Operation};
 use serde_json::Value;
 use std::fmt::{self, Write};
@@ -137,7 +138,7 @@ fn svg(violation: &Violation) -> String {
         "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{width}\" height=\"{height}\" font-family=\"monospace\" \
          font-size=\"13\">\n<rect width=\"100%\" height=\"100%\" fill=\"white\"/>\n\
          <text x=\"10\" y=\"24\">{}</text>\n",
-        escape_xml(&format!(
+        escape::xml(&format!(
             "key {}: these operations contradict each other",
             short_value(&violation.key)
         ))
@@ -152,7 +153,7 @@ fn svg(violation: &Violation) -> String {
         } else {
             " stroke-dasharray=\"4\""
         };
-        let text = escape_xml(&describe(row.operation));
+        let text = escape::xml(&describe(row.operation));
         // Writing into a string cannot fail.
         let _ = write!(
             out,
@@ -200,15 +201,9 @@ fn describe(operation: &Operation) -> String {
 
 /// A value as JSON, truncated to `VALUE_CHARS_MAX`.
 pub(super) fn short_value(value: &Value) -> String {
-    let text = value.to_string();
+    let text = escape::json(value);
     match text.char_indices().nth(VALUE_CHARS_MAX) {
         Some((end, _)) => format!("{}..", &text[..end]),
         None => text,
     }
-}
-
-fn escape_xml(text: &str) -> String {
-    let text = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
-    // XML cannot represent most control characters, not even escaped.
-    text.replace(|c: char| c.is_control(), "?")
 }

@@ -1,0 +1,251 @@
+//! Reads text of any length as it arrives: the encodings and line ends of [`super::read`], in bounded memory.
+//!
+//! Nothing here waits for more input than the next line needs, so the writer may wait for the answer to a line.
+
+use super::{TextFault, utf16};
+use std::io::{self, BufRead, BufReader, Cursor, Read};
+
+/// Longest line. With every character escaped, the longest value takes six times its length.
+pub const LINE_BYTES_MAX: usize = 8 << 20;
+/// Bytes that are read at once.
+const BUFFER_BYTES: usize = 256 << 10;
+
+/// Converts UTF-16 to UTF-8, and removes a byte-order mark. Other bytes pass unchecked.
+///
+/// # Errors
+/// The input cannot be read.
+pub fn utf8<'a>(mut input: impl Read + 'a) -> io::Result<BufReader<Box<dyn Read + 'a>>> {
+    let mut head = Vec::new();
+    input.by_ref().take(2).read_to_end(&mut head)?;
+    let more = match *head {
+        [0xef, 0xbb] => 1,
+        [0xff, 0xfe] | [0, 0] => 2,
+        _ => 0,
+    };
+    input.by_ref().take(more).read_to_end(&mut head)?;
+    let (mark, unit): (usize, Option<Unit>) = match *head {
+        [0xff, 0xfe, 0, 0] | [0, 0, 0xfe, 0xff] => return Err(invalid(TextFault::Utf32)),
+        [0xef, 0xbb, 0xbf] => (3, None),
+        [0xff, 0xfe, ..] => (2, Some(u16::from_le_bytes)),
+        [0xfe, 0xff] => (2, Some(u16::from_be_bytes)),
+        [1..=255, 0] => (0, Some(u16::from_le_bytes)),
+        [0, 1..=255] => (0, Some(u16::from_be_bytes)),
+        _ => (0, None),
+    };
+    let input = Cursor::new(head.split_off(mark)).chain(input);
+    let input: Box<dyn Read> = match unit {
+        None => Box::new(input),
+        Some(unit) => Box::new(Utf16 {
+            input,
+            unit,
+            rest: Vec::new(),
+            converted: Cursor::default(),
+            lines: 0,
+        }),
+    };
+    Ok(BufReader::with_capacity(BUFFER_BYTES, input))
+}
+
+fn invalid(fault: TextFault) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, fault.to_string())
+}
+
+/// Reads a code unit of UTF-16 in its byte order.
+type Unit = fn([u8; 2]) -> u16;
+
+/// UTF-16 that is read as UTF-8.
+struct Utf16<R> {
+    input: R,
+    unit: Unit,
+    /// The beginning of a character whose end has not arrived.
+    rest: Vec<u8>,
+    converted: Cursor<String>,
+    /// Number of lines that were converted.
+    lines: usize,
+}
+
+impl<R: Read> Read for Utf16<R> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        while self.converted.fill_buf()?.is_empty() {
+            let mut bytes = [0; 8192];
+            let count = self.input.read(&mut bytes)?;
+            if count == 0 && self.rest.is_empty() {
+                break;
+            }
+            self.rest.extend_from_slice(&bytes[..count]);
+            let pairs = self.rest.as_chunks::<2>().0;
+            let is_high_surrogate = |pair: &[u8; 2]| (0xd800..0xdc00).contains(&(self.unit)(*pair));
+            let complete = match count {
+                0 => self.rest.len(),
+                _ => 2 * (pairs.len() - usize::from(pairs.last().is_some_and(is_high_surrogate))),
+            };
+            let text = utf16(&self.rest[..complete], self.unit).map_err(|fault| match fault {
+                TextFault::NotUtf16 { line } => invalid(TextFault::NotUtf16 {
+                    line: self.lines + line,
+                }),
+                fault => invalid(fault),
+            })?;
+            self.rest.drain(..complete);
+            self.lines += text.matches('\n').count();
+            self.converted = Cursor::new(text);
+        }
+        self.converted.read(out)
+    }
+}
+
+/// The lines of an input, which may end with LF, CR LF or CR.
+#[derive(Debug)]
+pub struct Lines<R> {
+    input: R,
+    line: Vec<u8>,
+    /// The number of the last line, from 1.
+    number: u64,
+    /// The last line ended with CR, and LF may follow.
+    is_after_cr: bool,
+}
+
+/// A line without its end.
+#[derive(Clone, Copy, Debug)]
+pub struct Line<'a> {
+    /// From 1.
+    pub number: u64,
+    /// Not checked to be UTF-8.
+    pub bytes: &'a [u8],
+    /// How the line before it ended: CR if that stood alone, else LF.
+    pub follows: u8,
+}
+
+impl<R: BufRead> Lines<R> {
+    /// Begins with line 1.
+    pub fn new(input: R) -> Lines<R> {
+        Lines {
+            input,
+            line: Vec::new(),
+            number: 0,
+            is_after_cr: false,
+        }
+    }
+
+    /// The input.
+    pub fn get_ref(&self) -> &R {
+        &self.input
+    }
+
+    /// The next line. `None` at the end.
+    ///
+    /// # Errors
+    /// The input cannot be read. `InvalidData`: its encoding is broken, or the line is longer than [`LINE_BYTES_MAX`].
+    pub fn next_line(&mut self) -> io::Result<Option<Line<'_>>> {
+        self.line.clear();
+        let mut follows = if self.is_after_cr { b'\r' } else { b'\n' };
+        loop {
+            let buffer = match self.input.fill_buf() {
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                buffer => buffer?,
+            };
+            if std::mem::take(&mut self.is_after_cr) && buffer.first() == Some(&b'\n') {
+                self.input.consume(1);
+                follows = b'\n';
+                continue;
+            }
+            if buffer.is_empty() && self.line.is_empty() {
+                return Ok(None);
+            }
+            let end = buffer.iter().position(|byte| matches!(byte, b'\n' | b'\r'));
+            self.line.extend_from_slice(&buffer[..end.unwrap_or(buffer.len())]);
+            self.is_after_cr = end.is_some_and(|end| buffer[end] == b'\r');
+            let is_complete = end.is_some() || buffer.is_empty();
+            let taken = end.map_or(buffer.len(), |end| end + 1);
+            self.input.consume(taken);
+            if self.line.len() > LINE_BYTES_MAX {
+                let line = self.number + 1;
+                let words =
+                    format!("line {line}: longer than {LINE_BYTES_MAX} bytes, more than the longest value needs");
+                return Err(io::Error::new(io::ErrorKind::InvalidData, words));
+            }
+            if is_complete {
+                self.number += 1;
+                return Ok(Some(Line {
+                    number: self.number,
+                    bytes: &self.line,
+                    follows,
+                }));
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Passes on a few bytes at a time.
+    struct Slow<'a>(&'a [u8], u64);
+
+    impl Read for Slow<'_> {
+        fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+            (&mut self.0).take(self.1).read(out)
+        }
+    }
+
+    fn lines(input: impl Read) -> Result<Vec<String>, String> {
+        let mut lines = Lines::new(utf8(input).map_err(|error| error.to_string())?);
+        let mut found = Vec::new();
+        while let Some(line) = lines.next_line().map_err(|error| error.to_string())? {
+            found.push(format!("{} {}", line.number, String::from_utf8_lossy(line.bytes)));
+        }
+        Ok(found)
+    }
+
+    #[test]
+    fn lines_are_equal_in_every_encoding_however_their_bytes_arrive() {
+        let text = "put grün 😀\n\nlast";
+        let wide = |text: &str, unit: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(unit).collect::<Vec<u8>>();
+        let marked = format!("\u{feff}{text}\n");
+        for bytes in [
+            text.as_bytes().to_vec(),
+            marked.as_bytes().to_vec(),
+            marked.replace('\n', "\r\n").into_bytes(),
+            text.replace('\n', "\r").into_bytes(),
+            wide(text, u16::to_le_bytes),
+            wide(text, u16::to_be_bytes),
+            wide(&marked.replace('\n', "\r\n"), u16::to_le_bytes),
+            wide(&marked, u16::to_be_bytes),
+        ] {
+            for step in [1, 2, 3, 1000] {
+                let found = lines(Slow(&bytes, step)).unwrap();
+                assert_eq!(found, ["1 put grün 😀", "2 ", "3 last"], "{bytes:?} by {step}");
+            }
+        }
+        for nothing in ["", "\u{feff}"] {
+            assert_eq!(lines(nothing.as_bytes()), Ok(Vec::new()), "{nothing:?}");
+        }
+    }
+
+    #[test]
+    fn a_line_is_returned_before_more_is_read() {
+        struct Waits;
+        impl Read for Waits {
+            fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
+                panic!("the writer waits for an answer")
+            }
+        }
+        for line in [&b"ls\n"[..], b"?\n", b"ls\r"] {
+            let mut lines = Lines::new(utf8(line.chain(Waits)).unwrap());
+            assert_eq!(lines.next_line().unwrap().unwrap().bytes, line.trim_ascii());
+        }
+    }
+
+    #[test]
+    fn broken_encodings_and_endless_lines_are_refused() {
+        for (said, expected) in [
+            (lines(Slow(b"\xff\xfeg\0\n\0\x00\xd8", 3)), "line 2: broken UTF-16"),
+            (lines(&b"\xff\xfeg\0e"[..]), "line 1: broken UTF-16"),
+            (lines(&b"\xff\xfe\0\0{\0\0\0"[..]), "UTF-32"),
+            (lines(b"a\n".chain(io::repeat(b'x'))), "line 2: longer than"),
+        ] {
+            let said = said.unwrap_err();
+            assert!(said.contains(expected), "{said}");
+        }
+    }
+}
