@@ -6,8 +6,10 @@ use super::{
     backup, bundle, certs, debug, doctor, exit, explain, export, import, inspect, lesson, load, lock, pages, restore,
     shell, sim, top, trace, user,
 };
+use crate::client::options::ENDPOINTS_DEFAULT;
 use crate::cluster::run::ClusterArgs;
 use crate::command::{DATA_VERBS, DataCommand};
+use crate::units::months_warning;
 use crate::version::VERSION;
 use crate::workload::check::CheckArgs;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
@@ -140,6 +142,16 @@ impl Command {
 /// # Errors
 /// Those of clap, including `--help` and `--version`.
 pub(super) fn parse(words: &[OsString]) -> Result<Cli, clap::Error> {
+    let cli = parse_words(words)?;
+    if let Command::Data(command) = &cli.command {
+        let flags = words.split(|word| word == LITERAL).next().unwrap_or_default();
+        let checked = command.check_flags(flags);
+        checked.map_err(|error| clap::Error::raw(ErrorKind::UnknownArgument, format!("{error}\n")))?;
+    }
+    Ok(cli)
+}
+
+fn parse_words(words: &[OsString]) -> Result<Cli, clap::Error> {
     if data_words(words).is_some()
         && let Ok(DataCli { global, command }) = DataCli::try_parse_from(words)
     {
@@ -250,9 +262,16 @@ fn variable(flag: &str, words: &[OsString], is_set: &dyn Fn(&str) -> bool) -> Op
 }
 
 /// A hint for each key or value that looks like a mistyped flag. It is only a hint, since keys may begin with `--`.
+/// Of other commands: a hint for each duration in months.
 pub(super) fn mistyped_flags(cli: &Cli, words: &[OsString]) -> Vec<String> {
     let Command::Data(command) = &cli.command else {
-        return Vec::new();
+        let own = words.iter().take_while(|word| *word != "--");
+        let own: Vec<&str> = own
+            .filter_map(|word| word.to_str())
+            .flat_map(|word| word.split('='))
+            .collect();
+        let times = own.windows(2).filter(|pair| ["--ttl", "--wait"].contains(&pair[0]));
+        return times.filter_map(|pair| months_warning(pair[1])).collect();
     };
     if cli.global.literal || words.iter().any(|word| word == "--") {
         return Vec::new();
@@ -272,6 +291,26 @@ pub(super) fn mistyped_flags(cli: &Cli, words: &[OsString]) -> Vec<String> {
         ))
     };
     places.into_iter().filter_map(hint).collect()
+}
+
+/// The flags, quoted for a shell, that a suggested command needs to reach the same cluster: those whose values differ
+/// from the environment's.
+pub(super) fn cluster_flags(global: &Global) -> Vec<String> {
+    flags_beyond(global, &|name| std::env::var_os(name))
+}
+
+fn flags_beyond(global: &Global, variable: &dyn Fn(&str) -> Option<OsString>) -> Vec<String> {
+    let endpoints = OsString::from(global.endpoints.join(","));
+    let implied = variable("SYNOD_ENDPOINTS").unwrap_or_else(|| ENDPOINTS_DEFAULT.into());
+    let files = global.tls.files();
+    let files = files.map(|(flag, name, file)| (flag, file.as_os_str(), variable(name)));
+    let flags = [("--endpoints", &*endpoints, Some(implied))].into_iter().chain(files);
+    let given = flags.filter(|(_, value, implied)| implied.as_deref() != Some(value));
+    let shown = given.map(|(flag, value, _)| {
+        let value = value.to_string_lossy();
+        format!("{flag} {}", shlex::try_quote(&value).unwrap_or_default())
+    });
+    shown.collect()
 }
 
 /// Whether the line lacks the `--` between the arguments of `lock` or `watch` and the command that these run.
@@ -376,6 +415,32 @@ mod tests {
         }
         let error = read("synod put --if-absnt lock v").expect_err("a word too many");
         assert!(error.contains("--if-absent"), "{error}");
+    }
+
+    #[test]
+    fn an_unknown_flag_beside_other_keys_is_wrong_usage() {
+        for line in [
+            "synod del --dry-run k",
+            "synod del --dry-run --literal k",
+            "synod --timeout 1s del -recurse app/",
+            "synod get --prefix app/",
+        ] {
+            let error = parse(&words(line)).expect_err(line);
+            assert_eq!(error.exit_code(), 2, "{line}");
+            assert!(error.to_string().contains("has no flag"), "{line}: {error}");
+        }
+        for line in ["synod del --odd", "synod del -- --odd k", "synod del --literal --odd k"] {
+            assert_eq!(read(line).expect(line).key().expect(line), "--odd");
+        }
+    }
+
+    #[test]
+    fn a_suggested_command_gets_the_flags_that_the_environment_lacks() {
+        let cli = parse(&words("synod --endpoints a:1 --tls-ca ca;1 status")).expect("it parses");
+        let flags = |name: &str, value: &str| flags_beyond(&cli.global, &|asked| (asked == name).then(|| value.into()));
+        assert_eq!(flags("SYNOD_ENDPOINTS", "b:1"), ["--endpoints a:1", "--tls-ca 'ca;1'"]);
+        assert_eq!(flags("SYNOD_ENDPOINTS", "a:1"), ["--tls-ca 'ca;1'"]);
+        assert_eq!(flags("SYNOD_TLS_CA", "ca;1"), ["--endpoints a:1"]);
     }
 
     #[test]

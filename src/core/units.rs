@@ -85,8 +85,20 @@ pub fn parse_size_in_memory(text: &str) -> Result<usize, UnitError> {
 pub fn parse_duration(text: &str) -> Result<Duration, UnitError> {
     humantime::parse_duration(text.trim()).map_err(|why| UnitError::Duration {
         text: text.into(),
-        why: why.to_string(),
+        why: match text.trim().to_lowercase() {
+            lower if humantime::parse_duration(&lower).is_ok() => format!("units are in lower case, as in {lower}"),
+            _ => why.to_string(),
+        },
     })
+}
+
+/// A warning if a duration has the unit `M`, which means months and is easily meant as minutes.
+pub fn months_warning(text: &str) -> Option<String> {
+    let has_months = text.split(|c: char| !c.is_alphabetic()).any(|unit| unit == "M");
+    let days = parse_duration(text).ok().filter(|_| has_months)?.as_secs() / (24 * 60 * 60);
+    Some(format!(
+        "{text} is {days} days, since M means months; write m for minutes, or `months` to be sure"
+    ))
 }
 
 /// Like [`parse_duration`], but refuses zero.
@@ -196,6 +208,16 @@ mod tests {
             );
         }
         assert_eq!(format_duration(Duration::from_millis(90_500)), "1m30s500ms");
+    }
+
+    #[test]
+    fn units_in_upper_case_are_explained() {
+        assert!(parse_duration("1H").unwrap_err().to_string().ends_with("as in 1h"));
+        assert!(months_warning("1M").unwrap().starts_with("1M is 30 days"));
+        assert!(months_warning("1h30M").is_some());
+        for text in ["1m", "1month", "1ms", "M"] {
+            assert_eq!(months_warning(text), None, "{text}");
+        }
     }
 
     #[test]

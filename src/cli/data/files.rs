@@ -25,7 +25,8 @@ pub(super) fn fetch_values(command: &mut DataCommand) -> Result<(), String> {
                 is_stdin_read = true;
                 read_bounded(io::stdin().lock()).map_err(|error| format!("standard input: {error}"))?
             }
-            [b'@', path @ ..] if !path.is_empty() => read_file(path)?,
+            [b'@', path @ ..] if !path.is_empty() => read_file(path)
+                .map_err(|why| format!("{why}; --literal takes {} as it is", String::from_utf8_lossy(value)))?,
             _ => continue,
         };
         *value = Bytes::from(fetched);
@@ -33,24 +34,34 @@ pub(super) fn fetch_values(command: &mut DataCommand) -> Result<(), String> {
     Ok(())
 }
 
-/// Reads the lines of a `txn`.
-pub(super) fn fetch_transaction(command: &mut DataCommand) -> Result<(), String> {
+/// Reads the lines of a `txn`, and unless `is_literal` the files that its values name.
+pub(super) fn fetch_transaction(command: &mut DataCommand, is_literal: bool) -> Result<(), String> {
     let DataCommand::Txn { file, lines } = command else {
         return Ok(());
     };
     let path = Path::new(OsStr::from_bytes(file));
     let text = text::read(path, TXN_FILE_BYTES_MAX).map_err(|error| error.to_string())?;
-    *lines = TxnLines::parse_text(&text).map_err(|error| format!("{}: {error}", text::name(path)))?;
+    let mut bytes = 0;
+    let mut read_value = |path: &[u8]| {
+        let value = read_file(path).map_err(|why| format!("{why}; in quotes it is text"))?;
+        bytes += value.len();
+        match bytes <= TXN_BYTES_MAX {
+            true => Ok(value),
+            false => Err(format!(
+                "the files have more than the {TXN_BYTES_MAX} bytes of a transaction"
+            )),
+        }
+    };
+    let parsed = TxnLines::parse_text(&text, if is_literal { None } else { Some(&mut read_value) });
+    *lines = parsed.map_err(|error| format!("{}: {error}", text::name(path)))?;
     *file = Bytes::new();
     Ok(())
 }
 
 fn read_file(path: &[u8]) -> Result<Vec<u8>, String> {
     let path = Path::new(OsStr::from_bytes(path));
-    File::open(path).and_then(read_bounded).map_err(|error| {
-        let path = path.display();
-        format!("{path}: {error}; a value that begins with @ names a file; --literal takes @{path} as it is")
-    })
+    let read = File::open(path).and_then(read_bounded);
+    read.map_err(|error| format!("{}: {error}; a value that begins with @ names a file", path.display()))
 }
 
 /// Reads to the end, but not much further than the longest legal value: checking the length then reports the error.

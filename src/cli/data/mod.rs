@@ -12,12 +12,15 @@ pub(super) mod spool;
 mod text;
 mod watch;
 
+use super::args::cluster_flags;
 use super::{Global, Output, exit};
 use crate::client::blocking::Client;
 use crate::client::{Cause, End, Failure, WriteId};
-use crate::command::{DataCommand, Form, ParseError, Reply, render};
+use crate::command::{DataCommand, Form, ParseError, Part, Reply, render};
 use crate::console::{print, print_error, report};
 use crate::kv::Answer;
+use crate::text::escape;
+use crate::units::months_warning;
 use crate::wire::{Code, RequestOp, Served};
 use serde_json::{Value, json};
 use std::io;
@@ -43,8 +46,17 @@ fn prepare(global: &Global, command: &DataCommand) -> Result<DataCommand, String
     if !global.literal {
         files::fetch_values(&mut command)?;
     }
-    files::fetch_transaction(&mut command)?;
+    files::fetch_transaction(&mut command, global.literal)?;
     command.check().map_err(|error| error.to_string())?;
+    command.each_word(&mut |part, word| {
+        if let Some(warning) = (part == Part::Time)
+            .then(|| months_warning(&String::from_utf8_lossy(word)))
+            .flatten()
+        {
+            print_error(&warning);
+        }
+        Ok::<(), String>(())
+    })?;
     Ok(command)
 }
 
@@ -160,8 +172,13 @@ fn show_undone(global: &Global, end: &End, write: Option<WriteId>) -> Vec<u8> {
     }
     print_error(&end.to_string());
     if let Some(write) = write {
+        // Scripts take the token from the end of the line, so the flags come before the command.
+        let flags = match cluster_flags(global).join(" ") {
+            flags if flags.is_empty() => flags,
+            flags => format!(" (add {flags})"),
+        };
         print_error(&format!(
-            "this command decides whether it was done: synod settle {write}"
+            "this command decides whether it was done{flags}: synod settle {write}"
         ));
     }
     match failure.cause {
@@ -178,7 +195,7 @@ fn show_undone(global: &Global, end: &End, write: Option<WriteId>) -> Vec<u8> {
 }
 
 fn line(value: &Value) -> Vec<u8> {
-    format!("{value}\n").into_bytes()
+    escape::json_line(value).into_bytes()
 }
 
 /// Passes the operations of a task to the cluster, and their answers to `receive`, until `next` has no more.

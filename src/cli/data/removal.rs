@@ -9,10 +9,14 @@ use crate::client::tasks::removal::Removal;
 use crate::client::{End, tasks::removal::KEYS_PER_TXN};
 use crate::command::render::quote;
 use crate::console::{counted, print_error, report};
-use crate::kv::Range;
+use crate::kv::{Answer, Done, Query, Range, RangeContent};
+use crate::wire::{RequestOp, Served};
 use bytes::Bytes;
 use serde_json::json;
 use std::io::{self, BufRead, IsTerminal, Write};
+
+/// Most keys that the question shows.
+const SAMPLES_MAX: u32 = 5;
 
 /// Removes all keys that begin with `prefix`. `yes`: without a question.
 ///
@@ -27,7 +31,7 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
     if !yes {
         match count(client, range.clone())? {
             Ok(0) => {}
-            Ok(keys) if is_wanted(keys, &prefix)? => {}
+            Ok(keys) if is_wanted(keys, &prefix, &samples(client, &range)?)? => {}
             Ok(_) => {
                 print_error("nothing was removed");
                 return Ok(exit::NO);
@@ -50,6 +54,12 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
                 Output::Text => format!("removed {removed} keys\n").into_bytes(),
             };
             report(&output);
+            if removed == 0 && prefix.contains(&b'*') {
+                let prefix = quote(&prefix);
+                print_error(&format!(
+                    "no key begins with {prefix}; a prefix is no pattern, so leave out the *"
+                ));
+            }
             exit::DONE
         }
         Ok(Err(end)) => {
@@ -79,9 +89,31 @@ fn count(client: &mut Client, range: Range) -> io::Result<Result<u64, End>> {
     Ok(counted.map(|()| count.into_count().map_or(0, |(keys, _)| keys)))
 }
 
+/// The first keys of a range. None if they cannot be read: the question can do without them.
+fn samples(client: &mut Client, range: &Range) -> io::Result<Vec<Bytes>> {
+    let first = Range {
+        limit: SAMPLES_MAX,
+        content: RangeContent::Keys,
+        ..range.clone()
+    };
+    Ok(match client.run(RequestOp::Query(Query::Range(first)))? {
+        End::Done(Served::Done(Done {
+            answer: Answer::Page(page),
+            ..
+        })) => page.entries.into_iter().map(|entry| entry.key).collect(),
+        _ => Vec::new(),
+    })
+}
+
 /// Asks at the terminal.
-fn is_wanted(keys: u64, prefix: &[u8]) -> io::Result<bool> {
+fn is_wanted(keys: u64, prefix: &[u8], samples: &[Bytes]) -> io::Result<bool> {
     let mut stderr = io::stderr().lock();
+    for key in samples {
+        writeln!(stderr, "  {}", quote(key))?;
+    }
+    if !samples.is_empty() && keys > samples.len() as u64 {
+        writeln!(stderr, "  and {} more", keys - samples.len() as u64)?;
+    }
     let keys = counted(keys, "key");
     write!(stderr, "Remove {keys} that begin with {}? [y/N] ", quote(prefix))?;
     stderr.flush()?;

@@ -1,11 +1,12 @@
 //! Replies as text.
 
 use crate::command::{Reply, Shape, render};
-use crate::console::print_error;
+use crate::console::{counted, print_error};
 use crate::kv::query::Entry;
-use crate::kv::{ActionAnswer, Answer, KeyChange, Previous, TxnAnswer};
+use crate::kv::{ActionAnswer, Answer, KeyChange, Previous, TxnAnswer, Versioned};
 use crate::units::format_duration;
 use crate::wire::Served;
+use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 /// The reply for standard output. Everything else goes to standard error.
@@ -64,8 +65,13 @@ fn answer(reply: &Reply, answer: &Answer, revision: u64, is_raw: bool) -> Vec<u8
         }
         Answer::Opened { .. } | Answer::Closed => b"OK\n".to_vec(),
         Answer::NotFound => Vec::new(),
+        Answer::Exists { current } if io::stderr().is_terminal() => not_written("the key exists", Some(current)),
+        Answer::CasFailed { current } if io::stderr().is_terminal() => match current {
+            Some(_) => not_written("the key is not as expected", current.as_ref()),
+            None => not_written("the key is absent", None),
+        },
         Answer::Exists { .. } | Answer::CasFailed { .. } => {
-            // The first line has the current value. The second has its version, which the next cas needs.
+            // Scripts read these lines. The first has the current value, the second the version that the next cas needs.
             let lines = render::lines(&reply.served);
             lines.iter().take(2).for_each(|line| print_error(line));
             Vec::new()
@@ -74,6 +80,17 @@ fn answer(reply: &Reply, answer: &Answer, revision: u64, is_raw: bool) -> Vec<u8
         Answer::Txn(answer) => {
             if !answer.held {
                 print_error("the conditions did not hold");
+            }
+            let failed = answer
+                .answers
+                .iter()
+                .filter(|answer| matches!(answer, ActionAnswer::Failed(_)));
+            match failed.count() {
+                0 => {}
+                failed => print_error(&format!(
+                    "{} failed; that undoes none of the others",
+                    counted(failed as u64, "command")
+                )),
             }
             answer.answers.iter().flat_map(action_line).collect()
         }
@@ -84,6 +101,16 @@ fn answer(reply: &Reply, answer: &Answer, revision: u64, is_raw: bool) -> Vec<u8
         }
         Answer::Version(version) => format!("the cluster uses version {version} of the protocol\n").into_bytes(),
     }
+}
+
+/// Tells a person why a conditional write did nothing.
+fn not_written(why: &str, current: Option<&Versioned>) -> Vec<u8> {
+    let current = current.map(|current| {
+        let value = render::quote(&current.value);
+        format!(", with version {} and value {value}", current.version)
+    });
+    print_error(&format!("not written: {why}{}", current.unwrap_or_default()));
+    Vec::new()
 }
 
 /// The answer to `del` of several keys.

@@ -181,7 +181,7 @@ pub enum DataCommand {
 const TXN_HELP: &str = "\
 Each line is a condition or a command:
   if KEY absent            if KEY exists
-  if KEY = VALUE           if KEY version N
+  if KEY = VALUE           if KEY version N         (version 0: absent)
   put KEY VALUE [--ttl TIME]
   get KEY…
   del KEY…
@@ -189,7 +189,9 @@ Each line is a condition or a command:
   expire KEY TIME|never
   else                     the commands below run if a condition does not hold
 
-Exit code 1 says that the conditions did not hold.";
+A VALUE may be quoted as `list` prints it, or span lines within quotes. An unquoted @FILE is the content of that file.
+
+Exit code 1 says that the conditions did not hold. A command that fails prints `failed`, and undoes nothing.";
 
 const WATCH_HELP: &str = "\
 A change is a line REVISION<tab>put<tab>KEY<tab>VALUE or REVISION<tab>del<tab>KEY.
@@ -270,7 +272,9 @@ impl DataCommand {
                 verb: verb.to_string_lossy().into_owned(),
             });
         }
-        Ok(Line::try_parse_from(words)?.command)
+        let command = Line::try_parse_from(words)?.command;
+        command.check_flags(words)?;
+        Ok(command)
     }
 
     /// Parses words as a command, and checks its arguments.

@@ -1,5 +1,6 @@
 //! Why a line is not a command.
 
+use super::lexer::{WordError, WordFault};
 use super::render;
 use crate::kv::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use clap::error::ErrorKind;
@@ -60,7 +61,7 @@ impl fmt::Display for ParseError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             ParseError::Empty => write!(f, "no command"),
-            ParseError::Quotes => write!(f, "a quote is not closed, or the line ends in a backslash"),
+            ParseError::Quotes => WordFault::Quotes.fmt(f),
             ParseError::UnknownCommand { verb } => {
                 write!(f, "unknown command {}", render::quote(verb.as_bytes()))
             }
@@ -77,6 +78,17 @@ impl fmt::Display for ParseError {
 }
 
 impl std::error::Error for ParseError {}
+
+impl From<WordError> for ParseError {
+    fn from(error: WordError) -> ParseError {
+        let message = error.fault.to_string();
+        match error.fault {
+            WordFault::Quotes => ParseError::Quotes,
+            WordFault::TooManyWords => ParseError::TooLarge { message },
+            _ => ParseError::Usage { message },
+        }
+    }
+}
 
 impl From<clap::Error> for ParseError {
     /// Clap's error message as a single line, without usage and tips.

@@ -5,7 +5,8 @@
 //! here, so that a key that is too long is reported before anything is sent.
 //!
 //! * [`data`]: `put`, `get`, `list` and the other [`DataCommand`]s, with their arguments as words. `txn`: the language
-//!   of transactions. `words`: splitting a line. [`lexer`]: the same for text files. `numbers`: numbers and times.
+//!   of transactions. [`lexer`]: the tokenizer. `words`: words that must not be taken for keys. `numbers`: numbers and
+//!   times.
 //! * [`request`]: the request that each command becomes. [`reply`]: what its answer means.
 //! * [`render`]: answers as text and as JSON.
 //! * [`fault`]: fault injection.
@@ -28,8 +29,8 @@ pub use error::ParseError;
 pub use fault::{AcceptorFailures, FaultCommand};
 pub use reply::{Reply, Shape};
 pub use request::Form;
-pub use txn::TxnLines;
-pub use words::split_line;
+pub use txn::{ReadFile, TxnLines};
+pub use words::{arguments, check_one_command, split_line};
 
 use crate::paxos::NodeId;
 

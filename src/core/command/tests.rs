@@ -271,7 +271,7 @@ fn a_transaction_on_one_line_is_the_same_as_in_a_file() {
     let line =
         "txn if lock absent; if n = 5; if v version 7; if e exists; put lock 'a;b' --ttl 5s; del x y; else; get lock";
     let file = "# takes the lock\r\nif lock absent\n  if n = 5\nif v version 7\nif e exists\n\nput lock a;b --ttl 5s\ndel x y\nelse\nget lock";
-    let lines = TxnLines::parse_text(file).expect("it parses");
+    let lines = TxnLines::parse_text(file, None).expect("it parses");
     assert_eq!(txn(line), lines.into_txn().expect("it is complete"));
     let txn = txn(line);
     assert_eq!((txn.conditions.len(), txn.then.len(), txn.otherwise.len()), (4, 3, 1));
@@ -334,11 +334,67 @@ fn a_wrong_line_of_a_transaction_is_named() {
         ("put a 'x", "line 1: a quote is not closed"),
         ("get a\nincr b c", "line 2: \"c\" is not"),
         ("get a\nput b “c d”", "line 2: “ is a typographic quote"),
+        ("put a 'x\ny'\nput b", "line 3: missing"),
+        ("del a; get b", "line 1: a line has one command"),
+        ("del --dry-run a", "line 1: del has no flag"),
         ("# nothing\n", "the transaction is empty"),
     ] {
-        let error = TxnLines::parse_text(text).expect_err(text).to_string();
+        let error = TxnLines::parse_text(text, None).expect_err(text).to_string();
         assert!(error.starts_with(start), "{text}: {error}");
     }
+}
+
+#[test]
+fn a_long_transaction_is_refused_at_the_line_that_exceeds_the_limit() {
+    for (text, expected) in [
+        ("get a b\n".repeat(513) + "'", "line 513: 1026 actions, at most 1024"),
+        (
+            "if a exists\n".repeat(1025) + "'",
+            "line 1025: 1025 conditions, at most 1024",
+        ),
+        (
+            format!("del {}'", "k ".repeat(lexer::WORDS_MAX)),
+            "line 1: more than 65536 words",
+        ),
+    ] {
+        let error = TxnLines::parse_text(&text, None).expect_err(expected).to_string();
+        assert!(error.starts_with(expected), "{error}");
+    }
+    let error = parse_line(format!("get {}", "k ".repeat(lexer::WORDS_MAX))).expect_err("too many words");
+    assert_eq!(error.code(), "too_large");
+}
+
+#[test]
+fn only_an_unquoted_value_in_a_text_names_a_file() {
+    let text = "if a = @f\nput @f '@f'\nput '@f' @f --ttl 1s\nput b \\@f\nput c @\nelse\nput d @'f g'\nget @f";
+    let values = |read_file: Option<ReadFile<'_>>| {
+        let mut values = Vec::new();
+        let mut lines = TxnLines::parse_text(text, read_file).expect("it parses");
+        let Ok(()) = lines.each_word(&mut |part, word| {
+            values.extend((part == Part::Value).then(|| word.clone()));
+            Ok::<(), std::convert::Infallible>(())
+        });
+        values
+    };
+    let mut read_file = |name: &[u8]| Ok([b"in ", name].concat());
+    assert_eq!(
+        values(Some(&mut read_file)),
+        ["in f", "@f", "in f", "@f", "@", "in f g"]
+    );
+    assert_eq!(values(None), ["@f", "@f", "@f", "@f", "@", "@f g"]);
+    assert_eq!(txn("txn put a @f"), Txn::of(Action::put("a", "@f")));
+}
+
+#[test]
+fn version_0_means_absent() {
+    assert_eq!(txn("txn if a version 0; get a"), txn("txn if a absent; get a"));
+}
+
+#[test]
+fn a_line_reads_the_quoting_of_replies() {
+    let value = b"a;\n\xff\"".as_slice();
+    let line = format!("txn put k {}; get k", render::quote(value));
+    assert_eq!(txn(&line).then[0], Action::put("k", value));
 }
 
 /// The answer to a line's request, as the command shows it.

@@ -4,10 +4,11 @@
 
 use super::data::{DataCommand, Part};
 use super::error::ParseError;
-use super::lexer;
+use super::lexer::{self, Token};
 use super::numbers::{signed_number, time_to_live, whole_number};
 use super::request::check_word;
-use super::words::split_clauses;
+use super::words::{arguments, check_one_command, split_clauses};
+use crate::kv::txn::ACTIONS_MAX;
 use crate::kv::{Action, Condition, Test, Ttl, Txn};
 use bytes::Bytes;
 use std::ffi::{OsStr, OsString};
@@ -22,7 +23,12 @@ pub struct TxnLines {
     conditions: Vec<If>,
     then: Vec<DataCommand>,
     otherwise: Option<Vec<DataCommand>>,
+    /// Number of actions in both branches: one for each key of a command.
+    actions: usize,
 }
+
+/// Returns the content of the file with this name, or a message.
+pub type ReadFile<'a> = &'a mut dyn FnMut(&[u8]) -> Result<Vec<u8>, String>;
 
 /// A condition, with its arguments as words.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,16 +46,17 @@ enum IfTest {
 }
 
 impl TxnLines {
-    /// Parses a text with one clause a line.
+    /// Parses a text with one clause a line. With `read_file`, a value that begins with an unquoted `@` names a file.
     ///
     /// # Errors
     /// [`ParseError`], which names the line.
-    pub fn parse_text(text: &str) -> Result<TxnLines, ParseError> {
+    pub fn parse_text(text: &str, mut read_file: Option<ReadFile<'_>>) -> Result<TxnLines, ParseError> {
+        let at_line = |line, error: ParseError| ParseError::usage(format!("line {line}: {error}"));
         let mut lines = TxnLines::default();
-        for (number, line) in (1..).zip(text.lines()) {
-            let words = lexer::words(line).map_err(|error| ParseError::usage(error.fault.to_string()));
-            let added = words.and_then(|words| lines.add_checked(words));
-            added.map_err(|error| ParseError::usage(format!("line {number}: {error}")))?;
+        for statement in lexer::statements(text.as_bytes()) {
+            let tokens = statement.map_err(|error| at_line(error.line, error.into()))?;
+            let added = lines.add_typed(&tokens, &mut read_file);
+            added.map_err(|error| at_line(tokens[0].line, error))?;
         }
         lines.clone().into_txn()?;
         Ok(lines)
@@ -68,13 +75,34 @@ impl TxnLines {
         Ok(lines)
     }
 
-    fn add_checked(&mut self, words: Vec<lexer::Word>) -> Result<(), ParseError> {
-        let words: Vec<OsString> = words.into_iter().map(|word| word.text.into()).collect();
-        if words.is_empty() {
-            return Ok(());
+    /// Adds a clause of a text, and checks its arguments.
+    fn add_typed(&mut self, tokens: &[Token], read_file: &mut Option<ReadFile<'_>>) -> Result<(), ParseError> {
+        check_one_command(tokens)?;
+        self.add(&arguments(tokens))?;
+        if let (Some(read_file), Some(value)) = (read_file, self.last_value(&tokens[0].bytes))
+            // The key may have the same bytes, and comes first.
+            && let Some(token) = tokens.iter().rfind(|token| token.bytes == *value)
+            && token.unquoted().starts_with(b"@")
+            && token.bytes.len() > 1
+        {
+            *value = read_file(&token.bytes[1..]).map_err(ParseError::usage)?.into();
         }
-        self.add(&words)?;
         self.check_last()
+    }
+
+    /// The value in the clause that was added last, which has this verb.
+    fn last_value(&mut self, verb: &[u8]) -> Option<&mut Bytes> {
+        match verb {
+            b"if" => match &mut self.conditions.last_mut()?.test {
+                IfTest::Value(value) => Some(value),
+                _ => None,
+            },
+            b"put" => {
+                let commands = self.otherwise.as_mut().unwrap_or(&mut self.then);
+                commands.last_mut()?.values_mut().pop()
+            }
+            _ => None,
+        }
     }
 
     /// Adds a clause. Its arguments are not checked.
@@ -104,6 +132,11 @@ impl TxnLines {
             error => error,
         })?;
         check_form(&command)?;
+        self.actions += match &command {
+            DataCommand::Get { more, .. } | DataCommand::Del { more, .. } => 1 + more.len(),
+            _ => 1,
+        };
+        check_count("actions", self.actions)?;
         self.otherwise.as_mut().unwrap_or(&mut self.then).push(command);
         Ok(())
     }
@@ -125,7 +158,7 @@ impl TxnLines {
             _ => return Err(unknown()),
         };
         self.conditions.push(If { key: bytes(key), test });
-        Ok(())
+        check_count("conditions", self.conditions.len())
     }
 
     /// Checks the arguments of the clause that was added last.
@@ -192,9 +225,23 @@ impl If {
                 check_word(Part::Value, &value)?;
                 Test::Value(value)
             }
-            IfTest::Version(version) => Test::Version(whole_number(&version)?),
+            IfTest::Version(version) => match whole_number(&version)? {
+                // No key has version 0. It is how etcd says that a key is absent.
+                0 => Test::Absent,
+                version => Test::Version(version),
+            },
         };
         Ok(Condition { key: self.key, test })
+    }
+}
+
+/// Checked with each clause, so that the rest of a long input is not parsed.
+fn check_count(what: &str, count: usize) -> Result<(), ParseError> {
+    match count <= ACTIONS_MAX {
+        true => Ok(()),
+        false => Err(ParseError::TooLarge {
+            message: format!("{count} {what}, at most {ACTIONS_MAX}"),
+        }),
     }
 }
 

@@ -1,16 +1,23 @@
-//! Splits lines into words, as a shell does.
+//! The words of a command: splitting a line from a program, and words that must not be taken for keys.
+//!
+//! Not here: quoting ([`super::lexer`]).
 
+use super::data::{DATA_VERBS, DataCommand};
 use super::error::ParseError;
+use super::lexer::{Lexer, Origin, Token};
+use super::render::quote;
 use std::ffi::OsString;
-use std::os::unix::ffi::OsStringExt;
+use std::os::unix::ffi::OsStrExt;
 
-/// Splits a line into words as a shell does: quotes, backslashes, and `#` for a comment.
+/// What separates commands or redirects their output in other shells.
+const OPERATORS: [&str; 8] = ["&&", "||", "|", "&", ">", ">>", "2>", "<"];
+
+/// Splits a line from a program into words.
 ///
 /// # Errors
-/// [`ParseError::Quotes`] if a quote is not closed.
+/// A quote is not closed, or there are too many words.
 pub fn split_line(line: &[u8]) -> Result<Vec<OsString>, ParseError> {
-    let words = shlex::bytes::split(line).ok_or(ParseError::Quotes)?;
-    Ok(words.into_iter().map(OsString::from_vec).collect())
+    Ok(arguments(&Lexer::new(Origin::Program).split(line)?))
 }
 
 /// Splits a line at its semicolons, except those in quotes or after a backslash, and each part into words. Empty parts
@@ -19,24 +26,79 @@ pub fn split_line(line: &[u8]) -> Result<Vec<OsString>, ParseError> {
 /// # Errors
 /// As [`split_line`].
 pub(super) fn split_clauses(line: &[u8]) -> Result<Vec<Vec<OsString>>, ParseError> {
-    let (mut quote, mut is_escaped, mut is_within_word) = (None, false, false);
-    let is_end = |byte: &u8| {
-        let begins_word = !std::mem::replace(&mut is_within_word, !byte.is_ascii_whitespace() && *byte != b';');
-        if std::mem::take(&mut is_escaped) {
-            return false;
-        }
-        match (quote, *byte) {
-            (None, b'#') if begins_word => quote = Some(b'\n'), // a comment: no line contains its end
-            (None, b';') => return true,
-            (None | Some(b'"'), b'\\') => is_escaped = true,
-            (None, b'"' | b'\'') => quote = Some(*byte),
-            (Some(open), byte) if byte == open => quote = None,
-            _ => {}
-        }
-        false
+    let tokens = Lexer::new(Origin::Program).with_semicolons().split(line)?;
+    Ok(tokens.chunk_by(|_, next| !next.begins_clause).map(arguments).collect())
+}
+
+/// The words as arguments for a parser.
+pub fn arguments(tokens: &[Token]) -> Vec<OsString> {
+    tokens.iter().map(Token::to_argument).collect()
+}
+
+/// Refuses a typed `del` or `get` that is followed by another command on its line, as in `del old; get precious`. Both
+/// take any number of keys, so the other command would become keys.
+///
+/// # Errors
+/// [`ParseError`], which names the word.
+pub fn check_one_command(tokens: &[Token]) -> Result<(), ParseError> {
+    let [verb, keys @ .., _] = tokens else { return Ok(()) };
+    let is_separator = |token: &&Token| {
+        let word = token.unquoted();
+        let after_semicolon = word.iter().rposition(|byte| *byte == b';').map(|at| &word[at + 1..]);
+        OPERATORS.iter().any(|operator| operator.as_bytes() == word)
+            || after_semicolon
+                .is_some_and(|rest| rest.is_empty() || DATA_VERBS.iter().any(|verb| verb.as_bytes() == rest))
     };
-    let clauses: Result<Vec<_>, _> = line.split(is_end).map(split_line).collect();
-    Ok(clauses?.into_iter().filter(|words| !words.is_empty()).collect())
+    match keys.iter().find(is_separator) {
+        Some(word) if verb.bytes == b"del" || verb.bytes == b"get" => Err(ParseError::usage(format!(
+            "a line has one command, without pipes or redirections; if {} is a key, put it in quotes",
+            quote(&word.bytes)
+        ))),
+        _ => Ok(()),
+    }
+}
+
+impl DataCommand {
+    /// Refuses a key that looks like a flag beside other keys, as in `del --dry-run KEY`. `words`: the arguments in which
+    /// a flag can stand, that is, those before `--`.
+    ///
+    /// # Errors
+    /// [`ParseError`], which names the flag.
+    pub fn check_flags(&self, words: &[OsString]) -> Result<(), ParseError> {
+        let (DataCommand::Get { key, more, .. }
+        | DataCommand::Del {
+            key: Some(key), more, ..
+        }) = self
+        else {
+            return Ok(());
+        };
+        let words = || words.iter().take_while(|word| *word != "--");
+        let mut flags = [key].into_iter().chain(more).filter(|key| looks_like_flag(key));
+        // Keys keep the order of the words: if the first such key follows `--`, all of them do.
+        let flag = flags.next().filter(|flag| words().any(|word| word.as_bytes() == *flag));
+        let Some(flag) = flag.filter(|_| !more.is_empty()) else {
+            return Ok(());
+        };
+        let verb = self.verb();
+        let hint = match (self, flag.rsplit(|byte| *byte == b'-').next().unwrap_or_default()) {
+            (DataCommand::Get { .. }, b"prefix" | b"recurse" | b"recursive" | b"r") => {
+                "`list PREFIX --values` shows all keys with a prefix".to_owned()
+            }
+            (_, b"prefix" | b"recurse" | b"recursive" | b"r" | b"rf") => {
+                "`del --prefix PREFIX` removes all keys with a prefix".to_owned()
+            }
+            _ => format!("if it is a key, write `{verb} -- KEY…`"),
+        };
+        Err(ParseError::usage(format!("{verb} has no flag {}; {hint}", quote(flag))))
+    }
+}
+
+/// Whether a word begins with `--`, or with a dash and a letter. Word processors turn `--` into a long dash.
+fn looks_like_flag(word: &[u8]) -> bool {
+    let rest = ["-", "–", "—"]
+        .iter()
+        .find_map(|dash| word.strip_prefix(dash.as_bytes()));
+    matches!(rest, Some([b'-', _, ..] | [b'a'..=b'z' | b'A'..=b'Z', ..]))
 }
 
 #[cfg(test)]
@@ -61,5 +123,55 @@ mod tests {
             assert_eq!(clauses(line), expected, "{line}");
         }
         assert_eq!(split_clauses(b"get 'a; get b"), Err(ParseError::Quotes));
+    }
+
+    #[test]
+    fn a_second_command_on_a_line_does_not_become_keys() {
+        let check = |line: &str| check_one_command(&Lexer::new(Origin::Person).split(line.as_bytes()).unwrap());
+        for line in [
+            "del a; get b",
+            "del a;get b",
+            "del a ; get b",
+            "del a && get b",
+            "get a > file",
+        ] {
+            assert!(check(line).unwrap_err().to_string().contains("one command"), "{line}");
+        }
+        for line in [
+            "del a;",
+            "del a;b c",
+            "del 'a;' get b",
+            "del a \\| b",
+            "put a; b",
+            "del >",
+        ] {
+            assert_eq!(check(line), Ok(()), "{line}");
+        }
+    }
+
+    #[test]
+    fn an_unknown_flag_beside_other_keys_is_refused() {
+        let parse = |line: &str| DataCommand::parse(&split_line(line.as_bytes()).unwrap());
+        for (line, cause) in [
+            ("del --dry-run k", "del has no flag \"--dry-run\"; if it is a key"),
+            ("del --dry-run -- k", "no flag"),
+            ("del k --dry-run", "--dry-run"),
+            ("del k —dry-run", "no flag"),
+            ("del -recurse app/", "`del --prefix PREFIX`"),
+            ("get --prefix app/", "`list PREFIX --values`"),
+        ] {
+            let error = parse(line).expect_err(line).to_string();
+            assert!(error.contains(cause), "{line}: {error}");
+        }
+        for line in [
+            "del --odd",
+            "get --odd --stale",
+            "del -- --odd k",
+            "del k -- --odd",
+            "del -1 k",
+            "get - k",
+        ] {
+            assert!(parse(line).is_ok(), "{line}");
+        }
     }
 }

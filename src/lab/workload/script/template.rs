@@ -33,21 +33,21 @@ pub struct Template {
 
 /// A piece of a word, before its names are resolved.
 enum Piece<'a> {
-    Text(&'a str),
+    Text(&'a [u8]),
     Name(&'a str),
 }
 
 impl Template {
     /// Parses a word. `resolve` returns the meaning of a name, or `None` if it is unknown.
     pub(super) fn parse(
-        word: &str,
+        word: &[u8],
         at: Position,
         mut resolve: impl FnMut(&str) -> Option<Part>,
     ) -> Result<Template, ScriptError> {
         let mut parts = Vec::new();
         for piece in pieces(word) {
             match piece {
-                Piece::Text(text) => parts.push(Part::Text(Bytes::copy_from_slice(text.as_bytes()))),
+                Piece::Text(text) => parts.push(Part::Text(Bytes::copy_from_slice(text))),
                 Piece::Name(name) => parts.push(resolve(name).ok_or_else(|| {
                     let kind = ScriptErrorKind::UnknownName {
                         name: name.to_owned(),
@@ -70,23 +70,23 @@ impl Template {
 }
 
 /// Substitutes parameters. Other names stay unchanged, and are resolved later.
-pub(super) fn substitute(word: &str, parameter: impl Fn(&str) -> Option<String>) -> String {
-    if !word.contains('$') {
-        return word.to_owned();
-    }
-    let mut out = String::with_capacity(word.len());
-    let mut rest = word;
-    while let Some(dollar) = rest.find('$') {
-        let (before, from_dollar) = rest.split_at(dollar);
-        out.push_str(before);
-        let (name, len) = name_at(from_dollar);
-        match name.and_then(&parameter) {
-            Some(value) => out.push_str(&value),
-            None => out.push_str(&from_dollar[..len]),
+pub(super) fn substitute(word: &[u8], parameter: impl Fn(&str) -> Option<Vec<u8>>) -> Vec<u8> {
+    let mut out = Vec::with_capacity(word.len());
+    for chunk in word.utf8_chunks() {
+        let mut rest = chunk.valid();
+        while let Some(dollar) = rest.find('$') {
+            let (before, from_dollar) = rest.split_at(dollar);
+            out.extend_from_slice(before.as_bytes());
+            let (name, len) = name_at(from_dollar);
+            match name.and_then(&parameter) {
+                Some(value) => out.extend(value),
+                None => out.extend_from_slice(&from_dollar.as_bytes()[..len]),
+            }
+            rest = &from_dollar[len..];
         }
-        rest = &from_dollar[len..];
+        out.extend_from_slice(rest.as_bytes());
+        out.extend_from_slice(chunk.invalid());
     }
-    out.push_str(rest);
     out
 }
 
@@ -130,21 +130,20 @@ pub(super) fn is_name(word: &str) -> bool {
     !word.is_empty() && name_len(word) == word.len()
 }
 
-fn pieces(word: &str) -> Vec<Piece<'_>> {
+fn pieces(word: &[u8]) -> Vec<Piece<'_>> {
     let mut pieces = Vec::new();
-    let mut rest = word;
-    while let Some(dollar) = rest.find('$') {
-        let (before, from_dollar) = rest.split_at(dollar);
-        let (name, len) = name_at(from_dollar);
-        if !before.is_empty() {
-            pieces.push(Piece::Text(before));
+    for chunk in word.utf8_chunks() {
+        let mut rest = chunk.valid();
+        while let Some(dollar) = rest.find('$') {
+            let (before, from_dollar) = rest.split_at(dollar);
+            let (name, len) = name_at(from_dollar);
+            pieces.push(Piece::Text(before.as_bytes()));
+            pieces.push(name.map_or(Piece::Text(b"$"), Piece::Name));
+            rest = &from_dollar[len..];
         }
-        pieces.push(name.map_or(Piece::Text("$"), Piece::Name));
-        rest = &from_dollar[len..];
+        pieces.extend([Piece::Text(rest.as_bytes()), Piece::Text(chunk.invalid())]);
     }
-    if !rest.is_empty() {
-        pieces.push(Piece::Text(rest));
-    }
+    pieces.retain(|piece| !matches!(piece, Piece::Text([])));
     pieces
 }
 
@@ -153,8 +152,8 @@ mod tests {
     use super::*;
 
     fn shown(word: &str) -> String {
-        let shown = pieces(word).into_iter().map(|piece| match piece {
-            Piece::Text(text) => format!("[{text}]"),
+        let shown = pieces(word.as_bytes()).into_iter().map(|piece| match piece {
+            Piece::Text(text) => format!("[{}]", text.escape_ascii()),
             Piece::Name(name) => format!("<{name}>"),
         });
         shown.collect()
@@ -183,7 +182,7 @@ mod tests {
 
     #[test]
     fn parameters_go_in_and_other_names_stay() {
-        let parameter = |name: &str| (name == "n").then(|| "16".to_owned());
-        assert_eq!(substitute("$n-${n}x$k$$n$", parameter), "16-16x$k$$n$");
+        let parameter = |name: &str| (name == "n").then(|| b"16".to_vec());
+        assert_eq!(substitute(b"$n\xff${n}x$k$$n$", parameter), b"16\xff16x$k$$n$");
     }
 }

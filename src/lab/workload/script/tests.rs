@@ -233,3 +233,25 @@ proptest::proptest! {
         let _ = parse(text.as_bytes(), &BTreeMap::new());
     }
 }
+
+#[test]
+fn words_are_quoted_as_list_prints_them_and_name_no_file() {
+    let program = read("param p \"\\xfe\"\nput \"k\\xff$p\" 'one\ntwo'\nput k @file\n");
+    let texts = program.code.iter().flat_map(|step| match step {
+        Step::Command(command) => &command.words[..],
+        _ => &[],
+    });
+    let texts = texts.map(|word| {
+        let parts = word.parts.iter().flat_map(|part| match part {
+            template::Part::Text(text) => text.to_vec(),
+            other => panic!("{other:?}"),
+        });
+        parts.collect::<Vec<u8>>()
+    });
+    assert_eq!(
+        texts.collect::<Vec<_>>(),
+        [&b"k\xff\xfe"[..], b"one\ntwo", b"k", b"@file"]
+    );
+    assert!(refused("put k 'one\ntwo'\nfrobnicate").starts_with("line 3, column 1"));
+    assert!(refused("keys k uniform 5 prefix \"\\xff\"").contains("must be text"));
+}

@@ -6,6 +6,7 @@ use super::super::lexer::Word;
 use super::super::program::{CLIENTS_MAX, Group, PIPELINE_MAX, Step};
 use super::{Kind, NUMBER_MAX, Name, Parser};
 use crate::command::ParseError;
+use crate::command::lexer::WordFault;
 use crate::kv::command::VALUE_BYTES_MAX;
 use crate::units::parse_size;
 use crate::workload::generator::{Distribution, KEYS_MAX, KeySpec, THETA_DEFAULT, ValueSpec};
@@ -22,8 +23,8 @@ impl Parser<'_> {
         };
         self.main_only("param", at)?;
         self.name(name, Name::Parameter)?;
-        let value = self.given.get(&name.text).unwrap_or(&default.text);
-        self.parameters.insert(name.text.clone(), value.clone());
+        let value = self.given.get(&name.text).map_or(&default.bytes[..], String::as_bytes);
+        self.parameters.insert(name.text.clone(), value.to_vec());
         Ok(())
     }
 
@@ -40,7 +41,10 @@ impl Parser<'_> {
                     let parsed = value.text.parse().ok().filter(|theta| (0.0..1.0).contains(theta));
                     theta = parsed.ok_or_else(|| usage(value.at, "theta 0.99: from 0 to below 1"))?;
                 }
-                [what, value] if what.text == "prefix" => prefix.clone_from(&value.text),
+                [what, value] if what.text == "prefix" => {
+                    let not_text = |_| ScriptError::new(value.at, ScriptErrorKind::Word(WordFault::NotText));
+                    prefix = String::from_utf8(value.bytes.clone()).map_err(not_text)?;
+                }
                 _ => return Err(usage(option[0].at, USAGE)),
             }
         }
@@ -124,7 +128,7 @@ impl Parser<'_> {
                 [what, value] if what.text == "pipeline" => pipeline = number(value, 1, PIPELINE_MAX)?,
                 [what, value] if what.text == "rate" => {
                     let text = value.text.strip_suffix("/s").unwrap_or(&value.text).to_owned();
-                    rate = number(&Word { text, at: value.at }, 0, NUMBER_MAX)?;
+                    rate = number(&Word::new(text.into_bytes(), value.at), 0, NUMBER_MAX)?;
                 }
                 _ => return Err(usage(option[0].at, USAGE)),
             }

@@ -6,13 +6,14 @@ mod declarations;
 use super::arguments::{duration, misplaced, no_arguments, node, number, only_argument, usage};
 use super::error::{Position, ScriptError, ScriptErrorKind};
 use super::expect;
-use super::lexer::{Word, words};
+use super::lexer::{Word, statements};
 use super::program::{Barrier, CommandTemplate, Expression, Group, MAIN, Operator, Program, RESULT_VARIABLES, Step};
 use super::template::{Part, Template, is_name, substitute};
 use crate::command::{DATA_VERBS, DataCommand, FaultCommand, ParseError, TxnLines};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt;
 
 /// Bound for rounds of a loop and operations per second, larger than any practical number.
 const NUMBER_MAX: u64 = 1 << 53;
@@ -54,7 +55,7 @@ enum Kind {
 /// Reads one script.
 pub(super) struct Parser<'a> {
     given: &'a BTreeMap<String, String>,
-    parameters: BTreeMap<String, String>,
+    parameters: BTreeMap<String, Vec<u8>>,
     names: BTreeMap<String, Name>,
     blocks: Vec<Block>,
     /// The group whose body is being parsed.
@@ -95,18 +96,21 @@ impl<'a> Parser<'a> {
     }
 
     pub(super) fn parse(mut self, text: &[u8]) -> Result<Program, ScriptError> {
-        let mut number = 0;
-        for line in text.split(|byte| *byte == b'\n') {
-            number += 1;
-            let start = Position {
-                line: number,
-                column: 1,
-            };
-            let line = std::str::from_utf8(line).map_err(|_| ScriptError::new(start, ScriptErrorKind::NotText))?;
-            let mut words = words(line, number)?;
-            for word in &mut words {
-                word.text = substitute(&word.text, |name| self.parameters.get(name).cloned());
-            }
+        let line_after = |before: &[u8]| Position {
+            line: (1..)
+                .zip(before.split(|byte| *byte == b'\n'))
+                .last()
+                .map_or(1, |(line, _)| line),
+            column: 1,
+        };
+        if let Err(error) = std::str::from_utf8(text) {
+            let at = line_after(&text[..error.valid_up_to()]);
+            return Err(ScriptError::new(at, ScriptErrorKind::NotText));
+        }
+        for words in statements(text) {
+            let parameter = |name: &str| self.parameters.get(name).cloned();
+            let substituted = |word: Word| Word::new(substitute(&word.bytes, parameter), word.at);
+            let words: Vec<Word> = words?.into_iter().map(substituted).collect();
             if let [verb, rest @ ..] = words.as_slice() {
                 self.line(verb, rest, &words)?;
             }
@@ -121,13 +125,7 @@ impl<'a> Parser<'a> {
             let kind = ScriptErrorKind::UnknownParameter { name: name.clone() };
             return Err(ScriptError::new(Position::default(), kind));
         }
-        self.emit(
-            Position {
-                line: number,
-                column: 1,
-            },
-            Step::End,
-        );
+        self.emit(line_after(text), Step::End);
         self.program.check_workers()?;
         Ok(self.program)
     }
@@ -310,7 +308,7 @@ impl<'a> Parser<'a> {
     }
 
     fn template(&self, word: &Word) -> Result<Template, ScriptError> {
-        Template::parse(&word.text, word.at, |name| match name {
+        Template::parse(&word.bytes, word.at, |name| match name {
             "client" => Some(Part::Client),
             "copy" => Some(Part::Copy),
             "round" => Some(Part::Round),
@@ -406,8 +404,7 @@ impl<'a> Parser<'a> {
             return Err(usage(at, "fault NODE COMMAND, such as fault 2 acceptor down 5s"));
         };
         let node = node(id)?;
-        let words: Vec<OsString> = what.iter().map(|word| OsString::from(&word.text)).collect();
-        let command = FaultCommand::from_words(&words);
+        let command = FaultCommand::from_words(&texts(what));
         let at_command = what.first().map_or(at, |word| word.at);
         let command = command.map_err(|error| ScriptError::new(at_command, ScriptErrorKind::Command(error)))?;
         self.emit(at, Step::Fault { node, command });
@@ -422,11 +419,8 @@ impl<'a> Parser<'a> {
         checked.map_err(|error| ScriptError::new(at, ScriptErrorKind::Command(error)))?;
         // Clap does not report columns, so a word is found by its text.
         let find = |bytes: &[u8]| {
-            let found = words.iter().find(|word| word.text.as_bytes() == bytes);
-            found.cloned().unwrap_or_else(|| Word {
-                text: String::from_utf8_lossy(bytes).into_owned(),
-                at,
-            })
+            let found = words.iter().find(|word| word.bytes == bytes);
+            found.cloned().unwrap_or_else(|| Word::new(bytes.to_vec(), at))
         };
         let mut templates = Vec::new();
         pattern.each_word(&mut |_, word: &mut Bytes| {
@@ -517,7 +511,10 @@ fn add_clause(lines: &mut TxnLines, words: &[Word]) -> Result<(), ParseError> {
 }
 
 fn texts(words: &[Word]) -> Vec<OsString> {
-    words.iter().map(|word| OsString::from(&word.text)).collect()
+    words
+        .iter()
+        .map(|word| OsString::from_vec(word.bytes.clone()))
+        .collect()
 }
 
 /// Whether a word may contain a name, which is replaced when the command runs.
