@@ -232,6 +232,51 @@ fn keys_are_listed_expired_counted_and_changed_together() {
 }
 
 #[test]
+fn input_that_is_easily_misread_does_what_it_says_or_is_explained() {
+    let node = start_node(1);
+    let dir = tempfile::tempdir().expect("a directory");
+    for (name, text) in [
+        ("value", "content".to_owned()),
+        ("large", "x".repeat(1 << 20)),
+        (
+            "values",
+            "if a version 0\nput a @value\nput b '@value'\nput c \"1\\x0a2\n3\"\n".into(),
+        ),
+        ("literal", "put d @value\nget d".into()),
+        ("missing", "put a 1\nput b @none".into()),
+        ("many", "put a @large\n".repeat(1000)),
+        ("failing", "incr n\nincr a".into()),
+    ] {
+        std::fs::write(dir.path().join(name), text).expect("written");
+    }
+    for (line, code_, stdout, stderr) in [
+        ("txn values", 0, "done\ndone\ndone\n", ""),
+        ("txn --literal literal", 0, "done\nvalue @value\n", ""),
+        ("txn missing", 2, "", "line 2: none: No such file"),
+        ("txn many", 2, "", "line 3: the files have more than"),
+        ("txn failing", 0, "number 1\nfailed", "1 command failed"),
+        ("del --dry-run a", 2, "", "del has no flag \"--dry-run\""),
+        ("del -recurse a", 2, "", "del --prefix PREFIX"),
+        ("get --prefix a", 2, "", "list PREFIX --values"),
+        ("del --prefix a* --yes", 0, "removed 0 keys\n", "leave out the *"),
+        ("get a b c", 0, "a\tcontent\nb\t@value\nc\t\"1\\x0a2\\x0a3\"\n", ""),
+        ("put a 1 --ttl 1M", 0, "OK", "1M is 30 days"),
+        ("put a 1 --ttl 1H", 2, "", "as in 1h"),
+    ] {
+        let words: Vec<&str> = line.split(' ').collect();
+        let output = command(&node.endpoint, &words).current_dir(dir.path()).output();
+        let output = output.expect("synod runs");
+        let (out, error) = (text(&output.stdout), text(&output.stderr));
+        assert_eq!(code(&output), code_, "{line}: {out}{error}");
+        assert!(out.starts_with(stdout), "{line}: {out}");
+        assert!(
+            error.contains(stderr) && error.is_empty() == stderr.is_empty(),
+            "{line}: {error}"
+        );
+    }
+}
+
+#[test]
 fn a_write_that_never_ran_is_settled_as_never() {
     let node = start_node(1);
     assert_eq!(code(&synod(&node.endpoint, &["put", "k", "v"])), 0);
@@ -472,7 +517,7 @@ fn a_write_without_a_reply_is_unknown_exit_code_4() {
     std::fs::write(&file, "\n{\"key\":\"k\",\"value\":\"v\"}").expect("written");
     let name = file.path().to_str().expect("a name in ASCII");
     let output = synod(&endpoint, &["--timeout", "400ms", "import", name]);
-    let next_step = format!("imported 0 lines; to continue: synod import --from-line 2 {name}");
+    let next_step = format!("imported 0 lines; to continue: synod import --endpoints {endpoint} --from-line 2 {name}");
     assert!(text(&output.stderr).contains(&next_step), "{}", text(&output.stderr));
     assert_eq!(code(&output), 4);
     let output = synod(&endpoint, &["--timeout", "400ms", "--output", "json", "get", "k"]);

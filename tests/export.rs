@@ -75,6 +75,8 @@ fn an_export_fills_another_cluster_and_an_interrupted_import_continues() {
 
     bad_lines_are_named_and_what_was_written_is_counted(&new, folder.path());
     keys_expire_and_the_last_line_of_a_key_counts(&new, folder.path());
+    exports_of_etcd_and_consul_are_decoded(&new, folder.path());
+    json_output_has_no_control_characters(&new);
 }
 
 /// Passes lines to an import that waits for more, and interrupts it. Returns the line with which it can continue.
@@ -101,11 +103,18 @@ fn interrupt_after(cluster: &mut TestCluster, lines: &[String]) -> String {
     drop(stdin);
     let (_, _, said) = read(&output);
     assert_eq!(output.status.signal(), Some(2), "{said}");
-    let next = said
-        .trim_end()
-        .strip_prefix("synod: interrupted; to continue: synod import --from-line ");
+    let start = format!("synod: interrupted; {}", continuation(cluster));
+    let next = said.trim_end().strip_prefix(&start);
     let next = next.and_then(|next| next.strip_suffix(" -"));
     next.unwrap_or_else(|| panic!("{said}")).to_owned()
+}
+
+/// How an import that ended early says to continue, up to the number of the line.
+fn continuation(cluster: &TestCluster) -> String {
+    format!(
+        "to continue: synod import --endpoints {} --from-line ",
+        cluster.endpoints()
+    )
 }
 
 fn bad_lines_are_named_and_what_was_written_is_counted(cluster: &TestCluster, folder: &Path) {
@@ -121,9 +130,11 @@ fn bad_lines_are_named_and_what_was_written_is_counted(cluster: &TestCluster, fo
     assert_eq!(synod(cluster, &["list", "new/"]).1, "");
 
     let (code, _, said) = synod_with(cluster, &["import", "-"], text);
-    let expected = "synod: standard input: line 3: the key is empty\n\
-                    synod: imported 1 line; to continue: synod import --from-line 2 -\n";
-    assert_eq!((code, said.as_str()), (Some(2), expected));
+    let expected = format!(
+        "synod: standard input: line 3: the key is empty\nsynod: imported 1 line; {}2 -\n",
+        continuation(cluster)
+    );
+    assert_eq!((code, said), (Some(2), expected));
     assert_eq!(synod(cluster, &["list", "new/"]).1, "new/1\n");
 }
 
@@ -146,4 +157,40 @@ fn keys_expire_and_the_last_line_of_a_key_counts(cluster: &TestCluster, folder: 
     assert_eq!(synod(cluster, &["del", "t"]).0, Some(0));
     assert_eq!(synod(cluster, &if_absent).1, done(1, 1));
     assert_eq!(synod(cluster, &["get", "t"]).1, "1\n", "the first line was written");
+}
+
+fn exports_of_etcd_and_consul_are_decoded(cluster: &TestCluster, folder: &Path) {
+    let etcd = r#"{"header":{"revision":2},"kvs":[{"key":"by9l","mod_revision":2,"value":"Ymx1ZQ==","lease":7}]}"#;
+    let (code, output, said) = synod_with(cluster, &["import", "-"], etcd);
+    assert_eq!((code, output.as_str()), (Some(0), "imported 1 key\n"), "{said}");
+    assert!(said.contains("1 key had a lease"), "{said}");
+
+    let consul = r#"[{"key":"o/a","flags":0,"value":"eA=="},{"key":"o/c","flags":0,"value":"cmVk"}]"#;
+    let cut = write(folder, "cut.json", consul.trim_end_matches(']'));
+    let (code, _, said) = synod(cluster, &["import", &cut]);
+    assert!(
+        code == Some(2) && said.contains("cut off; nothing was written"),
+        "{said}"
+    );
+    let file = write(folder, "consul.json", consul);
+    assert_eq!(synod(cluster, &["import", "--from-line", "2", &file]).0, Some(0));
+    assert_eq!(synod(cluster, &["list", "--values", "o/"]).1, "o/c\tred\no/e\tblue\n");
+}
+
+fn json_output_has_no_control_characters(cluster: &TestCluster) {
+    let text = "c1\u{7f}\u{9b}";
+    assert_eq!(synod(cluster, &["put", text, text]).0, Some(0));
+    for words in [
+        &["export", "c1"][..],
+        &["get", text],
+        &["list", "c1", "--values"],
+        &["trace", text],
+        &["debug", "1", "get", text],
+    ] {
+        let (code, output, said) = synod(cluster, &[&["--output", "json"], words].concat());
+        assert_eq!(code, Some(0), "{words:?}: {said}");
+        assert!(output.contains(r"c1\u007f\u009b"), "{words:?}: {output}");
+        assert!(!output.trim_end().contains(char::is_control), "{words:?}: {output}");
+        serde_json::from_str::<serde_json::Value>(&output).expect("JSON");
+    }
 }

@@ -1,5 +1,6 @@
-//! One line of an export: a key with its value, as a JSON object.
+//! One entry of an export: a key with its value, as a JSON object.
 
+use super::foreign::{self, Foreign};
 use crate::kv::Ttl;
 use crate::kv::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::kv::txn::TTL_MS_MAX;
@@ -25,12 +26,35 @@ impl Entry {
     ///
     /// # Errors
     /// What is wrong with it.
-    pub(super) fn parse(line: &str) -> Result<Entry, String> {
-        let mut object = match serde_json::from_str(line) {
+    pub(super) fn parse_line(line: &str, foreign: &mut Foreign) -> Result<Entry, String> {
+        let object = match serde_json::from_str(line) {
             Ok(Value::Object(object)) => object,
             Ok(_) => return Err(no_object(line)),
             Err(error) => return Err(explain(line, &error)),
         };
+        let entry = match foreign.decode(&object) {
+            Some(entry) => entry?,
+            None => Entry::of_object(object, line)?,
+        };
+        entry.check().map(|()| entry)
+    }
+
+    /// Reads an element of an array of etcd or Consul.
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub(super) fn parse_element(text: &[u8], foreign: &mut Foreign) -> Result<Entry, String> {
+        let object = serde_json::from_slice(text).map_err(|error| format!("not a JSON object: {}", cause(&error)))?;
+        // Consul's values are base64 and Synod's are not, so without these names the meaning is unknown.
+        let entry = foreign.decode(&object).ok_or(
+            "an array, but not as etcd or Consul export it; if its values are plain text, import the \
+             lines that `jq -c '.[]'` prints",
+        )??;
+        entry.check().map(|()| entry)
+    }
+
+    /// Reads an object as `synod export` writes it. `line` is its text.
+    fn of_object(mut object: Map<String, Value>, line: &str) -> Result<Entry, String> {
         let names = object.len();
         IGNORED.iter().for_each(|name| _ = object.swap_remove(*name));
         let entry = Entry {
@@ -46,7 +70,7 @@ impl Entry {
         if members(line) > names {
             return Err("a name appears twice in the object".into());
         }
-        entry.check().map(|()| entry)
+        Ok(entry)
     }
 
     fn check(&self) -> Result<(), String> {
@@ -62,10 +86,10 @@ impl Entry {
 }
 
 fn no_object(line: &str) -> String {
-    match line.trim_start().starts_with('[') {
-        true => "an array; each line has one object, as `jq -c '.[]'` prints them".into(),
-        false => format!("no JSON object such as {EXAMPLE}"),
-    }
+    format!(
+        "no JSON object such as {EXAMPLE}; {}",
+        foreign::text_file(line.trim_start())
+    )
 }
 
 /// Why a line is not JSON.
@@ -76,10 +100,19 @@ fn explain(line: &str, error: &serde_json::Error) -> String {
     if error.is_eof() {
         return "the object does not end on its line; the file is cut off, or needs `jq -c .`".into();
     }
-    // The error counts lines within this one.
+    format!("not JSON: {} at column {}", cause(error), error.column())
+}
+
+/// The error without its position, which counts from the beginning of the entry.
+fn cause(error: &serde_json::Error) -> String {
     let words = error.to_string();
-    let words = words.split(" at line ").next().unwrap_or_default();
-    format!("not JSON: {words} at column {}", error.column())
+    words.split(" at line ").next().unwrap_or_default().to_owned()
+}
+
+/// Decodes the text of the member with this name.
+pub(super) fn base64(name: &str, text: &str) -> Result<Bytes, String> {
+    let bytes = STANDARD.decode(text).map(Bytes::from);
+    bytes.map_err(|error| format!("`{name}` is not base64: {error}"))
 }
 
 /// The number of members of an object without inner objects. A parsed object keeps only the last one of each name.
@@ -102,10 +135,7 @@ fn take_bytes(object: &mut Map<String, Value>, name: &str) -> Result<Bytes, Stri
     let encoded_name = format!("{name}_base64");
     match (object.swap_remove(name), object.swap_remove(&encoded_name)) {
         (Some(Value::String(text)), None) => Ok(text.into()),
-        (None, Some(Value::String(text))) => match STANDARD.decode(&text) {
-            Ok(bytes) => Ok(bytes.into()),
-            Err(error) => Err(format!("`{encoded_name}` is not base64: {error}")),
-        },
+        (None, Some(Value::String(text))) => base64(&encoded_name, &text),
         (Some(_), Some(_)) => Err(format!("both `{name}` and `{encoded_name}`")),
         (None, None) => Err(format!(
             "neither `{name}` nor `{encoded_name}`; a line is like {EXAMPLE}"
@@ -165,7 +195,7 @@ mod tests {
                 value: Bytes::copy_from_slice(value),
                 ttl,
             };
-            assert_eq!(Entry::parse(line), Ok(expected), "{line}");
+            assert_eq!(Entry::parse_line(line, &mut Foreign::default()), Ok(expected), "{line}");
         }
     }
 
@@ -199,13 +229,11 @@ mod tests {
             ),
             (r#"{"key":"k","val"#, "does not end on its line"),
             ("{", "does not end on its line"),
-            (r#"[{"key":"k","value":"v"}]"#, "jq -c '.[]'"),
             ("color,blue", "no JSON object such as"),
-            ("[", "jq -c '.[]'"),
             ("17", "no JSON object such as"),
             (r#"{"key":"\ud800","value":"v"}"#, "not JSON: "),
         ] {
-            let said = Entry::parse(line).unwrap_err();
+            let said = Entry::parse_line(line, &mut Foreign::default()).unwrap_err();
             assert!(said.contains(expected), "{line:.80}: {said}");
         }
     }

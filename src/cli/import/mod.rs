@@ -1,15 +1,21 @@
-//! `synod import`: writes the lines of `synod export` to a cluster.
+//! `synod import`: writes an export of Synod, etcd or Consul to a cluster.
 //!
 //! A regular file is read twice: it is checked whole before the first write. A stream is written as it arrives, up to its
 //! first bad line. To write a line again does no harm, so an import that ended early continues with any line before the
 //! first one that is not written.
 //!
-//! `lines`: the lines of a file or stream. `entry`: one line. `writer`: transactions in flight.
+//! In the JSON documents of etcd and Consul, the number of a key takes the place of a line number.
+//!
+//! * `input`: the entries of a file or stream. `document`: those of a JSON document. `entry`: one of them.
+//! * `foreign`: the formats of other programs. `writer`: transactions in flight.
 
+mod document;
 mod entry;
-mod lines;
+mod foreign;
+mod input;
 mod writer;
 
+use super::args::cluster_flags;
 use super::data::show_failure;
 use super::progress::Progress;
 use super::{Global, Output, exit};
@@ -17,8 +23,7 @@ use crate::client::End;
 use crate::console::{counted, print_error, report, signals};
 use crate::text;
 use clap::Args;
-use entry::Entry;
-use lines::Lines;
+use input::Input;
 use serde_json::json;
 use std::fs::File;
 use std::io::{self, Seek};
@@ -28,17 +33,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use writer::Writer;
 
-/// Write the lines of `synod export` to the cluster; keys that exist are replaced, others stay
+/// Write an export of Synod, etcd or Consul to the cluster; keys that exist are replaced, others stay
 #[derive(Args, Debug)]
 #[command(after_help = HELP)]
 pub struct ImportArgs {
-    /// Lines of JSON; - reads standard input
+    /// The export; - reads standard input
     #[arg(value_name = "FILE|-")]
     file: PathBuf,
     /// Keep the keys that exist
     #[arg(long)]
     if_absent: bool,
-    /// Begin with this line, to continue an import that ended early
+    /// Begin with this line (etcd, Consul: this key), to continue an import that ended early
     #[arg(long, value_name = "N", default_value_t = 1, hide_default_value = true, value_parser = clap::value_parser!(u64).range(1..))]
     from_line: u64,
 }
@@ -46,7 +51,11 @@ pub struct ImportArgs {
 const HELP: &str = r#"Each line is an object with a key, a value, and perhaps the milliseconds that the key has to live:
   {"key":"color","value":"blue"}
   {"key":"session/7","value":"ann","ttl_ms":60000}
-  {"key_base64":"/wA=","value_base64":"AAEC"}"#;
+  {"key_base64":"/wA=","value_base64":"AAEC"}
+
+Exports of etcd and Consul are recognised and decoded:
+  etcdctl get '' --prefix -w json | synod import -
+  consul kv export | synod import -"#;
 
 /// Runs the command and returns the exit code.
 ///
@@ -54,7 +63,10 @@ const HELP: &str = r#"Each line is an object with a key, a value, and perhaps th
 /// The operating system failed this process.
 pub fn run(global: &Global, args: &ImportArgs) -> io::Result<u8> {
     let refuse = |why: &dyn std::fmt::Display| {
-        print_error(&format!("{}: {why}; nothing was written", text::name(&args.file)));
+        // A cause may end with a command on a line of its own.
+        let why = format!("{}: {why}", text::name(&args.file));
+        let separator = if why.ends_with('\n') { "" } else { "; " };
+        print_error(&format!("{why}{separator}nothing was written"));
         Ok(exit::USAGE)
     };
     let mut progress = Progress::new(global);
@@ -72,18 +84,19 @@ pub fn run(global: &Global, args: &ImportArgs) -> io::Result<u8> {
         }
         file.rewind()?;
     }
-    let lines = match Lines::new(file) {
-        Ok(lines) => lines,
+    let mut input = match Input::new(file) {
+        Ok(input) => input,
         Err(why) => return refuse(&why),
     };
+    let unit = input.unit();
     let mut writer = Writer::new(global, args.if_absent)?;
-    let open_line = on_interrupt(args, progress.eraser())?;
-    let written = write(lines, args.from_line, &mut writer, |writer, line| {
+    let open_line = on_interrupt(Continuation::new(global, args), args.from_line, progress.eraser())?;
+    let written = write(&mut input, args.from_line, &mut writer, |writer, line| {
         open_line.store(line, Ordering::SeqCst);
         let done = writer.written() + writer.kept();
         progress.show(|| match total {
-            Some(total) => format!("{done} of {total} lines"),
-            None => format!("{done} lines"),
+            Some(total) => format!("{done} of {total} {unit}s"),
+            None => format!("{done} {unit}s"),
         });
     });
     progress.end();
@@ -94,14 +107,17 @@ pub fn run(global: &Global, args: &ImportArgs) -> io::Result<u8> {
             return Ok(exit::UNKNOWN);
         }
     };
-    let code = conclude(global, args, &writer, stopped);
+    if writer.written() > 0 {
+        input.warnings().iter().for_each(|warning| print_error(warning));
+    }
+    let code = conclude(global, args, &writer, unit, stopped);
     writer.close();
     Ok(code)
 }
 
 fn open(path: &Path) -> io::Result<File> {
     match path == Path::new("-") {
-        // Without the buffer of `io::stdin`, `Lines` can tell whether more is there.
+        // Without the buffer of `io::stdin`, `Input` can tell whether more is there.
         true => io::stdin().as_fd().try_clone_to_owned().map(File::from),
         false => File::open(path),
     }
@@ -109,12 +125,11 @@ fn open(path: &Path) -> io::Result<File> {
 
 /// Reads a whole file. Returns the number of entries from this line on.
 fn check(file: File, from_line: u64, progress: &mut Progress) -> Result<u64, String> {
-    let mut lines = Lines::new(file)?;
+    let mut input = Input::new(file)?;
     let mut entries = 0;
-    while let Some((number, line)) = lines.next()? {
-        Entry::parse(line).map_err(|why| format!("line {number}: {why}"))?;
+    while let Some((number, _)) = input.next(1)? {
         entries += u64::from(number >= from_line);
-        progress.show(|| format!("checked {number} lines"));
+        progress.show(|| format!("checked {}", counted(number, input.unit())));
     }
     Ok(entries)
 }
@@ -126,13 +141,19 @@ struct Stopped {
 }
 
 /// Lets a signal print how the import continues, with the line in the result: the first one that may not be written.
-fn on_interrupt(args: &ImportArgs, erase_progress: impl FnOnce() + Send + 'static) -> io::Result<Arc<AtomicU64>> {
-    let open_line = Arc::new(AtomicU64::new(args.from_line));
-    let (file, line, is_if_absent) = (args.file.clone(), open_line.clone(), args.if_absent);
+fn on_interrupt(
+    continuation: Continuation,
+    from_line: u64,
+    erase_progress: impl FnOnce() + Send + 'static,
+) -> io::Result<Arc<AtomicU64>> {
+    let open_line = Arc::new(AtomicU64::new(from_line));
+    let line = open_line.clone();
     signals::clean_up_with(move || {
         erase_progress();
-        let next_step = next_step(&file, line.load(Ordering::SeqCst), is_if_absent);
-        print_error(&format!("interrupted; {next_step}"));
+        print_error(&format!(
+            "interrupted; {}",
+            continuation.at(line.load(Ordering::SeqCst))
+        ));
     })?;
     Ok(open_line)
 }
@@ -140,7 +161,7 @@ fn on_interrupt(args: &ImportArgs, erase_progress: impl FnOnce() + Send + 'stati
 /// Writes the entries. Returns once all of them are written, or none can follow. `show` receives the first line that may
 /// not be written.
 fn write(
-    mut lines: Lines,
+    input: &mut Input,
     from_line: u64,
     writer: &mut Writer,
     mut show: impl FnMut(&Writer, u64),
@@ -148,20 +169,13 @@ fn write(
     let mut next = from_line;
     let mut bad = None;
     while writer.failure().is_none() {
-        if lines.would_wait() {
+        if input.would_wait() {
             writer.finish()?;
         }
         show(writer, writer.first_open_line().unwrap_or(next));
-        let entry = match lines.next() {
-            Ok(Some((number, _))) if number < from_line => continue,
-            Ok(Some((number, line))) => Entry::parse(line)
-                .map(|entry| (number, entry))
-                .map_err(|why| format!("line {number}: {why}")),
+        match input.next(from_line) {
             Ok(None) => break,
-            Err(why) => Err(why),
-        };
-        match entry {
-            Ok((number, entry)) => {
+            Ok(Some((number, entry))) => {
                 writer.add(number, entry)?;
                 next = number + 1;
             }
@@ -180,13 +194,13 @@ fn write(
 }
 
 /// Reports what was written, and how to continue. Returns the exit code.
-fn conclude(global: &Global, args: &ImportArgs, writer: &Writer, stopped: Option<Stopped>) -> u8 {
+fn conclude(global: &Global, args: &ImportArgs, writer: &Writer, unit: &str, stopped: Option<Stopped>) -> u8 {
     let (written, kept) = (writer.written(), writer.kept());
     let words = match kept {
-        0 => format!("imported {}", counted(written, "line")),
+        0 => format!("imported {}", counted(written, unit)),
         _ => format!(
             "imported {}, kept {}",
-            counted(written, "line"),
+            counted(written, unit),
             counted(kept, "existing key")
         ),
     };
@@ -200,7 +214,7 @@ fn conclude(global: &Global, args: &ImportArgs, writer: &Writer, stopped: Option
         };
         if written + kept == 0 {
             // An export that failed leaves an empty file, too.
-            print_error(&format!("{}: no line to import", text::name(&args.file)));
+            print_error(&format!("{}: no {unit} to import", text::name(&args.file)));
         }
         report(output.as_bytes());
         return exit::DONE;
@@ -211,21 +225,42 @@ fn conclude(global: &Global, args: &ImportArgs, writer: &Writer, stopped: Option
             exit::of(end)
         }
         None => {
-            print_error(&format!("{}: {}", text::name(&args.file), why.unwrap_or_default()));
+            print_error(&format!(
+                "{}: {}",
+                text::name(&args.file),
+                why.unwrap_or_default().trim_end()
+            ));
             exit::USAGE
         }
     };
     match writer.failure().is_some_and(End::is_maybe_done) || written + kept > 0 {
-        true => print_error(&format!("{words}; {}", next_step(&args.file, line, args.if_absent))),
+        true => print_error(&format!("{words}; {}", Continuation::new(global, args).at(line))),
         false => print_error("nothing was written"),
     }
     code
 }
 
-/// How an import continues with this line.
-fn next_step(file: &Path, line: u64, is_if_absent: bool) -> String {
-    let flag = if is_if_absent { "--if-absent " } else { "" };
-    let name = file.to_string_lossy();
-    let name = shlex::try_quote(&name).unwrap_or_else(|_| "FILE".into());
-    format!("to continue: synod import {flag}--from-line {line} {name}")
+/// The command that continues an import, around its `--from-line`.
+struct Continuation {
+    flags: String,
+    file: String,
+}
+
+impl Continuation {
+    fn new(global: &Global, args: &ImportArgs) -> Continuation {
+        let if_absent = args.if_absent.then(|| "--if-absent".to_owned());
+        let flags = cluster_flags(global).into_iter().chain(if_absent);
+        let name = args.file.to_string_lossy();
+        Continuation {
+            flags: flags.map(|flag| flag + " ").collect(),
+            file: shlex::try_quote(&name).map_or_else(|_| "FILE".into(), String::from),
+        }
+    }
+
+    fn at(&self, line: u64) -> String {
+        format!(
+            "to continue: synod import {}--from-line {line} {}",
+            self.flags, self.file
+        )
+    }
 }

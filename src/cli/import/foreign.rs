@@ -1,0 +1,141 @@
+//! What other programs write: the entries of etcd and Consul, which are decoded, and files that are only named.
+
+use super::entry::{Entry, base64};
+use crate::console::counted;
+use crate::kv::Ttl;
+use bytes::Bytes;
+use serde_json::{Map, Value};
+
+const OF_ETCD: &str = "`etcdctl get '' --prefix -w json`";
+const OF_CONSUL: &str = "`consul kv export`";
+const FROM_REDIS: &str = "with `redis-cli --pipe`, as docs/redis.md shows under \"Migrating from Redis\"";
+const FROM_ENV: &str = r#"jq -Rc 'capture("^\ufeff?(export +)?(?<key>[\\w.-]+)=(?<q>[\"\u0027]?)(?<value>.*?)\\k<q>\r?$") | del(.q)' FILE"#;
+const FROM_CSV: &str = r#"python3 -c 'import csv, json; [print(json.dumps({"key": k, "value": v})) for k, v in csv.reader(open(0, encoding="utf-8-sig", newline=""))]' <FILE"#;
+
+/// The names in an entry of Consul. Other programs have `flags`, too, and their values are not base64.
+const CONSUL_NAMES: [&str; 9] = [
+    "key",
+    "flags",
+    "value",
+    "namespace",
+    "partition",
+    "session",
+    "lockindex",
+    "createindex",
+    "modifyindex",
+];
+
+/// Decodes the entries of etcd and Consul, and counts what is lost.
+#[derive(Debug, Default)]
+pub(super) struct Foreign {
+    /// Keys with a lease of etcd or a session of Consul.
+    leased: u64,
+    /// Keys whose flags in Consul are not 0.
+    flagged: u64,
+    /// Whether any entry of etcd had a value. `None`: there was no such entry.
+    has_values: Option<bool>,
+    /// The partition and namespace of the first entry of Consul.
+    namespace: Option<[Option<Value>; 2]>,
+}
+
+impl Foreign {
+    /// Decodes an object if it has the names of etcd or Consul.
+    pub(super) fn decode(&mut self, object: &Map<String, Value>) -> Option<Result<Entry, String>> {
+        // The HTTP API of Consul capitalises the names.
+        let get = |name: &str| object.iter().find(|(key, _)| key.eq_ignore_ascii_case(name));
+        let get = |name: &str| get(name).map(|(_, value)| value).filter(|value| !value.is_null());
+        let is_etcd = get("create_revision").or(get("mod_revision")).is_some();
+        let is_known = |name: &String| CONSUL_NAMES.iter().any(|known| name.eq_ignore_ascii_case(known));
+        let is_consul = get("flags").is_some() && object.keys().all(is_known);
+        if !is_etcd && !is_consul {
+            return None;
+        }
+        let is_set = |name| get(name).is_some_and(|value| *value != 0 && value != "0" && value != "");
+        self.leased += u64::from(is_set("lease") || is_set("session"));
+        self.flagged += u64::from(is_set("flags"));
+        if is_etcd {
+            *self.has_values.get_or_insert_default() |= get("value").is_some();
+        } else {
+            let namespace = [get("partition").cloned(), get("namespace").cloned()];
+            if *self.namespace.get_or_insert_with(|| namespace.clone()) != namespace {
+                let why = "the export has several namespaces of Consul, whose keys would mix; export one at a time";
+                return Some(Err(why.into()));
+            }
+        }
+        let bytes = |name, is_encoded| match get(name).map(Value::as_str) {
+            None => Ok(Bytes::new()),
+            Some(None) => Err(format!("`{name}` is not a string")),
+            Some(Some(text)) if is_encoded => base64(name, text),
+            Some(Some(text)) => Ok(Bytes::copy_from_slice(text.as_bytes())),
+        };
+        Some(bytes("key", is_etcd).and_then(|key| {
+            let (value, ttl) = (bytes("value", true)?, Ttl::Never);
+            Ok(Entry { key, value, ttl })
+        }))
+    }
+
+    /// Whether there were entries of etcd, and none of them had a value.
+    pub(super) fn lacks_values(&self) -> bool {
+        self.has_values == Some(false)
+    }
+
+    /// What the entries had that Synod does not keep.
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let lost = [
+            (self.leased, "a lease or session, and will not expire here"),
+            (self.flagged, "flags of Consul, which are not kept"),
+        ];
+        let lost = lost.into_iter().filter(|(keys, _)| *keys > 0);
+        lost.map(|(keys, what)| format!("{} had {what}", counted(keys, "key")))
+            .collect()
+    }
+}
+
+/// What a file with these first bytes is, and what to do with it. `None`: it may be an export.
+pub(super) fn binary_file(head: &[u8]) -> Option<String> {
+    let compressed = |program| format!("compressed: use `{program} -dc FILE | synod import -`");
+    Some(match head {
+        _ if head.starts_with(b"SYNODSNP") => {
+            "a backup, from which `synod restore` makes a new cluster; `synod export` writes what import reads".into()
+        }
+        [0x28, 0xb5, 0x2f, 0xfd, ..] => compressed("zstd"),
+        [0x1f, 0x8b, ..] => compressed("gzip"),
+        [0xfd, b'7', b'z', b'X', b'Z', ..] => compressed("xz"),
+        [b'B', b'Z', b'h', ..] => compressed("bzip2"),
+        [b'P', b'K', 3, 4, ..] => "a ZIP archive: use `unzip -p FILE | synod import -`".into(),
+        [b'R', b'E', b'D', b'I', b'S', b'0'..=b'9', b'0'..=b'9', ..] => {
+            format!("a Redis snapshot (RDB); let Redis write an append-only file, and send that {FROM_REDIS}")
+        }
+        [b'*', b'0'..=b'9', b'\r', b'\n', b'$', ..] => {
+            format!("a Redis append-only file; send it to a node's Redis port {FROM_REDIS}")
+        }
+        // The magic number of a bbolt database.
+        _ if head.get(16..20) == Some(b"\xed\xda\x0c\xed") => {
+            format!("an etcd snapshot; import reads the output of {OF_ETCD}")
+        }
+        _ if head.starts_with(b"meta.json\0") => format!("a Consul snapshot; import reads the output of {OF_CONSUL}"),
+        _ => return None,
+    })
+}
+
+/// What a line that is not JSON looks like, and how to convert its file.
+pub(super) fn text_file(line: &str) -> String {
+    let convert = |what, command: &str| format!("{what} can be converted:\n  {command} | synod import -\n");
+    let name = line.strip_prefix("export ").unwrap_or(line).split_once('=');
+    let is_name = |(name, _): (&str, &str)| name.trim().chars().all(|c| c.is_alphanumeric() || "_.-".contains(c));
+    let delimiter = line.chars().find(|c| ",;".contains(*c));
+    match delimiter {
+        _ if line.starts_with('#') || name.is_some_and(is_name) => {
+            convert("a .env file with one line for each value", FROM_ENV)
+        }
+        _ if line.contains('\t') => {
+            "instead of the lines of `synod list --values`, import those of `synod export`".into()
+        }
+        Some(';') => convert(
+            "CSV with two columns and no header",
+            &FROM_CSV.replace("))]", "), delimiter=\";\")]"),
+        ),
+        Some(_) => convert("CSV with two columns and no header", FROM_CSV),
+        None => format!("import reads the output of `synod export`, {OF_ETCD} and {OF_CONSUL}"),
+    }
+}

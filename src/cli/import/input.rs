@@ -1,0 +1,287 @@
+//! The entries of a file or stream of any size, in memory one at a time. Recognises the format by the first bytes.
+//!
+//! Accepts the encodings and line ends of [`crate::text`].
+
+use super::document::Document;
+use super::entry::Entry;
+use super::foreign::{self, Foreign};
+use crate::text::TextFault;
+use crate::text::stream::{self, Line, Lines};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use std::collections::VecDeque;
+use std::fs::File;
+use std::io::{self, BufReader, Cursor, Read};
+use std::os::fd::OwnedFd;
+
+/// Bytes that tell the kind of a binary file. The shortest entry is longer, so reading them delays none.
+const HEAD_BYTES: u64 = 20;
+/// Most entries that wait for the first value of an etcd export.
+const HELD_MAX: usize = 10_000;
+
+type Reader = BufReader<Box<dyn Read>>;
+
+enum Format {
+    Lines(Lines<Reader>),
+    Document(Document<Reader>),
+}
+
+/// The entries of one input.
+pub(super) struct Input {
+    format: Format,
+    /// To ask whether a read would wait.
+    source: OwnedFd,
+    foreign: Foreign,
+    /// Entries that were read and not returned yet.
+    held: VecDeque<(u64, Entry)>,
+}
+
+impl Input {
+    /// Begins to read.
+    ///
+    /// # Errors
+    /// The input cannot be read, or is a file of another kind; the cause.
+    pub(super) fn new(mut file: File) -> Result<Input, String> {
+        let source = file.try_clone().map_err(|error| error.to_string())?.into();
+        let mut head = Vec::new();
+        let read = file.by_ref().take(HEAD_BYTES).read_to_end(&mut head);
+        read.map_err(|error| error.to_string())?;
+        if let Some(what) = foreign::binary_file(&head) {
+            return Err(format!("this is {what}"));
+        }
+        Ok(Input {
+            format: Format::of(Cursor::new(head).chain(file)).map_err(|error| error.to_string())?,
+            source,
+            foreign: Foreign::default(),
+            held: VecDeque::new(),
+        })
+    }
+
+    /// What the numbers of the entries count: `line` or `key`.
+    pub(super) fn unit(&self) -> &'static str {
+        match self.format {
+            Format::Lines(_) => "line",
+            Format::Document(_) => "key",
+        }
+    }
+
+    /// What the entries so far had that Synod does not keep, and whether their export was incomplete.
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let is_cut = matches!(&self.format, Format::Document(document) if document.has_more());
+        let cut = is_cut.then(|| "etcd has more keys than this export, which was made with --limit".to_owned());
+        self.foreign.warnings().into_iter().chain(cut).collect()
+    }
+
+    /// The next entry with a number of at least `from`, and its number. `None` at the end.
+    ///
+    /// # Errors
+    /// The input cannot be read, or the entry is wrong; the cause, with the number.
+    pub(super) fn next(&mut self, from: u64) -> Result<Option<(u64, Entry)>, String> {
+        // etcd leaves out empty values, and with `--keys-only` all values. That export would erase existing ones.
+        while self.held.is_empty() || self.foreign.lacks_values() {
+            match self.read(from)? {
+                Some(entry) if self.held.len() < HELD_MAX => self.held.push_back(entry),
+                None if self.held.is_empty() => break,
+                _ if self.foreign.lacks_values() => {
+                    return Err("no key of this etcd export has a value; make it without --keys-only".into());
+                }
+                entry => self.held.extend(entry),
+            }
+        }
+        Ok(self.held.pop_front())
+    }
+
+    fn read(&mut self, from: u64) -> Result<Option<(u64, Entry)>, String> {
+        let (unit, is_line) = (self.unit(), matches!(self.format, Format::Lines(_)));
+        loop {
+            let next = match &mut self.format {
+                Format::Lines(lines) => lines
+                    .next_line()
+                    .map(|line| line.map(|Line { number, bytes, .. }| (number, bytes))),
+                Format::Document(document) => document.next(),
+            };
+            let Some((number, bytes)) = next.map_err(|error| error.to_string())? else {
+                return Ok(None);
+            };
+            if bytes.trim_ascii().is_empty() {
+                continue;
+            }
+            let entry = match is_line {
+                true => Entry::parse_line(as_text(number, bytes)?, &mut self.foreign),
+                false => Entry::parse_element(bytes, &mut self.foreign),
+            };
+            match entry {
+                _ if number < from => {}
+                Ok(entry) => return Ok(Some((number, entry))),
+                Err(why) => return Err(format!("{unit} {number}: {why}")),
+            }
+        }
+    }
+
+    /// Whether [`Input::next`] may wait for whoever writes the input.
+    pub(super) fn would_wait(&self) -> bool {
+        let reader = match &self.format {
+            Format::Lines(lines) => lines.get_ref(),
+            Format::Document(document) => document.get_ref(),
+        };
+        let mut source = [PollFd::new(&self.source, PollFlags::IN)];
+        reader.buffer().is_empty() && matches!(poll(&mut source, Some(&Timespec::default())), Ok(0))
+    }
+}
+
+impl Format {
+    /// Reads the beginning of the text, and puts it back.
+    fn of(input: impl Read + 'static) -> io::Result<Format> {
+        /// Enough for `{"header"`.
+        const START_BYTES: usize = 9;
+        const BLANKS_MAX: u64 = 64 << 10;
+        let mut text = stream::utf8(input)?;
+        let (mut head, mut start) = (Vec::new(), Vec::new());
+        for byte in text.by_ref().take(BLANKS_MAX).bytes() {
+            let byte = byte?;
+            head.push(byte);
+            start.extend((!byte.is_ascii_whitespace()).then_some(byte));
+            if start.len() == START_BYTES {
+                break;
+            }
+        }
+        let capacity = text.capacity();
+        let reader: Reader = BufReader::with_capacity(capacity, Box::new(Cursor::new(head).chain(text)));
+        Ok(match Document::<Reader>::begins_with(&start) {
+            true => Format::Document(Document::new(reader)),
+            false => Format::Lines(Lines::new(reader)),
+        })
+    }
+}
+
+fn as_text(number: u64, bytes: &[u8]) -> Result<&str, String> {
+    let line = number as usize;
+    if bytes.contains(&0) {
+        return Err(TextFault::Nul { line }.to_string());
+    }
+    std::str::from_utf8(bytes).map_err(|error| {
+        let byte = bytes[error.valid_up_to()];
+        TextFault::NotUtf8 { line, byte }.to_string()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::{Seek, Write};
+
+    /// As etcdctl 3.4 prints it. The second key has an empty value, and the third a lease.
+    const ETCD: &str = r#"{"header":{"cluster_id":14841639068965178418,"member_id":10276657743932975437,"revision":4,"raft_term":2},"kvs":[{"key":"YQ==","create_revision":2,"mod_revision":2,"version":1},{"key":"Yg==","create_revision":3,"mod_revision":3,"version":1,"value":"Ymx1ZQ=="},{"key":"/w==","create_revision":4,"mod_revision":4,"version":1,"value":"AAE=","lease":7587}],"count":3}"#;
+    const CONSUL: &str = "[\n\t{\n\t\t\"key\": \"app/\",\n\t\t\"flags\": 0,\n\t\t\"value\": \"\"\n\t},\n\t{\n\t\t\"key\": \"app/]}\\\"\",\n\t\t\"flags\": 42,\n\t\t\"value\": \"Ymx1ZQ==\"\n\t}\n]\n";
+
+    /// The entries of a file with these bytes as `number key=value`, and then its warnings; or what is wrong with it.
+    fn entries(bytes: impl AsRef<[u8]>) -> Result<Vec<String>, String> {
+        let mut file = tempfile::tempfile().unwrap();
+        file.write_all(bytes.as_ref()).unwrap();
+        file.rewind().unwrap();
+        let mut input = Input::new(file)?;
+        let mut found = Vec::new();
+        while let Some((number, Entry { key, value, .. })) = input.next(1)? {
+            found.push(format!("{number} {}={}", key.escape_ascii(), value.escape_ascii()));
+        }
+        assert!(!input.would_wait(), "a file never waits");
+        Ok([found, input.warnings()].concat())
+    }
+
+    fn wide(text: &str) -> Vec<u8> {
+        let marked = format!("\u{feff}{}", text.replace('\n', "\r\n"));
+        marked.encode_utf16().flat_map(u16::to_le_bytes).collect()
+    }
+
+    #[test]
+    fn lines_keep_their_numbers() {
+        let text = "\n{\"key\":\"a\",\"value\":\"1\"}\n\n  \n{\"key\":\"b\",\"value\":\"2\"}";
+        for bytes in [text.as_bytes().to_vec(), wide(text)] {
+            assert_eq!(entries(bytes).unwrap(), ["2 a=1", "5 b=2"]);
+        }
+        for nothing in ["", "\n", "\r\n\r\n", "\u{feff}", "[]\n", r#"{"header":{"revision":1}}"#] {
+            assert_eq!(entries(nothing), Ok(Vec::new()), "{nothing:?}");
+        }
+    }
+
+    #[test]
+    fn an_export_of_etcd_is_decoded() {
+        let parsed: serde_json::Value = serde_json::from_str(ETCD).unwrap();
+        let lines = parsed["kvs"].as_array().unwrap().iter().map(|kv| format!("{kv}\n"));
+        for bytes in [
+            ETCD.as_bytes().to_vec(),
+            wide(&format!("{parsed:#}")),
+            parsed["kvs"].to_string().into_bytes(),
+            lines.collect::<String>().into_bytes(),
+        ] {
+            let found = entries(bytes).unwrap();
+            assert_eq!(found[..3], ["1 a=", "2 b=blue", "3 \\xff=\\x00\\x01"]);
+            assert!(found[3].starts_with("1 key had a lease"), "{found:?}");
+        }
+        let pages = entries(format!(
+            "{}\n{ETCD}",
+            ETCD.replace("\"count\"", "\"more\":true,\"count\"")
+        ))
+        .unwrap();
+        assert_eq!((pages[5].as_str(), pages.len()), ("6 \\xff=\\x00\\x01", 7));
+        let cut = entries(ETCD.replace("\"count\"", "\"more\": true,\"count\"")).unwrap();
+        assert!(cut[4].contains("--limit"), "{cut:?}");
+    }
+
+    #[test]
+    fn an_export_of_consul_is_decoded() {
+        let of_api = r#"[{"LockIndex":0,"Key":"app/","Flags":0,"Value":null,"CreateIndex":7,"ModifyIndex":7},
+            {"LockIndex":0,"Key":"app/]}\"","Flags":42,"Value":"Ymx1ZQ==","CreateIndex":8,"ModifyIndex":8}]"#;
+        for bytes in [CONSUL.as_bytes().to_vec(), wide(CONSUL), of_api.into()] {
+            let found = entries(bytes).unwrap();
+            assert_eq!(found[..2], ["1 app/=", "2 app/]}\\\"=blue"]);
+            assert!(found[2].starts_with("1 key had flags"), "{found:?}");
+        }
+    }
+
+    #[test]
+    fn an_export_that_is_cut_off_anywhere_is_refused() {
+        for export in [ETCD, CONSUL.trim_end()] {
+            for length in 1..export.len() {
+                assert!(entries(&export[..length]).is_err(), "{}", &export[..length]);
+            }
+        }
+    }
+
+    #[test]
+    fn other_files_are_named_with_a_way_to_import_them() {
+        let keys_only = r#"{"header":{},"kvs":[{"key":"YQ==","create_revision":2,"mod_revision":2,"version":1}]}"#;
+        let namespaces = r#"[{"key":"a","flags":0,"value":"","namespace":"x"},{"key":"a","flags":0,"value":""}]"#;
+        for (bytes, expected) in [
+            (&b"SYNODSNP\x00\x01"[..], "this is a backup"),
+            (b"\x28\xb5\x2f\xfd\x04", "zstd -dc"),
+            (b"\x1f\x8b\x08\x00", "gzip -dc"),
+            (b"REDIS0010\xfa\x09redis-ver", "Redis snapshot"),
+            (b"*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n", "redis-cli --pipe"),
+            (b"\0\0\0\0\0\0\0\0\x04\0\0\0\0\0\0\0\xed\xda\x0c\xed\x02", "etcdctl get"),
+            (b"meta.json\0\0\0\0\0\0\0\0\0\0\0\0", "consul kv export"),
+            (b"\r\n{\"key\":\"gr\xfcn\"}", "line 2: the byte 0xFC is not UTF-8"),
+            (b"\n\n\0\0\0\0", "line 3: a NUL byte"),
+            (b"\xff\xfe\0\0{\0\0\0", "UTF-32"),
+            (b"# settings\nCOLOR=blue\n", ".env"),
+            (b"export COLOR=a,b\n", ".env"),
+            (b"REDIS_URL=redis://cache\n", ".env"),
+            (b"key,value\ncolor,blue\n", "CSV"),
+            (b"color;blue\n", "CSV"),
+            (b"color\ta=b,c\n", "list --values"),
+            (b"color\nblue\n", "etcdctl get"),
+            (br#"{"key":"k","flags":0,"value":"blue","exptime":0}"#, "is unknown"),
+            (b"[section]\na=b\n", "no JSON object"),
+            (br#"[{"key":"k","value":"v"}]"#, "jq -c '.[]'"),
+            (
+                br#"[{"key":"k","flags":0,"value":"a b"}]"#,
+                "key 1: `value` is not base64",
+            ),
+            (br#"[{"key":"k","flags":0,"value":""} {}]"#, "after key 1: not JSON"),
+            (keys_only.as_bytes(), "--keys-only"),
+            (namespaces.as_bytes(), "key 2: the export has several namespaces"),
+        ] {
+            let said = entries(bytes).unwrap_err();
+            assert!(said.contains(expected), "{}: {said}", bytes.escape_ascii());
+        }
+    }
+}
