@@ -2,11 +2,13 @@
 
 use crate::support::start_cluster;
 use std::io::{Read, Write};
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
+use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
 const SYNOD: &str = env!("CARGO_BIN_EXE_synod");
+const PROMPT: &str = "synod> ";
 
 #[test]
 fn lines_of_standard_input_run_like_command_lines() {
@@ -73,65 +75,157 @@ fn lines_of_standard_input_run_like_command_lines() {
         );
     }
     assert_eq!(run(&[], "get none").0, Some(1), "nothing was written");
+
+    // No part of a command runs by itself.
+    assert_eq!(run(&[], "put precious 1\rput empty ''\r").0, Some(0));
+    for (lines, code) in [
+        ("txn - <<END\nif precious = 5\ndel precious\nEND\n", 1),
+        ("txn - <<END\nif precious = 5\ndel precious\n", 2),
+        ("txn <<END\ndel precious\nEND\n", 2),
+        ("put note <<END\ndel precious\nEND\n", 2),
+        ("txn -\nif precious = 5\ndel precious\n", 2),
+        ("txn\ndel precious\nend\n", 2),
+        ("if precious = 5\ndel precious\n", 2),
+        ("MULTI\ndel precious\n", 2),
+        ("put note “to do:\ndel precious\n”\n", 2),
+        ("put note \"to do:\ndel precious\n\"\n", 0),
+        ("del old; get precious\n", 2),
+        ("del --dry-run precious\n", 2),
+    ] {
+        let (ended, _, stderr) = run(&[], lines);
+        assert_eq!(ended, Some(code), "{lines}{stderr}");
+        assert_eq!(run(&[], "get precious"), done("1\n"), "{lines}");
+    }
+    let lines = "txn - <<END\nput t 1\nEND\nput v \"@a\\x0a\\x00\"\nget note t v";
+    let (_, stdout, stderr) = run(&[], lines);
+    let values = "note\t\"to do:\\x0adel precious\\x0a\"\nt\t1\nv\t\"@a\\x0a\\x00\"\n";
+    assert!(stdout.ends_with(values), "{stdout}{stderr}");
 }
 
-/// `script` gives the shell a terminal, and passes on what is typed.
+/// A shell at a terminal. `script` provides the terminal, and passes on what is typed.
+struct Terminal {
+    child: Child,
+    output: mpsc::Receiver<Vec<u8>>,
+    /// Output after the last expected part.
+    seen: String,
+    directory: tempfile::TempDir,
+}
+
+impl Terminal {
+    fn open(endpoints: &str) -> Terminal {
+        let directory = tempfile::tempdir().expect("a directory");
+        let mut child = Command::new("script")
+            .args(["--quiet", "--command"])
+            .arg(format!("{SYNOD} --endpoints {endpoints} shell"))
+            .arg("/dev/null")
+            .env("XDG_STATE_HOME", directory.path())
+            .env("TERM", "xterm")
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("script runs");
+        let (mut stdout, (sender, output)) = (child.stdout.take().expect("piped"), mpsc::channel());
+        thread::spawn(move || {
+            let mut bytes = [0; 4096];
+            while let Ok(count @ 1..) = stdout.read(&mut bytes) {
+                let _ = sender.send(bytes[..count].to_vec());
+            }
+        });
+        let mut terminal = Terminal {
+            child,
+            output,
+            seen: String::new(),
+            directory,
+        };
+        terminal.expect(&[PROMPT]);
+        terminal
+    }
+
+    /// Types the keys at once, and waits for these parts of the output, in their order.
+    fn send(&mut self, keys: &str, parts: &[&str]) {
+        let stdin = self.child.stdin.as_mut().expect("piped");
+        stdin.write_all(keys.as_bytes()).expect("the terminal takes it");
+        self.expect(parts);
+    }
+
+    fn expect(&mut self, parts: &[&str]) {
+        for part in parts {
+            while !self.seen.contains(part) {
+                let bytes = self.output.recv_timeout(Duration::from_secs(30));
+                let bytes = bytes.unwrap_or_else(|_| panic!("{part:?} is missing: {}", self.seen));
+                self.seen += &String::from_utf8_lossy(&bytes);
+            }
+            let end = self.seen.find(part).expect("just seen") + part.len();
+            self.seen.drain(..end);
+        }
+    }
+
+    /// Ends the shell, and returns its history.
+    fn exit(mut self) -> String {
+        self.send("exit\r", &[]);
+        assert!(self.child.wait().expect("it ends").success());
+        std::fs::read_to_string(self.directory.path().join("synod/history")).expect("a history")
+    }
+}
+
+impl Drop for Terminal {
+    fn drop(&mut self) {
+        // Only after a failure does it still run. The shell ends with its terminal.
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
 #[test]
 fn the_prompt_completes_keys_and_survives_ctrl_c() {
     let cluster = start_cluster(1, &[]);
-    let endpoints = cluster.addresses().join(",");
-    let directory = tempfile::tempdir().expect("a directory");
-    let mut child = Command::new("script")
-        .args(["--quiet", "--command"])
-        .arg(format!("{SYNOD} --endpoints {endpoints} shell"))
-        .arg("/dev/null")
-        .env("XDG_STATE_HOME", directory.path())
-        .env("TERM", "xterm")
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .spawn()
-        .expect("script runs");
-    let (mut stdin, mut stdout) = (child.stdin.take().expect("piped"), child.stdout.take().expect("piped"));
-    let mut seen = String::new();
-    let mut expect = |part: &str| {
-        let mut bytes = [0; 4096];
-        while !seen.contains(part) {
-            let count = stdout.read(&mut bytes).expect("output");
-            assert!(count > 0, "{part:?} is missing: {seen}");
-            seen += &String::from_utf8_lossy(&bytes[..count]);
-        }
-        let end = seen.find(part).expect("just seen") + part.len();
-        seen.drain(..end);
-    };
-    let mut type_in = |text: &str| stdin.write_all(text.as_bytes()).expect("the terminal takes it");
+    let mut terminal = Terminal::open(&cluster.endpoints());
+    terminal.send("put colour blue\r", &["OK 1", PROMPT]);
+    terminal.send("get co\t\r", &["blue", PROMPT]);
+    terminal.send("get none\r", &["the answer is no", PROMPT]);
+    terminal.send(" put k secret\r", &["OK 2", PROMPT]);
+    // Ctrl-C ends the input of a command, and a command that runs.
+    terminal.send("put k -\r", &["...> "]);
+    terminal.send("\x03", &[PROMPT]);
+    terminal.send("watch colour --initial\r", &["blue"]);
+    terminal.send("\x03", &[PROMPT]);
+    terminal.send("get k\r", &["secret", PROMPT]);
 
-    expect("synod> ");
-    type_in("put colour blue\r");
-    expect("OK 1");
-    expect("synod> ");
-    type_in("get co\t\r");
-    expect("blue");
-    expect("synod> ");
-    type_in("get none\r");
-    expect("the answer is no");
-    expect("synod> ");
-    type_in(" put k secret\r");
-    expect("OK 2");
-    expect("synod> ");
-    // A command that runs until Ctrl-C.
-    type_in("put k -\r");
-    thread::sleep(Duration::from_millis(500));
-    type_in("\x03");
-    expect("synod> ");
-    type_in("get k\r");
-    expect("secret");
-    expect("synod> ");
-    type_in("exit\r");
-    assert!(child.wait().expect("it ends").success());
-
-    let history = std::fs::read_to_string(directory.path().join("synod/history")).expect("a history");
+    terminal.send(
+        "put colour red --if-absent\r",
+        &["not written: the key exists, with version 1", PROMPT],
+    );
+    terminal.send("del --prefix co\r", &["\"colour\"", "[y/N]"]);
+    terminal.send("n\r", &["nothing was removed", PROMPT]);
+    let history = terminal.exit();
     assert!(
         history.contains("get colour") && !history.contains("secret"),
+        "{history}"
+    );
+}
+
+#[test]
+fn pasted_lines_are_one_command_each_with_and_without_bracketed_paste() {
+    let cluster = start_cluster(1, &[]);
+    let mut terminal = Terminal::open(&cluster.endpoints());
+    terminal.send("put precious kept\r", &["OK 1", PROMPT]);
+    for (sum, begin, end) in [(700, "\x1b[200~", "\x1b[201~\r"), (1400, "", "\r")] {
+        let paste = |lines: &str| format!("{begin}{lines}{end}");
+        let lines = "del old\rget precious\r put k secret\rincr n 300\rput note 'a\rdel precious'\rincr n 400";
+        terminal.send(&paste(lines), &["kept", &format!("{sum}\r\n"), PROMPT]);
+        let lines = "txn - <<END\rif n = 5\rdel precious\rEND";
+        terminal.send(&paste(lines), &["did not hold", PROMPT]);
+        // Without <<END, the lines up to Ctrl-D are the input.
+        terminal.send(
+            &(paste("txn -\rif n = 5\rdel precious") + "\x04"),
+            &["did not hold", PROMPT],
+        );
+        terminal.send(&paste("if n = 5\rdel precious"), &["unrecognized", PROMPT]);
+        terminal.send("get precious\r", &["kept", PROMPT]);
+    }
+    let history = terminal.exit();
+    assert!(
+        history.contains("\nincr n 300\n") && !history.contains("secret"),
         "{history}"
     );
 }

@@ -6,7 +6,8 @@
 use super::NOT_HERE;
 use crate::cli::{Cli, Global};
 use crate::client::blocking::Client;
-use crate::command::split_line;
+use crate::command::arguments;
+use crate::command::lexer::{Lexer, Origin};
 use crate::kv::{Answer, Query, Range, RangeContent};
 use crate::paxos::Slot;
 use crate::wire::{RequestOp, Served};
@@ -47,6 +48,8 @@ struct Partial {
     /// Where it begins in the line.
     start: usize,
     text: String,
+    /// The words before it.
+    before: Vec<OsString>,
 }
 
 impl Completion {
@@ -108,35 +111,18 @@ fn read(client: &mut Client, range: Range) -> Vec<Bytes> {
     }
 }
 
-/// Finds the word that ends at the end of `line`. `None`: it is part of a comment.
-fn partial(line: &str) -> Option<Partial> {
-    let (mut start, mut text) = (line.len(), String::new());
-    let (mut quote, mut is_word) = (None, false);
-    let mut characters = line.char_indices();
-    while let Some((place, character)) = characters.next() {
-        if quote.is_none() && character.is_ascii_whitespace() {
-            (start, is_word) = (line.len(), false);
-            text.clear();
-            continue;
-        }
-        if !std::mem::replace(&mut is_word, true) {
-            start = place;
-            if character == '#' {
-                return None;
-            }
-        }
-        match (quote, character) {
-            (Some(open), character) if character == open => quote = None,
-            (None, '\'' | '"') => quote = Some(character),
-            (None, '\\') => text.extend(characters.next().map(|(_, escaped)| escaped)),
-            (Some('"'), '\\') => match characters.next() {
-                Some((_, escaped @ ('$' | '`' | '"' | '\\'))) => text.push(escaped),
-                other => text.extend(['\\'].into_iter().chain(other.map(|(_, character)| character))),
-            },
-            (_, character) => text.push(character),
-        }
-    }
-    Some(Partial { start, text })
+/// Finds the word that ends at the end of `text`, whose last line is the command. `None`: it is part of a comment.
+fn partial(text: &str) -> Option<Partial> {
+    let line = text.rsplit('\n').next().unwrap_or(text);
+    let (before, word) = Lexer::new(Origin::Person).split_partial(line.as_bytes())?;
+    let start = word
+        .as_ref()
+        .and_then(|word| line.char_indices().nth(word.column as usize - 1));
+    Some(Partial {
+        start: text.len() - line.len() + start.map_or(line.len(), |(start, _)| start),
+        text: String::from_utf8(word.map(|word| word.bytes).unwrap_or_default()).ok()?,
+        before: arguments(&before),
+    })
 }
 
 /// What the next word can be, after `words`.
@@ -234,12 +220,10 @@ impl Completer for Completion {
 
     fn complete(&self, line: &str, position: usize, _: &Context<'_>) -> rustyline::Result<(usize, Vec<Pair>)> {
         let line = &line[..position];
-        let nothing = Ok((position, Vec::new()));
-        let Some(partial) = partial(line) else { return nothing };
-        let Ok(words) = split_line(&line.as_bytes()[..partial.start]) else {
-            return nothing;
+        let Some(partial) = partial(line) else {
+            return Ok((position, Vec::new()));
         };
-        let mut words = match candidates(&self.definition, &words, &partial.text) {
+        let mut words = match candidates(&self.definition, &partial.before, &partial.text) {
             Candidates::Words(words) => words,
             Candidates::Keys => self.keys(&partial.text),
             Candidates::Files => return FilenameCompleter::new().complete_path(line, position),
@@ -259,11 +243,11 @@ impl Validator for Completion {}
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::command::split_line;
 
     fn found(line: &str) -> Candidates {
         let partial = partial(line).unwrap();
-        let words = split_line(&line.as_bytes()[..partial.start]).unwrap();
-        match candidates(&definition(), &words, &partial.text) {
+        match candidates(&definition(), &partial.before, &partial.text) {
             Candidates::Words(mut words) => {
                 words.retain(|word| word.starts_with(&partial.text));
                 Candidates::Words(words)
@@ -324,9 +308,10 @@ mod tests {
             ("get a#b", 4, "a#b"),
             ("get 'a b' c", 10, "c"),
             ("get grün", 4, "grün"),
+            ("del ü\nget ü a", 14, "a"),
         ] {
-            let text = text.to_owned();
-            assert_eq!(partial(line), Some(Partial { start, text }), "{line}");
+            let found = partial(line).expect(line);
+            assert_eq!((found.start, found.text.as_str()), (start, text), "{line}");
         }
         assert_eq!(partial("get a # b"), None);
     }

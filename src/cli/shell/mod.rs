@@ -4,30 +4,39 @@
 //! connection. All others run as processes of their own, with the flags of the shell: so Ctrl-C ends them as usual,
 //! whatever they do with signals, threads and the terminal.
 //!
+//! No part of a command runs as a command of its own. If it is unknown where a command ends, the lines after it are not
+//! run: a script ends, and a terminal drops the rest of what was pasted.
+//!
+//! * `statement`: the lines of one command.
 //! * `prompt`: reading lines at a terminal, with history. `complete`: completion of commands, flags and keys.
 
 mod complete;
 mod prompt;
+mod statement;
 
 use super::args::{self, Cli, Command};
 use super::{Global, Output, data, exit};
 use crate::client::blocking::Client;
-use crate::command::{DataCommand, split_line};
+use crate::command::lexer::Token;
+use crate::command::{DataCommand, arguments, check_one_command};
 use crate::console::{print, print_error};
 use crate::environment;
+use crate::text::stream::{self, Lines};
 use bytes::Bytes;
 use clap::Args;
+use statement::{ReadError, Source, Statement};
 use std::ffi::OsString;
-use std::io::{self, BufRead, IsTerminal, Read};
-use std::ops::ControlFlow;
-use std::os::unix::process::ExitStatusExt;
+use std::io::{self, IsTerminal, Write};
 use std::process::{self, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// Longest line: a value of the largest size, with escapes.
-const LINE_BYTES_MAX: u64 = 4 << 20;
+/// Words that begin a block of lines in a transaction, a workload, Redis or another shell. If such a line is not a valid
+/// command, the lines of its block must not run unconditionally.
+const BLOCK_WORDS: [&str; 11] = [
+    "txn", "if", "else", "multi", "begin", "for", "while", "until", "case", "repeat", "attempt",
+];
 /// Commands that need a terminal of their own, or another shell.
 const NOT_HERE: [&str; 4] = ["shell", "cluster", "completions", "man"];
 
@@ -38,6 +47,7 @@ In the shell:
 
 Tab completes commands, flags and keys. Ctrl-C ends a running command.
 Words are split as in other shells: put 'a key' \"a value\" # a comment
+A quoted value may span lines. `txn - <<END` reads the lines up to END.
 ";
 
 /// Type commands at a prompt; without a terminal, run the lines of standard input
@@ -62,8 +72,16 @@ struct Shell<'a> {
     interrupt: Option<Arc<AtomicBool>>,
 }
 
-/// What a line leads to: the exit code of its command, `None` if it has none, or the end of the shell.
-type Ran = ControlFlow<(), Option<u8>>;
+/// What a statement leads to.
+#[derive(Clone, Copy, Debug)]
+enum Ran {
+    /// The exit code of its command.
+    Ended(u8),
+    /// It was refused, and the lines that follow may belong to it.
+    Unclear,
+    /// The end of the shell.
+    Exit,
+}
 
 /// Runs lines until the end of the input.
 ///
@@ -71,44 +89,42 @@ type Ran = ControlFlow<(), Option<u8>>;
 /// The terminal or standard input cannot be read.
 pub fn run(global: &Global, args: &ShellArgs) -> io::Result<u8> {
     if io::stdin().is_terminal() {
-        prompt::run(global, args.history.as_deref())
-    } else {
-        run_lines(&mut Shell::new(global, None), &mut io::stdin().lock())
+        return prompt::run(global, args.history.as_deref());
+    }
+    let lines = stream::utf8(io::stdin().lock()).map(Lines::new);
+    match lines.and_then(|mut lines| run_script(&mut Shell::new(global, None), &mut lines)) {
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+            print_error(&format!("{error}; the rest of the script was not run"));
+            Ok(exit::USAGE)
+        }
+        ended => ended,
     }
 }
 
 /// Runs the lines of a script. Returns the exit code of the last command that failed.
-fn run_lines(shell: &mut Shell<'_>, input: &mut dyn BufRead) -> io::Result<u8> {
+fn run_script(shell: &mut Shell<'_>, source: &mut dyn Source) -> io::Result<u8> {
+    let invalid = |line, why: &str| io::Error::new(io::ErrorKind::InvalidData, format!("line {line}: {why}"));
     let mut last_failure = exit::DONE;
-    for number in 1.. {
-        let mut line = Vec::new();
-        input.take(LINE_BYTES_MAX).read_until(b'\n', &mut line)?;
-        if line.len() as u64 == LINE_BYTES_MAX {
-            print_error(&format!(
-                "line {number} is too long, and the lines after it were not read"
-            ));
-            return Ok(exit::USAGE);
-        }
-        if line.is_empty() {
-            break;
-        }
-        let line = if number == 1 {
-            line.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&line)
-        } else {
-            &line
+    loop {
+        let mut statement = Statement::default();
+        let ran = match statement.read(source) {
+            Ok(true) => shell.run(&statement, source),
+            Ok(false) => Ran::Exit,
+            Err(ReadError::Io(error)) => return Err(error),
+            Err(ReadError::Syntax { line, why }) => return Err(invalid(line, &why)),
         };
-        match shell.run(line) {
-            Ran::Break(()) => break,
-            Ran::Continue(None | Some(exit::DONE)) => {}
-            Ran::Continue(Some(code)) => {
+        match ran {
+            Ran::Exit => return Ok(last_failure),
+            Ran::Unclear => return Err(invalid(statement.line, "the next lines may belong to this command")),
+            Ran::Ended(exit::DONE) => {}
+            Ran::Ended(code) => {
                 if code != exit::NO {
-                    print_error(&format!("line {number} ended with exit code {code}"));
+                    print_error(&format!("line {} ended with exit code {code}", statement.line));
                 }
                 last_failure = code;
             }
         }
     }
-    Ok(last_failure)
 }
 
 impl Shell<'_> {
@@ -120,70 +136,76 @@ impl Shell<'_> {
         }
     }
 
-    fn run(&mut self, line: &[u8]) -> Ran {
-        let words = match split_line(line.trim_ascii()) {
-            Ok(words) => words,
-            Err(error) => {
-                print_error(&error.to_string());
-                return Ran::Continue(Some(exit::USAGE));
+    /// Runs a statement. At a terminal, `source` has the standard input of a command without a here-document.
+    fn run(&mut self, statement: &Statement, source: &mut dyn Source) -> Ran {
+        // Messages and documents show whole command lines, such as `synod settle TOKEN`.
+        let tokens = match &statement.tokens[..] {
+            [program, rest @ ..] if program.bytes == b"synod" => rest,
+            tokens => tokens,
+        };
+        let ran = match &arguments(tokens)[..] {
+            [] => Ok(Ran::Ended(exit::DONE)),
+            [word] if word == "exit" || word == "quit" => Ok(Ran::Exit),
+            [word] if word == "help" || word == "?" => print(help().as_bytes()).map(|()| Ran::Ended(exit::DONE)),
+            words => {
+                let line = [vec!["synod".into()], flags(self.global), words.to_vec()].concat();
+                match parse(tokens, &line) {
+                    Ok(cli) => self.run_command(&cli, &line, statement.input.clone(), source),
+                    Err(exit::USAGE) if statement.input.is_none() && may_continue(words) => Ok(Ran::Unclear),
+                    Err(code) => Ok(Ran::Ended(code)),
+                }
             }
         };
-        // Messages and documents show whole command lines, such as `synod settle TOKEN`.
-        let words = match &words[..] {
-            [program, rest @ ..] if program == "synod" => rest,
-            words => words,
-        };
-        let code = match words {
-            [] => return Ran::Continue(None),
-            [word] if word == "exit" || word == "quit" => return Ran::Break(()),
-            [word] if word == "help" || word == "?" => print(help().as_bytes()).map(|()| exit::DONE),
-            words => self.run_words(words),
-        };
-        Ran::Continue(Some(code.unwrap_or_else(|error| {
+        ran.unwrap_or_else(|error| {
             if error.kind() == io::ErrorKind::Interrupted {
-                return exit::INTERRUPTED;
+                return Ran::Ended(exit::INTERRUPTED);
             }
             print_error(&error.to_string());
-            exit::of_error(&error)
-        })))
+            Ran::Ended(exit::of_error(&error))
+        })
     }
 
-    fn run_words(&mut self, words: &[OsString]) -> io::Result<u8> {
-        let first = words[0].to_string_lossy();
-        if first.starts_with('-') && !["-h", "--help", "-V", "--version"].contains(&&*first) {
-            print_error(&format!(
-                "a line begins with a command, and flags such as {first} follow it"
-            ));
-            return Ok(exit::USAGE);
-        }
-        let line = [vec!["synod".into()], flags(self.global), words.to_vec()].concat();
-        let cli = match args::parse(&line) {
-            Ok(cli) => cli,
-            Err(error) => {
-                let _ = error.print(); // the reader is gone
-                return Ok(u8::try_from(error.exit_code()).unwrap_or(exit::USAGE));
+    /// `line`: the command line that was parsed. `input`: its here-document.
+    fn run_command(
+        &mut self,
+        cli: &Cli,
+        line: &[OsString],
+        input: Option<Vec<u8>>,
+        source: &mut dyn Source,
+    ) -> io::Result<Ran> {
+        let input = match (reads_stdin(cli, line), input) {
+            (true, None) if self.interrupt.is_none() => {
+                print_error(
+                    "standard input has the lines of the shell; name a file, or write `- <<END` and end with END",
+                );
+                return Ok(Ran::Unclear);
             }
+            // Pasted lines have left the terminal already, so the command cannot read them there.
+            (true, None) => match statement::read_input(source) {
+                Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
+                    print_error(&error.to_string());
+                    return Ok(Ran::Unclear);
+                }
+                input => Some(input?),
+            },
+            (false, Some(_)) => {
+                print_error(
+                    "the lines after << are standard input, which only a command with `-` reads; nothing was done",
+                );
+                return Ok(Ran::Ended(exit::USAGE));
+            }
+            (_, input) => input,
         };
-        if NOT_HERE.contains(&&*first) {
-            print_error(&format!(
-                "`synod {first}` is not for this shell; run it in a terminal of its own"
-            ));
-            return Ok(exit::USAGE);
-        }
-        let reads_stdin = reads_stdin(&cli, words);
-        if reads_stdin && self.interrupt.is_none() {
-            print_error("standard input has the lines of the shell, so `-` cannot be a value; name a file");
-            return Ok(exit::USAGE);
-        }
-        match &cli.command {
-            Command::Data(command) if is_one_request(command) && !reads_stdin => {
-                args::mistyped_flags(&cli, &line)
+        let code = match &cli.command {
+            Command::Data(command) if is_one_request(command) && input.is_none() => {
+                args::mistyped_flags(cli, line)
                     .iter()
                     .for_each(|hint| print_error(hint));
                 data::run(&cli.global, self.client(&cli.global)?, command)
             }
-            _ => self.run_process(&line[1..]),
-        }
+            _ => self.run_process(&line[1..], input),
+        };
+        code.map(Ran::Ended)
     }
 
     /// The client of the last command, or another one if the line has flags of its own.
@@ -204,18 +226,22 @@ impl Shell<'_> {
         Ok(&mut self.client.insert(kept).2)
     }
 
-    /// Runs a command as a process. Only at a terminal can it read standard input.
-    fn run_process(&self, words: &[OsString]) -> io::Result<u8> {
-        let stdin = if self.interrupt.is_some() {
-            Stdio::inherit()
-        } else {
-            Stdio::null()
+    /// Runs a command as a process. Without `input`, it can read standard input only at a terminal.
+    fn run_process(&self, words: &[OsString], input: Option<Vec<u8>>) -> io::Result<u8> {
+        if words.iter().any(|word| word.as_encoded_bytes().contains(&0)) {
+            print_error("this command cannot take a word with a zero byte");
+            return Ok(exit::USAGE);
+        }
+        let stdin = match (&input, &self.interrupt) {
+            (Some(_), _) => Stdio::piped(),
+            (None, Some(_)) => Stdio::inherit(),
+            (None, None) => Stdio::null(),
         };
         let program = std::env::current_exe()?;
-        let status = process::Command::new(&program)
+        let mut child = process::Command::new(&program)
             .args(words)
             .stdin(stdin)
-            .status()
+            .spawn()
             .map_err(|error| {
                 let words = format!(
                     "{} cannot be started: {error}; after an upgrade, start the shell again",
@@ -223,8 +249,10 @@ impl Shell<'_> {
                 );
                 io::Error::new(error.kind(), words)
             })?;
-        let code = status.code().or_else(|| Some(128 + status.signal()?));
-        Ok(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(exit::NOT_DONE))
+        if let (Some(mut stdin), Some(input)) = (child.stdin.take(), input) {
+            let _ = stdin.write_all(&input); // a command that stops reading has said why
+        }
+        child.wait().map(exit::of_process)
     }
 
     /// Whether Ctrl-C was pressed since the last call.
@@ -233,6 +261,47 @@ impl Shell<'_> {
             .as_ref()
             .is_some_and(|flag| flag.swap(false, Ordering::SeqCst))
     }
+}
+
+/// Parses the command line of a statement with these words. Prints an error, or help, and returns its exit code.
+fn parse(tokens: &[Token], line: &[OsString]) -> Result<Cli, u8> {
+    let refuse = |why: String| {
+        print_error(&why);
+        exit::USAGE
+    };
+    let first = String::from_utf8_lossy(&tokens[0].bytes);
+    if first.starts_with('-') && !["-h", "--help", "-V", "--version"].contains(&&*first) {
+        return Err(refuse(format!(
+            "a line begins with a command, and flags such as {first} follow it"
+        )));
+    }
+    check_one_command(tokens).map_err(|error| refuse(error.to_string()))?;
+    let mut cli = args::parse(line).map_err(|error| {
+        let _ = error.print(); // the reader is gone
+        u8::try_from(error.exit_code()).unwrap_or(exit::USAGE)
+    })?;
+    if NOT_HERE.contains(&&*first) {
+        return Err(refuse(format!(
+            "`synod {first}` is not for this shell; run it in a terminal of its own"
+        )));
+    }
+    // As on the command line, quotes do not turn `@FILE` into text. But a value with `\xNN` is as `list` printed it.
+    if let Command::Data(command) = &mut cli.command {
+        let is_listed = |value: &Bytes| {
+            tokens
+                .iter()
+                .any(|token| token.has_byte_escape && token.bytes == *value)
+        };
+        let mut values = command.values_mut();
+        values.retain(|value| value.starts_with(b"@") || **value == "-");
+        cli.global.literal |= !values.is_empty() && values.iter().all(|value| is_listed(value));
+    }
+    Ok(cli)
+}
+
+/// Whether the lines after an invalid command may be meant as its block, or as its standard input.
+fn may_continue(words: &[OsString]) -> bool {
+    BLOCK_WORDS.iter().any(|word| words[0].eq_ignore_ascii_case(word)) || words.iter().any(|word| word == "-")
 }
 
 /// The flags that give a command the settings of the shell. The line itself can override them.
@@ -291,7 +360,7 @@ fn reads_stdin(cli: &Cli, words: &[OsString]) -> bool {
         Command::Data(DataCommand::Put { value, .. }) => is_stdin(value),
         Command::Data(DataCommand::Cas { old, new, .. }) => is_stdin(new) || old.as_ref().is_some_and(is_stdin),
         Command::Data(DataCommand::Txn { file, .. }) => file == "-",
-        Command::Import(_) | Command::Inspect(_) | Command::Check(_) | Command::Run(_) => {
+        Command::Import(_) | Command::Inspect(_) | Command::Check(_) | Command::Run(_) | Command::Restore(_) => {
             words.iter().any(|word| word == "-")
         }
         _ => false,

@@ -1,19 +1,25 @@
 //! The prompt at a terminal: editing, history, and Ctrl-C.
 
 use super::complete::Completion;
+use super::statement::{ReadError, Source, Statement};
 use super::{Ran, Shell};
 use crate::cli::{Global, exit};
 use crate::console::{print_error, print_note, signals};
+use crate::text::stream::Line;
+use rustix::termios::{QueueSelector, tcflush};
 use rustyline::error::ReadlineError;
 use rustyline::history::DefaultHistory;
 use rustyline::{CompletionType, Config, Editor};
+use std::collections::VecDeque;
 use std::ffi::{OsStr, OsString};
 use std::fs::DirBuilder;
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 const PROMPT: &str = "synod> ";
+/// The prompt for the further lines of a command.
+const CONTINUATION: &str = "  ...> ";
 const HISTORY_LINES_MAX: usize = 1_000;
 
 type LineEditor = Editor<Completion, DefaultHistory>;
@@ -29,33 +35,102 @@ pub(super) fn run(global: &Global, history: Option<&OsStr>) -> io::Result<u8> {
         .history_ignore_space(true)
         .max_history_size(HISTORY_LINES_MAX)
         .map_err(io::Error::other)?
-        .auto_add_history(true)
         .build();
-    let mut editor = LineEditor::with_config(config).map_err(io::Error::other)?;
+    let mut editor = LineEditor::with_config(config.clone()).map_err(io::Error::other)?;
     editor.set_helper(Some(Completion::new(global)));
     let history = open_history(&mut editor, history);
     print_note("`help` lists the commands, Ctrl-D ends the shell.");
+    let mut terminal = Terminal {
+        global,
+        editor,
+        config,
+        pending: VecDeque::new(),
+        line: String::new(),
+    };
     loop {
-        let line = match editor.readline(PROMPT) {
-            Ok(line) => line,
-            Err(ReadlineError::Interrupted) => continue,
-            Err(ReadlineError::Eof) => return Ok(exit::DONE),
-            Err(ReadlineError::Io(error)) => return Err(error),
-            Err(error) => return Err(io::Error::other(error)),
-        };
-        if let Some(file) = &history {
-            let _ = editor.append_history(file); // the disk may be full; the lines are still in memory
-        }
+        let mut statement = Statement::default();
+        let read = statement.read(&mut terminal);
+        terminal.remember(&statement, history.as_deref());
         shell.take_interrupt();
-        let ran = shell.run(line.as_bytes());
+        let ran = match read {
+            Ok(true) => shell.run(&statement, &mut terminal),
+            Ok(false) => Ran::Exit,
+            Err(ReadError::Io(error)) if error.kind() == io::ErrorKind::Interrupted => continue,
+            Err(ReadError::Io(error)) => return Err(error),
+            Err(ReadError::Syntax { why, .. }) => {
+                print_error(&why);
+                Ran::Unclear
+            }
+        };
         if shell.take_interrupt() {
             print_note(""); // the prompt begins after the line with ^C
+            terminal.drop_pending()?;
         }
         match ran {
-            Ran::Break(()) => return Ok(exit::DONE),
-            Ran::Continue(Some(exit::NO)) => print_note("(exit code 1: the answer is no)"),
-            Ran::Continue(_) => {}
+            Ran::Exit => return Ok(exit::DONE),
+            Ran::Unclear => terminal.drop_pending()?,
+            Ran::Ended(exit::NO) => print_note("(exit code 1: the answer is no)"),
+            Ran::Ended(_) => {}
         }
+    }
+}
+
+/// The lines that are typed or pasted.
+///
+/// A terminal with bracketed paste passes several lines as one edit. With any other they arrive like fast typing, and the
+/// editor keeps what it has read ahead (its feature `buffer-redux`).
+struct Terminal<'a> {
+    global: &'a Global,
+    editor: LineEditor,
+    config: Config,
+    /// The lines of the last edit that are still to be read.
+    pending: VecDeque<String>,
+    line: String,
+}
+
+impl Source for Terminal<'_> {
+    fn line(&mut self, is_continuation: bool) -> io::Result<Option<Line<'_>>> {
+        if self.pending.is_empty() {
+            match self
+                .editor
+                .readline(if is_continuation { CONTINUATION } else { PROMPT })
+            {
+                Ok(text) => self.pending.extend(text.split('\n').map(str::to_owned)),
+                Err(ReadlineError::Eof) => return Ok(None),
+                Err(ReadlineError::Interrupted) => return Err(io::ErrorKind::Interrupted.into()),
+                Err(ReadlineError::Io(error)) => return Err(error),
+                Err(error) => return Err(io::Error::other(error)),
+            }
+        }
+        self.line = self.pending.pop_front().unwrap_or_default();
+        Ok(Some(Line {
+            number: 1, // messages at a terminal name no line
+            bytes: self.line.as_bytes(),
+            follows: b'\n',
+        }))
+    }
+}
+
+impl Terminal<'_> {
+    /// Adds a statement to the history.
+    fn remember(&mut self, statement: &Statement, file: Option<&Path>) {
+        let text = String::from_utf8_lossy(&statement.text);
+        let is_added = self.editor.add_history_entry(text.trim_end_matches('\n'));
+        if let (Ok(true), Some(file)) = (is_added, file) {
+            let _ = self.editor.append_history(file); // the disk may be full; the lines are still in memory
+        }
+    }
+
+    /// Drops what was pasted or typed ahead: here, in the editor and in the terminal.
+    fn drop_pending(&mut self) -> io::Result<()> {
+        if self.pending.drain(..).any(|line| !line.trim().is_empty()) {
+            print_error("the rest of the pasted lines was not run");
+        }
+        // Only a new editor has an empty buffer.
+        let history = std::mem::take(self.editor.history_mut());
+        self.editor = LineEditor::with_history(self.config.clone(), history).map_err(io::Error::other)?;
+        self.editor.set_helper(Some(Completion::new(self.global)));
+        Ok(tcflush(io::stdin(), QueueSelector::IFlush)?)
     }
 }
 
