@@ -168,7 +168,19 @@ fn is_feed(line: &[u8]) -> bool {
 /// Whether a command changes data or the node.
 fn may_change(line: &[u8]) -> bool {
     let first = words(line).next().unwrap_or_default();
-    matches!(first, b"put" | b"del" | b"cas" | b"fault" | b"snapshot" | b"scrub")
+    let writes = [
+        "put",
+        "del",
+        "cas",
+        "incr",
+        "expire",
+        "txn",
+        "finish-upgrade",
+        "fault",
+        "snapshot",
+        "scrub",
+    ];
+    writes.iter().any(|verb| verb.as_bytes() == first)
 }
 
 /// The id of the leader. Waits for an election in progress, up to the timeout of an operation.
@@ -365,6 +377,7 @@ mod tests {
         let refused: Value = serde_json::from_str(&refused).expect("JSON");
         assert_eq!(refused["code"], "unknown_command");
         assert!(may_change(b"json  put k v\n") && may_change(b"fault clear\n"));
+        assert!(may_change(b"incr k\n") && may_change(b"txn put k v\n"));
         assert!(!may_change(b"json status\n") && !may_change(b"get put\n"));
         assert!(is_feed(b"json tail  -f\n") && is_feed(b"watch k\n") && !is_feed(b"put watch -f\n"));
     }
