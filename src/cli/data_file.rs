@@ -50,6 +50,13 @@ const OTHER_FORMATS: [(usize, &[u8], &str); 6] = [
     ),
 ];
 
+/// If a file with these first bytes is compressed, archived or encrypted: a description, and the command that unpacks.
+pub(super) fn container(head: &[u8]) -> Option<(&'static str, &'static str)> {
+    let has = |offset: usize, signature| head.get(offset..).is_some_and(|rest| rest.starts_with(signature));
+    let found = CONTAINERS.iter().find(|(at, signature, ..)| has(*at, signature));
+    found.map(|(.., what, unpack)| (*what, *unpack))
+}
+
 /// An open input whose first bytes were read.
 pub(super) struct DataFile {
     /// The name in messages.
@@ -111,7 +118,7 @@ impl DataFile {
         if self.is_own() {
             return None; // a value in it may look like a signature
         }
-        if let Some((.., what, unpack)) = CONTAINERS.iter().find(|(at, signature, ..)| has(*at, signature)) {
+        if let Some((what, unpack)) = container(&self.head) {
             return Some(format!("{name} is {what}; use `{unpack} | {command}`"));
         }
         if let Some((.., what)) = OTHER_FORMATS.iter().find(|(at, signature, _)| has(*at, signature)) {

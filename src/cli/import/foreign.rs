@@ -1,6 +1,7 @@
 //! What other programs write: the entries of etcd and Consul, which are decoded, and files that are only named.
 
 use super::entry::{Entry, base64};
+use crate::cli::data_file::container;
 use crate::console::counted;
 use crate::kv::Ttl;
 use bytes::Bytes;
@@ -93,16 +94,13 @@ impl Foreign {
 
 /// What a file with these first bytes is, and what to do with it. `None`: it may be an export.
 pub(super) fn binary_file(head: &[u8]) -> Option<String> {
-    let compressed = |program| format!("compressed: use `{program} -dc FILE | synod import -`");
+    if let Some((what, unpack)) = container(head) {
+        return Some(format!("{what}: use `{unpack} | synod import -`"));
+    }
     Some(match head {
         _ if head.starts_with(b"SYNODSNP") => {
             "a backup, from which `synod restore` makes a new cluster; `synod export` writes what import reads".into()
         }
-        [0x28, 0xb5, 0x2f, 0xfd, ..] => compressed("zstd"),
-        [0x1f, 0x8b, ..] => compressed("gzip"),
-        [0xfd, b'7', b'z', b'X', b'Z', ..] => compressed("xz"),
-        [b'B', b'Z', b'h', ..] => compressed("bzip2"),
-        [b'P', b'K', 3, 4, ..] => "a ZIP archive: use `unzip -p FILE | synod import -`".into(),
         [b'R', b'E', b'D', b'I', b'S', b'0'..=b'9', b'0'..=b'9', ..] => {
             format!("a Redis snapshot (RDB); let Redis write an append-only file, and send that {FROM_REDIS}")
         }
