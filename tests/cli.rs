@@ -562,6 +562,7 @@ fn an_incompatible_server_is_exit_code_6() {
 /// A shell ends its loop on Ctrl-C only if the command died by the signal. In the shell, `$?` is still 130.
 #[test]
 fn an_interrupted_command_dies_by_the_signal() {
+    crate::support::signals::restore_defaults_for_children();
     let endpoint = start_silent_node();
     for (words, signal) in [
         (&["get", "k"][..], rustix::process::Signal::INT),
