@@ -1,5 +1,8 @@
 //! `synod lock` with a real cluster: one command at a time, exit codes, signals, and what happens without the cluster.
 
+#[cfg(target_os = "linux")]
+mod supervision;
+
 use crate::support::{TestCluster, client, now, start_cluster};
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use std::fs;

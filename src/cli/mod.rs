@@ -6,7 +6,8 @@
 //!   [`top`]: what they do now. [`doctor`]: what to change. [`verify`]: whether all nodes have the same state.
 //! * [`trace`]: the messages between nodes as a picture. [`explain`]: a request in sentences. [`bundle`]: both for a bug
 //!   report. [`reports`]: where they get what the nodes did.
-//! * [`lock`]: a command that runs once at a time in the cluster.
+//! * [`lock`]: a command that runs once at a time in the cluster. `job`: supervision of that command, and of the
+//!   command of `watch`.
 //! * [`inspect`]: the contents of a node's files. [`backup`] and [`restore`]: a cluster's state in one file, and back.
 //!   `data_file`: their input, from files and pipes.
 //! * [`export`] and [`import`]: keys and values as lines of JSON, and back.
@@ -34,6 +35,7 @@ pub mod export;
 mod global;
 pub mod import;
 pub mod inspect;
+mod job;
 pub mod lesson;
 pub mod load;
 mod load_cluster;
@@ -67,6 +69,9 @@ use std::process::ExitCode;
 /// Runs the command line of this process.
 pub fn main() -> ExitCode {
     let words: Vec<OsString> = std::env::args_os().collect();
+    if let Some(code) = job::run_helper(&words) {
+        return ExitCode::from(code);
+    }
     let cli = args::parse(&words).unwrap_or_else(|error| error.exit());
     args::mistyped_flags(&cli, &words)
         .iter()

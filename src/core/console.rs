@@ -5,10 +5,14 @@
 //! ignored, as in every Rust program: otherwise a command could die and leave its nodes running.
 //!
 //! * [`signals`]: ending a command by the signal that interrupted it.
+//! * [`Notes`]: diagnostics that do not block their author.
 //!
 //! Not here: the log of a node (`node::logging`).
 
+mod notes;
 pub mod signals;
+
+pub use notes::Notes;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::fmt::Display;

@@ -1,32 +1,39 @@
 //! `synod lock`: runs a command while it holds a lock.
 //!
-//! `work`: the process of the command. `owner`: who has a lock, for people.
+//! `work`: the command and its deadline. `owner`: who has a lock, for people.
 
 mod owner;
 mod work;
 
-use super::{Global, data, exit};
+use super::{Global, data, exit, job};
 use crate::client::blocking::{Client, Error, Lock, LockOptions};
 use crate::client::lock::{TTL_MIN, key_of};
 use crate::client::{Cause, End};
-use crate::console::{print_error, signals};
+use crate::console::signals::{self, Catcher};
+use crate::console::{Notes, print_error};
 use crate::kv::txn::TTL_MS_MAX;
+use crate::platform;
 use crate::units::{format_duration, parse_duration};
 use crate::wire::Code;
 use clap::Args;
+use rustix::process::Signal;
 use std::ffi::OsString;
 use std::io::{self, IsTerminal};
 use std::os::unix::ffi::OsStrExt;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, mpsc};
+use std::process::Command;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
-use work::Event;
+
+/// After a signal, messages wait this long for the reader of standard error.
+const FLUSH_AFTER_SIGNAL: Duration = Duration::from_millis(500);
 
 /// Run a command while holding a lock: it runs once at a time in the whole cluster
 ///
 /// The command gets the fencing token as SYNOD_TOKEN. Its exit code is that of `synod lock`, or 128 + N after signal N.
 /// 1: another had the lock all the time, and the command did not run. 4: the lock was lost, and the command was ended.
 /// 126 and 127: the command cannot be run, or does not exist.
+///
+/// Signals are forwarded to the command. After a signal or the loss of the lock, its descendants are ended, too.
 #[derive(Args, Clone, Debug)]
 pub struct LockArgs {
     /// Name of the lock. `synod get lock/NAME` shows who has it
@@ -61,36 +68,45 @@ fn parse_ttl(text: &str) -> Result<Duration, String> {
 /// # Errors
 /// The operating system failed this process, and the command did not run.
 pub fn run(global: &Global, args: &LockArgs) -> io::Result<u8> {
-    let (sender, events) = mpsc::channel();
-    let interrupt = Arc::new(AtomicBool::new(false));
-    let (on_signal, flag) = (sender.clone(), interrupt.clone());
-    signals::on_each(&work::SIGNALS, move |signal| {
-        _ = on_signal.send(Event::Signal(signal));
-        flag.store(true, Ordering::SeqCst);
-    })?;
-    let mut client = global.client()?;
-    client.interrupt_by(interrupt);
-    let obtained = obtain(&mut client, args);
-    if let Ok(Event::Signal(signal)) = events.try_recv() {
-        return Ok(exit::of_signal(signal));
+    let mut signals = Catcher::new(&job::SIGNALS)?;
+    if !platform::is_signal_ignored(Signal::INT.as_raw()) {
+        signals::remember(Signal::INT.as_raw())?;
     }
-    match obtained {
-        Ok(Some(mut lock)) => {
-            let variables = global.variables();
-            let code = lock.run(|held| work::run(&args.command, variables, held, &sender, &events))?;
-            Ok(release(lock, code))
-        }
-        Ok(None) => {
+    let notes = Notes::new()?;
+    let mut client = global.client()?;
+    client.interrupt_by(signals.flag());
+
+    // While signals are caught, nothing may wait for output.
+    signals.catch(true);
+    let ran = match (obtain(&mut client, args, &notes), signals.take().first()) {
+        (_, Some(caught)) => Ok(Some(exit::of_signal(caught.signal))),
+        (Ok(Some(lock)), None) => hold(lock, global, args, &mut signals, &notes)
+            .map(Some)
+            .map_err(Error::Io),
+        (not_obtained, None) => not_obtained.map(|_| None),
+    };
+    signals.catch(false);
+    let is_signalled = signals.flag().load(Ordering::SeqCst);
+    notes.flush(if is_signalled {
+        FLUSH_AFTER_SIGNAL
+    } else {
+        Duration::MAX
+    });
+
+    Ok(match (ran, signals.take().first()) {
+        (Ok(Some(code)), _) => code,
+        (_, Some(caught)) => exit::of_signal(caught.signal),
+        (Ok(None), None) => {
             let owner = owner::of(&mut client, key_of(args.name.as_bytes()));
             print_error(&format!("{owner}; the command did not run"));
-            Ok(exit::NO)
+            exit::NO
         }
-        Err(error) => Ok(refuse(global, error)),
-    }
+        (Err(error), None) => refuse(global, error),
+    })
 }
 
 /// Waits for the lock. At a terminal, it says for whom.
-fn obtain(client: &mut Client, args: &LockArgs) -> Result<Option<Lock>, Error> {
+fn obtain(client: &mut Client, args: &LockArgs, notes: &Notes) -> Result<Option<Lock>, Error> {
     let name = args.name.as_bytes();
     let mut options = LockOptions {
         ttl: args.ttl,
@@ -101,14 +117,21 @@ fn obtain(client: &mut Client, args: &LockArgs) -> Result<Option<Lock>, Error> {
         if let Some(lock) = client.lock(name, &options)? {
             return Ok(Some(lock));
         }
-        print_error(&format!("{}; waiting", owner::of(client, key_of(name))));
+        notes.print_error(format!("{}; waiting", owner::of(client, key_of(name))));
     }
     options.wait = args.wait;
     client.lock(name, &options)
 }
 
-/// Releases the lock after the command, and returns the exit code.
-fn release(lock: Lock, code: Option<u8>) -> u8 {
+/// Runs the command, releases the lock, and returns the exit code.
+fn hold(mut lock: Lock, global: &Global, args: &LockArgs, signals: &mut Catcher, notes: &Notes) -> io::Result<u8> {
+    let mut command = Command::new(&args.command[0]);
+    command.args(&args.command[1..]).envs(global.variables());
+    let code = lock.run(|held| work::run(command, held, args.ttl, signals, notes))?;
+    Ok(release(lock, code, notes))
+}
+
+fn release(lock: Lock, code: Option<u8>, notes: &Notes) -> u8 {
     let released = lock.release();
     let Some(code) = code else {
         return exit::UNKNOWN;
@@ -116,11 +139,11 @@ fn release(lock: Lock, code: Option<u8>) -> u8 {
     match released {
         Ok(true) => code,
         Ok(false) => {
-            print_error("the lock was lost before the command ended, so another may have run at the same time");
+            notes.print_error("the lock was lost before the command ended, so another may have run at the same time");
             exit::UNKNOWN
         }
         Err(error) => {
-            print_error(&format!("the lock is not released, and expires: {error}"));
+            notes.print_error(format!("the lock is not released, and expires: {error}"));
             code
         }
     }

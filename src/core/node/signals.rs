@@ -106,7 +106,7 @@ impl Signals {
 /// # Errors
 /// Standard input cannot be polled, for example because it is a file or `/dev/null`.
 pub fn watch_parent(registry: &Registry, token: Token) -> io::Result<()> {
-    platform::continue_when_parent_dies()?;
+    platform::signal_when_parent_dies(rustix::process::Signal::CONT)?;
     let stdin = io::stdin().as_raw_fd();
     registry.register(&mut SourceFd(&stdin), token, Interest::READABLE)
 }

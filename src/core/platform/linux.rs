@@ -89,9 +89,9 @@ pub fn is_signal_from_kernel(si_code: i32) -> Option<bool> {
     Some(si_code == SI_KERNEL)
 }
 
-/// Asks for SIGCONT when the thread that started this process ends.
-pub fn continue_when_parent_dies() -> io::Result<()> {
-    Ok(set_parent_process_death_signal(Some(Signal::CONT))?)
+/// Asks for a signal when the thread that started this process ends. The request survives `exec`, but not `fork`.
+pub fn signal_when_parent_dies(signal: Signal) -> io::Result<()> {
+    Ok(set_parent_process_death_signal(Some(signal))?)
 }
 
 /// Whether descendants that lose their parent become children of this process, instead of `init`.

@@ -2,7 +2,7 @@
 
 use super::Process;
 use mio::{Registry, Token};
-use rustix::process::Pid;
+use rustix::process::{Pid, Signal};
 use rustix::time::ClockId;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -72,8 +72,8 @@ pub fn is_signal_from_kernel(_si_code: i32) -> Option<bool> {
     None
 }
 
-/// Does nothing: a stopped process does not notice the death of its parent.
-pub fn continue_when_parent_dies() -> io::Result<()> {
+/// Does nothing: no signal comes.
+pub fn signal_when_parent_dies(_: Signal) -> io::Result<()> {
     Ok(())
 }
 

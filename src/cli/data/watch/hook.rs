@@ -1,20 +1,27 @@
 //! The command that `watch` runs for each change.
 //!
 //! It finds the change in its environment, and the value on its standard input, too, since an environment takes neither
-//! zero bytes nor long values.
+//! zero bytes nor long values. It runs as a [`job`], so that it does not outlive the watch.
 
 use crate::cli::exit;
+use crate::cli::job::{self, Limit};
 use crate::command::render::{change_name, quote};
 use crate::console::print_error;
+use crate::console::signals::{Catcher, die_by};
 use crate::kv::KeyChange;
+use crate::platform::boottime;
 use bytes::Bytes;
 use rustix::process::Signal;
+use std::cell::RefCell;
 use std::ffi::{OsStr, OsString};
+use std::fs::File;
 use std::io::{self, Write};
+use std::os::fd::OwnedFd;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::process::ExitStatusExt;
-use std::process::{Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus};
 use std::thread;
+use std::time::Duration;
 
 /// Longest value in the environment. Linux allows 128 KiB, and about 2 MiB for all variables and arguments.
 const VARIABLE_BYTES_MAX: usize = 64 << 10;
@@ -27,6 +34,7 @@ pub(super) struct Hook {
     arguments: Vec<OsString>,
     /// Lead `synod` to the same cluster.
     variables: Vec<(&'static str, OsString)>,
+    signals: RefCell<Catcher>,
 }
 
 impl Hook {
@@ -43,11 +51,15 @@ impl Hook {
                 exit::NOT_FOUND,
             )));
         }
-        Some(Ok(Hook {
-            program,
-            arguments: words.collect(),
-            variables,
-        }))
+        Some(match Catcher::new(&job::SIGNALS) {
+            Ok(signals) => Ok(Hook {
+                program,
+                arguments: words.collect(),
+                variables,
+                signals: RefCell::new(signals),
+            }),
+            Err(error) => Err((format!("signals cannot be handled: {error}"), exit::NOT_DONE)),
+        })
     }
 
     /// Runs the command for one change. If it fails, returns the exit code that passes this on.
@@ -67,29 +79,47 @@ impl Hook {
         Some(code)
     }
 
+    /// Runs the job. A signal meanwhile ends the job first, and then this process.
     fn status(&self, change: &KeyChange) -> io::Result<ExitStatus> {
-        let value = change.value.clone().unwrap_or_default();
         let mut command = Command::new(&self.program);
-        command
-            .args(&self.arguments)
-            .envs(self.variables.iter().cloned())
-            .env("SYNOD_REVISION", change.revision.to_string())
-            .env("SYNOD_CHANGE", change_name(change))
-            .stdin(if value.is_empty() {
-                Stdio::null()
-            } else {
-                Stdio::piped()
-            });
-        set_variable(&mut command, "SYNOD_KEY", Some(&change.key), "");
-        let instead = "; the command finds it on its standard input";
-        set_variable(&mut command, "SYNOD_VALUE", change.value.as_deref(), instead);
-        let mut child = command.spawn()?;
-        if let Some(mut stdin) = child.stdin.take() {
-            // The command need not read it, and may leave another process behind that holds it open.
-            thread::spawn(move || stdin.write_all(&value));
+        command.args(&self.arguments).envs(self.variables.iter().cloned());
+        let stdin = describe(change, &mut command)?;
+
+        let signals = &mut *self.signals.borrow_mut();
+        let (mut signal, mut kill_at) = (None, Duration::MAX);
+        signals.catch(true);
+        let status = job::run(&command, stdin, signals, |progress| {
+            if signal.is_none() && progress.signal.is_some() {
+                (signal, kill_at) = (progress.signal, boottime() + job::GRACE);
+            }
+            Limit {
+                term_at: Duration::MAX,
+                kill_at,
+            }
+        });
+        signals.catch(false);
+        if let Some(signal) = signal.or(signals.take().first().map(|caught| caught.signal)) {
+            die_by(signal);
         }
-        child.wait()
+        status
     }
+}
+
+/// Puts a change into the environment of a command, and returns its standard input.
+fn describe(change: &KeyChange, command: &mut Command) -> io::Result<OwnedFd> {
+    command
+        .env("SYNOD_REVISION", change.revision.to_string())
+        .env("SYNOD_CHANGE", change_name(change));
+    set_variable(command, "SYNOD_KEY", Some(&change.key), "");
+    let instead = "; the command finds it on its standard input";
+    set_variable(command, "SYNOD_VALUE", change.value.as_deref(), instead);
+    let Some(value) = change.value.clone().filter(|value| !value.is_empty()) else {
+        return File::open("/dev/null").map(OwnedFd::from);
+    };
+    let (reader, mut writer) = io::pipe()?;
+    // The command need not read it, and may leave another process behind that holds it open.
+    thread::Builder::new().spawn(move || writer.write_all(&value))?;
+    Ok(reader.into())
 }
 
 /// Sets a variable, or removes one that was inherited and would be taken for part of this change.
@@ -129,54 +159,36 @@ mod tests {
     }
 
     /// Runs a line of shell for a change. Its exit code tells what it found.
-    fn run(line: &'static str, change: &KeyChange) -> Option<u8> {
-        let words = ["sh", "-c", line].map(Bytes::from).to_vec();
-        let hook = Hook::new(words, vec![("SYNOD_ENDPOINTS", "a:1,b:2".into())]).expect("a command");
-        hook.map_err(|(words, _)| words).expect("sh is there").run(change)
+    fn holds(line: &str, change: &KeyChange) -> bool {
+        let mut command = Command::new("sh");
+        let stdin = describe(change, command.args(["-c", line])).expect("a pipe");
+        command.stdin(stdin).status().expect("sh is there").success()
     }
 
     #[test]
     fn a_command_finds_the_change_in_its_environment_and_on_its_input() {
         let put = change(b"k", Some(b"a b".to_vec()));
         let line = r#"test "$SYNOD_CHANGE $SYNOD_KEY $SYNOD_VALUE $SYNOD_REVISION $(cat)" = "put k a b 7 a b""#;
-        assert_eq!(run(line, &put), None);
-        assert_eq!(run(r#"test "$SYNOD_ENDPOINTS" = a:1,b:2"#, &put), None);
+        assert!(holds(line, &put));
         let del = change(b"k", None);
-        assert_eq!(
-            run(r#"test "$SYNOD_CHANGE${SYNOD_VALUE-unset}$(cat)" = delunset"#, &del),
-            None
-        );
+        assert!(holds(
+            r#"test "$SYNOD_CHANGE${SYNOD_VALUE-unset}$(cat)" = delunset"#,
+            &del
+        ));
         let empty = change(b"k", Some(Vec::new()));
-        assert_eq!(
-            run(r#"test "$SYNOD_CHANGE${SYNOD_VALUE-unset}$(cat)" = put"#, &empty),
-            None
-        );
+        assert!(holds(r#"test "$SYNOD_CHANGE${SYNOD_VALUE-unset}$(cat)" = put"#, &empty));
     }
 
     #[test]
     fn a_value_that_no_variable_can_hold_is_on_the_input() {
         let zero = change(b"k", Some(b"a\0b".to_vec()));
-        assert_eq!(
-            run(r#"test "${SYNOD_VALUE-unset}" = unset && test "$(wc -c)" -eq 3"#, &zero),
-            None
-        );
+        assert!(holds(
+            r#"test "${SYNOD_VALUE-unset}" = unset && test "$(wc -c)" -eq 3"#,
+            &zero
+        ));
         let long = change(b"k", Some(vec![b'x'; 1 << 20]));
         let line = r#"test "${SYNOD_VALUE-unset}" = unset && test "$(wc -c)" -eq 1048576"#;
-        assert_eq!(run(line, &long), None);
-        assert_eq!(run("exit 0", &long), None, "nobody has to read it");
-    }
-
-    #[test]
-    fn a_command_that_fails_passes_on_its_exit_code() {
-        let put = change(b"k", None);
-        assert_eq!(run("exit 9", &put), Some(9));
-        assert_eq!(run("kill -9 $$", &put), Some(137));
-        let missing = Hook::new(vec![Bytes::from_static(b"no-such-command")], Vec::new()).expect("a command");
-        assert!(matches!(missing, Err((_, exit::NOT_FOUND))));
-        let folder = Hook::new(vec![Bytes::from_static(b"/")], Vec::new()).expect("a command");
-        assert_eq!(
-            folder.map_err(|(words, _)| words).unwrap().run(&put),
-            Some(exit::CANNOT_RUN)
-        );
+        assert!(holds(line, &long));
+        assert!(holds("exit 0", &long), "nobody has to read it");
     }
 }

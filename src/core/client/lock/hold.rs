@@ -123,12 +123,8 @@ impl Hold {
     /// any more.
     pub fn must_end_within(&mut self, now: Time) -> Option<Duration> {
         let left = self.until.since(now);
-        self.is_ending |= self.is_gone || left <= self.notice();
+        self.is_ending |= self.is_gone || left <= notice(self.ttl);
         self.is_ending.then_some(left)
-    }
-
-    fn notice(&self) -> Duration {
-        self.ttl / 5
     }
 
     /// The request that renews the lock. Its outcome belongs to [`Hold::on_renewal`].
@@ -159,7 +155,7 @@ impl Hold {
             // The work that runs gets the time to end in order, although another may have the lock already.
             Some(false) => {
                 self.is_gone = true;
-                self.until = self.until.min(now + self.notice());
+                self.until = self.until.min(now + notice(self.ttl));
             }
             None => {
                 self.renew_at = now + self.ttl / 30;
@@ -177,6 +173,11 @@ impl Hold {
         };
         Failure::new(Cause::LockLost, detail)
     }
+}
+
+/// How long before the end of a lock its work is told to end.
+pub fn notice(ttl: Duration) -> Duration {
+    ttl / 5
 }
 
 /// Whether the lock was held when the cluster renewed or released it; `None`: there is no answer.
