@@ -6,6 +6,8 @@ mod supervision;
 use crate::support::{TestCluster, client, now, start_cluster};
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use std::fs;
+use std::io;
+use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::thread;
@@ -160,4 +162,43 @@ fn one_command_runs_at_a_time_and_ends_before_its_lock() {
     let (code, stdout, stderr) = end(holder);
     assert_eq!((code, stdout.as_str()), (Some(4), "told\n"), "{stderr}");
     assert!(stderr.contains("the lock is lost: "), "{stderr}");
+}
+
+/// The waiter reaches its node through a proxy that forwards the first connection alone. So its watch stays silent, as
+/// that of a node which is cut off.
+#[test]
+fn a_waiter_whose_watch_is_silent_tries_again_before_it_gives_up() {
+    let cluster = start_cluster(1, &[]);
+    let options = LockOptions {
+        ttl: Duration::from_secs(600),
+        wait: Duration::from_secs(2),
+        ..LockOptions::default()
+    };
+    let holder = client(&cluster.addresses(), PATIENCE).lock("job", &options);
+    let holder = holder.expect("an answer").expect("it is free");
+    let proxy = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let address = proxy.local_addr().expect("an address");
+    let waiter = thread::spawn(move || {
+        client(&[address.to_string()], PATIENCE)
+            .lock("job", &options)
+            .map(|lock| lock.is_some())
+    });
+
+    let (near, _) = proxy.accept().expect("the connection for requests");
+    let far = TcpStream::connect(&cluster.addresses()[0]).expect("the node listens");
+    for (from, to) in [(&near, &far), (&far, &near)] {
+        let [mut from, mut to] = [from, to].map(|stream| stream.try_clone().expect("a descriptor"));
+        thread::spawn(move || io::copy(&mut from, &mut to));
+    }
+    proxy.set_nonblocking(true).expect("a socket");
+    let mut silent = None;
+    wait_for("the waiter watches the lock", || {
+        silent = proxy.accept().ok();
+        silent.is_some()
+    });
+    assert!(holder.release().expect("an answer"));
+    assert!(
+        waiter.join().expect("no panic").expect("an answer"),
+        "the lock was free"
+    );
 }

@@ -111,18 +111,22 @@ impl Client {
 
     fn wait_for_lock(&mut self, mut claim: Claim, until: Time) -> Result<Option<Hold>, Error> {
         let mut watch = None;
+        let mut tried_at = Time::ZERO;
         loop {
             match claim.next(now()) {
                 Step::Run(op) => {
                     let sent = now();
                     let end = self.run(op).map_err(Error::Io)?;
-                    if let Err(end) = claim.receive(sent, now(), end) {
+                    tried_at = now();
+                    if let Err(end) = claim.receive(sent, tried_at, end) {
                         self.result(Ok(end))?;
                     }
                 }
                 Step::Done(hold) => return Ok(Some(hold)),
                 Step::Wait { .. } if self.is_interrupted() => return Err(Error::Io(io::ErrorKind::Interrupted.into())),
-                Step::Wait { .. } if now() >= until => return Ok(None),
+                Step::Wait { .. } if tried_at >= until => return Ok(None),
+                // A silent watch does not prove that the lock is still held: its node may be cut off.
+                Step::Wait { .. } if now() >= until => claim.retry(),
                 Step::Wait { after, until: at } => {
                     let timeout = until.min(at).since(now()).min(WAIT_MAX);
                     self.wait_for_change(&mut claim, &mut watch, after, timeout)?;

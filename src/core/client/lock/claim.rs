@@ -183,6 +183,13 @@ impl Claim {
         }
     }
 
+    /// Ends a wait early: the next step tries to create the key.
+    pub fn retry(&mut self) {
+        if matches!(self.state, State::Waiting { .. }) {
+            self.state = State::Creating;
+        }
+    }
+
     /// The watch of the key has ended, perhaps with changes that it did not report. The claim looks at the key after a
     /// pause.
     pub fn on_watch_ended(&mut self, now: Time) {
