@@ -1,14 +1,25 @@
 //! `make install` puts every file where shells, `man`, systemd and people look for it.
 
-use std::fs;
 use std::path::Path;
 use std::process::Command;
+use std::{env, fs};
 
 #[test]
 fn programs_pages_completions_and_the_unit_are_installed_below_the_prefix() {
     let built = Path::new(env!("CARGO_BIN_EXE_synod")).parent().expect("a directory");
     let directory = tempfile::tempdir().expect("a directory");
+    // The `install` of macOS lacks these flags of GNU's, or gives them another meaning.
+    let (install, path) = (directory.path().join("install"), env::var("PATH").expect("a PATH"));
+    let script = r#"case " $* " in *" -D "* | *" -t "*) exit 64 ;; esac; PATH=${PATH#*:} exec install "$@""#;
+    fs::write(directory.path().join("install.sh"), format!("#!/bin/sh\n{script}\n")).expect("written");
+    // Another process creates the program: a file that a forked test still has open for writing cannot be executed.
+    let copied = Command::new("install")
+        .arg(install.with_extension("sh"))
+        .arg(&install)
+        .status();
+    assert!(copied.expect("install runs").success());
     let make = Command::new("make")
+        .env("PATH", format!("{}:{path}", directory.path().display()))
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .args(["install-files", "PREFIX=/usr"])
         .arg(format!("BUILT={}", built.display()))
