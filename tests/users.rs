@@ -4,6 +4,9 @@ use crate::support::{TLS, start_cluster};
 use rustix::process::Signal;
 use std::ffi::OsString;
 use std::io::{BufRead, BufReader, Read};
+use std::net::Shutdown;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
@@ -131,4 +134,22 @@ fn users_do_what_they_may_and_a_removed_one_loses_its_watch_under_load() {
     let stderr = watching.0.stderr.take().expect("it is piped");
     BufReader::new(stderr).read_to_string(&mut said).expect("text");
     assert!(said.contains("forbidden"), "{said}");
+}
+
+#[test]
+fn a_user_whose_secret_cannot_be_printed_is_not_added() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = directory.path().join("users");
+    user(&file, &["add", "--no-secret", "admin", "admin"]);
+    // A pipe of this process could stay open in a child that another test is starting.
+    let (output, reader) = UnixStream::pair().expect("two sockets");
+    output.shutdown(Shutdown::Write).expect("it is connected");
+    let mut add = synod(&["user", "add", "shop", "read", "--users"]);
+    let (code, said) = run(add.arg(&file).stdout(OwnedFd::from(output)));
+    drop(reader);
+    assert!(
+        code == NOT_DONE && said.contains("shop was not added"),
+        "{code:?} {said}"
+    );
+    assert!(!user(&file, &["list"]).contains("shop"));
 }

@@ -2,20 +2,24 @@
 
 use super::{Global, Output, exit};
 use crate::access::{Grant, SecretHash, User, Users, edit};
-use crate::console::{print, print_error, print_note, report};
+use crate::console::{print, print_all, print_error, print_note, report};
 use crate::environment;
-use crate::node::users_file::FILE_BYTES_MAX;
+use crate::node::file_replace::{Replacement, directory_of};
+use crate::node::users_file::{FILE_BYTES_MAX, check_mode};
 use crate::text::{self, TextError, TextFault};
 use crate::wire::Secret;
 use clap::{Args, Subcommand};
 use serde_json::json;
-use std::fs::{self, Permissions};
-use std::io::{self, Write};
-use std::os::unix::fs::PermissionsExt;
+use std::fs::{self, File, TryLockError};
+use std::io;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 /// The mode of a new file: it has only hashes of secrets, and nodes may run as another user.
 const NEW_FILE_MODE: u32 = 0o644;
+/// How long a command waits for others that change the file, and the pause between two attempts.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
+const LOCK_PAUSE: Duration = Duration::from_millis(10);
 
 /// Add, remove and list the users of a cluster
 #[derive(Args, Debug)]
@@ -87,7 +91,12 @@ pub fn run(global: &Global, args: &UserArgs) -> io::Result<u8> {
             let mut bits = [0; 20];
             getrandom::fill(&mut bits).map_err(|error| io::Error::other(format!("no random numbers: {error}")))?;
             let secret = (!no_secret).then(|| Secret::of_bits(bits));
-            add(&file.path, name, secret.as_ref(), rights).map(|()| show_secret(global.output, name, secret.as_ref()))
+            let show = |secret: &Secret| print_all(secret_line(global.output, name, Some(secret)).as_bytes());
+            let added = add(&file.path, name, secret.as_ref(), rights, show);
+            if added.is_ok() && secret.is_none() {
+                report(secret_line(global.output, name, None).as_bytes());
+            }
+            added
         }
         UserCommand::Remove { name, file } => remove(&file.path, name),
         UserCommand::List { file } => match read(&file.path) {
@@ -130,8 +139,16 @@ fn read(path: &Path) -> Result<(String, Users), Failure> {
     Ok((text, users))
 }
 
-fn add(path: &Path, name: &str, secret: Option<&Secret>, rights: &[Grant]) -> Result<(), Failure> {
+/// Adds a user, but only after `show` has delivered the secret: it is stored nowhere else.
+fn add(
+    path: &Path,
+    name: &str,
+    secret: Option<&Secret>,
+    rights: &[Grant],
+    show: impl FnOnce(&Secret) -> io::Result<()>,
+) -> Result<(), Failure> {
     let user = User::new(name.to_owned(), secret.map(SecretHash::of), rights.to_vec()).map_err(wrong)?;
+    let _lock = lock(path)?;
     let text = match text::read(path, FILE_BYTES_MAX) {
         Ok(text) if text.trim().is_empty() => text,
         Ok(_) => {
@@ -151,13 +168,20 @@ fn add(path: &Path, name: &str, secret: Option<&Secret>, rights: &[Grant]) -> Re
         }) if error.kind() == io::ErrorKind::NotFound => String::new(),
         Err(error) => return Err(failed(error.to_string())),
     };
-    write(path, &edit::with_user(&text, &user))?;
-    print_note(what_it_may(&user));
+    let replacement = prepare(path, &edit::with_user(&text, &user))?;
+    secret.map_or(Ok(()), show).map_err(|error| {
+        failed(format!(
+            "cannot write the secret to standard output: {error}; {name} was not added"
+        ))
+    })?;
+    commit(path, replacement)?;
+    print_note(added_note(&user));
     print_note("nodes know this user within 10 s after each has the file");
     Ok(())
 }
 
 fn remove(path: &Path, name: &str) -> Result<(), Failure> {
+    let _lock = lock(path)?;
     let (text, users) = read(path)?;
     let Some(text) = edit::without_user(&text, name) else {
         return Err(wrong(format!("{name} is not in {}", path.display())));
@@ -167,47 +191,63 @@ fn remove(path: &Path, name: &str) -> Result<(), Failure> {
             format!("{name} is the last user. Nodes refuse a file without users, and {name} would stay: add another");
         return Err(wrong(words));
     }
-    write(path, &text)?;
+    commit(path, prepare(path, &text)?)?;
     print_note(format_args!(
-        "{name} is removed; each node closes the connections once it has this file"
+        "removed user {name}; each node closes the user's connections once it has this file"
     ));
     Ok(())
 }
 
-/// Replaces the file as a whole, so that no node reads a part of it.
-fn write(path: &Path, text: &str) -> Result<(), Failure> {
-    let replace = || -> io::Result<()> {
-        let mode = fs::metadata(path).map_or(NEW_FILE_MODE, |file| file.permissions().mode());
-        // A link to the file stays one.
-        let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
-        let directory = path.parent().filter(|directory| !directory.as_os_str().is_empty());
-        let mut file = tempfile::NamedTempFile::new_in(directory.unwrap_or(Path::new(".")))?;
-        file.write_all(text.as_bytes())?;
-        file.as_file().set_permissions(Permissions::from_mode(mode))?;
-        file.as_file().sync_all()?;
-        file.persist(&path)?;
-        Ok(())
-    };
-    replace().map_err(|error| failed(format!("{} cannot be written: {error}", path.display())))
+/// Keeps other commands from changing the file until the result is dropped. The lock is on the directory, because each
+/// change replaces the file, and the first one creates it.
+fn lock(path: &Path) -> Result<File, Failure> {
+    let directory = directory_of(path);
+    let cannot_lock = |why: String| failed(format!("cannot lock the directory {}: {why}", directory.display()));
+    let lock = File::open(&directory).map_err(|error| cannot_lock(error.to_string()))?;
+    for _ in 0..LOCK_TIMEOUT.as_millis() / LOCK_PAUSE.as_millis() {
+        match lock.try_lock() {
+            Ok(()) => return Ok(lock),
+            Err(TryLockError::WouldBlock) => std::thread::sleep(LOCK_PAUSE),
+            Err(TryLockError::Error(error)) => return Err(cannot_lock(error.to_string())),
+        }
+    }
+    Err(cannot_lock(format!(
+        "another process has held its lock for {LOCK_TIMEOUT:?}; nothing was changed"
+    )))
 }
 
-fn show_secret(output: Output, name: &str, secret: Option<&Secret>) {
+fn prepare(path: &Path, text: &str) -> Result<Replacement, Failure> {
+    Replacement::prepare(path, text.as_bytes(), NEW_FILE_MODE).map_err(|error| unwritable(path, &error))
+}
+
+fn commit(path: &Path, replacement: Replacement) -> Result<(), Failure> {
+    replacement.commit().map_err(|error| unwritable(path, &error))?;
+    if let Ok(Err(why)) = fs::metadata(path).map(|status| check_mode(path, &status)) {
+        print_error(&format!("nodes refuse {}: {why}", path.display()));
+    }
+    Ok(())
+}
+
+fn unwritable(path: &Path, error: &io::Error) -> Failure {
+    failed(format!("{} cannot be written: {error}", path.display()))
+}
+
+/// What `add` prints on standard output.
+fn secret_line(output: Output, name: &str, secret: Option<&Secret>) -> String {
     let secret = secret.map(Secret::text);
     match output {
-        Output::Json => report(format!("{}\n", json!({ "name": name, "secret": secret })).as_bytes()),
-        Output::Text => secret
-            .iter()
-            .for_each(|secret| report(format!("{secret}\n").as_bytes())),
+        Output::Json => format!("{}\n", json!({ "name": name, "secret": secret })),
+        Output::Text => secret.map(|secret| format!("{secret}\n")).unwrap_or_default(),
     }
 }
 
-/// What a new user may do, in words. A prefix that ends within a word covers more than it seems to.
-fn what_it_may(user: &User) -> String {
+/// Confirms a new user and its rights. A prefix that ends within a word covers more than it seems to.
+fn added_note(user: &User) -> String {
     let mut words = match user.grants.is_empty() {
-        true => format!("{} may see the status of nodes, and nothing else", user.name),
+        true => format!("added user {}, who may only see the status of nodes", user.name),
         false => {
             let rights: Vec<String> = user.grants.iter().map(Grant::to_string).collect();
-            format!("{} has {}", user.name, rights.join(", "))
+            format!("added user {}, with the rights: {}", user.name, rights.join(", "))
         }
     };
     for grant in &user.grants {
@@ -246,6 +286,8 @@ fn list(output: Output, users: &Users) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::fs::Permissions;
+    use std::os::unix::fs::PermissionsExt;
 
     fn grants(words: &[&str]) -> Vec<Grant> {
         words.iter().map(|word| word.parse().unwrap()).collect()
@@ -257,7 +299,7 @@ mod tests {
         let path = directory.path().join("users");
         let secret = Secret::of_bits([7; 20]);
         let add = |name: &str, secret: Option<&Secret>, rights: &[&str]| {
-            add(&path, name, secret, &grants(rights)).map_err(|failure| (failure.code, failure.words))
+            add(&path, name, secret, &grants(rights), |_| Ok(())).map_err(|failure| (failure.code, failure.words))
         };
         add("alice", Some(&secret), &["read=app/", "write=my app/"]).unwrap();
         let commented = fs::read_to_string(&path).unwrap() + "# the operators\n";
@@ -286,11 +328,32 @@ mod tests {
 
     #[test]
     fn a_prefix_that_ends_within_a_word_is_pointed_out() {
-        let words = |rights: &[&str]| what_it_may(&User::new("bob".into(), None, grants(rights)).unwrap());
-        assert_eq!(words(&["read=app/", "write"]), "bob has read=app/, write");
+        let words = |rights: &[&str]| added_note(&User::new("bob".into(), None, grants(rights)).unwrap());
+        assert_eq!(
+            words(&["read=app/", "write"]),
+            "added user bob, with the rights: read=app/, write"
+        );
         assert_eq!(
             words(&["read=app"]),
-            "bob has read=app\nread=app also covers appx; app/ would not"
+            "added user bob, with the rights: read=app\nread=app also covers appx; app/ would not"
         );
+    }
+
+    #[test]
+    fn commands_that_run_at_once_lose_no_change() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("users");
+        let lines: String = (0..8).map(|number| format!("old{number} no-secret\n")).collect();
+        fs::write(&path, lines + "ops no-secret admin\n").unwrap();
+        std::thread::scope(|scope| {
+            for number in 0..8 {
+                let path = &path;
+                scope.spawn(move || assert!(remove(path, &format!("old{number}")).is_ok()));
+                scope.spawn(move || assert!(add(path, &format!("new{number}"), None, &[], |_| Ok(())).is_ok()));
+            }
+        });
+        let users: Users = fs::read_to_string(&path).unwrap().parse().unwrap();
+        let names: Vec<&str> = users.iter().map(|user| &user.name[..3]).collect();
+        assert_eq!(names, [&["new"; 8][..], &["ops"]].concat());
     }
 }

@@ -13,6 +13,7 @@
 
 use super::issue::{Authority, Pair};
 use crate::node::cluster_list::{ClusterList, split_port};
+use crate::node::file_replace::Replacement;
 use crate::paxos::NodeId;
 use crate::tls::{Credentials, Files};
 use rustls::pki_types::CertificateDer;
@@ -459,25 +460,17 @@ fn write(path: &Path, text: &str, mode: u32) -> Result<(), CertsError> {
     file.and_then(write).map_err(at(path))
 }
 
-/// Writes a file that may exist. Readers find the old text or the new one.
+/// Writes a file that may exist, and then keeps its owner and mode. Readers find the old text or the new one.
 fn replace(path: &Path, text: &str, mode: u32) -> Result<(), CertsError> {
-    let temporary = with_suffix(path, &format!("{:08x}", fastrand::u32(..)));
-    let written = write(&temporary, text, mode).and_then(|()| fs::rename(&temporary, path).map_err(at(path)));
-    if written.is_err() {
-        let _ = fs::remove_file(&temporary); // the first error is the one to report
-    }
-    written
-}
-
-fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(format!(".{suffix}"));
-    name.into()
+    let replacement = Replacement::prepare(path, text.as_bytes(), mode);
+    replacement.and_then(Replacement::commit).map_err(at(path))
 }
 
 /// The name under which a replaced file is kept.
 fn old_name(path: &Path) -> PathBuf {
-    with_suffix(path, "old")
+    let mut name = path.as_os_str().to_owned();
+    name.push(".old");
+    name.into()
 }
 
 /// Keeps a copy of a file that is about to be replaced.
@@ -596,5 +589,14 @@ mod tests {
         let new_ca = read(&folder, "node-2/ca.crt");
         assert!(certificates(&new_ca).count() == 1 && both.starts_with(&new_ca));
         folder.add_user("bob", now()).unwrap();
+    }
+
+    #[test]
+    fn a_key_that_a_group_may_read_stays_so_after_a_renewal() {
+        let (_place, folder) = folder();
+        let key = folder.path.join("node-1/tls.key");
+        fs::set_permissions(&key, fs::Permissions::from_mode(0o640)).unwrap();
+        folder.renew(now()).unwrap();
+        assert_eq!(fs::metadata(&key).unwrap().permissions().mode() & 0o777, 0o640);
     }
 }

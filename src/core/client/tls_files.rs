@@ -5,10 +5,10 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
-use std::time::SystemTime;
 
-/// Differs after a file was written or replaced: time, length and inode. `None`: there is no file.
-type Stamp = Option<(SystemTime, u64, u64)>;
+/// Differs after a file was written or replaced: length, inode, and time of the last status change, which a copy cannot
+/// preserve. `None`: there is no file.
+type Stamp = Option<(u64, u64, i64, i64)>;
 
 /// Files, and their newest content that could be used.
 #[derive(Debug)]
@@ -42,7 +42,7 @@ fn stamps(files: &Files) -> Vec<Stamp> {
     let own = files.own.iter().flat_map(|(certificate, key)| [certificate, key]);
     let stamp = |file: &PathBuf| {
         let file = fs::metadata(file).ok()?;
-        Some((file.modified().ok()?, file.len(), file.ino()))
+        Some((file.len(), file.ino(), file.ctime(), file.ctime_nsec()))
     };
     own.chain([&files.ca]).map(stamp).collect()
 }

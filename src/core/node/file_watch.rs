@@ -1,4 +1,4 @@
-//! Notices that files have changed, by their inodes, sizes and times of modification.
+//! Notices that files have changed, in their content or in who may read and write them.
 //!
 //! A change counts once the files have stood still for a while, so that nobody takes a file that is half written, or a
 //! new certificate with the old key.
@@ -9,16 +9,25 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
-/// The state of a file, which a change alters: inode, size, and time of modification with its nanoseconds. `None`: there
-/// is no file.
-type Stamp = Option<(u64, u64, i64, i64)>;
+/// What is compared of a file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Stamp {
+    inode: u64,
+    size: u64,
+    /// Mode, owner and group.
+    access: [u32; 3],
+    /// The times of modification and of status change, in seconds and nanoseconds. The second also shows a new ACL, and
+    /// a copy that preserved the first.
+    times: [i64; 4],
+}
 
 /// A group of files that are taken together.
 #[derive(Debug)]
 pub struct FileWatch {
     files: Vec<PathBuf>,
-    taken: Vec<Stamp>,
-    seen: Vec<Stamp>,
+    /// The files when they were last read. `None`: the file was missing.
+    taken: Vec<Option<Stamp>>,
+    seen: Vec<Option<Stamp>>,
     /// Since when the files look like `seen`.
     seen_since: Time,
     next_look: Time,
@@ -61,12 +70,23 @@ impl FileWatch {
         self.taken = look(&self.files);
         (self.seen, self.seen_since) = (self.taken.clone(), now);
     }
+
+    /// The files could not be read. The cause may end while they stay the same, such as a lack of file descriptors, so
+    /// they count as changed.
+    pub fn retry(&mut self) {
+        self.taken.clear();
+    }
 }
 
-fn look(files: &[PathBuf]) -> Vec<Stamp> {
+fn look(files: &[PathBuf]) -> Vec<Option<Stamp>> {
     let stamp = |file: &PathBuf| {
         let found = fs::metadata(file).ok()?;
-        Some((found.ino(), found.size(), found.mtime(), found.mtime_nsec()))
+        Some(Stamp {
+            inode: found.ino(),
+            size: found.size(),
+            access: [found.mode(), found.uid(), found.gid()],
+            times: [found.mtime(), found.mtime_nsec(), found.ctime(), found.ctime_nsec()],
+        })
     };
     files.iter().map(stamp).collect()
 }
@@ -74,6 +94,7 @@ fn look(files: &[PathBuf]) -> Vec<Stamp> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::os::unix::fs::PermissionsExt;
 
     #[test]
     fn files_have_changed_once_they_stand_still() {
@@ -93,5 +114,11 @@ mod tests {
         assert!(!watch.have_changed(at(6)));
         fs::remove_file(&files[0]).unwrap();
         assert!(!watch.have_changed(at(7)) && watch.have_changed(at(8)));
+        watch.take(at(8));
+        watch.retry();
+        assert!(watch.have_changed(at(9)));
+        watch.take(at(9));
+        fs::set_permissions(&files[1], fs::Permissions::from_mode(0o400)).unwrap();
+        assert!(!watch.have_changed(at(10)) && watch.have_changed(at(11)));
     }
 }

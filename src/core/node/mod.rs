@@ -13,7 +13,7 @@
 //! | [`connections`], [`address`] | the protocol of connections, without sockets; addresses of peers |
 //! | `server` | the [environment](mod@env) of a real node: sockets, limits, deadlines |
 //! | [`link`], [`connection`], [`transport`], [`output`], [`first_line`] | one connection: its limits, its bytes, TLS, and detection of other protocols |
-//! | [`certificates`], [`file_watch`] | the TLS files of the node, and files that change while it runs |
+//! | [`certificates`], [`file_watch`], [`file_replace`] | the TLS files of the node, and files that change while it runs |
 //! | [`slab`], [`pending_ids`] | the table of connections, and which of them to read or write next |
 //! | [`rights`], [`users_file`] | what each operation needs of its user, and the file with the users |
 //! | [`mod@redis`], `local_client` | a connection of the Redis port, and the client within the node that it uses |
@@ -36,6 +36,7 @@ pub mod env;
 pub mod event_log;
 pub mod fatal;
 pub mod faults;
+pub mod file_replace;
 pub mod file_watch;
 pub mod first_line;
 pub mod flags;

@@ -7,7 +7,7 @@ use crate::access::users::sha256;
 use crate::access::{Denied, Identity, Right, Users};
 use crate::text;
 use crate::time::Time;
-use std::fs::{self, File};
+use std::fs::{self, File, Metadata};
 use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -38,7 +38,7 @@ impl UsersFile {
     /// One line that names the file and what is wrong with it.
     pub fn open(path: &Path, now: Time) -> Result<UsersFile, String> {
         let watch = FileWatch::new(vec![path.to_owned()], now);
-        let (users, hash) = read(path)?;
+        let (users, hash) = parse(path, read(path)?)?;
         Ok(UsersFile {
             path: path.to_owned(),
             users,
@@ -68,21 +68,24 @@ impl UsersFile {
         self.watch.due_at()
     }
 
-    /// Takes the file again if it has changed, or `at_once`. Returns the users before, if others are in force now.
+    /// Takes the file again if it has changed, or `at_once`. Returns the previous users, if they were replaced.
     pub fn take_again(&mut self, now: Time, at_once: bool) -> Option<Users> {
         if !at_once && !self.watch.have_changed(now) {
             return None;
         }
         self.watch.take(now);
-        match read(&self.path) {
+        let bytes = read(&self.path).inspect_err(|_| self.watch.retry());
+        match bytes.and_then(|bytes| parse(&self.path, bytes)) {
             Err(problem) => {
-                log::error!("{problem}; the users before stay in force");
+                if at_once || self.problem.as_ref() != Some(&problem) {
+                    log::error!("{problem}; the previous users stay in force");
+                }
                 self.problem = Some(problem);
                 None
             }
             Ok((users, hash)) => {
-                self.problem = None;
-                if std::mem::replace(&mut self.hash, hash) == hash {
+                let was_refused = self.problem.take().is_some();
+                if std::mem::replace(&mut self.hash, hash) == hash && !was_refused {
                     return None;
                 }
                 log::info!(
@@ -104,10 +107,27 @@ impl UsersFile {
     }
 }
 
-/// The users in a file, and the beginning of its SHA-256.
-fn read(path: &Path) -> Result<(Users, u64), String> {
+/// Checks that only its owner can write a users file.
+///
+/// # Errors
+/// Others can, and so make themselves users.
+pub fn check_mode(path: &Path, status: &Metadata) -> io::Result<()> {
+    if status.mode() & WRITABLE_BY_OTHERS == 0 {
+        return Ok(());
+    }
+    Err(io::Error::other(format!(
+        "others than its owner can write it; `chmod go-w {}` changes that",
+        path.display()
+    )))
+}
+
+fn read(path: &Path) -> Result<Vec<u8>, String> {
+    read_safe(path).map_err(|error| format!("users file {}: {error}", path.display()))
+}
+
+/// The users in the bytes of a file, and the beginning of their SHA-256.
+fn parse(path: &Path, bytes: Vec<u8>) -> Result<(Users, u64), String> {
     let name = format!("users file {}", path.display());
-    let bytes = read_safe(path).map_err(|error| format!("{name}: {error}"))?;
     let hash = sha256(&bytes)[..HASH_BYTES]
         .iter()
         .fold(0, |hash, byte| (hash << 8) | u64::from(*byte));
@@ -124,13 +144,7 @@ fn read_safe(path: &Path) -> io::Result<Vec<u8>> {
     }
     let mut file = File::open(path)?;
     let status = file.metadata()?;
-    if status.mode() & WRITABLE_BY_OTHERS != 0 {
-        let words = format!(
-            "others than its owner can write it; `chmod go-w {}` changes that",
-            path.display()
-        );
-        return Err(io::Error::other(words));
-    }
+    check_mode(path, &status)?;
     if status.len() > FILE_BYTES_MAX {
         return Err(io::Error::other("it is larger than 16 MiB"));
     }
@@ -142,6 +156,7 @@ fn read_safe(path: &Path) -> io::Result<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::node::limits::FILES_LOOKED_AT_EVERY;
     use std::fs::Permissions;
     use std::os::unix::fs::PermissionsExt;
 
@@ -187,5 +202,28 @@ mod tests {
         assert!(before.user(&alice).is_some() && file.judge(&alice, Right::User).is_err());
         assert!(file.problem().is_none() && file.hash() != hash);
         assert!(file.take_again(Time::ZERO, true).is_none(), "the same users");
+    }
+
+    #[test]
+    fn a_file_that_was_refused_for_its_mode_is_loaded_after_a_chmod() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("users");
+        let chmod = |mode| fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
+        fs::write(&path, "alice no-secret\nbob no-secret\n").unwrap();
+        chmod(0o644);
+        let mut file = UsersFile::open(&path, Time::ZERO).unwrap();
+        let mut now = Time::ZERO;
+        let mut look_twice = || {
+            for _ in 0..2 {
+                now = now + FILES_LOOKED_AT_EVERY;
+                file.take_again(now, false);
+            }
+            (file.users().iter().count(), file.problem().is_some())
+        };
+        fs::write(&path, "alice no-secret\n").unwrap();
+        chmod(0o664);
+        assert_eq!(look_twice(), (2, true));
+        chmod(0o644);
+        assert_eq!(look_twice(), (1, false));
     }
 }
