@@ -1,6 +1,7 @@
 //! The secret of this program's user, from `SYNOD_SECRET` or the file that `SYNOD_SECRET_FILE` names. There is no flag:
 //! everybody on the machine can see the arguments of a process.
 
+use crate::text;
 use crate::wire::Secret;
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
@@ -11,8 +12,9 @@ use std::path::Path;
 
 const VARIABLE: &str = "SYNOD_SECRET";
 const FILE_VARIABLE: &str = "SYNOD_SECRET_FILE";
-/// The bits of a file's mode that let others than its owner read or write it.
-const OPEN_TO_OTHERS: u32 = 0o077;
+/// The mode bits that a file with a secret must not have. Its group may read it: systemd's `LoadCredential` and
+/// Kubernetes' `fsGroup` give the mode 0440, on a mount where it cannot be changed.
+const OPEN_TO_OTHERS: u32 = 0o027;
 /// A file with a secret is shorter.
 const FILE_BYTES_MAX: u64 = 4096;
 
@@ -44,7 +46,9 @@ fn read(file: &OsStr) -> io::Result<Secret> {
     let status = fs::metadata(path).map_err(failed)?;
     if status.is_file() && status.mode() & OPEN_TO_OTHERS != 0 {
         let words = format!(
-            "{name}: others can read it; `chmod 600 {}` changes that",
+            "{name}: its mode is {:04o}, but only its owner may write it, and only its owner and group may read it; \
+             `chmod 600 {}` changes that, or `defaultMode: 0440` in Kubernetes",
+            status.mode() & 0o7777,
             path.display()
         );
         return Err(io::Error::other(words));
@@ -52,7 +56,8 @@ fn read(file: &OsStr) -> io::Result<Secret> {
     let mut text = Vec::new();
     let file = File::open(path).map_err(failed)?;
     file.take(FILE_BYTES_MAX).read_to_end(&mut text).map_err(failed)?;
-    parse(&text, &name)
+    let text = text::decode(text).map_err(|cause| io::Error::other(format!("{name} has no secret: {cause}")))?;
+    parse(text.as_bytes(), &name)
 }
 
 fn parse(text: &[u8], name: &str) -> io::Result<Secret> {
@@ -71,7 +76,7 @@ mod tests {
         let known = Secret::of_bits([7; 20]);
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("secret");
-        fs::write(&path, format!("{}\r\n", known.text())).unwrap();
+        fs::write(&path, format!("\u{feff}{}\r\n", known.text())).unwrap();
         let set_mode = |mode| fs::set_permissions(&path, fs::Permissions::from_mode(mode)).unwrap();
         let (text, file) = (OsString::from(known.text()), path.clone().into_os_string());
         let error = |text: Option<&OsString>, file: Option<&OsString>| {
@@ -81,10 +86,15 @@ mod tests {
         assert_eq!(secret(None, None).unwrap(), None);
         assert_eq!(secret(Some("".into()), Some(" ".into())).unwrap(), None);
         assert_eq!(secret(Some(text.clone()), None).unwrap(), Some(known.clone()));
-        assert_eq!(secret(None, Some(file.clone())).unwrap(), Some(known));
+        for mode in [0o600, 0o400, 0o440, 0o640] {
+            set_mode(mode);
+            assert_eq!(secret(None, Some(file.clone())).unwrap(), Some(known.clone()));
+        }
         assert!(error(Some(&text), Some(&file)).contains("unset one"));
-        set_mode(0o640);
-        assert!(error(None, Some(&file)).contains("chmod 600"));
+        for mode in [0o644, 0o444, 0o660, 0o602] {
+            set_mode(mode);
+            assert!(error(None, Some(&file)).contains("chmod 600"));
+        }
         let wrong = error(Some(&"hunter2".into()), None);
         assert!(
             wrong.contains("SYNOD_SECRET has no secret") && !wrong.contains("hunter2"),
