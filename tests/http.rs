@@ -95,3 +95,11 @@ fn promtool_is_content_with_the_metrics_and_the_documented_configuration() {
     let cluster = start_cluster(1, &["--cluster-name", "a \"name\\\n"]);
     assert_eq!(run(&["check", "metrics"], &metrics(&cluster, 1)), "");
 }
+
+#[test]
+fn a_request_with_many_cookies_is_answered() {
+    let cluster = start_cluster(1, &[]);
+    let host_and_cookies = format!("localhost\r\nCookie: a={}", "b".repeat(30_000));
+    let (code, text) = get(cluster.nodes.debug_address(1), "/livez", &host_and_cookies);
+    assert_eq!(code, 200, "{text}");
+}

@@ -8,7 +8,7 @@
 //! * A page from a foreign site cannot read the responses, because no response has a CORS header.
 //! * A page whose own host name resolves to this node (DNS rebinding) counts as the same site. So a request is answered
 //!   only if its `Host` names this node ([`Hosts`]), and if its `Origin`, which browsers set, is that same host
-//!   (`http-host-is-known`).
+//!   (`http-host-is-known`). Browsers always send a `Host`, so probes and `/metrics` may omit it in HTTP/1.0.
 //! * GET and HEAD change nothing. The one POST needs a header that only the page of this node sends. For a page from
 //!   another site, the browser would first ask this node, which refuses (`page-sends-its-header`).
 //! * No browser sends `Authorization: Bearer` by itself, unlike a cookie or a password.
@@ -28,8 +28,8 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-/// Longest request line with all headers, bytes.
-pub const HEAD_BYTES_MAX: usize = 8 * 1024;
+/// Longest request line with all headers, bytes. Browsers send the cookies of all programs on a host, whatever their port.
+pub const HEAD_BYTES_MAX: usize = 32 * 1024;
 /// Most headers of a request.
 const HEADERS_MAX: usize = 100;
 /// Longest body of a request: the id of a node, and a command.
@@ -139,16 +139,9 @@ pub fn parse(input: &[u8], has_ended: bool, site: Site<'_>) -> Option<Result<Ask
 
 /// What a request with a complete head asks for. `Ok(None)`: its body is not complete.
 fn ask(request: &Request<'_, '_>, rest: &[u8], site: Site<'_>) -> Result<Option<Asked>, Refusal> {
-    let host = single(request.headers, "host")?.ok_or(Refusal::HostMissing)?;
-    if !site.hosts.contain(host) {
-        return Err(Refusal::HostForeign);
-    }
-    let origin = single(request.headers, "origin")?;
-    if origin.is_some_and(|origin| !is_same_site(origin, host)) {
-        return Err(Refusal::OriginForeign);
-    }
     let path = request.path.unwrap_or_default();
     let (path, query) = path.split_once('?').unwrap_or((path, ""));
+    check_site(request, path, site.hosts)?;
     let page = match path {
         "/do" if !site.is_public => Page::Command,
         _ if !matches!(request.method, Some("GET" | "HEAD")) => return Err(Refusal::Method),
@@ -169,6 +162,19 @@ fn ask(request: &Request<'_, '_>, rest: &[u8], site: Site<'_>) -> Result<Option<
         is_head: request.method == Some("HEAD"),
         body: body.to_vec(),
     }))
+}
+
+/// Checks `http-host-is-known`.
+fn check_site(request: &Request<'_, '_>, path: &str, hosts: &Hosts) -> Result<(), Refusal> {
+    let origin = single(request.headers, "origin")?;
+    let is_probe = request.version == Some(0) && origin.is_none() && matches!(path, "/livez" | "/readyz" | "/metrics");
+    match single(request.headers, "host")? {
+        None if is_probe => Ok(()),
+        None => Err(Refusal::HostMissing),
+        Some(host) if !hosts.contain(host) => Err(Refusal::HostForeign),
+        Some(host) if origin.is_some_and(|origin| !is_same_site(origin, host)) => Err(Refusal::OriginForeign),
+        Some(_) => Ok(()),
+    }
 }
 
 /// The body of a POST of the page. `None`: it is not complete.

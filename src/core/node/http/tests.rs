@@ -134,6 +134,22 @@ fn the_host_must_name_this_node() {
 }
 
 #[test]
+fn a_probe_of_http_1_0_needs_no_host() {
+    for (head, code) in [
+        ("GET /readyz HTTP/1.0", 200),
+        ("GET /livez HTTP/1.0", 200),
+        ("GET /metrics HTTP/1.0", 200),
+        ("GET /readyz HTTP/1.1", 400),
+        ("GET /trace.json HTTP/1.0", 400),
+        ("POST /do HTTP/1.0\r\nX-Synod: page\r\nContent-Length: 0", 400),
+        ("GET /readyz HTTP/1.0\r\nOrigin: http://other.example", 400),
+        ("GET /readyz HTTP/1.0\r\nHost: other.example", 403),
+    ] {
+        assert_eq!(answer(&format!("{head}\r\n\r\n")).0, code, "{head}");
+    }
+}
+
+#[test]
 fn an_origin_must_be_the_host() {
     for (origin, code) in [
         ("http://localhost:7101", 200),

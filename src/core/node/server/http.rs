@@ -87,7 +87,7 @@ impl Server {
     fn answer_http(&mut self, number: u64, asked: Asked, is_public: bool, machine: &Machine, now: Time) {
         let is_head = asked.is_head;
         let needed = rights::of_page(asked.page, is_public);
-        let response = match (self.refuse_page(number, needed, asked.secret), asked.page) {
+        let response = match (self.refuse_page(number, needed, asked.secret, now), asked.page) {
             (Some(denied), _) => Err(denied),
             (None, Page::Trace { events }) if self.ask_for_trace(number, events, machine, now) => Ok(()),
             (None, Page::Trace { .. }) => Err(Response::unavailable(debug::TOO_MANY_QUESTIONS)),
@@ -181,19 +181,21 @@ impl Server {
     }
 
     /// The response to a request for a page that needs a right which its user does not have.
-    fn refuse_page(&self, number: u64, needed: Right<'_>, secret: Option<Secret>) -> Option<Response> {
+    fn refuse_page(&mut self, number: u64, needed: Right<'_>, secret: Option<Secret>, now: Time) -> Option<Response> {
         let file = self.users.as_ref()?;
         let identity = match secret {
             Some(secret) => Identity::Secret(SecretHash::of(&secret)),
             None => self.links.get(number).map(Link::shown_identity).unwrap_or_default(),
         };
         let denied = file.judge(&identity, needed).err()?;
-        Some(match file.users().user(&identity) {
-            Some(_) => Response::forbidden(&denied.0),
-            None if identity == Identity::Nobody => {
+        let is_user = file.users().user(&identity).is_some();
+        self.log_denial(number, &format!("HTTP: {denied}"), now);
+        Some(match is_user {
+            true => Response::forbidden(&denied.0),
+            false if identity == Identity::Nobody => {
                 Response::unauthorized("this needs a user: write Authorization: Bearer, and the secret")
             }
-            None => Response::unauthorized(&denied.0),
+            false => Response::unauthorized(&denied.0),
         })
     }
 

@@ -70,6 +70,14 @@ impl Server {
         }
     }
 
+    /// Logs what a connection was denied, and why, after the client's address.
+    pub(super) fn log_denial(&mut self, number: u64, denial: &str, now: Time) {
+        if let Some(link) = self.links.get(number) {
+            let line = format!("{}: {denial}", link.connection.remote());
+            self.log_limited("forbidden", now, &line);
+        }
+    }
+
     /// Refuses a request that its user may not make. The machine never sees it.
     pub(super) fn forbid(&mut self, id: RequestId, op: &RequestOp, denied: Denied, now: Time) {
         let Some(link) = self.links.get_mut(id.connection) else {
@@ -79,7 +87,7 @@ impl Server {
             true => Code::BadRequest,
             false => Code::Forbidden,
         };
-        let line = format!("{}: {}: {denied}", link.connection.remote(), op.name());
+        let line = format!("{}: {denied}", op.name());
         let outcome = Outcome::NotDone {
             code,
             retry_after_ms: 0,
@@ -91,7 +99,7 @@ impl Server {
             let arrival = Arrival { kind: None, at: now };
             link.in_flight.insert(id.request, ANSWER_HEAD_BYTES, arrival);
         }
-        self.log_limited("forbidden", now, &line);
+        self.log_denial(id.connection, &line, now);
         self.event_log.recorder.request(now, id, op);
         match op {
             RequestOp::Watch { .. } if is_text => self.show_changes(id, &reply),
