@@ -152,3 +152,31 @@ fn check_mistakes(cluster: &TestCluster, directory: &Path) {
         (5, "was signed by no CA in"),
     );
 }
+
+#[test]
+fn a_cluster_name_that_go_cannot_parse_gets_a_warning() {
+    for (name, is_warned) in [
+        ("my prod", true),
+        ("prod/eu", true),
+        ("prod.", true),
+        ("prod-1.eu", false),
+    ] {
+        let directory = tempfile::tempdir().expect("a directory");
+        let dir = directory.path().to_str().expect("a name in UTF-8");
+        let words = [
+            "certs",
+            "init",
+            dir,
+            "--nodes",
+            "1=db1.example:7001",
+            "--cluster-name",
+            name,
+        ];
+        let (code, text) = synod(&[], &words, "");
+        assert_eq!(
+            (code, text.contains("programs in Go")),
+            (0, is_warned),
+            "{name}: {text}"
+        );
+    }
+}

@@ -4,7 +4,7 @@
 
 use super::exit;
 use crate::certs::{CertsError, Folder, Holder};
-use crate::console::{print, print_error};
+use crate::console::{print, print_error, print_note};
 use crate::node::cluster_list::{ClusterList, split_port};
 use crate::tls::date;
 use clap::{Args, Subcommand};
@@ -63,6 +63,14 @@ fn parse_name(name: &str) -> Result<String, &'static str> {
     }
 }
 
+/// Whether Go's `crypto/x509` accepts this cluster name, which is the host of the URI in each certificate. Nodes and
+/// clients compare that URI byte by byte, so it cannot be spelled differently.
+fn is_like_host_name(name: &str) -> bool {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_~".contains(&byte);
+    name.split('.')
+        .all(|label| !label.is_empty() && label.bytes().all(is_plain))
+}
+
 /// Runs the command and returns the exit code.
 ///
 /// # Errors
@@ -89,7 +97,17 @@ fn act(action: &Action, now: SystemTime) -> Result<String, CertsError> {
             folder: path,
             nodes,
             cluster_name,
-        } => after_init(path, &Folder::create(path, cluster_name, nodes.clone(), now)?),
+        } => {
+            let folder = Folder::create(path, cluster_name, nodes.clone(), now)?;
+            if !is_like_host_name(cluster_name) {
+                print_note(format_args!(
+                    "warning: programs in Go, such as go-redis and Prometheus, cannot parse these certificates, because \
+                     the cluster name {cluster_name:?} is not like a host name. If you need them, choose a name of \
+                     letters, digits, - and _"
+                ));
+            }
+            after_init(path, &folder)
+        }
         Action::User { name, folder: path } => {
             let folder = Folder::open(path)?;
             let user = folder.add_user(name, now)?;

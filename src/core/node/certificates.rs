@@ -3,9 +3,10 @@
 use super::file_watch::FileWatch;
 use super::flags::{Config, TlsConfig, TlsMode};
 use super::limits::{CERTIFICATE_NOTE_AHEAD, CERTIFICATE_NOTE_EVERY};
+use crate::console::counted;
 use crate::paxos::NodeId;
 use crate::time::Time;
-use crate::tls::{Credentials, Expected, Files, LoadError, Name, Who, date, is_key_of};
+use crate::tls::{ChainPosition, Credentials, Expected, Files, LoadError, Name, Validity, Who, date, is_key_of};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -43,7 +44,7 @@ impl Certificates {
         };
         let watched = files.own.iter().flat_map(|(certificate, key)| [certificate, key]);
         let watch = FileWatch::new(watched.chain([&files.ca]).cloned().collect(), now);
-        let credentials = load(files, &own_name)?;
+        let credentials = load(files, &own_name).map_err(|error| error.to_string())?;
         warn_of_exposed_keys(files);
         Ok(Some(Certificates {
             mode: *mode,
@@ -72,6 +73,11 @@ impl Certificates {
         self.problem.clone().or_else(|| end_note(&self.credentials, now))
     }
 
+    /// Whether the present files were refused, so that older ones are in use.
+    pub fn are_refused(&self) -> bool {
+        self.problem.is_some()
+    }
+
     /// When [`Certificates::refresh`] is due.
     pub fn due_at(&self) -> Time {
         self.watch.due_at().min(self.next_note)
@@ -80,17 +86,21 @@ impl Certificates {
     /// Takes changed files, and logs once a day that the certificate ends soon. Returns whether other credentials are in
     /// use now. `is_asked`: the files are taken at once.
     pub fn refresh(&mut self, now: Time, date: SystemTime, is_asked: bool) -> bool {
-        let is_changed = (is_asked || self.watch.have_changed(now)) && self.reload(now);
+        let is_changed = (is_asked || self.watch.have_changed(now)) && self.reload(now, is_asked);
         if now >= self.next_note || is_changed {
-            self.next_note = now + CERTIFICATE_NOTE_EVERY;
-            if let Some(note) = end_note(&self.credentials, date) {
-                log::warn!("{note}");
-            }
+            self.next_note = match end_note(&self.credentials, date) {
+                Some(note) => {
+                    log::warn!("{note}");
+                    now + CERTIFICATE_NOTE_EVERY
+                }
+                // The warning period of a short-lived certificate may be less than a day.
+                None => self.watch.due_at(),
+            };
         }
         is_changed
     }
 
-    fn reload(&mut self, now: Time) -> bool {
+    fn reload(&mut self, now: Time, is_asked: bool) -> bool {
         self.watch.take(now);
         match load(&self.files, &self.own_name) {
             Ok(credentials) => {
@@ -100,53 +110,79 @@ impl Certificates {
                 true
             }
             Err(why) => {
-                log::error!("the TLS files have changed and cannot be used, so the old ones stay in use: {why}");
-                self.problem = Some(format!("the old TLS files are in use: {why}"));
+                if matches!(why, LoadError::Unreadable { .. }) {
+                    self.watch.retry();
+                }
+                let problem = Some(format!("the old TLS files are in use: {why}"));
+                if is_asked || self.problem != problem {
+                    log::error!("the TLS files have changed and cannot be used, so the old ones stay in use: {why}");
+                }
+                self.problem = problem;
                 false
             }
         }
     }
 }
 
-fn load(files: &Files, own_name: &Name) -> Result<Credentials, String> {
-    let credentials = Credentials::load(files).map_err(|error: LoadError| error.to_string())?;
-    match credentials.name() {
-        Some(name) if name == own_name => Ok(credentials),
-        name => {
-            let file = files
-                .own
-                .as_ref()
-                .map(|(certificate, _)| certificate.display().to_string());
-            let name = name.map(Name::to_string).unwrap_or_default();
-            Err(format!(
-                "{} is for {name}, and this node is {own_name}",
-                file.unwrap_or_default()
-            ))
-        }
+fn load(files: &Files, own_name: &Name) -> Result<Credentials, LoadError> {
+    let credentials = Credentials::load(files)?;
+    match (credentials.name(), &files.own) {
+        (Some(name), Some((certificate, _))) if name != own_name => Err(LoadError::Unfit {
+            file: certificate.clone(),
+            reason: format!("is for {name}, and this node is {own_name}"),
+        }),
+        _ => Ok(credentials),
     }
 }
 
-/// A sentence if the certificate is not valid now, or not for much longer.
+/// A sentence if a certificate of the chain is not valid now, or not for much longer.
 fn end_note(credentials: &Credentials, now: SystemTime) -> Option<String> {
-    let (valid_from, expires) = (credentials.valid_from()?, credentials.expires()?);
-    if now < valid_from {
-        let from = date(valid_from);
+    let chain = credentials.chain();
+    if let Some(early) = chain.iter().find(|validity| now < validity.from) {
+        let (which, from) = (early.position, date(early.from));
         return Some(format!(
-            "the certificate is valid from {from}: the clock of this machine may be wrong"
+            "{which} is valid from {from}: the clock of this machine may be wrong"
         ));
     }
-    let Ok(left) = expires.duration_since(now) else {
-        let at = date(expires);
-        return Some(format!(
-            "the certificate has expired at {at}: nodes still accept each other, and clients refuse this node; renew it \
-             (synod certs renew)"
-        ));
+    let ending = chain
+        .iter()
+        .filter(|validity| now + warning_period(validity) > validity.until);
+    let first = ending.min_by_key(|validity| validity.until)?;
+    let (which, at) = (first.position, date(first.until));
+    let advice = match which {
+        ChainPosition::Leaf => "renew it (synod certs renew)",
+        ChainPosition::Intermediate => "get a new chain for --tls-cert from your CA",
+        ChainPosition::Root => "replace the CA (synod certs renew --new-ca)",
     };
-    (left < CERTIFICATE_NOTE_AHEAD).then(|| {
-        let days = left.as_secs() / Duration::from_secs(24 * 3600).as_secs();
-        let at = date(expires);
-        format!("the certificate expires in {days} days, at {at}: renew it (synod certs renew)")
+    let refusal = match which {
+        ChainPosition::Root => "clients that check its dates refuse",
+        _ => "clients refuse",
+    };
+    Some(match first.until.duration_since(now) {
+        Ok(left) => format!("{which} expires in {}, at {at}: {advice}", rounded(left)),
+        Err(_) => {
+            format!("{which} has expired at {at}: nodes still accept each other, and {refusal} this node; {advice}")
+        }
     })
+}
+
+/// For how long the expiry of a certificate is announced. Tools renew a short-lived one when a third of its lifetime is
+/// left, so there is no warning until they have failed to.
+fn warning_period(validity: &Validity) -> Duration {
+    match (validity.position, validity.until.duration_since(validity.from)) {
+        (ChainPosition::Leaf, Ok(lifetime)) => CERTIFICATE_NOTE_AHEAD.min(lifetime / 4),
+        _ => CERTIFICATE_NOTE_AHEAD,
+    }
+}
+
+/// A duration in days, hours or minutes, rounded down.
+fn rounded(span: Duration) -> String {
+    let minutes = span.as_secs() / 60;
+    match minutes / 60 {
+        0..2 => counted(minutes, "minute"),
+        hours @ 2..48 => counted(hours, "hour"),
+        hours => counted(hours / 24, "day"),
+    }
 }
 
 /// Warns of a key that everybody on this machine can read, and of the key of the CA beside the certificate.
@@ -277,6 +313,32 @@ mod tests {
                 .as_ref()
                 .map(|note| words.is_some_and(|words| note.contains(words)));
             assert_eq!(fits, words.map(|_| true), "{note:?}");
+        }
+    }
+
+    #[test]
+    fn a_certificate_for_one_day_is_announced_in_its_last_hours() {
+        let authority = Authority::new();
+        let files = authority.issue("one", &["synod://test/node/1"], |params| {
+            params.not_before = rcgen::date_time_ymd(2020, 1, 1);
+            params.not_after = rcgen::date_time_ymd(2020, 1, 2);
+        });
+        let credentials = Credentials::load(&files).unwrap();
+        let note = |left| end_note(&credentials, credentials.expires().unwrap() - left);
+        assert_eq!(note(DAY / 3), None);
+        assert!(note(DAY / 8).unwrap().contains("expires in 3 hours"));
+        assert!(note(DAY / 48).unwrap().contains("expires in 30 minutes"));
+    }
+
+    #[test]
+    fn the_note_names_the_ca_that_expires_first() {
+        for (root, intermediate, which) in [(2200, 2100, "intermediate CA"), (2100, 2200, "CA")] {
+            let authority = Authority::until(root);
+            let files = authority.issue_chain("one", "synod://test/node/1", intermediate);
+            let credentials = Credentials::load(&files).unwrap();
+            let note = end_note(&credentials, credentials.expires().unwrap() - DAY * 2).unwrap();
+            let words = format!("the certificate of the {which} expires in 2 days, at 2100-01-01");
+            assert!(note.starts_with(&words), "{note}");
         }
     }
 }

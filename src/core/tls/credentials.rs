@@ -1,12 +1,13 @@
 //! The certificates and the key of this process: read together, checked together, and shared by all its connections.
 
-use super::failure::{date, time};
+use super::failure::{date, defect};
 use super::name::{Name, Who};
+use super::pem::Pem;
+use super::validity::Validity;
 use super::verify::{AcceptVerifier, DialVerifier, Expected, Trust, name_in};
 use rustls::client::{ResolvesClientCert, Resumption};
 use rustls::crypto::{CryptoProvider, ring};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls::{
@@ -15,7 +16,7 @@ use rustls::{
 use std::fmt::{self, Debug, Display, Formatter};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 use std::{fs, io};
 use webpki::{EndEntityCert, KeyUsage};
 
@@ -68,8 +69,8 @@ struct Shared {
 /// What the own certificate says.
 struct Own {
     name: Name,
-    valid_from: SystemTime,
-    expires: SystemTime,
+    /// The dates of the certificate and of its CAs.
+    chain: Vec<Validity>,
 }
 
 /// Why credentials cannot be used. The sentence names the file.
@@ -103,7 +104,8 @@ impl Credentials {
         let (own, key) = match &files.own {
             Some((certificate, key)) => {
                 let key = read_key(certificate, key, &authorities, &provider)?;
-                (Some(read_own(certificate, &key, &trust, &files.ca)?), Some(key))
+                let own = read_own(certificate, &key.cert, &trust, &authorities, &files.ca)?;
+                (Some(own), Some(key))
             }
             None => (None, None),
         };
@@ -133,14 +135,19 @@ impl Credentials {
         self.shared.own.as_ref().map(|own| &own.name)
     }
 
-    /// From when the own certificate is valid.
-    pub fn valid_from(&self) -> Option<SystemTime> {
-        self.shared.own.as_ref().map(|own| own.valid_from)
+    /// The dates of the own certificate and of the CAs that signed it. Empty without a certificate.
+    pub fn chain(&self) -> &[Validity] {
+        self.shared.own.as_ref().map_or(&[], |own| &own.chain)
     }
 
-    /// When the own certificate expires.
+    /// From when all certificates of the own chain are valid.
+    pub fn valid_from(&self) -> Option<SystemTime> {
+        self.chain().iter().map(|validity| validity.from).max()
+    }
+
+    /// When the first certificate of the own chain expires.
     pub fn expires(&self) -> Option<SystemTime> {
-        self.shared.own.as_ref().map(|own| own.expires)
+        self.chain().iter().map(|validity| validity.until).min()
     }
 
     /// The file with the CAs, for messages.
@@ -154,8 +161,9 @@ impl Credentials {
         expected: Option<&Expected>,
         certificate: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
     ) -> Result<(), rustls::Error> {
-        let (shared, now) = (&self.shared, UnixTime::now());
+        let shared = &self.shared;
         match expected {
             None => shared.accepted.check(certificate, intermediates, now),
             Some(expected) => {
@@ -189,11 +197,9 @@ pub fn is_key_of(file: &Path, certificates: &Path) -> bool {
     if !fs::metadata(file).is_ok_and(|found| found.is_file() && found.len() <= KEY_BYTES_MAX) {
         return false;
     }
-    let found = fs::read(file)
-        .ok()
-        .and_then(|text| PrivateKeyDer::from_pem_slice(&text).ok());
+    let found = Pem::read(file).and_then(|pem| pem.key()).ok();
     let found = found.and_then(|key| provider().key_provider.load_private_key(key).ok());
-    let certificates = read(certificates).and_then(|text| read_certificates(certificates, &text));
+    let certificates = Pem::read(certificates).and_then(|pem| pem.certificates());
     let (Some(key), Ok(certificates)) = (found, certificates) else {
         return false;
     };
@@ -238,37 +244,17 @@ fn server_config(
     config
 }
 
-fn read(file: &Path) -> Result<Vec<u8>, LoadError> {
-    fs::read(file).map_err(|source| LoadError::Unreadable {
-        file: file.into(),
-        source,
-    })
-}
-
-fn unfit(file: &Path, reason: impl Into<String>) -> LoadError {
+pub(super) fn unfit(file: &Path, reason: impl Into<String>) -> LoadError {
     LoadError::Unfit {
         file: file.into(),
         reason: reason.into(),
     }
 }
 
-/// The certificates in a file, at least one.
-fn read_certificates(file: &Path, text: &[u8]) -> Result<Vec<CertificateDer<'static>>, LoadError> {
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text).collect();
-    match found {
-        Ok(found) if found.is_empty() && PrivateKeyDer::from_pem_slice(text).is_ok() => {
-            Err(unfit(file, "holds a key, and a certificate is needed here"))
-        }
-        Ok(found) if found.is_empty() => Err(unfit(file, "holds no certificate in PEM (-----BEGIN CERTIFICATE-----)")),
-        Ok(found) => Ok(found),
-        Err(error) => Err(unfit(file, format!("is damaged: {error}"))),
-    }
-}
-
 fn read_authorities(file: &Path) -> Result<Vec<CertificateDer<'static>>, LoadError> {
-    let text = read(file)?;
-    let authorities = read_certificates(file, &text)?;
-    if PrivateKeyDer::from_pem_slice(&text).is_ok() {
+    let pem = Pem::read(file)?;
+    let authorities = pem.certificates()?;
+    if pem.key().is_ok() {
         let reason = "also holds a key: whoever reads the key of a CA can become any node and any user, so keep it \
                       elsewhere, and give this process the certificate alone";
         return Err(unfit(file, reason));
@@ -292,7 +278,7 @@ fn trusted(authorities: &[CertificateDer<'_>], file: &Path, provider: &CryptoPro
     let mut roots = RootCertStore::empty();
     for authority in authorities {
         let added = roots.add(authority.clone());
-        added.map_err(|error| unfit(file, format!("holds a certificate that cannot be read: {error}")))?;
+        added.map_err(|_| unfit(file, "holds a certificate that is not valid X.509"))?;
     }
     Ok(Trust {
         roots,
@@ -307,23 +293,11 @@ fn read_key(
     authorities: &[CertificateDer<'static>],
     provider: &CryptoProvider,
 ) -> Result<CertifiedKey, LoadError> {
-    let chain = read_certificates(certificate, &read(certificate)?)?;
-    let text = read(key)?;
-    let found = PrivateKeyDer::from_pem_slice(&text).map_err(|error| {
-        let is_encrypted = text.windows(9).any(|word| word == b"ENCRYPTED");
-        match error {
-            _ if is_encrypted => unfit(
-                key,
-                "is protected by a passphrase; a process that starts alone needs a plain key",
-            ),
-            rustls::pki_types::pem::Error::NoItemsFound => {
-                unfit(key, "holds no key in PEM (-----BEGIN PRIVATE KEY-----)")
-            }
-            error => unfit(key, format!("is damaged: {error}")),
-        }
-    })?;
-    let found = provider.key_provider.load_private_key(found);
-    let found = found.map_err(|error| unfit(key, format!("holds a key that cannot be used: {error}")))?;
+    let chain = Pem::read(certificate)?.certificates()?;
+    let found = provider.key_provider.load_private_key(Pem::read(key)?.key()?);
+    let unsupported = "holds a key that is damaged or not supported: use ECDSA P-256 or P-384, Ed25519, or RSA with \
+                       2048 to 4096 bits";
+    let found = found.map_err(|_| unfit(key, unsupported))?;
     let fits = |chain| CertifiedKey::new(chain, found.clone()).keys_match();
     match fits(chain.clone()) {
         Ok(()) | Err(rustls::Error::InconsistentKeys(InconsistentKeys::Unknown)) => Ok(CertifiedKey::new(chain, found)),
@@ -336,55 +310,38 @@ fn read_key(
             key,
             format!("is not the key to the certificate in {}", certificate.display()),
         )),
-        Err(error) => Err(unfit(certificate, format!("cannot be read: {error}"))),
+        Err(_) => {
+            let error = EndEntityCert::try_from(&chain[0]).err();
+            Err(unfit(certificate, defect(&error.unwrap_or(webpki::Error::BadDer))))
+        }
     }
 }
 
 /// The name and dates of the own certificate, which the trusted CAs must accept: the other side will have the same ones.
-fn read_own(file: &Path, key: &CertifiedKey, trust: &Trust, ca: &Path) -> Result<Own, LoadError> {
-    let (own, intermediates) = key
-        .cert
-        .split_first()
-        .ok_or_else(|| unfit(file, "holds no certificate"))?;
-    let certificate = EndEntityCert::try_from(own).map_err(|error| unfit(file, format!("cannot be read: {error}")))?;
+fn read_own(
+    file: &Path,
+    chain: &[CertificateDer<'_>],
+    trust: &Trust,
+    authorities: &[CertificateDer<'_>],
+    ca: &Path,
+) -> Result<Own, LoadError> {
+    let (own, intermediates) = chain.split_first().ok_or_else(|| unfit(file, "holds no certificate"))?;
+    let certificate = EndEntityCert::try_from(own).map_err(|error| unfit(file, defect(&error)))?;
     let name = name_in(&certificate).map_err(|cause| unfit(file, cause.to_string()))?;
-    let usages: &[KeyUsage] = match name.who {
-        Who::Node(_) => &[KeyUsage::client_auth(), KeyUsage::server_auth()],
-        Who::User(_) => &[KeyUsage::client_auth()],
-    };
-    for usage in usages {
-        let checked = trust.check(&certificate, intermediates, UnixTime::now(), *usage, false);
+    let check = |usage| {
+        let checked = trust.check(&certificate, intermediates, UnixTime::now(), usage, false);
         checked.map_err(|error| match error {
             webpki::Error::UnknownIssuer | webpki::Error::InvalidSignatureForPublicKey => {
                 unfit(file, format!("was signed by no CA in {}", ca.display()))
             }
-            webpki::Error::CaUsedAsEndEntity => unfit(file, "is the certificate of a CA, not of a node or a user"),
-            other => unfit(file, format!("is not valid: {other}")),
-        })?;
+            other => unfit(file, defect(&other)),
+        })
+    };
+    if matches!(name.who, Who::Node(_)) {
+        check(KeyUsage::server_auth())?;
     }
-    let (valid_from, expires) =
-        validity(&certificate, trust).ok_or_else(|| unfit(file, "has dates that cannot be read"))?;
-    Ok(Own {
-        name,
-        valid_from,
-        expires,
-    })
-}
-
-/// The dates of a certificate. `webpki` shows them only in the errors of a check at the beginning and the end of time.
-fn validity(certificate: &EndEntityCert<'_>, trust: &Trust) -> Option<(SystemTime, SystemTime)> {
-    let error_at = |seconds| {
-        let at = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
-        trust.check(certificate, &[], at, KeyUsage::client_auth(), true).err()
-    };
-    let Some(webpki::Error::CertExpired { not_after, .. }) = error_at(u64::MAX) else {
-        return None;
-    };
-    let valid_from = match error_at(0) {
-        Some(webpki::Error::CertNotValidYet { not_before, .. }) => time(not_before),
-        _ => UNIX_EPOCH,
-    };
-    Some((valid_from, time(not_after)))
+    let chain = Validity::of_chain(&check(KeyUsage::client_auth())?, authorities);
+    Ok(Own { name, chain })
 }
 
 /// Shows the own certificate on every connection, whatever the other side asks for.
@@ -412,7 +369,7 @@ impl Debug for Credentials {
         let own = self.shared.own.as_ref();
         f.debug_struct("Credentials")
             .field("name", &own.map(|own| own.name.to_string()))
-            .field("expires", &own.map(|own| date(own.expires)))
+            .field("expires", &self.expires().map(date))
             .field("ca", &self.shared.ca_file)
             .finish()
     }

@@ -3,7 +3,7 @@
 
 use super::verify::Unfit;
 use rustls::pki_types::UnixTime;
-use rustls::{AlertDescription, CertificateError, Error, OtherError};
+use rustls::{AlertDescription, CertificateError, Error, OtherError, PeerIncompatible};
 use std::fmt::{self, Display, Formatter};
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -32,7 +32,7 @@ impl Failure {
             Error::InvalidCertificate(error) => Failure::Refused(format!("its certificate {}", flaw(error, ca))),
             Error::AlertReceived(alert) => Failure::RefusedByPeer(meaning(*alert)),
             Error::InvalidMessage(_) if is_handshaking => Failure::Protocol("the other side speaks no TLS".into()),
-            Error::PeerIncompatible(_) => Failure::Protocol(format!("the other side speaks no TLS 1.3: {error}")),
+            Error::PeerIncompatible(why) => Failure::Protocol(format!("the other side {}", incompatibility(why))),
             other => Failure::Protocol(other.to_string()),
         }
     }
@@ -44,7 +44,7 @@ fn flaw(error: &CertificateError, ca: &Path) -> String {
         CertificateError::UnknownIssuer => format!("was signed by no CA in {}", ca.display()),
         CertificateError::ExpiredContext { not_after, .. } => {
             format!(
-                "expired at {}, or the clock of this machine is wrong",
+                "or that of an intermediate CA expired at {}, or the clock of this machine is wrong",
                 date(time(*not_after))
             )
         }
@@ -55,7 +55,66 @@ fn flaw(error: &CertificateError, ca: &Path) -> String {
             )
         }
         CertificateError::Other(OtherError(cause)) if cause.is::<Unfit>() => cause.to_string(),
-        other => format!("is not valid: {other}"),
+        CertificateError::BadSignature => "does not belong to the key with which it signed the handshake".into(),
+        _ => "has a key that is damaged or not supported: see docs/security.md".into(),
+    }
+}
+
+/// Why `webpki` refuses a certificate. The text follows "its certificate", or the name of its file.
+pub(super) fn defect(error: &webpki::Error) -> String {
+    use webpki::Error as E;
+    let words = match error {
+        E::CertExpired { not_after, .. } => {
+            return format!(
+                "has a certificate in its chain that expired at {}",
+                date(time(*not_after))
+            );
+        }
+        E::CertNotValidYet { not_before, .. } => {
+            return format!(
+                "has a certificate in its chain that is valid from {}",
+                date(time(*not_before))
+            );
+        }
+        E::RequiredEkuNotFoundContext(_) | E::EmptyEkuExtension => {
+            "lacks an extended key usage: a node needs serverAuth and clientAuth, a user needs clientAuth, and \
+             intermediate CAs must allow them"
+        }
+        E::UnsupportedSignatureAlgorithmContext(_) | E::UnsupportedSignatureAlgorithmForPublicKeyContext(_) => {
+            "is signed with an unsupported algorithm: use ECDSA P-256 or P-384 with SHA-256 or SHA-384, Ed25519, or RSA \
+             with SHA-256, SHA-384 or SHA-512"
+        }
+        E::CaUsedAsEndEntity => "is the certificate of a CA (basicConstraints has CA:TRUE), not of a node or a user",
+        E::EndEntityUsedAsCa => "was signed by a certificate that is not a CA (basicConstraints lacks CA:TRUE)",
+        E::UnsupportedCertVersion => {
+            "is not X.509 version 3: it needs extensions, at least a subjectAltName with the URI synod://…"
+        }
+        E::UnsupportedCriticalExtension => "has a critical extension that is not supported",
+        E::NameConstraintViolation => "has a name that the name constraints of its CA do not permit",
+        E::UnsupportedNameType | E::MalformedNameConstraint | E::InvalidNetworkMaskConstraint => {
+            "was signed by a CA whose name constraints are malformed or not supported"
+        }
+        E::PathLenConstraintViolated => "has more intermediate CAs than the path length of a CA permits",
+        E::MaximumPathDepthExceeded
+        | E::MaximumPathBuildCallsExceeded
+        | E::MaximumSignatureChecksExceeded
+        | E::MaximumNameConstraintComparisonsExceeded => "has a chain that is too long to check",
+        E::InvalidCertValidity | E::BadDerTime => "has dates that are malformed, or ends before it begins",
+        _ => "is damaged: it is not valid X.509",
+    };
+    words.into()
+}
+
+/// The text follows "the other side".
+fn incompatibility(why: &PeerIncompatible) -> &'static str {
+    match why {
+        PeerIncompatible::NoCipherSuitesInCommon => "offers no cipher suite that this side supports",
+        PeerIncompatible::NoKxGroupsInCommon => "offers no key exchange that this side supports: X25519 or P-256",
+        PeerIncompatible::NoSignatureSchemesInCommon
+        | PeerIncompatible::NoCertificateRequestSignatureSchemesInCommon => {
+            "supports no signature algorithm that fits the key of this side"
+        }
+        _ => "speaks no TLS 1.3",
     }
 }
 

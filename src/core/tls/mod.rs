@@ -1,8 +1,8 @@
 //! TLS for the connections of nodes and clients: who the other side is, and bytes that nobody else can read or change.
 //!
 //! * `name`: a certificate speaks for one node or one user of one cluster.
-//! * `credentials`: the certificates and the key of this process, loaded together.
-//! * `verify`: whether the certificate of the other side is accepted.
+//! * `credentials`: the certificates and the key of this process, loaded together. `pem`: their files.
+//! * `verify`: whether the certificate of the other side is accepted. `validity`: the dates of a chain.
 //! * `session`: TLS over any non-blocking socket.
 //! * `failure`: why a handshake failed, in words for the side that refuses and for the side that is refused.
 //!
@@ -14,15 +14,18 @@
 mod credentials;
 mod failure;
 mod name;
+mod pem;
 mod session;
 #[cfg(test)]
 pub(crate) mod testing;
 #[cfg(test)]
 mod tests;
+mod validity;
 mod verify;
 
 pub use credentials::{Credentials, Files, LoadError, is_key_of};
 pub use failure::{Failure, date};
 pub use name::{Name, NameError, Who};
 pub use session::{SESSION_BYTES, Session};
+pub use validity::{ChainPosition, Validity};
 pub use verify::Expected;

@@ -9,12 +9,14 @@
 
 use super::credentials::Credentials;
 use super::failure::Failure;
-use super::name::Name;
+use super::name::{Name, Who};
+use super::validity::{ChainPosition, Validity};
 use super::verify::{Expected, name_in};
-use rustls::pki_types::ServerName;
+use rustls::pki_types::{ServerName, UnixTime};
 use rustls::{AlertDescription, ClientConnection, Connection, Error, ServerConnection};
 use std::fmt::{self, Debug, Formatter};
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use webpki::EndEntityCert;
 
 /// Approximate memory of a session that waits for bytes.
@@ -105,16 +107,29 @@ impl Session {
         self.peer.as_ref()
     }
 
-    /// Whether credentials that were loaded later accept the other side, too.
+    /// The first moment after `after` at which a certificate that a user has shown is expired. `None`: there is none, or
+    /// the other side is not a user.
+    pub fn next_expiry(&self, after: SystemTime) -> Option<SystemTime> {
+        if !matches!(self.peer()?.who, Who::User(_)) {
+            return None;
+        }
+        let shown = self.tls.peer_certificates()?.iter();
+        let dates = shown.filter_map(|certificate| Validity::of(certificate, ChainPosition::Leaf));
+        let expiries = dates.map(|dates| dates.until + Duration::from_secs(1));
+        expiries.filter(|at| *at > after).min()
+    }
+
+    /// Whether these credentials, which may be newer than the handshake, accept the other side at `date`.
     ///
     /// # Errors
     /// Why not.
-    pub fn check_again(&self, credentials: &Credentials) -> Result<(), Failure> {
+    pub fn check_again(&self, credentials: &Credentials, date: SystemTime) -> Result<(), Failure> {
         let shown = self.tls.peer_certificates().and_then(<[_]>::split_first);
         let Some((certificate, intermediates)) = shown else {
             return Ok(());
         };
-        let checked = credentials.check(self.expected.as_ref(), certificate, intermediates);
+        let now = UnixTime::since_unix_epoch(date.duration_since(UNIX_EPOCH).unwrap_or_default());
+        let checked = credentials.check(self.expected.as_ref(), certificate, intermediates, now);
         checked.map_err(|error| Failure::new(&error, credentials.ca_file(), false))
     }
 

@@ -8,7 +8,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 
-/// A CA with a directory for its files. All CAs have the same common name.
+/// A CA with a directory for its files. All root CAs have the same common name.
 pub(crate) struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
     pub(crate) directory: TempDir,
@@ -16,10 +16,32 @@ pub(crate) struct Authority {
 
 impl Authority {
     pub(crate) fn new() -> Authority {
-        let mut params = CertificateParams::default();
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params.distinguished_name.push(DnType::CommonName, "test CA");
-        let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
+        Authority::until(4000)
+    }
+
+    /// A root CA that expires when this year begins.
+    pub(crate) fn until(year: i32) -> Authority {
+        let issuer = CertifiedIssuer::self_signed(ca_params("test CA", year), KeyPair::generate().unwrap());
+        Authority::of(issuer.unwrap())
+    }
+
+    /// Like [`Authority::issue`], through an intermediate CA that expires when this year begins.
+    pub(crate) fn issue_chain(&self, name: &str, uri: &str, year: i32) -> Files {
+        let key = KeyPair::generate().unwrap();
+        let issuer = CertifiedIssuer::signed_by(ca_params("intermediate CA", year), key, &self.issuer);
+        let intermediate = Authority::of(issuer.unwrap());
+        let (leaf, key) = intermediate.issue(name, &[uri], |_| {}).own.unwrap();
+        let files = [format!("{name}.crt"), format!("{name}.key")].map(|file| self.path(&file));
+        fs::write(
+            &files[0],
+            fs::read_to_string(leaf).unwrap() + &intermediate.issuer.pem(),
+        )
+        .unwrap();
+        fs::copy(key, &files[1]).unwrap();
+        self.files(&files[0], &files[1])
+    }
+
+    fn of(issuer: CertifiedIssuer<'static, KeyPair>) -> Authority {
         let directory = TempDir::new().unwrap();
         fs::write(directory.path().join("ca.crt"), issuer.pem()).unwrap();
         fs::write(directory.path().join("ca.key"), issuer.key().serialize_pem()).unwrap();
@@ -58,4 +80,12 @@ impl Authority {
         let file = uri.replace(['/', ':'], "_");
         Credentials::load(&self.issue(&file, &[uri], |_| {})).unwrap()
     }
+}
+
+fn ca_params(name: &str, year: i32) -> CertificateParams {
+    let mut params = CertificateParams::default();
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.distinguished_name.push(DnType::CommonName, name);
+    params.not_after = rcgen::date_time_ymd(year, 1, 1);
+    params
 }

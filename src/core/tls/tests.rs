@@ -3,6 +3,7 @@
 use super::testing::Authority;
 use super::*;
 use crate::ids::NodeId;
+use base64::prelude::{BASE64_STANDARD, Engine};
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, SanType, date_time_ymd};
 use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
@@ -405,7 +406,7 @@ fn credentials_that_do_not_fit_name_the_file_and_the_cause() {
             &path("client.crt"),
             &path("client.key"),
             "client.crt",
-            "is not valid",
+            "a node needs serverAuth and clientAuth",
         ),
         (&ca, &strange.0, &strange.1, "two.crt", "signed by no CA in"),
     ] {
@@ -416,6 +417,87 @@ fn credentials_that_do_not_fit_name_the_file_and_the_cause() {
         assert!(
             error.contains(file) && error.contains(cause),
             "{error}, not {file} and {cause}"
+        );
+    }
+}
+
+#[test]
+fn a_chain_expires_with_its_first_certificate() {
+    for (root, intermediate) in [(2200, 2100), (2100, 2200)] {
+        let authority = Authority::until(root);
+        let credentials = Credentials::load(&authority.issue_chain("two", NODE_2, intermediate)).unwrap();
+        assert_eq!(date(credentials.expires().unwrap()), "2100-01-01T00:00:00Z");
+    }
+}
+
+#[test]
+fn byte_order_marks_hide_no_certificate_and_other_encodings_are_named() {
+    let authority = Authority::new();
+    let files = authority.issue_chain("two", NODE_2, 2100);
+    for file in ["ca.crt", "two.crt", "two.key"].map(|name| authority.path(name)) {
+        let text = fs::read_to_string(&file).unwrap();
+        fs::write(&file, text.replace("-----BEGIN", "\u{feff}-----BEGIN")).unwrap();
+    }
+    assert_eq!(Credentials::load(&files).unwrap().chain().len(), 3);
+    let text = fs::read_to_string(&files.ca).unwrap();
+    let der = CertificateDer::from_pem_slice(text.replace('\u{feff}', "").as_bytes()).unwrap();
+    for (bytes, cause) in [
+        (text.encode_utf16().flat_map(u16::to_le_bytes).collect(), "is UTF-16"),
+        (der.to_vec(), "convert it to PEM"),
+        (text.as_bytes()[..100].to_vec(), "is incomplete"),
+    ] {
+        fs::write(&files.ca, bytes).unwrap();
+        let error = Credentials::load(&files).unwrap_err().to_string();
+        assert!(error.contains(cause), "{error}");
+    }
+}
+
+#[test]
+fn a_defect_of_a_certificate_is_explained_in_a_sentence() {
+    const ECDSA_WITH_SHA384: [u8; 8] = [0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 3, 3];
+    const ECDSA_WITH_SHA512: [u8; 8] = [0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 3, 4];
+    let authority = Authority::new();
+    let refusal =
+        |files: Files| Credentials::load(&files).map_or_else(|error| error.to_string(), |_| "accepted".into());
+    let issued = |change: fn(&mut CertificateParams)| refusal(authority.issue("two", &[NODE_2], change));
+    // Certificates that `rcgen` cannot make. They are refused before their signatures are compared.
+    let patched = |old: &[u8], new: &[u8]| {
+        let files = authority.issue("two", &[NODE_2], |_| {});
+        let path = authority.path("two.crt");
+        let mut der = CertificateDer::from_pem_file(&path).unwrap().to_vec();
+        while let Some(at) = der.windows(old.len()).position(|part| part == old) {
+            der[at..at + old.len()].copy_from_slice(new);
+        }
+        let body = BASE64_STANDARD.encode(der);
+        let text = format!("-----BEGIN CERTIFICATE-----\n{body}\n-----END CERTIFICATE-----\n");
+        fs::write(path, text).unwrap();
+        refusal(files)
+    };
+    for (error, cause) in [
+        (
+            issued(|params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]),
+            "lacks an extended key usage",
+        ),
+        (
+            issued(|params| params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained)),
+            "CA:TRUE",
+        ),
+        (
+            issued(|params| params.not_after = date_time_ymd(1971, 1, 1)),
+            "ends before it begins",
+        ),
+        (
+            patched(&ECDSA_WITH_SHA384, &ECDSA_WITH_SHA512),
+            "is signed with an unsupported algorithm",
+        ),
+        (
+            patched(&[0xa0, 3, 2, 1, 2], &[0xa0, 3, 2, 1, 0]),
+            "is not X.509 version 3",
+        ),
+    ] {
+        assert!(
+            error.contains("two.crt") && error.contains(cause),
+            "{error}, not {cause}"
         );
     }
 }

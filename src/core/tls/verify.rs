@@ -3,6 +3,7 @@
 //! Dates of nodes are not enforced between nodes: an expired certificate or a wrong clock must never stop a cluster.
 //! Users need a valid date, and so does a node that a user dials.
 
+use super::failure::defect;
 use super::name::{Name, Who};
 use crate::ids::NodeId;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -14,7 +15,7 @@ use rustls::{
 };
 use std::fmt::{self, Debug, Display, Formatter};
 use std::sync::Arc;
-use webpki::{EndEntityCert, KeyUsage};
+use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
 
 /// Most dates at which a chain is checked if dates are not enforced: one for each of its certificates.
 const DATES_TRIED_MAX: usize = 8;
@@ -74,15 +75,15 @@ pub(super) fn name_in(certificate: &EndEntityCert<'_>) -> Result<Name, Unfit> {
 }
 
 impl Trust {
-    /// Checks signatures and dates of a certificate.
-    pub(super) fn check(
-        &self,
-        certificate: &EndEntityCert<'_>,
-        intermediates: &[CertificateDer<'_>],
+    /// Checks signatures and dates of a certificate, and returns its chain.
+    pub(super) fn check<'p>(
+        &'p self,
+        certificate: &'p EndEntityCert<'p>,
+        intermediates: &'p [CertificateDer<'p>],
         now: UnixTime,
         usage: KeyUsage,
         enforces_dates: bool,
-    ) -> Result<(), webpki::Error> {
+    ) -> Result<VerifiedPath<'p>, webpki::Error> {
         let (algorithms, roots) = (self.algorithms.all, &self.roots.roots);
         let mut at = now;
         let mut tried = 1;
@@ -90,7 +91,7 @@ impl Trust {
             let checked = certificate.verify_for_usage(algorithms, roots, intermediates, at, usage, None, None);
             // The error names a date at which this certificate is valid, so that everything else can be checked.
             at = match checked {
-                Ok(_) => return Ok(()),
+                Ok(path) => return Ok(path),
                 Err(webpki::Error::CertExpired { not_after, .. }) if !enforces_dates && tried < DATES_TRIED_MAX => {
                     not_after
                 }
@@ -256,7 +257,7 @@ fn refusal(error: webpki::Error) -> Error {
         }
         // Another CA may have the same name.
         webpki::Error::UnknownIssuer | webpki::Error::InvalidSignatureForPublicKey => CertificateError::UnknownIssuer,
-        other => return Unfit(format!("is not valid: {other}")).into(),
+        other => return Unfit(defect(&other)).into(),
     };
     Error::InvalidCertificate(error)
 }

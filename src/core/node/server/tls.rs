@@ -25,7 +25,7 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// The TLS of one node.
 #[derive(Debug, Default)]
@@ -44,8 +44,10 @@ pub(super) struct Tls {
     waiting: BTreeSet<u64>,
     /// Time that this turn has spent.
     spent: Duration,
-    /// Connections whose certificates must be checked again, because the files have changed.
+    /// Connections whose certificates must be checked again, because the files have changed or a date has passed.
     unchecked: BTreeSet<u64>,
+    /// Connections of users with certificates, and when the next of those expires.
+    expiries: BTreeMap<u64, SystemTime>,
     /// Peers whose next dial does without TLS, because the last one failed and the mode allows it.
     plain_next: BTreeSet<NodeId>,
     /// Why TLS with a peer failed last. A link with TLS removes the entry.
@@ -219,6 +221,11 @@ impl Server {
         self.leave_handshakes(number);
         let Some(link) = self.links.get_mut(number) else { return };
         let name = link.connection.peer_name().cloned();
+        let expiry = link
+            .connection
+            .tls()
+            .and_then(|session| session.next_expiry(UNIX_EPOCH));
+        self.tls.expiries.extend(expiry.map(|at| (number, at)));
         if let Protocol::Frames(state) = &mut link.protocol {
             state.restart(now); // for its HELLO
             state.secured(name);
@@ -228,8 +235,9 @@ impl Server {
         self.arm(number);
     }
 
-    /// A handshake has ended, or its connection: the next one may begin.
+    /// A handshake has ended, or its connection: its entries are dropped, and the next handshake may begin.
     pub(super) fn leave_handshakes(&mut self, number: u64) {
+        self.tls.expiries.remove(&number);
         let Tls { under_way, waiting, .. } = &mut self.tls;
         under_way.remove(&number);
         waiting.remove(&number);
@@ -307,41 +315,61 @@ impl Server {
 
     /// Takes changed files, and closes connections whose certificates are no longer accepted.
     pub(super) fn keep_certificates(&mut self, now: Time) {
+        if self.tls.is_busy() || self.tls.due_at().is_some_and(|due| due <= now) {
+            self.keep_certificates_at(now, unix_time());
+        }
+    }
+
+    pub(super) fn keep_certificates_at(&mut self, now: Time, date: SystemTime) {
         let is_asked = std::mem::take(&mut self.tls.must_reload);
         let Some(certificates) = &mut self.tls.certificates else {
             return;
         };
-        if (is_asked || certificates.due_at() <= now) && certificates.refresh(now, unix_time(), is_asked) {
+        if certificates.refresh(now, date, is_asked) {
             self.tls.plain_next.clear();
             self.tls.unchecked = self.links.numbers().collect();
         }
+        let expired = self.tls.expiries.iter().filter(|(_, at)| **at <= date);
+        self.tls.unchecked.extend(expired.map(|(number, _)| *number));
         let until = self.origin.elapsed() + HANDSHAKE_TIME_PER_TURN;
-        while !self.tls.unchecked.is_empty()
-            && self.origin.elapsed() < until
-            && let Some(number) = self.tls.unchecked.pop_first()
-        {
-            self.check_again(number, now);
+        while let Some(number) = self.tls.unchecked.pop_first() {
+            self.check_again(number, now, date);
+            if self.origin.elapsed() >= until {
+                break;
+            }
         }
     }
 
-    /// Checks a connection against credentials that were taken after its handshake. Links with peers that do without TLS
-    /// are dialled again: perhaps the new files are what it needs.
-    fn check_again(&mut self, number: u64, now: Time) {
+    /// Checks the certificate of a connection against the present credentials and date. Links with peers that do without
+    /// TLS are dialled again: perhaps the new files are what it needs.
+    fn check_again(&mut self, number: u64, now: Time, date: SystemTime) {
+        let has_expired = self.tls.expiries.remove(&number).is_some_and(|at| at <= date);
         let link = self.links.get(number);
         let link = link.filter(|link| !matches!(link.protocol, Protocol::Closing { .. }));
         let (Some(link), Some(certificates)) = (link, &self.tls.certificates) else {
             return;
         };
-        let checked = match link.connection.tls() {
-            Some(session) => session.check_again(certificates.credentials()),
-            None => Ok(()),
+        let Some(session) = link.connection.tls() else {
+            if matches!(link.role(), Some(Role::To(_))) {
+                self.close(number, "the TLS files have changed", now);
+            }
+            return;
         };
-        let is_plain_link = matches!(link.role(), Some(Role::To(_))) && link.connection.tls().is_none();
-        if let Err(why) = checked {
-            let detail = format!("the TLS files have changed: {why}");
-            self.refuse_link(number, ErrorCode::NotAllowed, &detail, None, now);
-        } else if is_plain_link {
-            self.close(number, "the TLS files have changed", now);
+        match session.check_again(certificates.credentials(), date) {
+            Ok(()) => self
+                .tls
+                .expiries
+                .extend(session.next_expiry(date).map(|at| (number, at))),
+            // No refusal is sent: the client may have a renewed certificate, and should connect again at once.
+            Err(why) if has_expired => {
+                let line = format!("{}: disconnected: {why}", link.connection.remote());
+                self.log_limited("tls_expired", now, &line);
+                self.close(number, "its certificate has expired", now);
+            }
+            Err(why) => {
+                let detail = format!("the TLS files have changed: {why}");
+                self.refuse_link(number, ErrorCode::NotAllowed, &detail, None, now);
+            }
         }
     }
 

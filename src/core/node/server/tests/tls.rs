@@ -186,6 +186,36 @@ fn clients_need_tls_and_the_certificate_of_a_user() {
     assert_eq!(client.error(), Some(ErrorCode::NotAllowed));
 }
 
+#[test]
+fn a_connection_ends_when_a_certificate_of_its_user_expires() {
+    let played = Played::start(TlsMode::Require);
+    let alice = "synod://test/user/alice";
+    let short = played.authority.issue("short", &[alice], |params| {
+        params.not_after = rcgen::date_time_ymd(2100, 1, 1)
+    });
+    let chain = played.authority.issue_chain("chain", alice, 2200);
+    let credentials = [short, chain].map(|files| Credentials::load(&files).unwrap());
+    let clients = credentials.each_ref().map(|credentials| {
+        let mut client = played.connect(credentials);
+        client.send(0, &client_hello("test"));
+        assert!(matches!(client.receive(), Some((_, Frame::Hello(_)))));
+        client
+    });
+    let clients_at = |date| {
+        played.node.ask(move |node| {
+            let server = node.server_mut();
+            server.keep_certificates_at(server.clock, date);
+            server.connections.clients()
+        })
+    };
+    for (credentials, before) in credentials.iter().zip([2, 1]) {
+        let last_second = credentials.expires().unwrap();
+        assert_eq!(clients_at(last_second), before);
+        assert_eq!(clients_at(last_second + Duration::from_secs(1)), before - 1);
+    }
+    drop(clients);
+}
+
 /// Sends text to a port, and returns everything that the node answers.
 fn talk(port: SocketAddr, text: &str) -> String {
     let mut stream = TcpStream::connect(port).unwrap();
