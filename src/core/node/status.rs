@@ -33,10 +33,14 @@ pub struct StorageStatus {
 pub struct SecurityStatus {
     /// `off`, `allow` or `require`.
     pub mode: &'static str,
-    /// When the certificate of this node expires.
+    /// When the first certificate of this node's chain expires.
     pub expires: Option<SystemTime>,
     /// What an operator must know about the certificate.
     pub problem: Option<String>,
+    /// The TLS files on disk were refused, and older ones are in use.
+    pub are_tls_files_refused: bool,
+    /// The same for the users file.
+    pub is_users_file_refused: bool,
     /// Connections with peers that do without TLS.
     pub plain_links: usize,
     /// Clients without TLS.

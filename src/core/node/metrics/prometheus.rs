@@ -302,8 +302,18 @@ fn security(page: &mut Page, now: &Observation<'_>) {
     let expires = security.expires.and_then(|at| at.duration_since(UNIX_EPOCH).ok());
     page.gauge(
         "synod_certificate_expiry_timestamp_seconds",
-        "Unix time at which the node's certificate expires; 0: it has none.",
+        "Unix time at which the node's certificate or one of its CAs expires; 0: it has none.",
         expires.map_or(0, |at| at.as_secs()),
+    );
+    page.gauge(
+        "synod_tls_files_refused",
+        "1 while the TLS files on disk cannot be used, so that older ones are in use.",
+        u8::from(security.are_tls_files_refused),
+    );
+    page.gauge(
+        "synod_users_file_refused",
+        "1 while the users file on disk cannot be used, so that an older one is in force.",
+        u8::from(security.is_users_file_refused),
     );
     page.gauge(
         "synod_tls_connections",

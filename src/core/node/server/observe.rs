@@ -65,6 +65,8 @@ impl Server {
             },
             expires: certificates.and_then(|certificates| certificates.credentials().expires()),
             problem: certificates.and_then(|certificates| certificates.problem(unix_time())),
+            are_tls_files_refused: certificates.is_some_and(|certificates| certificates.are_refused()),
+            is_users_file_refused: self.users.as_ref().is_some_and(|file| file.problem().is_some()),
             plain_links: count(|role| matches!(role, Role::From(_) | Role::To(_))),
             plain_clients: count(|role| role == Role::Client),
             plain_seen: self.tls.plain_seen,

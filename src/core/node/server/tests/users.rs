@@ -290,3 +290,18 @@ fn a_changed_users_file_ends_what_it_no_longer_permits() {
         "other watches go on: {change:?}"
     );
 }
+
+#[test]
+fn a_metric_shows_a_refused_users_file() {
+    let guarded = Guarded::start();
+    for (rights, value) in [("raed", 1), ("read", 0)] {
+        guarded.change([rights, "", "admin"]);
+        let mut stream = TcpStream::connect(guarded.node.http).unwrap();
+        stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
+        let metrics = Client::new(stream).text();
+        assert!(
+            metrics.contains(&format!("\nsynod_users_file_refused {value}\n")),
+            "{metrics}"
+        );
+    }
+}
