@@ -9,7 +9,11 @@ import { setTimeout as sleep } from 'node:timers/promises'
 // After the end of a connection, a command that was on the way may still run for this time.
 const FATE_OPEN_MS = 3000
 const PATIENCE_MS = 30000
+// A client that waits for ever must not hold up the test.
+const SCRIPT_MS_MAX = 180000
 const NOT_DONE = /^(LOADING|TRYAGAIN|NOTDONE|MISCONF) /
+
+setTimeout(() => assert.fail('the script hangs'), SCRIPT_MS_MAX).unref()
 
 const lines = createInterface({ input: process.stdin })[Symbol.asyncIterator]()
 

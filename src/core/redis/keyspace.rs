@@ -24,6 +24,8 @@ use std::collections::{BTreeMap, VecDeque};
 const KEYS_BYTES_MAX: usize = 64 << 20;
 /// Most cursors that a node remembers.
 const CURSORS_MAX: usize = 4096;
+/// Cursors have 53 bits, because some clients, such as node-redis 4, keep them in a double.
+const CURSOR_MASK: u64 = (1 << 53) - 1;
 
 /// A command under way.
 #[derive(Debug)]
@@ -181,7 +183,10 @@ impl Scan {
             limit: count.min(PAGE_KEYS_MAX as u32),
             found: is_other_type.then(Found::default),
         };
-        match cursors.keys.get(&cursor) {
+        // Version 0.2.0 gives cursors with more bits of the same hash.
+        let cursor = cursor & CURSOR_MASK;
+        // A key outside the range is from another scan, perhaps of another user, and must have no effect.
+        match cursors.keys.get(&cursor).filter(|last| scan.range.contains(last)) {
             _ if cursor == 0 => {}
             Some(last) => scan.go_on_after(last),
             None => scan.sought = Some(cursor),
@@ -284,7 +289,7 @@ impl Cursors {
 }
 
 /// The range of all keys that may match a pattern.
-fn keys_like(pattern: &[u8]) -> Range {
+pub(super) fn keys_like(pattern: &[u8]) -> Range {
     let mut prefix = glob::prefix(pattern);
     prefix.truncate(KEY_BYTES_MAX);
     Range {
@@ -307,10 +312,10 @@ fn bulks(keys: Vec<Bytes>) -> Reply {
     Reply::Array(keys.into_iter().map(Reply::Bulk).collect())
 }
 
-/// The cursor after this key, the same on every node (FNV-1a). Some clients read it as a signed number.
+/// The cursor after this key, the same on every node (FNV-1a).
 fn cursor_of(key: &[u8]) -> u64 {
     let hash = key.iter().fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
         (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
     });
-    (hash >> 1).max(1)
+    ((hash >> 1) & CURSOR_MASK).max(1)
 }

@@ -251,6 +251,9 @@ impl Server {
             link.identity = identity;
             self.budget.count(link);
         }
+        if let Some(denial) = self.redis.shared.denial.take() {
+            self.log_denial(number, &denial, now);
+        }
         self.push_replies(number, out);
         asides
             .into_iter()
@@ -284,6 +287,7 @@ impl Server {
         };
         // The session has judged the command, and this judges what became of it.
         if let Err(denied) = self.judge_request(number, &request.op) {
+            self.log_denial(number, &format!("Redis: {denied}"), now);
             let outcome = Outcome::NotDone {
                 code: Code::Forbidden,
                 retry_after_ms: 0,

@@ -1,9 +1,12 @@
 //! All commands: their words, keys and rights, from which requests are parsed and COMMAND answers.
 
-use super::{Command, ConnectionCommand, KeyCommand, Parsed, Words, bits, connection, expiry, keys, keyspace, scripts};
+use super::{
+    Command, ConnectionCommand, KeyCommand, KeyspaceCommand, Parsed, Words, bits, connection, expiry, keys, keyspace,
+    scripts,
+};
 use crate::access::Right;
-use crate::kv::Range;
 use crate::redis::error::Error;
+use crate::redis::keyspace::keys_like;
 use crate::redis::resp::Reply;
 use bytes::Bytes;
 use std::sync::LazyLock;
@@ -35,9 +38,9 @@ pub enum Needs {
     User,
     /// To read the keys that the command names.
     Read,
-    /// To change them.
+    /// To change them, except for those that it only copies from.
     Write,
-    /// To read all keys.
+    /// To read all keys, or those that begin like its pattern.
     AllKeys,
     /// To change all keys.
     WriteAllKeys,
@@ -216,7 +219,7 @@ pub static TABLE: &[Spec] = &[
     spec(
         "command",
         -1,
-        Needs::Nothing,
+        Needs::User,
         (0, 0, 0),
         "server",
         "Describes all commands",
@@ -225,7 +228,7 @@ pub static TABLE: &[Spec] = &[
     spec(
         "command count",
         2,
-        Needs::Nothing,
+        Needs::User,
         (0, 0, 0),
         "server",
         "Counts the commands",
@@ -234,7 +237,7 @@ pub static TABLE: &[Spec] = &[
     spec(
         "command docs",
         -2,
-        Needs::Nothing,
+        Needs::User,
         (0, 0, 0),
         "server",
         "Explains commands",
@@ -243,7 +246,7 @@ pub static TABLE: &[Spec] = &[
     spec(
         "command info",
         -2,
-        Needs::Nothing,
+        Needs::User,
         (0, 0, 0),
         "server",
         "Describes commands",
@@ -252,7 +255,7 @@ pub static TABLE: &[Spec] = &[
     spec(
         "command list",
         2,
-        Needs::Nothing,
+        Needs::User,
         (0, 0, 0),
         "server",
         "Lists the names of all commands",
@@ -261,7 +264,7 @@ pub static TABLE: &[Spec] = &[
     spec(
         "config get",
         -3,
-        Needs::Nothing,
+        Needs::User,
         (0, 0, 0),
         "server",
         "Returns the settings that clients ask for",
@@ -705,7 +708,7 @@ pub static TABLE: &[Spec] = &[
     spec(
         "role",
         1,
-        Needs::Nothing,
+        Needs::User,
         (0, 0, 0),
         "server",
         "Answers that the node is a master",
@@ -723,7 +726,7 @@ pub static TABLE: &[Spec] = &[
     spec(
         "script exists",
         -3,
-        Needs::Nothing,
+        Needs::User,
         (0, 0, 0),
         "scripting",
         "Returns whether scripts are loaded",
@@ -741,7 +744,7 @@ pub static TABLE: &[Spec] = &[
     spec(
         "script load",
         3,
-        Needs::Nothing,
+        Needs::User,
         (0, 0, 0),
         "scripting",
         "Loads a script of a lock library",
@@ -823,7 +826,7 @@ pub static TABLE: &[Spec] = &[
     spec(
         "time",
         1,
-        Needs::Nothing,
+        Needs::User,
         (0, 0, 0),
         "server",
         "Returns the clock of the node",
@@ -886,7 +889,7 @@ pub static TABLE: &[Spec] = &[
     spec(
         "wait",
         3,
-        Needs::Nothing,
+        Needs::User,
         (0, 0, 0),
         "generic",
         "Returns how many other nodes have every write",
@@ -1027,16 +1030,36 @@ impl Spec {
     /// # Errors
     /// The first refusal of `judge`.
     pub fn judge<E>(&self, command: &Command, mut judge: impl FnMut(Right<'_>) -> Result<(), E>) -> Result<(), E> {
+        if self.needs != Needs::Nothing {
+            judge(Right::User)?;
+        }
         match self.needs {
-            Needs::Nothing => Ok(()),
-            Needs::User => judge(Right::User),
+            Needs::Nothing | Needs::User => Ok(()),
             Needs::Read => command.keys().into_iter().try_for_each(|key| judge(Right::Read(key))),
-            Needs::Write => command.keys().into_iter().try_for_each(|key| judge(Right::Write(key))),
-            Needs::AllKeys => judge(Right::ReadRange(&Range::default())),
+            Needs::Write => match command {
+                Command::Keys(KeyCommand::Copy { from, to, .. }) => {
+                    judge(Right::Read(from))?;
+                    judge(Right::Write(to))
+                }
+                Command::Keys(KeyCommand::BitOp { from, to, .. }) => {
+                    from.iter().try_for_each(|key| judge(Right::Read(key)))?;
+                    judge(Right::Write(to))
+                }
+                _ => command.keys().into_iter().try_for_each(|key| judge(Right::Write(key))),
+            },
+            Needs::AllKeys => match command {
+                Command::Keyspace(
+                    KeyspaceCommand::Keys { pattern }
+                    | KeyspaceCommand::Scan {
+                        pattern: Some(pattern), ..
+                    },
+                ) => judge(Right::ReadRange(&keys_like(pattern))),
+                Command::Keyspace(_) => judge(Right::ReadRange(&keys_like(b""))),
+                _ => Ok(()), // its arguments are wrong, and it does not run
+            },
             // Only the prefix of all keys covers the empty one.
             Needs::WriteAllKeys => judge(Right::Write(b"")),
             Needs::Channels => {
-                judge(Right::User)?;
                 let Command::Connection(ConnectionCommand::Subscribe { channels }) = command else {
                     return Ok(());
                 };

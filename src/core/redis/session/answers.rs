@@ -2,7 +2,7 @@
 
 use super::transaction::Transaction;
 use super::{Context, Facts, Session, scripts};
-use crate::access::{Identity, SecretHash, Users};
+use crate::access::{Identity, Right, SecretHash, Users};
 use crate::redis::command::table::{self, Spec};
 use crate::redis::command::{Command, ConnectionCommand, Login, ReplyMode};
 use crate::redis::error::Error;
@@ -73,7 +73,9 @@ impl Session {
             }
             // Every write is on the disks of a majority before its reply.
             ConnectionCommand::Wait => Reply::count(context.node.facts().nodes / 2),
-            ConnectionCommand::Info { sections } => Reply::Text(info(&context.node.facts(), &sections)),
+            ConnectionCommand::Info { sections } => {
+                Reply::Text(info(&context.node.facts(), &sections, context.is_admin()))
+            }
             ConnectionCommand::CommandCount => Reply::count(table::TABLE.len()),
             ConnectionCommand::CommandList => {
                 Reply::Array(table::TABLE.iter().map(|spec| Reply::text(spec.full_name())).collect())
@@ -170,7 +172,11 @@ impl Session {
         let wrong = || Error::new("WRONGPASS invalid username-password pair or user is disabled.");
         match (context.node.users(), &login.user) {
             (Some(users), _) => {
-                *context.identity = identity(users, login).ok_or_else(wrong)?;
+                let Some(identity) = identity(users, login) else {
+                    context.note_denial("auth", "no user of this node has this name and secret");
+                    return Err(wrong());
+                };
+                *context.identity = identity;
                 self.reader.is_stranger = false;
                 Ok(())
             }
@@ -191,9 +197,13 @@ impl Session {
         self.unwatch();
     }
 
-    /// The reply to CLIENT LIST. Names have no spaces, so none can pass for a flag.
+    /// The reply to CLIENT LIST. Names have no spaces, so none can pass for another field.
     fn list_clients(&self, ids: Option<&[u64]>, flag: Option<&str>, context: &Context<'_>) -> Reply {
         let mut lines = context.node.other_clients();
+        if !context.is_admin() {
+            let own_user = format!(" user={} ", context.user());
+            lines.retain(|(_, line)| line.contains(&own_user));
+        }
         lines.push((self.id, self.describe(context.now, context.user())));
         if let Some(ids) = ids {
             lines.retain(|(id, _)| ids.contains(id));
@@ -225,6 +235,12 @@ impl Session {
 }
 
 impl Context<'_> {
+    /// Without users, everybody is.
+    fn is_admin(&self) -> bool {
+        let users = self.node.users();
+        users.is_none_or(|users| users.judge(self.identity, Right::Admin).is_ok())
+    }
+
     /// The name of the connection's user.
     fn user(&self) -> &str {
         let user = self.node.users().and_then(|users| users.user(self.identity));
@@ -281,8 +297,8 @@ fn settings(patterns: &[Bytes]) -> Reply {
     )
 }
 
-/// The text of INFO: its sections, or those with these names.
-fn info(facts: &Facts, wanted: &[Bytes]) -> String {
+/// The text of INFO: its sections, or those with these names. As in the status, only admins see the number of keys.
+fn info(facts: &Facts, wanted: &[Bytes], is_admin: bool) -> String {
     let seconds = facts.uptime.as_secs();
     let sections: [(&str, String); 6] = [
         (
@@ -312,8 +328,8 @@ fn info(facts: &Facts, wanted: &[Bytes]) -> String {
         (
             "Keyspace",
             match facts.keys {
-                0 => String::new(),
-                keys => format!("db0:keys={keys},expires={},avg_ttl=0\n", facts.expiring_keys),
+                keys @ 1.. if is_admin => format!("db0:keys={keys},expires={},avg_ttl=0\n", facts.expiring_keys),
+                _ => String::new(),
             },
         ),
     ];

@@ -44,7 +44,9 @@ impl Pipeline {
 
 fn error_of(failure: &Failure, has_changed_keys: bool) -> Error {
     if failure.is_unknown {
-        return Error::new("UNCERTAIN the write may have been done or not: read before you try again");
+        return Error::new(
+            "UNCERTAIN the write may have been done or not: wait 3 seconds, then read before you try again",
+        );
     }
     let (code, words) = match failure.code {
         Code::Busy if !failure.detail.is_empty() => ("TRYAGAIN", &*failure.detail),

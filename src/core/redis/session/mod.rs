@@ -88,6 +88,8 @@ pub struct Shared {
     pub scripts: Loaded,
     /// What the connections have done.
     pub counts: Counts,
+    /// The first command that was denied since the node last took this for its log, with the reason.
+    pub denial: Option<String>,
 }
 
 /// The codes of errors that are counted. The others count as `ERR`.
@@ -176,6 +178,8 @@ pub struct Session {
     subscriptions: Subscriptions,
     /// A command has seen that a watched key has changed.
     is_watch_broken: bool,
+    /// A WATCH has failed, so some keys that the client relies on are not watched.
+    has_failed_watch: bool,
     /// Memory of the last request that was read.
     request_bytes: usize,
     /// A request that was read, and waits for the end of the ones before it.
@@ -226,6 +230,7 @@ impl Session {
             watched: Vec::new(),
             subscriptions: Subscriptions::default(),
             is_watch_broken: false,
+            has_failed_watch: false,
             request_bytes: 0,
             ahead: None,
             work: Work::default(),
@@ -356,27 +361,24 @@ impl Session {
     }
 
     /// Why a command may not run: its user may not do that, or no such command may run at present.
-    fn refusal(&self, spec: &Spec, command: &Command, context: &Context<'_>) -> Option<Error> {
+    fn refusal(&self, spec: &Spec, command: &Command, context: &mut Context<'_>) -> Option<Error> {
         if let Some(error) = self.subscriber_refusal(spec.name) {
             return Some(error);
-        }
-        let is_unread = context.unsent_bytes + context.out.len() > OUTPUT_BYTES_MAX;
-        if spec.needs == Needs::Nothing {
-            // The others have short replies, or must always run, such as EXEC and QUIT.
-            return (is_unread && spec.group == "server").then_some(error::UNREAD);
         }
         if let Some(users) = context.node.users()
             && let Err(Denied(why)) = spec.judge(command, |needed| users.judge(context.identity, needed))
         {
-            return Some(match context.needs_login() {
-                true => Error::new("NOAUTH Authentication required."),
-                false => Error::new(format!("NOPERM {why}")),
-            });
+            return Some(context.deny(spec.name, &why));
         }
-        if is_unread {
-            return Some(error::UNREAD);
+        let is_unread = context.unsent_bytes + context.out.len() > OUTPUT_BYTES_MAX;
+        match spec.needs {
+            // These have short replies, or must always run, such as EXEC and QUIT.
+            Needs::Nothing => None,
+            _ if is_unread => Some(error::UNREAD),
+            // These need no cluster, so the failure of an earlier command does not concern them.
+            Needs::User => None,
+            _ => self.pipeline.refusal(context.now),
         }
-        self.pipeline.refusal(context.now)
     }
 
     /// Runs one request that is in no group.
@@ -397,7 +399,11 @@ impl Session {
                 return None;
             }
         };
-        if let Some(error) = self.refusal(spec, &command, context) {
+        let refusal = self.refusal(spec, &command, context);
+        if spec.name == "watch" && self.transaction.is_none() {
+            self.has_failed_watch |= refusal.is_some() || !matches!(command, Command::Transaction(_));
+        }
+        if let Some(error) = refusal {
             self.break_transaction();
             self.reply(&error.into(), context);
             return None;
@@ -539,6 +545,20 @@ impl Session {
 }
 
 impl Context<'_> {
+    /// Notes for the log that a command was denied, and returns the error for the client.
+    pub(super) fn deny(&mut self, command: &str, why: &str) -> Error {
+        self.note_denial(command, why);
+        match self.needs_login() {
+            true => Error::new("NOAUTH Authentication required."),
+            false => Error::new(format!("NOPERM {why}")),
+        }
+    }
+
+    fn note_denial(&mut self, command: &str, why: &str) {
+        let line = || format!("Redis {}: {why}", command.to_uppercase());
+        self.shared.denial.get_or_insert_with(line);
+    }
+
     /// Whether the client has yet to show that it is one of the node's users.
     pub(super) fn needs_login(&self) -> bool {
         let users = self.node.users();

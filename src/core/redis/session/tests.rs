@@ -3,6 +3,7 @@
 mod against_redis;
 mod newer;
 mod pubsub;
+mod rights;
 
 use super::*;
 use crate::access::SecretHash;
@@ -16,6 +17,7 @@ struct TestNode {
     users: Option<Users>,
     /// The Unix time in milliseconds.
     unix_ms: u64,
+    other_clients: Vec<(u64, String)>,
 }
 
 impl Node for TestNode {
@@ -34,13 +36,14 @@ impl Node for TestNode {
     fn facts(&self) -> Facts {
         Facts {
             nodes: 3,
+            keys: 5,
             has_leader: true,
             ..Facts::default()
         }
     }
 
     fn other_clients(&self) -> Vec<(u64, String)> {
-        vec![]
+        self.other_clients.clone()
     }
 }
 
@@ -362,6 +365,34 @@ fn a_transaction_does_not_run_if_a_watched_key_has_changed() {
 }
 
 #[test]
+fn a_transaction_does_not_run_after_a_failed_watch() {
+    let (mut store, mut client) = (Store::new(), Client::new());
+    let transaction = "MULTI | INCR n | EXEC";
+    let many: String = (0..2000).map(|number| format!(" k{number}")).collect();
+    let no_leader = || [Some(not_done(Code::NoLeader, ""))].into();
+    store.plan = no_leader();
+    for watch in ["WATCH k".into(), "WATCH k ''".into(), format!("WATCH{many}")] {
+        assert!(client.talk(&mut store, &watch).starts_with('-'));
+        let replies = client.talk(&mut store, transaction);
+        assert!(replies.starts_with("+OK +QUEUED -EXECABORT "), "{replies}");
+    }
+    // This WATCH is refused because the command before it has failed.
+    store.plan = no_leader();
+    assert_eq!(
+        client
+            .talk(&mut store, "GET k | PING | WATCH k")
+            .matches("-LOADING")
+            .count(),
+        2
+    );
+    assert_eq!(client.talk(&mut store, "WATCH j"), "+OK");
+    assert_eq!(client.talk(&mut store, transaction), "+OK +QUEUED *-1");
+    assert_eq!(client.talk(&mut store, transaction), "+OK +QUEUED *1 :1");
+    client.talk(&mut store, "WATCH '' | UNWATCH");
+    assert_eq!(client.talk(&mut store, transaction), "+OK +QUEUED *1 :2");
+}
+
+#[test]
 fn commands_that_read_first_begin_again_if_others_change_their_keys() {
     let (mut store, mut client) = (Store::new(), Client::new());
     client.talk(&mut store, "SET k a");
@@ -447,7 +478,9 @@ fn scan_returns_every_key_once_also_if_another_node_gave_the_cursor() {
         loop {
             let reply = client.talk(&mut store, &format!("SCAN {cursor} MATCH k* COUNT 10"));
             let words: Vec<&str> = reply.split(' ').collect();
-            cursor = words[2].to_string();
+            // As a client that keeps the cursor in a double.
+            cursor = format!("{:.0}", words[2].parse::<f64>().unwrap());
+            assert_eq!(cursor, words[2]);
             keys.extend(words[4..].iter().skip(1).step_by(2).map(ToString::to_string));
             pages += 1;
             if cursor == "0" {
@@ -473,7 +506,7 @@ fn a_failed_request_is_an_error_that_no_client_repeats_wrongly() {
     let (mut store, mut client) = (Store::new(), Client::new());
     let loading = "-LOADING no leader at present, nothing was done";
     let not_done = "-NOTDONE no leader at present, nothing was done";
-    let unclear = "-UNCERTAIN the write may have been done or not: read before you try again";
+    let unclear = "-UNCERTAIN the write may have been done or not: wait 3 seconds, then read before you try again";
     let after = "-NOTDONE a command before this one is uncertain, nothing was done";
     let table = [
         // Nothing was done: clients may repeat all of it.

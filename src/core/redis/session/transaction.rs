@@ -121,6 +121,7 @@ impl Session {
     pub(super) fn unwatch(&mut self) {
         self.watched.clear();
         self.is_watch_broken = false;
+        self.has_failed_watch = false;
     }
 
     fn watch(&mut self, keys: Vec<Bytes>, context: &mut Context<'_>) -> Option<Ask> {
@@ -132,6 +133,7 @@ impl Session {
         keys.dedup();
         if self.watched.len() + keys.len() > KEYS_MAX {
             let error = Error::new("ERR too many watched keys: at most 1024");
+            self.has_failed_watch = true;
             self.reply(&error.into(), context);
             return None;
         }
@@ -179,7 +181,10 @@ impl Session {
                 self.watched.append(&mut watching.watched);
                 OK
             }
-            Err(failure) => self.fail(&failure, context.now).0.into(),
+            Err(failure) => {
+                self.has_failed_watch = true;
+                self.fail(&failure, context.now).0.into()
+            }
         };
         self.reply(&reply, context);
         None
@@ -192,8 +197,10 @@ impl Session {
         };
         let watched = std::mem::take(&mut self.watched);
         let is_watch_broken = std::mem::take(&mut self.is_watch_broken);
-        if transaction.is_broken || is_watch_broken {
-            let reply = match transaction.is_broken {
+        let has_failed_watch = std::mem::take(&mut self.has_failed_watch);
+        if transaction.is_broken || is_watch_broken || has_failed_watch {
+            // A client that watches keys expects a null reply and starts over. Any other might overlook it.
+            let reply = match transaction.is_broken || (has_failed_watch && watched.is_empty()) {
                 true => Error::new("EXECABORT Transaction discarded because of previous errors.").into(),
                 false => Reply::NullArray,
             };

@@ -1,0 +1,100 @@
+//! What users without all rights may do and see.
+
+use super::*;
+
+const USERS: &str = "shop no-secret write=cart/ read=catalog/\nops no-secret admin";
+
+fn client_of(identity: Identity) -> Client {
+    let mut client = Client::new();
+    client.node.users = Some(USERS.parse().unwrap());
+    client.identity = identity;
+    client
+}
+
+fn user(name: &str) -> Client {
+    client_of(Identity::Certificate(name.into()))
+}
+
+#[test]
+fn a_user_may_scan_within_a_prefix_that_it_may_read() {
+    let (mut store, mut shop) = (Store::new(), user("shop"));
+    user("ops").talk(&mut store, "MSET cart/a 1 cart/b 2 carts 3 x 4 y 5");
+    assert_eq!(shop.talk(&mut store, "KEYS cart/*"), "*2 $6 cart/a $6 cart/b");
+    assert_eq!(shop.talk(&mut store, "SCAN 0 MATCH cart/*b"), "*2 $1 0 *1 $6 cart/b");
+    assert_eq!(shop.talk(&mut store, "SCAN x"), "-ERR invalid cursor");
+    for line in [
+        "KEYS *",
+        "KEYS cart*",
+        "KEYS cart?a",
+        "KEYS cart[/]a",
+        "SCAN 0",
+        "RANDOMKEY",
+    ] {
+        assert!(shop.talk(&mut store, line).starts_with("-NOPERM "), "{line}");
+    }
+    // The cursor of another user's scan is as good as an unknown one.
+    let page = user("ops").talk(&mut store, "SCAN 0 COUNT 4");
+    let cursor = page.split(' ').nth(2).unwrap();
+    let reply = shop.talk(&mut store, &format!("SCAN {cursor} MATCH cart/*"));
+    assert_eq!(reply, "*2 $1 0 *2 $6 cart/a $6 cart/b");
+}
+
+#[test]
+fn the_source_of_a_copy_needs_only_to_be_readable() {
+    let (mut store, mut shop) = (Store::new(), user("shop"));
+    user("ops").talk(&mut store, "SET catalog/a 1");
+    for (line, reply) in [
+        ("COPY catalog/a cart/a", ":1"),
+        ("BITOP OR cart/b catalog/a cart/a", ":1"),
+        ("COPY cart/a catalog/b", "-NOPERM shop may not write \"catalog/b\""),
+        ("COPY other cart/c", "-NOPERM shop may not read \"other\""),
+        ("BITOP OR catalog/a cart/a", "-NOPERM shop may not write \"catalog/a\""),
+        ("BITOP OR cart/b cart/a other", "-NOPERM shop may not read \"other\""),
+        ("RENAME catalog/a cart/c", "-NOPERM shop may not write \"catalog/a\""),
+    ] {
+        assert_eq!(shop.talk(&mut store, line), reply, "{line}");
+    }
+}
+
+#[test]
+fn only_admins_see_the_number_of_keys_and_the_connections_of_other_users() {
+    for (name, is_admin) in [("shop", false), ("ops", true)] {
+        let (mut store, mut client) = (Store::new(), user(name));
+        let other = |id, user| {
+            (
+                id,
+                Session::new(id, "127.0.0.1:9".into(), Time::ZERO).describe(Time::ZERO, user),
+            )
+        };
+        client.node.other_clients = vec![other(2, "shop"), other(3, "shop2")];
+        assert_eq!(client.talk(&mut store, "INFO").contains("keys=5"), is_admin);
+        let list = client.talk(&mut store, "CLIENT LIST");
+        assert!(list.contains("id=1 ") && list.contains("id=2 "), "{list}");
+        assert_eq!(list.contains("id=3 "), is_admin, "{list}");
+    }
+}
+
+#[test]
+fn without_a_user_only_commands_on_the_connection_run() {
+    let open = table::TABLE.iter().filter(|spec| spec.needs == Needs::Nothing);
+    let open: Vec<&str> = open
+        .map(|spec| spec.name)
+        .filter(|name| !name.starts_with("client "))
+        .collect();
+    assert_eq!(
+        open.join(" "),
+        "auth discard echo exec hello multi ping punsubscribe quit reset select unsubscribe unwatch"
+    );
+    for line in [
+        "CONFIG GET *",
+        "ROLE",
+        "TIME",
+        "WAIT 1 0",
+        "COMMAND",
+        "SCRIPT LOAD x",
+        "EVAL x 0",
+    ] {
+        let reply = client_of(Identity::Nobody).talk(&mut Store::new(), line);
+        assert_eq!(reply, "-NOAUTH Authentication required.", "{line}");
+    }
+}
