@@ -10,10 +10,10 @@ mod programs;
 use crate::support::{TestCluster, start_cluster};
 use rustix::process::Signal;
 use std::collections::BTreeSet;
-use std::io::{Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
-use synod::cluster::local::{REDIS_ADDRESS, SENTINEL_ADDRESS};
+use synod::cluster::local::{LocalCluster, REDIS_ADDRESS, SENTINEL_ADDRESS};
 use synod::redis::command::table::TABLE;
 
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -151,26 +151,61 @@ fn a_node_without_a_leader_refuses_clients_until_there_is_one() {
     assert_eq!(Redis::connect(addresses[0]).talk("SET k v"), "+OK");
 }
 
+/// The node that all of these Sentinel ports name. `None`: they differ.
+fn named_by_all(nodes: &LocalCluster, ids: &[u16]) -> Option<u16> {
+    let ask = |id: &u16| Redis::connect(nodes.sentinel_address(*id)).talk("SENTINEL GET-MASTER-ADDR-BY-NAME synod");
+    let answers: Vec<String> = ids.iter().map(ask).collect();
+    let is_named = |id: &u16| {
+        let port = format!(" {}", nodes.redis_address(*id).port());
+        answers.iter().all(|answer| answer.ends_with(&port))
+    };
+    nodes.ids().into_iter().find(is_named)
+}
+
+/// Waits until all Sentinel ports name the leader, and returns it.
+fn wait_until_the_leader_is_named(cluster: &mut TestCluster) -> u16 {
+    let mut named = None;
+    let is_leader = cluster.wait_until(PATIENCE, |nodes| {
+        named = named_by_all(nodes, &nodes.ids());
+        named.is_some() && named == nodes.leader()
+    });
+    assert!(is_leader, "all name {named:?}");
+    named.unwrap()
+}
+
 #[test]
-fn a_node_that_shuts_down_names_another_one() {
+fn all_sentinel_ports_name_the_leader_and_announce_its_successor() {
     let mut cluster = start_cluster(3, &REDIS_FLAGS);
-    for id in [1, 2] {
-        let mut client = Redis::connect(cluster.sentinel_address(id));
-        let own = cluster.redis_address(id);
-        let named = client.talk("SENTINEL GET-MASTER-ADDR-BY-NAME synod");
-        assert_eq!(named, format!("*2 $9 127.0.0.1 $5 {}", own.port()));
-        client.0.write_all(b"SUBSCRIBE +switch-master\r\n").unwrap();
-        client
-            .0
-            .read_exact(&mut [0; b"*3\r\n$9\r\nsubscribe\r\n$14\r\n+switch-master\r\n:1\r\n".len()])
-            .unwrap();
-        cluster.signal(id, Signal::TERM);
-        let mut message = String::new();
-        client.0.read_to_string(&mut message).unwrap();
-        let from = format!("synod 127.0.0.1 {} 127.0.0.1 ", own.port());
-        assert!(message.contains(&from), "{message:?}");
-        cluster.wait_for_end(id);
-        cluster.start_node(id).unwrap();
+    for signal in [Signal::KILL, Signal::TERM] {
+        let leader = wait_until_the_leader_is_named(&mut cluster);
+        let subscribe = |id: u16| {
+            let mut client = Redis::connect(cluster.sentinel_address(id));
+            client.0.write_all(b"SUBSCRIBE +switch-master\r\n").unwrap();
+            client.read("*3\r\n$9\r\nsubscribe\r\n$14\r\n+switch-master\r\n:1\r\n".len());
+            BufReader::new(client.0)
+        };
+        // A node that shuts down also tells its own subscribers.
+        let ids = cluster.ids().into_iter();
+        let subscribers: Vec<_> = ids
+            .filter(|id| *id != leader || signal == Signal::TERM)
+            .map(subscribe)
+            .collect();
+        let from = format!("synod 127.0.0.1 {} 127.0.0.1 ", cluster.redis_address(leader).port());
+        if signal == Signal::KILL {
+            cluster.kill_node(leader);
+        } else {
+            cluster.signal(leader, signal);
+            cluster.wait_for_end(leader);
+        }
+        for subscriber in subscribers {
+            let mut lines = subscriber.lines().map(Result::unwrap);
+            let port = lines
+                .find_map(|line| Some(line.strip_prefix(&from)?.to_owned()))
+                .unwrap();
+            let mut client = Redis::connect(format!("127.0.0.1:{port}").parse().unwrap());
+            assert_eq!(client.talk("PING"), "+PONG");
+        }
+        cluster.start_node(leader).unwrap();
         cluster.wait_for_leader();
     }
 }

@@ -9,7 +9,7 @@ use super::{Link, Protocol, Server};
 use crate::machine::Machine;
 use crate::node::limits::REDIS_LEADERLESS_MAX;
 use crate::paxos::NodeId;
-use crate::redis::sentinel::{Place, View};
+use crate::redis::sentinel::{Place, Switch, Switches, View};
 use crate::time::Time;
 use std::time::Duration;
 
@@ -23,8 +23,7 @@ pub(super) struct Openness {
     leaderless_since: Option<Time>,
     was_lost: bool,
     view: View,
-    /// The address that clients were named last.
-    named: String,
+    switches: Switches,
 }
 
 impl Openness {
@@ -52,12 +51,18 @@ impl Server {
         };
         let leaderless = seen.leaderless_since.map_or(Duration::ZERO, |since| now.since(since));
         let is_lost = leaderless >= REDIS_LEADERLESS_MAX;
+        let places = places(machine, self.config.node);
+        // A leader that was killed still counts as heard for a moment, but its connection is gone.
+        let leader = machine.leader_hint().map(|(leader, _)| leader.0);
+        let is_connected = |leader: &u16| places.iter().any(|place| place.node == *leader && place.is_connected);
+        let leader = leader.filter(|_| has_leader).filter(is_connected);
         seen.view = View {
             service: self.config.cluster_name.clone(),
             is_serving: !is_lost && !is_ending,
             // The others also have a leader after the end of this node.
-            has_leader: has_leader || is_ending,
-            places: places(machine, self.config.node),
+            has_leader: leader.is_some() || is_ending,
+            leader: leader.or(seen.view.leader),
+            places,
         };
         let was_lost = std::mem::replace(&mut seen.was_lost, is_lost);
         match (was_lost, is_lost) {
@@ -70,7 +75,7 @@ impl Server {
         }
         self.keep_open(Port::Redis, !is_lost && !is_ending, now);
         self.keep_open(Port::Sentinel, !is_lost, now);
-        self.name_node();
+        self.announce_switch();
     }
 
     fn keep_open(&mut self, port: Port, is_open: bool, now: Time) {
@@ -102,21 +107,15 @@ impl Server {
         }
     }
 
-    /// Sends a message if clients are named another node than before.
-    fn name_node(&mut self) {
+    /// Tells subscribers if they should move to another node.
+    fn announce_switch(&mut self) {
         let seen = &mut self.redis.openness;
-        let Some(address) = seen.view.chosen().map(|place| place.addresses.store.clone()) else {
+        let Some(Switch { from, to }) = seen.switches.next(&seen.view) else {
             return;
         };
-        let before = std::mem::replace(&mut seen.named, address);
-        if before.is_empty() || before == seen.named {
-            return;
-        }
         let messages = self.links.iter().filter_map(|(number, link)| match &link.protocol {
             Protocol::Redis(connection) => {
-                let message = connection
-                    .sentinel()?
-                    .announce(&seen.view.service, &before, &seen.named);
+                let message = connection.sentinel()?.announce(&seen.view.service, &from, &to);
                 (!message.is_empty()).then_some((number, message))
             }
             _ => None,
@@ -128,21 +127,14 @@ impl Server {
     }
 }
 
-/// This node, the leader, and all others.
+/// This node, and then all others.
 fn places(machine: &Machine, own: NodeId) -> Vec<Place> {
-    let leader = machine.leader_hint().map(|(leader, _)| leader);
     let members = machine.redis_addresses().map(|(node, addresses, is_connected)| Place {
         node: node.0,
         is_connected,
         addresses: addresses.clone(),
     });
     let mut places: Vec<Place> = members.collect();
-    places.sort_by_key(|place| {
-        (
-            place.node != own.0,
-            Some(place.node) != leader.map(|leader| leader.0),
-            place.node,
-        )
-    });
+    places.sort_by_key(|place| (place.node != own.0, place.node));
     places
 }

@@ -70,7 +70,7 @@ fn master(place: &Place, view: &View) -> Reply {
         ("config-epoch", "0".into()),
         ("num-slaves", "0".into()),
         ("num-other-sentinels", others.to_string()),
-        ("quorum", majority(view).to_string()),
+        ("quorum", view.majority().to_string()),
     ]);
     map(fields)
 }
@@ -126,10 +126,6 @@ fn quorum(view: &View) -> Reply {
         ))
         .into(),
     }
-}
-
-fn majority(view: &View) -> usize {
-    view.places.len() / 2 + 1
 }
 
 /// 40 hexadecimal digits, as clients expect.

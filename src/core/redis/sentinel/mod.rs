@@ -1,15 +1,17 @@
 //! A view of the cluster in the words of a Redis Sentinel: clients ask it for the address of a node that serves them.
 //!
-//! Every node serves every command, so the node that a client asks names itself. `view`: when it names another one.
-//! A failed node is replaced by the next answer, not by an election, so there are no replicas and no votes here.
+//! Every node serves every command, so there are no replicas and no votes here. `view`: which node clients are sent to.
+//! `switches`: when subscribers are told to move.
 //!
 //! Not here: commands on the connection itself, which are those of `session`.
 
 mod answers;
+mod switches;
 #[cfg(test)]
 mod tests;
 mod view;
 
+pub use switches::{Switch, Switches};
 pub use view::{Place, View};
 
 use super::error::Error;
@@ -104,7 +106,7 @@ impl Sentinel {
             b"sentinel" | b"info" | b"role" | b"subscribe" | b"psubscribe" | b"unsubscribe" | b"punsubscribe"
         );
         if is_for_users && context.needs_login() {
-            let error = Error::new("NOAUTH Authentication required.");
+            let error = context.deny(&String::from_utf8_lossy(&name), "this needs a user");
             return self.session.reply(&error.into(), context);
         }
         let arguments = &words[1..];

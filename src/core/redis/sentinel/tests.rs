@@ -64,36 +64,64 @@ fn view() -> View {
         service: "synod".into(),
         is_serving: true,
         has_leader: true,
+        leader: Some(3),
         places: vec![place(1, true), place(3, true), place(2, false)],
     }
 }
 
 #[test]
-fn a_node_names_itself_while_it_serves_and_else_one_that_does() {
+fn a_node_names_the_leader_or_else_the_first_node_that_serves() {
     let named = |change: fn(&mut View)| {
         let mut view = view();
         change(&mut view);
         talk(&view, "SENTINEL get-master-addr-by-name synod")
     };
     let node = |number: u16| format!("*2 $3 db{number} $4 7201");
-    assert_eq!(named(|_| {}), node(1));
-    assert_eq!(named(|view| view.is_serving = false), node(3));
-    assert_eq!(named(|view| view.places[0].addresses.store.clear()), node(3));
+    assert_eq!(named(|_| {}), node(3));
+    assert_eq!(named(|view| view.places.swap(0, 1)), node(3));
+    assert_eq!(named(|view| view.has_leader = false), node(3));
+    assert_eq!(named(|view| view.places[1].addresses.store.clear()), node(1));
+    assert_eq!(named(|view| view.leader = Some(2)), node(1));
+    assert_eq!(named(|view| (view.leader, view.is_serving) = (Some(1), false)), node(3));
     let none = "*-1";
     assert_eq!(named(|view| view.service = "other".into()), none);
     assert_eq!(named(|view| (view.is_serving, view.has_leader) = (false, false)), none);
-    let is_alone = |view: &mut View| {
-        view.is_serving = false;
-        view.places[1].is_connected = false;
+    let is_cut_off = |view: &mut View| (view.has_leader, view.places[1].is_connected) = (false, false);
+    assert_eq!(named(is_cut_off), none);
+}
+
+#[test]
+fn subscribers_are_told_to_move_when_a_node_is_lost_or_the_leader_changes() {
+    let (mut view, mut switches) = (view(), Switches::default());
+    let mut after = |change: fn(&mut View)| {
+        change(&mut view);
+        let switch = switches.next(&view);
+        assert_eq!(switches.next(&view), None, "each switch is announced once");
+        switch.map_or(String::new(), |Switch { from, to }| {
+            format!("{} {}", &from[..3], &to[..3])
+        })
     };
-    assert_eq!(named(is_alone), none);
+    assert_eq!(after(|_| {}), "");
+    assert_eq!(after(|view| view.places[2].is_connected = true), "");
+    assert_eq!(after(|view| view.places[2].is_connected = false), "db2 db3");
+    assert_eq!(after(|view| view.places[2].is_connected = true), "");
+    // The leader dies, and node 2 wins the election.
+    assert_eq!(
+        after(|view| (view.has_leader, view.places[1].is_connected) = (false, false)),
+        ""
+    );
+    assert_eq!(
+        after(|view| (view.has_leader, view.leader) = (true, Some(2))),
+        "db3 db2"
+    );
+    assert_eq!(after(|view| view.is_serving = false), "db1 db2");
 }
 
 #[test]
 fn clients_find_the_fields_that_they_read() {
     let master = talk(&view(), "SENTINEL MASTERS");
     assert!(
-        master.starts_with("*1 *32 $4 name $5 synod $2 ip $3 db1 $4 port $4 7201 "),
+        master.starts_with("*1 *32 $4 name $5 synod $2 ip $3 db3 $4 port $4 7201 "),
         "{master}"
     );
     assert!(master.contains("$5 flags $6 master "), "{master}");
@@ -114,7 +142,7 @@ fn clients_find_the_fields_that_they_read() {
     let info = talk(&view(), "INFO");
     assert!(info.contains("redis_mode:sentinel "), "{info}");
     assert!(
-        info.contains("master0:name=synod,status=ok,address=db1:7201,slaves=0,sentinels=3"),
+        info.contains("master0:name=synod,status=ok,address=db3:7201,slaves=0,sentinels=3"),
         "{info}"
     );
     assert!(talk(&view(), "HELLO 3").contains("$4 mode $8 sentinel $7 modules *0"));

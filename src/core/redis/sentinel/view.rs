@@ -11,7 +11,9 @@ pub struct View {
     pub is_serving: bool,
     /// Whether this node hears a leader.
     pub has_leader: bool,
-    /// This node, the leader, and all others.
+    /// The leader that it heard last. It stays during an election, so that clients move only once.
+    pub leader: Option<u16>,
+    /// This node, and then all others.
     pub places: Vec<Place>,
 }
 
@@ -27,13 +29,24 @@ pub struct Place {
 }
 
 impl View {
-    /// The node for a client: this one while it serves, else the leader, or another one. A node without a leader does
-    /// not know which other node serves.
+    /// The node for clients. All nodes must choose the same one, because some clients ask them in turn and move whenever
+    /// the answer differs. So it is the leader, or else the usable node with the lowest id.
+    ///
+    /// `None`: this node cannot tell which one serves, and the client should ask another.
     pub fn chosen(&self) -> Option<&Place> {
-        let (own, others) = self.places.split_first()?;
-        let is_open = |place: &&Place| place.is_connected && !place.addresses.store.is_empty();
-        let own = Some(own).filter(|_| self.is_serving).filter(is_open);
-        own.or_else(|| others.iter().filter(|_| self.has_leader).find(is_open))
+        let expects_leader = self.is_serving && self.connected() >= self.majority();
+        let usable = self.usable().filter(|_| self.has_leader || expects_leader);
+        usable.min_by_key(|place| (Some(place.node) != self.leader, place.node))
+    }
+
+    /// The nodes with a Redis port that serve, as far as this node knows.
+    pub(super) fn usable(&self) -> impl Iterator<Item = &Place> {
+        let places = self.places.iter().skip(usize::from(!self.is_serving));
+        places.filter(|place| place.is_connected && !place.addresses.store.is_empty())
+    }
+
+    pub(super) fn majority(&self) -> usize {
+        self.places.len() / 2 + 1
     }
 
     /// The other nodes with a port like that of a Sentinel.

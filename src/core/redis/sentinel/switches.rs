@@ -1,0 +1,38 @@
+//! When subscribers get `+switch-master`. Some clients, such as Jedis, never ask for the address again: this message is
+//! their only way to leave a dead node.
+
+use super::view::View;
+use std::collections::BTreeSet;
+
+/// The addresses that clients may be using.
+#[derive(Debug, Default)]
+pub struct Switches {
+    /// The address that subscribers were told last.
+    announced: Option<String>,
+    /// The nodes that were usable then. Another Sentinel port may have named any of them: one of an older version, or one
+    /// that was cut off.
+    usable: BTreeSet<String>,
+}
+
+/// The content of one `+switch-master`.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Switch {
+    /// The address to leave.
+    pub from: String,
+    /// The address to use.
+    pub to: String,
+}
+
+impl Switches {
+    /// The message for subscribers, if the chosen node has changed or any node was lost since the last call.
+    ///
+    /// A node without a leader sends none: it may be the one that is cut off, and would draw clients to itself.
+    pub fn next(&mut self, view: &View) -> Option<Switch> {
+        let to = view.chosen().filter(|_| view.has_leader)?.addresses.store.clone();
+        let usable = view.usable().map(|place| place.addresses.store.clone()).collect();
+        let before = std::mem::replace(&mut self.usable, usable);
+        let left = self.announced.replace(to.clone()).filter(|announced| *announced != to);
+        let from = left.or_else(|| before.difference(&self.usable).next().cloned())?;
+        Some(Switch { from, to })
+    }
+}
