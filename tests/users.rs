@@ -1,15 +1,19 @@
 //! A cluster with users: what each may do, and what a removed one still gets.
 
-use crate::support::{TLS, start_cluster};
+use crate::support::{TLS, http_get, now, start_cluster};
 use rustix::process::Signal;
 use std::ffi::OsString;
-use std::io::{BufRead, BufReader, Read};
-use std::net::Shutdown;
+use std::io::{BufRead, BufReader, IoSlice, Read, Write};
+use std::net::{Shutdown, TcpStream};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
+use synod::certs::Holder;
+use synod::cluster::local::REDIS_ADDRESS;
+use synod::paxos::NodeId;
+use synod::tls::{Credentials, Expected, Files, Session};
 
 /// Time limit of every wait, which is sufficient on a busy machine, too.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -152,4 +156,42 @@ fn a_user_whose_secret_cannot_be_printed_is_not_added() {
         "{code:?} {said}"
     );
     assert!(!user(&file, &["list"]).contains("shop"));
+}
+
+#[test]
+fn denials_at_every_port_are_logged() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = directory.path().join("users");
+    user(&file, &["add", "--no-secret", "admin", "admin"]);
+    let shop = user(&file, &["add", "shop", "write=shop/"]);
+    let path = file.to_str().expect("text");
+    // Each node logs one denial, so that the limit on log lines holds none back.
+    let mut cluster = start_cluster(3, &[TLS, "--users", path, "--redis-listen", REDIS_ADDRESS]);
+    let ca = cluster
+        .certificates()
+        .expect("it has some")
+        .files(&Holder::Node(NodeId(1)))
+        .ca;
+    let credentials = Credentials::load(&Files { ca, own: None }).expect("a CA");
+    let mut socket = TcpStream::connect(cluster.redis_address(1)).expect("the port is open");
+    let mut session = Session::dial(&credentials, Expected::AnyNode { cluster: String::new() });
+    session.complete_handshake(&mut socket).expect("TLS");
+    let commands = format!("AUTH {shop}\r\nSET other 1\r\n");
+    session
+        .write_vectored(&mut socket, &[IoSlice::new(commands.as_bytes())])
+        .expect("the node reads");
+    assert_eq!(http_get(cluster.debug_address(2), "/metrics", "localhost").0, 401);
+    let mut debug = TcpStream::connect(cluster.debug_address(3)).expect("the port is open");
+    debug.write_all(b"config\n").expect("the node reads");
+    let until = now() + PATIENCE;
+    for denial in [
+        "Redis SET: shop may not write \"other\"",
+        "HTTP: this needs a user",
+        "debug port: this needs a user",
+    ] {
+        while !cluster.log().iter().any(|line| line.contains(denial)) {
+            assert!(now() < until, "no node has logged {denial:?}");
+            cluster.rest(Duration::from_millis(20));
+        }
+    }
 }

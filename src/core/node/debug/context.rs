@@ -42,6 +42,8 @@ pub struct Context<'a> {
     pub identity: &'a mut Identity,
     /// The command comes from another node or from the page. Its user was judged there.
     pub is_judged: bool,
+    /// Set if the command is denied: the reason, for the log.
+    pub denial: &'a mut Option<Denied>,
     /// Set by `trace`: the number of events that each node is to report.
     pub trace: &'a mut Option<usize>,
     /// Set by `snapshot`.

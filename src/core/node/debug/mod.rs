@@ -165,6 +165,7 @@ fn run(context: &mut Context<'_>, session: &mut Session, json: bool, command: Co
     }
     if let Err(denied) = context.judge(rights::of_command(&command)) {
         reply::err(context.out, Code::Forbidden.name(), &denied.0);
+        *context.denial = Some(denied);
         return None;
     }
     let view = match command {
@@ -271,8 +272,9 @@ fn run_auth(context: &mut Context<'_>, secret: &Secret) {
     match (file.users().user(context.identity), context.judge(Right::User)) {
         (Some(user), _) => reply::ok(context.out, &user.name),
         (None, denied) => {
-            let words = denied.err().map(|denied| denied.0).unwrap_or_default();
-            reply::err(context.out, Code::Forbidden.name(), &words);
+            *context.denial = denied.err();
+            let words = context.denial.as_ref().map_or("", |denied| &denied.0);
+            reply::err(context.out, Code::Forbidden.name(), words);
         }
     }
 }

@@ -125,7 +125,7 @@ impl Server {
             return self.reply_to_node(asker, b"ERR busy too many commands of other nodes\n".to_vec());
         }
         let (mut session, mut identity, mut out) = (Session::default(), Identity::Nobody, Vec::new());
-        let user = (&mut identity, true);
+        let user = (&mut identity, None);
         let asked = self.run_line(&mut session, user, line, machine, now, &mut out).0;
         if out.is_empty() && asked.is_none() {
             out = b"ERR bad_request no command\n".to_vec();

@@ -108,7 +108,7 @@ impl Server {
         let mut session = std::mem::take(session);
         let unwatch = session.end_follow(&mut out);
         let line = line.strip_suffix(b"\r").unwrap_or(line);
-        let user = (&mut identity, false);
+        let user = (&mut identity, Some(number));
         let (asked, trace) = self.run_line(&mut session, user, line, machine, now, &mut out);
         if session.follows() {
             self.followers.insert(number);
@@ -134,20 +134,20 @@ impl Server {
         }
     }
 
-    /// Executes a line of a session that is in no link now, for the user with this identity. `is_judged`: another node has
-    /// judged the user. Returns the request to the machine that it requires, and the number of events if it needs a
-    /// trace.
+    /// Executes a line of a session that is in no link now, for the user with this identity. `connection`: the user's
+    /// connection, or `None` if another node or the page has judged the user. Returns the request to the machine that it
+    /// requires, and the number of events if it needs a trace.
     pub(super) fn run_line(
         &mut self,
         session: &mut Session,
-        (identity, is_judged): (&mut Identity, bool),
+        (identity, connection): (&mut Identity, Option<u64>),
         line: &[u8],
         machine: &Machine,
         now: Time,
         out: &mut Vec<u8>,
     ) -> (MachineRequest, Option<usize>) {
         let (gauges, security) = (self.gauges(machine), self.security_status());
-        let mut trace = None;
+        let (mut trace, mut denial) = (None, None);
         let mut context = Context {
             now,
             unix_us: unix_us(),
@@ -164,13 +164,17 @@ impl Server {
             faults: &mut self.faults,
             users: self.users.as_ref(),
             identity,
-            is_judged,
+            is_judged: connection.is_none(),
+            denial: &mut denial,
             trace: &mut trace,
             wants_snapshot: &mut self.wants_snapshot,
             wants_scrub: &mut self.wants_scrub,
             out,
         };
         let asked = debug::execute(&mut context, session, line);
+        if let Some((number, denied)) = connection.zip(denial) {
+            self.log_denial(number, &format!("debug port: {denied}"), now);
+        }
         (asked, trace)
     }
 
