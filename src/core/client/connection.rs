@@ -232,6 +232,7 @@ impl Connection {
             [b'E', b'R', b'R', b' ', ..] => Some(
                 "that is a node's debug port; the port for clients is the one in --cluster, by default 100 below it",
             ),
+            [b'-', b'A'..=b'Z', ..] => Some("this is the Redis port; use the port that the node has in --cluster"),
             [b'H', b'T', b'T', b'P', ..] => Some("that is a web server, not a node"),
             _ => None,
         }

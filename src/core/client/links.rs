@@ -141,9 +141,13 @@ impl Trouble {
                 | ErrorCode::ShuttingDown
                 | ErrorCode::Replaced
         );
+        let detail = match code {
+            ErrorCode::NotAllowed if !detail.is_empty() => detail.to_owned(),
+            _ => format!("the node said {code}: {detail}"),
+        };
         Trouble {
             lasting,
-            ..Trouble::passing(format!("the node said {code}: {detail}"))
+            ..Trouble::passing(detail)
         }
     }
 }

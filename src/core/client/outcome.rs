@@ -184,10 +184,12 @@ fn code_words(code: Code) -> &'static str {
 }
 
 fn write_cause(f: &mut fmt::Formatter<'_>, cause: Cause, detail: &str) -> fmt::Result {
-    write!(f, "{}: {}", cause.name(), cause.words())?;
-    match detail {
-        "" => Ok(()),
-        detail => write!(f, " ({detail})"),
+    write!(f, "{}: ", cause.name())?;
+    match (cause, detail) {
+        (_, "") => f.write_str(cause.words()),
+        // Its words only list what the cause might be.
+        (Cause::Protocol, _) => f.write_str(detail),
+        _ => write!(f, "{} ({detail})", cause.words()),
     }
 }
 
@@ -249,6 +251,15 @@ mod tests {
         assert_eq!(
             End::NotDone(failure).to_string(),
             "not done: no_leader: the cluster has no leader at present (n2 at 127.0.0.1:7002); 3 attempts"
+        );
+    }
+
+    #[test]
+    fn a_refusal_shows_its_cause_alone() {
+        let failure = Failure::new(Cause::Protocol, "db1:7001: clients need TLS here");
+        assert_eq!(
+            failure.to_string(),
+            "protocol: db1:7001: clients need TLS here; never sent"
         );
     }
 }
