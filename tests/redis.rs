@@ -151,10 +151,10 @@ fn a_node_without_a_leader_refuses_clients_until_there_is_one() {
     assert_eq!(Redis::connect(addresses[0]).talk("SET k v"), "+OK");
 }
 
-/// The node that all of these Sentinel ports name. `None`: they differ.
-fn named_by_all(nodes: &LocalCluster, ids: &[u16]) -> Option<u16> {
+/// The node that all Sentinel ports name. `None`: they differ.
+fn named_by_all(nodes: &LocalCluster) -> Option<u16> {
     let ask = |id: &u16| Redis::connect(nodes.sentinel_address(*id)).talk("SENTINEL GET-MASTER-ADDR-BY-NAME synod");
-    let answers: Vec<String> = ids.iter().map(ask).collect();
+    let answers: Vec<String> = nodes.ids().iter().map(ask).collect();
     let is_named = |id: &u16| {
         let port = format!(" {}", nodes.redis_address(*id).port());
         answers.iter().all(|answer| answer.ends_with(&port))
@@ -166,7 +166,8 @@ fn named_by_all(nodes: &LocalCluster, ids: &[u16]) -> Option<u16> {
 fn wait_until_the_leader_is_named(cluster: &mut TestCluster) -> u16 {
     let mut named = None;
     let is_leader = cluster.wait_until(PATIENCE, |nodes| {
-        named = named_by_all(nodes, &nodes.ids());
+        let are_up = nodes.ids().into_iter().all(|id| nodes.status(id).is_some());
+        named = are_up.then(|| named_by_all(nodes)).flatten();
         named.is_some() && named == nodes.leader()
     });
     assert!(is_leader, "all name {named:?}");
@@ -322,6 +323,14 @@ fn subscribers_at_every_node_see_changes_of_keys() {
     ]
     .concat();
     assert_eq!(subscriber.read(expected.len()), expected);
+}
+
+#[test]
+fn synod_recognises_the_redis_port() {
+    let cluster = start_cluster(1, &REDIS_FLAGS);
+    let mut client = crate::support::client(&[cluster.redis_address(1).to_string()], PATIENCE);
+    let error = client.get("k").unwrap_err().to_string();
+    assert!(error.contains("this is the Redis port"), "{error}");
 }
 
 #[test]

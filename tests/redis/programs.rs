@@ -8,7 +8,7 @@
 //! | `locked` | kills the leader, writes a line | checks that its lock still holds, and releases it |
 //! | `counting` | kills every node in turn, writes a line | stops, and prints the sum and the number of lost replies |
 
-use super::{INCREMENTS_MIN, REDIS_FLAGS, Redis, Restarts};
+use super::{INCREMENTS_MIN, REDIS_FLAGS, Redis, Restarts, wait_until_the_leader_is_named};
 use crate::support::{TLS, TestCluster, start_cluster};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -144,6 +144,14 @@ fn node_redis_counts_and_locks_while_nodes_are_killed() {
     run_script(command);
 }
 
+#[test]
+#[ignore = "needs node-redis 4: make test-clients"]
+fn node_redis_4_scans_counts_and_locks_while_nodes_are_killed() {
+    let mut command = program("NODE", "node");
+    command.arg(Path::new(SCRIPTS).join("node_redis_4.mjs"));
+    run_script(command);
+}
+
 /// Runs one of Redis' own programs, and returns what it prints.
 fn run(mut command: Command, address: SocketAddr, words: &[&str]) -> String {
     let port = address.port().to_string();
@@ -160,14 +168,15 @@ fn run(mut command: Command, address: SocketAddr, words: &[&str]) -> String {
 #[test]
 #[ignore = "needs redis-cli and redis-benchmark: make test-clients"]
 fn the_programs_of_redis_work() {
-    let cluster = start_cluster(3, &REDIS_FLAGS);
+    let mut cluster = start_cluster(3, &REDIS_FLAGS);
     let (node, sentinel) = (cluster.redis_address(2), cluster.sentinel_address(3));
     let cli = |address, words: &[&str]| run(program("REDIS_CLI", "redis-cli"), address, words);
     assert_eq!(cli(node, &["set", "color", "blue"]), "OK");
     assert_eq!(cli(node, &["-3", "get", "color"]), "blue");
     assert_eq!(cli(node, &["--scan"]), "color");
+    let leader = wait_until_the_leader_is_named(&mut cluster);
     let named = cli(sentinel, &["sentinel", "get-master-addr-by-name", "synod"]);
-    assert_eq!(named, format!("127.0.0.1\n{}", cluster.redis_address(3).port()));
+    assert_eq!(named, format!("127.0.0.1\n{}", cluster.redis_address(leader).port()));
     let benchmark = |words: &[&str]| run(program("REDIS_BENCHMARK", "redis-benchmark"), node, words);
     for pipeline in ["1", "16"] {
         let result = benchmark(&["-t", "set,get,incr,mset", "-n", "2000", "-P", pipeline, "-q"]);
