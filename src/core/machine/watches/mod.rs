@@ -435,10 +435,12 @@ impl Watches {
         for _ in 0..TURN_PROGRESS_MAX {
             let Some(id) = self.progress.take_due(now) else { return };
             let watch = self.watches.get_mut(&id).expect("its progress is due");
-            watch.progress_at = self.progress.schedule(now, id);
-            if !self.behind.contains(&id) && reports.has_room(id.connection) {
+            watch.progress_at = if !self.behind.contains(&id) && reports.has_room(id.connection) {
                 reports.send(id, self.reported, News::default());
-            }
+                self.progress.schedule(now, id)
+            } else {
+                self.progress.postpone(now, id)
+            };
         }
     }
 }

@@ -15,11 +15,15 @@ use std::time::Duration;
 pub const PROGRESS_EVERY: Duration = Duration::from_secs(10);
 /// Shortest pause between two rounds of early reports. Each costs one message per watch.
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
+/// A report that cannot be sent is tried again after this time.
+const RETRY_AFTER: Duration = Duration::from_millis(500);
 
 /// The schedule of all progress reports.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     due: BTreeSet<(Time, RequestId)>,
+    /// Reports that could not be sent. Early rounds leave them alone.
+    postponed: BTreeSet<(Time, RequestId)>,
     /// The start of the last early round. Watches whose last report is older are due.
     round_at: Time,
     /// The revision at that time.
@@ -45,9 +49,17 @@ impl Progress {
         at
     }
 
+    /// Schedules another try of a report that could not be sent, and returns its time.
+    pub(super) fn postpone(&mut self, now: Time, id: RequestId) -> Time {
+        let at = now + RETRY_AFTER;
+        self.postponed.insert((at, id));
+        at
+    }
+
     /// Removes the report that was scheduled for `at`.
     pub(super) fn cancel(&mut self, at: Time, id: RequestId) {
         self.due.remove(&(at, id));
+        self.postponed.remove(&(at, id));
     }
 
     /// Begins an early round if the last one lies in the older half of the history, which has the changes after
@@ -61,17 +73,28 @@ impl Progress {
 
     /// Removes and returns a watch whose report is due.
     pub(super) fn take_due(&mut self, now: Time) -> Option<RequestId> {
-        self.first_at().filter(|at| *at <= now)?;
-        self.due.pop_first().map(|(_, id)| id)
+        let is_due = |at: Option<Time>| at.is_some_and(|at| at <= now);
+        let first = if is_due(self.first_at()) {
+            self.due.pop_first()
+        } else if is_due(self.retry_at()) {
+            self.postponed.pop_first()
+        } else {
+            None
+        };
+        first.map(|(_, id)| id)
     }
 
     /// When a report or a round is due.
     pub(super) fn deadline(&self) -> Option<Time> {
-        let first = self.first_at()?;
+        let first = self.first_at().into_iter().chain(self.retry_at()).min()?;
         Some(match self.needs_round {
             true => first.min(self.round_at + ROUND_PAUSE),
             false => first,
         })
+    }
+
+    fn retry_at(&self) -> Option<Time> {
+        self.postponed.first().map(|(at, _)| *at)
     }
 
     fn first_at(&self) -> Option<Time> {

@@ -224,6 +224,23 @@ fn progress_is_reported_at_intervals() {
 }
 
 #[test]
+fn progress_that_finds_no_room_follows_soon() {
+    let (log, mut watches) = quiet_watch();
+    let mut effects = Vec::new();
+    watches.report(
+        Time::from_millis(10_000),
+        &log.state,
+        FRESH,
+        &mut |_| false,
+        &mut effects,
+    );
+    assert!(effects.is_empty());
+    assert_eq!(watches.deadline(), Some(Time::from_millis(10_500)));
+    assert_eq!(replies_at(&mut watches, 10_500, &log.state, FRESH), ["7 at 10"]);
+    assert_eq!(watches.deadline(), Some(Time::from_millis(20_500)));
+}
+
+#[test]
 fn a_quiet_watch_is_told_a_new_position_before_its_old_one_is_forgotten() {
     let (mut log, mut watches) = quiet_watch();
     let (large, mut position, mut reports) = (vec![b'v'; 1 << 20], 10, 0);
