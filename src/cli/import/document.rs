@@ -144,7 +144,9 @@ impl<R: BufRead> Document<R> {
             match end {
                 _ if is_at_end => return Err(self.error("the file is cut off")),
                 _ if self.value.len() > LINE_BYTES_MAX => return Err(self.error("an entry above the longest value")),
-                Some(_) if self.value.is_empty() => return Err(self.error("not JSON: a value is missing")),
+                Some(_) if self.value.is_empty() => {
+                    return Err(self.error("not JSON: a comma too many, or a missing value"));
+                }
                 Some(_) => return Ok(()),
                 None => {}
             }

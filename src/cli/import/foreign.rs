@@ -123,9 +123,8 @@ pub(super) fn text_file(line: &str) -> String {
     let is_name = |(name, _): (&str, &str)| name.trim().chars().all(|c| c.is_alphanumeric() || "_.-".contains(c));
     let delimiter = line.chars().find(|c| ",;".contains(*c));
     match delimiter {
-        _ if line.starts_with('#') || name.is_some_and(is_name) => {
-            convert("a .env file with one line for each value", FROM_ENV)
-        }
+        _ if line.starts_with('#') => convert("JSON has no comments, but a .env file", FROM_ENV),
+        _ if name.is_some_and(is_name) => convert("a .env file with one line for each value", FROM_ENV),
         _ if line.contains('\t') => {
             "instead of the lines of `synod list --values`, import those of `synod export`".into()
         }

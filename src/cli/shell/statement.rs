@@ -58,16 +58,18 @@ impl Statement {
     /// Reads the next statement. Returns false at the end of the input. After an error, `text` has what was read.
     pub(super) fn read(&mut self, source: &mut dyn Source) -> Result<bool, ReadError> {
         let mut lexer = Lexer::new(Origin::Person);
-        let mut is_continuation = false;
+        let (mut is_continuation, mut has_cr_line_ends) = (false, false);
         self.tokens = loop {
             let Some(line) = source.line(is_continuation)? else {
                 return lexer.finish().map(|()| false).map_err(|error| self.word_error(error));
             };
             if !is_continuation {
-                self.line = line.number;
+                (self.line, has_cr_line_ends) = (line.number, line.follows == b'\r');
             }
             self.keep(line.bytes)?;
-            match lexer.feed_after(line.follows, line.bytes) {
+            // A CR within quotes belongs to the value, unless it is how the lines of this file end.
+            let line_end = if has_cr_line_ends { b'\n' } else { line.follows };
+            match lexer.feed_after(line_end, line.bytes) {
                 Ok(Some(tokens)) => break tokens,
                 Ok(None) => is_continuation = true,
                 Err(error) => return Err(self.word_error(error)),
@@ -180,7 +182,8 @@ mod tests {
     #[test]
     fn the_inner_lines_of_a_statement_are_no_commands() {
         for (script, expected) in [
-            ("del a\rget b", &["1: del|a", "2: get|b"][..]),
+            ("#\rput k 'a\rb'\r", &["1: ", "2: put|k|a\nb"][..]),
+            ("del a\rget b", &["1: del|a", "2: get|b"]),
             ("put k \"a\r\ndel b\rc\"\nget k", &["1: put|k|a\ndel b\rc", "4: get|k"]),
             (
                 "txn - <<END\nput a 'x\n\nEND\nget a",

@@ -248,6 +248,10 @@ impl Lexer {
                 self.quote = Some((*quote, self.error(WordFault::Quotes)));
             }
             b"\\" if rest.is_empty() => self.backslash = Some(self.error(WordFault::Quotes)),
+            // Blanks that nobody sees after a continuation would become a word, and the next line a command.
+            b"\\" if self.origin == Origin::Person && self.word.is_none() && rest.trim_ascii().is_empty() => {
+                return Err(self.error(WordFault::Quotes));
+            }
             b"\\" => {
                 self.quoted_word()?;
                 let escaped = self.take(rest);
@@ -464,6 +468,7 @@ mod tests {
             ("del C:\\\nget b", &["error at 1:7"]),
             ("get a\nput k 'a\ndel b\n", &["get|a", "error at 2:7"]),
             ("put k \\\n", &["error at 1:7"]),
+            ("put k \\ \nv", &["error at 1:7"]),
         ] {
             assert_eq!(shown(text), expected, "{text}");
         }
@@ -524,7 +529,9 @@ mod tests {
         fn other_quoting_is_that_of_a_posix_shell(line in r#"[a-c$#; \t"'\\]{0,24}"#) {
             let expected = shlex::bytes::split(line.as_bytes());
             prop_assert_eq!(&split(Origin::Program, line.as_bytes()), &expected);
-            prop_assert_eq!(&split(Origin::Person, line.as_bytes()), &expected);
+            if !line.trim_end().ends_with('\\') {
+                prop_assert_eq!(&split(Origin::Person, line.as_bytes()), &expected);
+            }
         }
 
         #[test]
