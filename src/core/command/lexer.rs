@@ -219,8 +219,22 @@ impl Lexer {
                 Some((b'"', _)) if character == b"\\" => self.escape_in_quotes(&mut rest)?,
                 Some(_) => self.word()?.bytes.extend_from_slice(character),
             }
+            self.take_plain(&mut rest);
         }
         Ok(())
+    }
+
+    /// Continues a word with the bytes that mean nothing special anywhere, in one step: a node serves nobody while it
+    /// splits a long value.
+    fn take_plain(&mut self, rest: &mut &[u8]) {
+        let Some(word) = &mut self.word else { return };
+        let is_special = |byte: &u8| !byte.is_ascii_graphic() || matches!(byte, b'"' | b'\'' | b'\\' | b';');
+        let (plain, after) = rest.split_at(rest.iter().position(is_special).unwrap_or(rest.len()));
+        word.bytes.extend_from_slice(plain);
+        self.column = self
+            .column
+            .saturating_add(u32::try_from(plain.len()).unwrap_or(u32::MAX));
+        *rest = after;
     }
 
     /// Takes a character, or one byte if the input is not UTF-8 here.
