@@ -320,8 +320,8 @@ fn data_commands_go_through_consensus_from_any_node() {
     let follower = another(&cluster, leader);
     let mut at_leader = Nc::connect(&cluster, leader);
     let mut nc = Nc::connect(&cluster, follower);
-    // A node that has not applied the first entry yet writes by version 1.
-    let is_new = cluster.wait_until(Duration::from_secs(10), |_| nc.json("status")["protocol_version"] == 2);
+    // A node that has not applied the change of the version yet writes by version 1.
+    let is_new = cluster.wait_until(Duration::from_secs(10), |_| nc.json("status")["protocol_version"] == 3);
     assert!(is_new, "the version of a new cluster");
 
     let put = nc.ok("put color blue --if-absent");
@@ -391,7 +391,7 @@ fn every_data_command_works_on_one_line() {
             "txn if user:1 = ann; put user:1 eve; get user:1; else; get user:2",
             "held true",
         ),
-        ("finish-upgrade", "protocol 2"),
+        ("finish-upgrade", "protocol 3"),
         ("del user:1 user:2", "held true"),
     ] {
         let reply = nc.ok(line);

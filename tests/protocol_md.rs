@@ -4,6 +4,7 @@
 
 mod values;
 mod version_2;
+mod version_3;
 
 use crate::support::examples::{DOCUMENT, Example, examples};
 use crate::support::start_cluster;

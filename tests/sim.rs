@@ -45,7 +45,9 @@ fn under_all_faults_no_rule_is_broken_and_every_request_is_served_in_the_end() {
         "keys expired",
         "settled: it ran",
         "settled: it never runs",
-        "clusters of version 2",
+        "clusters of version 3",
+        "counts downtime",
+        "void entries",
         "needs a newer build",
     ] {
         assert!(total.marked(event) > 0, "this never happened: {event}");

@@ -7,6 +7,7 @@ use super::data_file::{self, DataFile};
 use super::{Global, Output, exit};
 use crate::console::{print_error, report};
 use crate::kv::item::Summary;
+use crate::kv::{REVISION_GAP, TIMELINE_VERSION};
 use crate::storage::identity::IDENTITY_NAME;
 use crate::storage::{Disk, Failure, OpenError, backup};
 use clap::Args;
@@ -14,9 +15,6 @@ use serde_json::{Value, json};
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
-
-/// From this protocol version on, a restored cluster raises its revision by itself.
-const VERSION_WITH_RISING_REVISIONS: u16 = 3;
 
 /// An exit code and a message.
 type Refusal = (u8, String);
@@ -154,9 +152,9 @@ fn refusal(error: OpenError) -> Refusal {
 
 /// A warning if every restore of this backup begins at the same revision.
 fn revision_warning(backup: &Summary, min_revision: Option<u64>) -> Option<String> {
-    let start = backup.revision + backup::REVISION_GAP;
+    let start = backup.revision + REVISION_GAP;
     let cause = match min_revision {
-        _ if backup.version >= VERSION_WITH_RISING_REVISIONS => return None,
+        _ if backup.version >= TIMELINE_VERSION => return None,
         Some(min_revision) if min_revision >= start => return None,
         Some(min_revision) => format!("--min-revision {min_revision} changes nothing"),
         None => format!("this backup has protocol version {}", backup.version),

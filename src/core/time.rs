@@ -81,7 +81,7 @@ pub struct SuspendDetector {
 /// between.
 const SUSPEND_MIN: Duration = Duration::from_millis(200);
 /// Error of [`Boottime`] after each suspend.
-const SUSPEND_ERROR: Duration = Duration::from_secs(1);
+pub const SUSPEND_ERROR: Duration = Duration::from_secs(1);
 
 impl SuspendDetector {
     /// Takes the next readings of both clocks. Returns whether the machine was suspended since the last ones.

@@ -10,8 +10,10 @@ use std::time::Duration;
 use synod::cluster::LocalCluster;
 use synod::kv::{Answer, Done, Op, SessionRef};
 use synod::paxos::Slot;
-use synod::storage::backup::REVISION_GAP;
 use synod::wire::{Code, Outcome, RequestOp, Served};
+
+/// The Unix time at the beginning of 2020, in microseconds.
+const MICROS_OF_2020: u64 = 1_577_836_800_000_000;
 
 fn synod(words: &[&str]) -> Output {
     let synod = Command::new(env!("CARGO_BIN_EXE_synod")).args(words).output();
@@ -275,8 +277,7 @@ fn check_restored_cluster((first, second): (&Path, &Path), shown: &Value, old_id
         b"before"
     );
     let above = reader.put("new", "value").expect("writes are served");
-    let expected = shown["revision"].as_u64().map(|revision| revision + REVISION_GAP + 1);
-    assert_eq!(Some(above), expected);
+    assert!(above > MICROS_OF_2020, "revision {above} is no date in microseconds");
     // A late request from a client of the old cluster is refused.
     let late = Op::Del {
         key: "new".into(),

@@ -288,14 +288,14 @@ fn describe_entry(bytes: &[u8]) -> String {
         Ok(entry) => entry,
         Err(error) => return format!("entry: {error}"),
     };
-    match body::content::<Bytes>(&entry) {
-        Ok(EntryContent::Version(version)) => {
+    match body::decode::<Bytes>(&entry) {
+        Ok((_, EntryContent::Version(version))) => {
             assert_eq!(body::version(entry.stamp, version).body, bytes);
             "a version".into()
         }
-        Ok(EntryContent::Commands { unix_ms, commands }) => {
+        Ok((stamp, EntryContent::Commands { unix_ms, commands })) => {
             let is_batch = entry.kind == EntryKind::Batch;
-            let mut again = body::Batch::new(entry.stamp, unix_ms, 0);
+            let mut again = body::Batch::new(stamp, unix_ms, 0);
             commands.iter().for_each(|command| again.push(command));
             assert!(!is_batch || again.seal().body == bytes, "{commands:?} say other bytes");
             format!("{:?} of {}", entry.kind, commands.len())

@@ -319,8 +319,7 @@ fn replica(id: NodeId, world: &World) -> Replica {
         cache_bytes: 1 << 20,
         part_bytes: PART_BYTES,
         seed: 0,
-        noop: |_| noop(),
-        reserve_for_votes: 0,
+        noop,
         // A pre-vote changes nothing at other nodes. Without it a campaign is one step.
         rules: rules.without("pre-vote").expect("there is such a rule"),
     });

@@ -250,6 +250,7 @@ fn messages() -> Vec<(&'static str, Message)> {
         (
             "read-position-answer",
             Message::ReadPositionAnswer {
+                log_time: None,
                 ask: read_index_request(),
                 ballot: ballot(1, 1),
                 chosen_upto: Slot(9),
@@ -293,6 +294,7 @@ fn heartbeat() -> Heartbeat {
 
 fn heartbeat_ack() -> HeartbeatAck {
     HeartbeatAck {
+        unix_ms: None,
         ballot: ballot(1, 1),
         round: 512,
         chosen_upto: Slot(9),
@@ -308,7 +310,7 @@ pub(super) fn hello_of(cluster_id: u64, kind: HelloKind) -> Frame {
     Frame::Hello(Hello {
         version_min: 1,
         version_max: 1,
-        features: hello::FEATURES,
+        features: hello::FEATURES & (hello::FEATURE_CLOCKS - 1), // those of the builds before version 3
         kind,
         cluster_name: "synod".into(),
         cluster_id,
@@ -387,6 +389,7 @@ fn between_nodes() -> Vec<(&'static str, u64, Frame)> {
             "forward",
             77,
             Frame::Forward {
+                heartbeat: None,
                 principal: Vec::new(),
                 request: forwarded,
             },
@@ -541,6 +544,7 @@ pub(super) fn frames() -> Vec<(&'static str, u64, Frame)> {
     frames.extend(requests());
     frames.extend(replies());
     frames.extend(version_2::frames());
+    frames.extend(super::version_3::frames(&frames));
     frames
 }
 
@@ -551,6 +555,7 @@ pub(super) fn bodies() -> Vec<(&'static str, Entry)> {
         ("body-all", batch_of_every_op()),
     ];
     bodies.extend(version_2::bodies());
+    bodies.extend(super::version_3::bodies());
     bodies
 }
 

@@ -12,7 +12,7 @@ use synod::wire::nodes::{NodeList, NodeRecord, NodeRole};
 use synod::wire::{Code, Frame, Hello, HelloKind, Outcome, Reply, Request, RequestOp, Secret, Served, body, hello};
 
 const VALID_UNTIL: LogTime = LogTime(66_250);
-const UNIX_MS: u64 = 1_767_225_600_000; // 2026-01-01
+pub(super) const UNIX_MS: u64 = 1_767_225_600_000; // 2026-01-01
 
 fn color() -> Bytes {
     Bytes::from_static(b"color")

@@ -351,9 +351,26 @@ impl Stage {
                     let from = id;
                     self.send(id, to, "ROSTER", Input::Roster { from, founded, roster }, first_line);
                 }
-                Effect::Forward { to, relay, request, .. } => {
+                Effect::Forward {
+                    to,
+                    relay,
+                    request,
+                    heartbeat,
+                    ..
+                } => {
                     let from = id;
-                    self.send(id, to, "FORWARD", Input::Forward { from, relay, request }, first_line);
+                    self.send(
+                        id,
+                        to,
+                        "FORWARD",
+                        Input::Forward {
+                            from,
+                            relay,
+                            request,
+                            heartbeat,
+                        },
+                        first_line,
+                    );
                 }
                 Effect::ForwardReply { to, relay, reply } => {
                     let from = id;

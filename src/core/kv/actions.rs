@@ -25,7 +25,7 @@ const PREFETCHED_ACTIONS: usize = 64;
 pub struct Clock {
     /// Log time.
     pub log_time: LogTime,
-    /// Unix time in milliseconds, by the clock of the leader that proposed the entry.
+    /// Unix time in milliseconds, as the entry states it.
     pub unix_ms: u64,
 }
 

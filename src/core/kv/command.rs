@@ -3,6 +3,7 @@
 use super::query::Page;
 use super::txn::{Action, Txn, TxnAnswer};
 use crate::ids::{LogTime, Slot};
+use crate::paxos::Ballot;
 use bytes::Bytes;
 
 /// Longest key, bytes. The shortest is one byte.
@@ -53,12 +54,34 @@ pub struct Command<B = Bytes> {
     pub op: Op<B>,
 }
 
+/// When an entry was created, and by which leader.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Stamp {
+    /// The leader's log clock; 0 in a barrier and in the filler of a gap.
+    pub time: LogTime,
+    /// The ballot that created the entry; zero in the formats before version 3 of the protocol.
+    pub ballot: Ballot,
+    /// A Unix time in milliseconds that the wall clocks of a majority had not passed; 0: none.
+    pub latest_unix_ms: u64,
+}
+
+impl From<LogTime> for Stamp {
+    /// The stamp of an entry in a format before version 3.
+    fn from(time: LogTime) -> Stamp {
+        Stamp {
+            time,
+            ..Stamp::default()
+        }
+    }
+}
+
 /// What an entry of the log changes. `B`: as in [`Command`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EntryContent<B = Bytes> {
     /// Commands, in order; none for a no-op.
     Commands {
-        /// The Unix time of the leader in milliseconds; `None` before version 2 of the protocol.
+        /// The Unix time in milliseconds: the leader's in version 2 of the protocol, and from version 3 on one that the
+        /// wall clocks of a majority have reached. `None` before version 2.
         unix_ms: Option<u64>,
         /// The commands.
         commands: Vec<Command<B>>,
@@ -294,6 +317,19 @@ impl<B> Op<B> {
             Op::Put { key, .. } | Op::Del { key, .. } | Op::Cas { key, .. } => Some(key),
             Op::Txn(txn) => txn.then.first().map(Action::key),
         }
+    }
+
+    /// Every key that the operation tests, reads or writes. A key may occur more than once.
+    pub fn keys(&self) -> impl Iterator<Item = &B> {
+        let (single, txn) = match self {
+            Op::Txn(txn) => (None, Some(txn)),
+            op => (op.key(), None),
+        };
+        let of_txn = txn.into_iter().flat_map(|txn| {
+            let tested = txn.conditions.iter().map(|condition| &condition.key);
+            tested.chain(txn.actions().map(Action::key))
+        });
+        single.into_iter().chain(of_txn)
     }
 
     /// The operation's name in logs, scripts and summaries.

@@ -10,12 +10,14 @@
 //! of reading.
 
 use super::command::{
-    Answer, Applied, Command, Done, Expect, Op, Previous, Refusal, SessionRef, ValueRef, Versioned, Writer,
+    Answer, Applied, Command, Done, Expect, Op, Previous, Refusal, SessionRef, Stamp, ValueRef, Versioned, Writer,
 };
 use super::expiry::Expiry;
 use super::item::{ClientHead, SessionHead, Summary};
+use super::timeline::TIMELINE_VERSION;
 use super::txn::{Action, ActionAnswer, Condition, Test, Ttl, Txn, TxnAnswer};
 use crate::ids::LogTime;
+use crate::paxos::Ballot;
 
 /// A running digest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,6 +84,25 @@ impl Digest {
     pub fn version(&mut self, version: u16) {
         self.word(u64::MAX - 3);
         self.word(version.into());
+    }
+
+    /// Adds an entry that is void.
+    pub fn void(&mut self) {
+        self.word(u64::MAX - 5);
+    }
+
+    /// Adds the stamp of an entry.
+    pub fn stamp(&mut self, stamp: Stamp) {
+        self.word(stamp.time.0);
+        if stamp.ballot != Ballot::ZERO {
+            self.ballot(stamp.ballot);
+            self.word(stamp.latest_unix_ms);
+        }
+    }
+
+    fn ballot(&mut self, ballot: Ballot) {
+        self.word(ballot.round);
+        self.word(ballot.node.0.into());
     }
 
     fn id(&mut self, id: u128) {
@@ -354,6 +375,13 @@ pub(super) fn content_of(sum: u64, summary: &Summary) -> u64 {
     digest.word(summary.log_time.0);
     if summary.version > 1 {
         digest.word(summary.version.into());
+    }
+    if summary.version >= TIMELINE_VERSION {
+        let timeline = &summary.timeline;
+        digest.ballot(timeline.ballot);
+        digest.word(timeline.unix_ms);
+        digest.word(timeline.guarded_until.0);
+        digest.word(timeline.is_restored.into());
     }
     digest.value()
 }

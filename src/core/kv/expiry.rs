@@ -145,6 +145,25 @@ impl Expiries {
         self.first().map(|due| due.order().0.time())
     }
 
+    /// When the last key expires.
+    pub(super) fn last_time(&self) -> Option<LogTime> {
+        let last = self.chunks.last_key_value()?.1.last()?;
+        Some(last.order().0.time())
+    }
+
+    /// The number of keys that are due at `now`, or `limit` if there are more.
+    pub(super) fn count_due(&self, now: LogTime, limit: usize) -> usize {
+        let mut count = 0;
+        for chunk in self.chunks.values() {
+            let due = chunk.partition_point(|due| due.order().0.time() <= now);
+            count += due;
+            if due < chunk.len() || count >= limit {
+                break;
+            }
+        }
+        count.min(limit)
+    }
+
     /// The place of the first key that has expired at `now`.
     pub(super) fn due(&self, now: LogTime) -> Option<Place> {
         let due = self.first()?;

@@ -4,6 +4,7 @@
 
 use super::command::{Done, SessionRef, ValueRef, Versioned};
 use super::expiry::Expiry;
+use super::timeline::Timeline;
 use crate::ids::{LogTime, Slot};
 use std::fmt;
 
@@ -39,6 +40,8 @@ pub struct Summary {
     pub version: u16,
     /// Bytes of all keys and values.
     pub bytes: u64,
+    /// Ballot and dates, from version 3 on.
+    pub timeline: Timeline,
 }
 
 impl Default for Summary {
@@ -55,6 +58,7 @@ impl Default for Summary {
             clients: 0,
             version: 1,
             bytes: 0,
+            timeline: Timeline::default(),
         }
     }
 }

@@ -17,6 +17,8 @@
 
 pub mod command;
 pub mod query;
+#[cfg(feature = "server")]
+mod timeline;
 pub mod txn;
 
 #[cfg(feature = "server")]
@@ -67,8 +69,8 @@ mod tests;
 #[cfg(feature = "server")]
 pub use changes::Recorded;
 pub use command::{
-    Answer, Applied, Command, Done, EntryContent, Expect, Op, Previous, Refusal, SessionRef, ValueRef, Versioned,
-    Writer,
+    Answer, Applied, Command, Done, EntryContent, Expect, Op, Previous, Refusal, SessionRef, Stamp, ValueRef,
+    Versioned, Writer,
 };
 #[cfg(feature = "server")]
 pub use expiry::Expiry;
@@ -77,4 +79,6 @@ pub use query::{Entry, KeyChange, KeyChanges, Page, Query, Range, RangeContent};
 pub use state::State;
 #[cfg(feature = "server")]
 pub use stored::Stored;
+#[cfg(feature = "server")]
+pub use timeline::{REVISION_GAP, TIMELINE_VERSION, Timeline};
 pub use txn::{Action, ActionAnswer, ActionError, Condition, Test, Ttl, Txn, TxnAnswer};

@@ -2,6 +2,7 @@
 
 use super::changes::Recorded;
 use super::command::Versioned;
+use super::expiry::Expiry;
 use super::query::{ENTRY_HEAD_BYTES, Entry, PAGE_BYTES, PAGE_KEYS_MAX, Page, Query, Range, RangeContent};
 use super::state::State;
 use super::stored::Stored;
@@ -18,6 +19,10 @@ struct Filling {
     bytes: usize,
     /// The page ends when it reaches this size.
     bytes_max: usize,
+    /// Due keys that were passed over. They count towards the keys of a page, which bounds the work for it.
+    skipped: u64,
+    /// The first expiry among its keys.
+    first_expiry: Option<LogTime>,
 }
 
 impl Filling {
@@ -26,11 +31,13 @@ impl Filling {
             page: Page::default(),
             bytes: 0,
             bytes_max,
+            skipped: 0,
+            first_expiry: None,
         }
     }
 
     fn is_full(&self) -> bool {
-        self.bytes >= self.bytes_max || self.page.count >= PAGE_KEYS_MAX as u64
+        self.bytes >= self.bytes_max || self.page.count + self.skipped >= PAGE_KEYS_MAX as u64
     }
 
     fn push_removed(&mut self, key: &[u8]) {
@@ -39,8 +46,15 @@ impl Filling {
         self.page.removed.push(Bytes::copy_from_slice(key));
     }
 
-    fn push(&mut self, key: &[u8], stored: &Stored, content: RangeContent, now: LogTime) {
+    fn count(&mut self, stored: &Stored) {
         self.page.count += 1;
+        if let Some(expiry) = stored.expiry().map(Expiry::time) {
+            self.first_expiry = Some(self.first_expiry.map_or(expiry, |first| first.min(expiry)));
+        }
+    }
+
+    fn push(&mut self, key: &[u8], stored: &Stored, content: RangeContent, now: LogTime) {
+        self.count(stored);
         if content == RangeContent::Count {
             return;
         }
@@ -68,27 +82,29 @@ impl Filling {
 impl State {
     /// The first page of the answer to `query`. `now`: the node's reading of log time, for the remaining times to live.
     pub fn query(&self, query: &Query, now: LogTime) -> Page {
-        self.query_page(query, now, PAGE_BYTES)
+        self.query_page(query, now, PAGE_BYTES).0
     }
 
-    /// As [`State::query`], with pages that end when they reach `bytes_max`.
-    pub fn query_page(&self, query: &Query, now: LogTime, bytes_max: usize) -> Page {
+    /// As [`State::query`], with pages that end when they reach `bytes_max`. Also returns when the first key of the page
+    /// expires.
+    pub fn query_page(&self, query: &Query, now: LogTime, bytes_max: usize) -> (Page, Option<LogTime>) {
         let now = now.max(self.log_time());
-        let filling = Filling::new(bytes_max);
+        let mut filling = Filling::new(bytes_max);
         match query {
-            Query::Keys(keys) => self.query_keys(keys, now, filling),
-            Query::Range(range) => self.query_range(range, now, filling),
-            Query::Changes { range, after } => self.query_changes(range, *after, now, filling),
+            Query::Keys(keys) => self.query_keys(keys, now, &mut filling),
+            Query::Range(range) => self.query_range(range, now, &mut filling),
+            Query::Changes { range, after } => self.query_changes(range, *after, now, &mut filling),
         }
+        (filling.page, filling.first_expiry)
     }
 
-    fn query_changes(&self, range: &Range, after: u64, now: LogTime, mut filling: Filling) -> Page {
+    /// A due key that is not removed yet is no change, so this query must wait until there is none
+    /// ([`State::has_expiry_backlog`]).
+    fn query_changes(&self, range: &Range, after: u64, now: LogTime, filling: &mut Filling) {
         let changed = self.store().changed_after(after);
         let Some(changed) = changed.filter(|changed| changed.len() <= CHANGES_MAX) else {
-            return Page {
-                is_compacted: true,
-                ..Page::default()
-            };
+            filling.page.is_compacted = true;
+            return;
         };
         let is_in_range = |key: &&[u8]| range.contains(key);
         let mut keys: Vec<&[u8]> = changed.map(Recorded::key).filter(is_in_range).collect();
@@ -104,10 +120,9 @@ impl State {
                 None => filling.push_removed(key),
             }
         }
-        filling.page
     }
 
-    fn query_keys(&self, keys: &[Bytes], now: LogTime, mut filling: Filling) -> Page {
+    fn query_keys(&self, keys: &[Bytes], now: LogTime, filling: &mut Filling) {
         self.store().prefetch_keys(keys.iter().map(|key| &**key));
         filling.page.entries.reserve(keys.len());
         for key in keys {
@@ -115,8 +130,8 @@ impl State {
                 filling.page.next = Some(key.clone());
                 break;
             }
-            if let Some(stored) = self.store().get(key) {
-                filling.page.count += 1;
+            if let Some(stored) = self.visible(key) {
+                filling.count(stored);
                 filling.push_entry(Entry {
                     key: key.clone(),
                     value: stored.to_versioned(),
@@ -124,13 +139,12 @@ impl State {
                 });
             }
         }
-        filling.page
     }
 
-    fn query_range(&self, range: &Range, now: LogTime, mut filling: Filling) -> Page {
+    fn query_range(&self, range: &Range, now: LogTime, filling: &mut Filling) {
         let is_empty = !range.end.is_empty() && range.start >= range.end;
         if is_empty {
-            return filling.page;
+            return;
         }
         let start = Bound::Included(&*range.start);
         let end = match &*range.end {
@@ -159,12 +173,14 @@ impl State {
                 };
                 break;
             }
-            filling.push(key, stored, range.content, now);
+            match self.hides(stored) {
+                true => filling.skipped += 1,
+                false => filling.push(key, stored, range.content, now),
+            }
             if range.reverse && filling.is_full() {
                 last = Some(Bytes::copy_from_slice(key));
             }
         }
-        filling.page
     }
 }
 

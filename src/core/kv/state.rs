@@ -7,6 +7,8 @@
 //!   else.
 //! * `log-time-never-falls`: Log time is the highest stamp so far. The stamp of an entry may be below it.
 //! * `expire-by-log-time`: Sessions, clients and keys expire by log time, which is the same on every node.
+//! * `due-keys-are-absent`: From version 3 on, no read or command sees a key that is due at the state's log time, although
+//!   one entry removes only a limited number of them.
 //!
 //! An entry is applied in this order: log time advances, idle sessions, unneeded clients and due keys are removed, the
 //! commands run. For each write, the store decides the answer, the session or client reserves space for it, and only
@@ -15,12 +17,13 @@
 use super::actions::{Changes, Clock};
 use super::changes::Recorded;
 use super::clients::Clients;
-use super::command::{Answer, Applied, Command, Done, EntryContent, Op, Refusal, SessionRef, Versioned, Writer};
+use super::command::{Answer, Applied, Command, Done, EntryContent, Op, Refusal, SessionRef, Stamp, Versioned, Writer};
 use super::digest::{self, Digest, content_of};
 use super::item::{ItemRef, Mismatch, Position, Summary};
 use super::session::{Admission, SessionView, Sessions};
 use super::store::{Change, Store};
 use super::stored::Stored;
+use super::timeline::{TIMELINE_VERSION, Timeline, revision_after_restore};
 use crate::ids::{LogTime, Slot};
 use crate::rules::Rules;
 use crate::time::Time;
@@ -30,7 +33,7 @@ use bytes::Bytes;
 /// processor's inner caches.
 const PREFETCHED_COMMANDS: usize = 256;
 /// Most keys that expire in one entry.
-const EXPIRED_KEYS_MAX: u64 = 500;
+pub const EXPIRED_KEYS_MAX: u64 = 500;
 /// No further key expires in an entry after the values of this many bytes.
 const EXPIRED_BYTES_MAX: usize = 16 << 20;
 
@@ -52,6 +55,7 @@ pub struct State {
     version: u16,
     applied: Slot,
     log_time: LogTime,
+    timeline: Timeline,
     digest: Digest,
     rules: Rules,
     /// Number of keys that expired since this process started.
@@ -89,6 +93,7 @@ impl State {
             version: 1,
             applied: Slot::ZERO,
             log_time: LogTime(0),
+            timeline: Timeline::default(),
             digest: Digest::default(),
             rules,
             expired_keys: 0,
@@ -113,20 +118,26 @@ impl State {
         commands: &[Command<B>],
         applied: &mut Vec<Applied>,
     ) {
-        self.apply_at(slot, stamp, 0, commands, applied);
+        self.apply_at(slot, stamp.into(), 0, commands, applied);
     }
 
-    /// As [`State::apply`], for an entry of any kind: a change of the version in force has one [`Applied`], too.
+    /// As [`State::apply`], for an entry of any kind: a change of the version in force has one [`Applied`], too. A void
+    /// entry has none.
     ///
     /// # Panics
     /// As [`State::apply`].
     pub fn apply_entry<B: AsRef<[u8]>>(
         &mut self,
         slot: Slot,
-        stamp: LogTime,
+        stamp: impl Into<Stamp>,
         content: &EntryContent<B>,
         applied: &mut Vec<Applied>,
     ) {
+        let stamp = stamp.into();
+        if self.is_void(stamp) {
+            self.advance_slot(slot);
+            return self.digest.void();
+        }
         match content {
             EntryContent::Commands { unix_ms, commands } => {
                 self.apply_at(slot, stamp, unix_ms.unwrap_or(0), commands, applied);
@@ -135,15 +146,20 @@ impl State {
         }
     }
 
+    /// Whether an entry with this stamp only advances the slot (`void-older-ballots`).
+    pub fn is_void(&self, stamp: Stamp) -> bool {
+        self.timeline.voids(stamp)
+    }
+
     fn apply_at<B: AsRef<[u8]>>(
         &mut self,
         slot: Slot,
-        stamp: LogTime,
+        stamp: Stamp,
         unix_ms: u64,
         commands: &[Command<B>],
         applied: &mut Vec<Applied>,
     ) {
-        self.begin_entry(slot, stamp);
+        self.begin_entry(slot, stamp, unix_ms);
         let clock = Clock {
             log_time: self.log_time,
             unix_ms,
@@ -162,8 +178,11 @@ impl State {
     }
 
     /// A lower version than the present one changes nothing.
-    fn apply_version(&mut self, slot: Slot, stamp: LogTime, version: u16) -> Applied {
-        self.begin_entry(slot, stamp);
+    fn apply_version(&mut self, slot: Slot, stamp: Stamp, version: u16) -> Applied {
+        self.begin_entry(slot, stamp, 0);
+        if !self.has_timeline() && version >= TIMELINE_VERSION {
+            self.timeline.begin(self.log_time, self.store.last_expiry());
+        }
         self.version = self.version.max(version);
         self.digest.version(self.version);
         Applied::Done(Done {
@@ -173,17 +192,26 @@ impl State {
         })
     }
 
-    /// The part of an entry before its commands: log time, and what expires by it.
-    fn begin_entry(&mut self, slot: Slot, stamp: LogTime) {
+    fn advance_slot(&mut self, slot: Slot) {
         assert!(
             slot == self.applied.next() || !self.rules.apply_without_holes,
             "slot {slot} applied behind slot {}",
             self.applied
         );
         self.applied = slot;
-        self.log_time = self.log_time.max(stamp);
         self.digest.word(slot.0);
-        self.digest.word(stamp.0);
+    }
+
+    /// The part of an entry before its commands: log time, and what expires by it.
+    fn begin_entry(&mut self, slot: Slot, stamp: Stamp, unix_ms: u64) {
+        self.advance_slot(slot);
+        self.log_time = self.log_time.max(stamp.time);
+        self.digest.stamp(stamp);
+        if self.timeline.advance(stamp) {
+            let revision = revision_after_restore(self.store.revision(), unix_ms);
+            self.store.set_revision(revision);
+            self.digest.word(revision);
+        }
         let now = if self.rules.expire_by_log_time {
             self.log_time
         } else {
@@ -206,6 +234,53 @@ impl State {
         self.expired_keys += keys;
     }
 
+    /// `due-keys-are-absent`: removes the due keys that `op` names, ahead of their turn.
+    fn expire_keys_of<B: AsRef<[u8]>>(&mut self, op: &Op<B>) {
+        for key in op.keys().map(AsRef::as_ref) {
+            if self.store.get(key).is_some_and(|stored| stored.is_due(self.log_time)) {
+                self.digest.key_expired(key);
+                self.store.expire(key);
+                self.expired_keys += 1;
+            }
+        }
+    }
+
+    /// Whether version 3 of the protocol is in force.
+    pub fn has_timeline(&self) -> bool {
+        self.version >= TIMELINE_VERSION
+    }
+
+    /// Ballot and dates of the applied entries.
+    pub fn timeline(&self) -> &Timeline {
+        &self.timeline
+    }
+
+    /// Whether keys count as absent that are not removed yet (`due-keys-are-absent`).
+    pub fn has_expiry_backlog(&self) -> bool {
+        self.has_timeline() && self.next_expiry().is_some_and(|expiry| expiry <= self.log_time)
+    }
+
+    /// The number of keys that are due at `now`, or `limit` if there are more.
+    pub fn count_due(&self, now: LogTime, limit: usize) -> usize {
+        self.store.count_due(now, limit)
+    }
+
+    /// Whether a key that is still stored counts as absent (`due-keys-are-absent`).
+    pub(super) fn hides(&self, stored: &Stored) -> bool {
+        stored.is_due(self.log_time) && self.has_timeline()
+    }
+
+    /// The entry of `key`, unless it counts as absent.
+    pub(super) fn visible(&self, key: &[u8]) -> Option<&Stored> {
+        self.store.get(key).filter(|stored| !self.hides(stored))
+    }
+
+    /// Whether `key` is present, and will be absent once log time reaches `clock`.
+    pub fn is_due_by(&self, key: &[u8], clock: LogTime) -> bool {
+        self.next_expiry().is_some_and(|expiry| expiry <= clock)
+            && self.visible(key).is_some_and(|stored| stored.is_due(clock))
+    }
+
     fn prefetch<B: AsRef<[u8]>>(&self, commands: &[Command<B>]) {
         if !self.sessions.is_empty() {
             self.sessions.prefetch(commands);
@@ -223,7 +298,7 @@ impl State {
 
     /// The value of `key`.
     pub fn get(&self, key: &[u8]) -> Option<Versioned> {
-        self.store.get(key).map(Stored::to_versioned)
+        self.visible(key).map(Stored::to_versioned)
     }
 
     /// Length of the value at `key`; 0 if there is none.
@@ -365,6 +440,7 @@ impl State {
             clients: self.clients.len() as u64,
             version: self.version,
             bytes: self.store.bytes(),
+            timeline: self.timeline,
         };
         let parts = [self.store.content(), self.sessions.content(), self.clients.content()];
         summary.content = content_of(parts.into_iter().fold(0, u64::wrapping_add), &summary);
@@ -459,6 +535,7 @@ impl State {
             version: summary.version,
             applied: summary.slot,
             log_time: summary.log_time,
+            timeline: summary.timeline,
             digest: Digest::resume(summary.digest),
             rules,
             expired_keys: 0,
@@ -508,6 +585,10 @@ impl State {
         at: Position,
         clock: Clock,
     ) -> (Applied, Option<Refusal>) {
+        if self.has_expiry_backlog() {
+            self.expire_keys_of(&command.op);
+        }
+        let has_timeline = self.has_timeline();
         let admission = match command.writer {
             Writer::Session(session) => self.sessions.admit(session, command, at, self.log_time, self.rules),
             Writer::Client { id, valid_until } => {
@@ -546,7 +627,13 @@ impl State {
         }
         match effect {
             Effect::One(change) => self.store.commit(change),
-            Effect::Many(changes) => self.store.commit_all(&changes),
+            Effect::Many(changes) => {
+                if has_timeline && matches!(&command.op, Op::Txn(txn) if !txn.conditions.is_empty()) {
+                    let expiries = changes.values().flatten().filter_map(|new| new.expiry);
+                    expiries.for_each(|expiry| self.timeline.guard(expiry.time()));
+                }
+                self.store.commit_all(&changes);
+            }
         }
         (Applied::Done(done), None)
     }

@@ -128,6 +128,16 @@ impl Store {
         self.expiries.first_time()
     }
 
+    /// When the last key expires.
+    pub(super) fn last_expiry(&self) -> Option<LogTime> {
+        self.expiries.last_time()
+    }
+
+    /// The number of keys that are due at `now`, or `limit` if there are more.
+    pub(super) fn count_due(&self, now: LogTime, limit: usize) -> usize {
+        self.expiries.count_due(now, limit)
+    }
+
     /// The revision of the last change.
     pub fn revision(&self) -> u64 {
         self.revision
@@ -258,10 +268,15 @@ impl Store {
         let (key, stored) = self.map.at(place);
         let (key, bytes) = (key.clone(), stored.value().len());
         note(&key);
-        self.revision += 1;
-        self.remove(&key);
-        self.recent.note_expiry();
+        self.expire(&key);
         Some(bytes)
+    }
+
+    /// Removes a key whose TTL has passed, with a revision of its own.
+    pub(super) fn expire(&mut self, key: &[u8]) {
+        self.revision += 1;
+        self.remove(key);
+        self.recent.note_expiry();
     }
 
     /// Returns false if the key is absent.
@@ -421,7 +436,7 @@ impl Store {
         self.map.reserve(part, keys);
     }
 
-    /// Sets the revision of a loaded snapshot.
+    /// Continues from `revision`, without a history of changes: after a snapshot was loaded, and after a restore.
     pub(super) fn set_revision(&mut self, revision: u64) {
         self.revision = revision;
         self.recent.begin_after(revision);

@@ -107,6 +107,11 @@ impl Stored {
         self.expiry().map(|expiry| expiry.time().0.saturating_sub(now.0))
     }
 
+    /// Whether the key's TTL has passed at `now`.
+    pub fn is_due(&self, now: LogTime) -> bool {
+        self.expiry().is_some_and(|expiry| expiry.time() <= now)
+    }
+
     /// See [`ValueRef::version`].
     pub fn version(&self) -> u64 {
         match &self.block {

@@ -59,7 +59,7 @@ pub enum Ttl {
     Never,
     /// After this number of milliseconds of log time, at most [`TTL_MS_MAX`].
     After(u64),
-    /// At this Unix time in milliseconds, by the clock of the leader that proposes the write.
+    /// At this Unix time in milliseconds, by the cluster's wall clocks when the write is proposed.
     At(u64),
     /// As before. A new key never expires.
     Keep,

@@ -1,6 +1,7 @@
 //! A read-only view of the agreement: all that clients' requests depend on beside their own queues.
 
 use super::identity::Identity;
+use crate::paxos::message::HeartbeatId;
 use crate::paxos::{NodeId, Replica, Role, Slot};
 use crate::wire::Code;
 use std::sync::Arc;
@@ -23,6 +24,8 @@ pub(super) struct Agreement<'a> {
     pub(super) quorum: usize,
     /// Whether the disks of a quorum have space for the write at hand; `true` where there is none.
     pub(super) has_disk_space: bool,
+    /// The last heartbeat that this node has received, for the write at hand if it is forwarded.
+    pub(super) heartbeat: HeartbeatId,
     pub(super) identity: &'a Identity,
 }
 
@@ -38,6 +41,7 @@ impl<'a> Agreement<'a> {
             open_bytes,
             quorum: replica.membership().quorum(replica.first_open()),
             has_disk_space: true,
+            heartbeat: HeartbeatId::default(),
             identity,
         }
     }

@@ -2,8 +2,9 @@
 
 use crate::kv::query::PAGE_BYTES;
 use crate::paxos::election::Timing;
+use crate::paxos::message::HeartbeatId;
 use crate::paxos::replica::{Config, PART_BYTES};
-use crate::paxos::{self, Entry, Incarnation, Membership, NodeId, Slot, Start};
+use crate::paxos::{self, Entry, Incarnation, LogTime, Membership, NodeId, Slot, Start};
 use crate::rules::Rules;
 use crate::time::Boottime;
 use crate::wire::hello::{Base, FEATURES, PROTOCOL_VERSION_MAX, RedisAddresses};
@@ -65,6 +66,8 @@ pub enum Input {
         /// The peer's number for the request.
         relay: u64,
         request: Request,
+        /// The last heartbeat that the peer had received; `None` from an older build.
+        heartbeat: Option<HeartbeatId>,
     },
     /// The reply to a request that this node forwarded.
     ForwardReply { from: NodeId, relay: u64, reply: Reply },
@@ -96,11 +99,11 @@ pub enum Input {
         /// Whether the log has further records: the machine requests the next part.
         more: bool,
     },
-    /// The clock that counts suspension, read after all input of this turn. First in each turn: leases and the age of
-    /// stale reads are counted by it.
+    /// The clock that counts suspension, read after all input of this turn. First in each turn: log time, leases and the
+    /// age of stale reads are counted by it.
     Clock {
         clock: Boottime,
-        /// Unix time in milliseconds. Only the times to live that name such a time depend on it.
+        /// Unix time in milliseconds. Expiry dates and downtime depend on that of a majority.
         unix_ms: u64,
     },
     /// Free bytes on the disk, at the start and at intervals.
@@ -140,6 +143,8 @@ pub enum Effect {
         relay: u64,
         /// With what is left of its deadline.
         request: Request,
+        /// The last heartbeat that this node has received; `None` if the leader runs an older build.
+        heartbeat: Option<HeartbeatId>,
     },
     /// Reply to a request that a peer forwarded.
     ForwardReply { to: NodeId, relay: u64, reply: Reply },
@@ -207,6 +212,8 @@ pub enum Note {
     WaitsFor { nodes: Vec<NodeId> },
     /// This node lost its durable state, and must not vote.
     LostMemory { reason: String },
+    /// A new leader has advanced log time by the time in which no leader did.
+    CountedDowntime { span: Duration },
     /// A snapshot is durable.
     SnapshotTaken { slot: Slot, bytes: u64, took: Duration },
     /// The log before the snapshot was removed.
@@ -281,6 +288,8 @@ pub struct Settings {
     pub read_lease: Duration,
     /// Bound on the error of any node's clock, millionths. Leases allow for it.
     pub clock_rate_bound_ppm: u32,
+    /// Whether time without a leader counts towards TTLs, as far as a majority of the wall clocks shows it.
+    pub count_downtime: bool,
     /// Deadline of a request that names none.
     pub request_timeout: Duration,
     /// Most slots that are proposed and not yet chosen.
@@ -327,8 +336,7 @@ impl Settings {
             cache_bytes: self.cache_bytes,
             part_bytes: self.part_bytes,
             seed: self.seed,
-            noop: body::noop,
-            reserve_for_votes: self.disk_reserve / RESERVE_FOR_VOTES,
+            noop: || body::noop(LogTime(0)),
         }
     }
 
@@ -360,6 +368,7 @@ impl Settings {
             backoff_max: Duration::from_millis(1000),
             read_lease: Duration::ZERO,
             clock_rate_bound_ppm: CLOCK_RATE_BOUND_PPM,
+            count_downtime: true,
             request_timeout: Duration::from_secs(5),
             window_slots: 256,
             window_bytes: 4 << 20,
@@ -388,6 +397,7 @@ impl Note {
             | Note::DamageFound(_) => true,
             Note::Founded { .. }
             | Note::WaitsFor { .. }
+            | Note::CountedDowntime { .. }
             | Note::SnapshotTaken { .. }
             | Note::LogTruncated { .. }
             | Note::OffersSnapshot { .. }
@@ -408,6 +418,7 @@ impl fmt::Display for Note {
                 nodes.iter().try_for_each(|node| write!(f, " {node}"))
             }
             Note::LostMemory { reason } => write!(f, "must not vote: {reason}"),
+            Note::CountedDowntime { span } => write!(f, "downtime counts towards TTLs, ms={}", span.as_millis()),
             Note::SnapshotTaken { slot, bytes, took } => {
                 write!(
                     f,

@@ -9,16 +9,18 @@
 
 use super::agreement::Agreement;
 use super::apply_guard;
-use super::clients::{Clients, Requester, check, check_valid_until, not_done, not_founded, reply};
+use super::clients::{Clients, Requester, check, delayed_forward, not_done, not_founded, reply};
 use super::identity::{Identity, Origin, Records};
 use super::io::{Effect, Input, Note, RequestId, Settings};
+use super::log_time::{Demand, Stamps, Timekeeper};
 use super::notices::Notices;
 use super::shutdown::Shutdown;
 use super::translate;
 use super::vote_wait::VoteWait;
 use super::watches::Watches;
 use crate::kv::State;
-use crate::paxos::{Health, Membership, Message, NodeId, Outbox, Replica, Role, Slot};
+use crate::paxos::message::HeartbeatId;
+use crate::paxos::{Health, Membership, Message, NodeId, Outbox, Output, Replica, Role, Slot};
 use crate::time::{Boottime, Time};
 use crate::wire::hello::HelloKind;
 use crate::wire::message::ErrorCode;
@@ -36,6 +38,7 @@ pub struct Machine {
     pub(super) state: State,
     pub(super) identity: Identity,
     pub(super) clients: Clients,
+    pub(super) time: Timekeeper,
     vote_wait: VoteWait,
     pub(super) watches: Watches,
     pub(super) shutdown: Option<Shutdown>,
@@ -48,8 +51,6 @@ pub struct Machine {
     is_pausing: bool,
     /// Keys that had expired since the start when a snapshot replaced the state.
     pub(super) expired_before: u64,
-    /// Unix time in milliseconds when this turn began.
-    unix_ms: u64,
     /// The slot of the snapshot that this process started from; 0: none.
     pub(super) restored: Slot,
     /// The slot up to which the log that was read back proves that it holds, or need not hold, every entry.
@@ -68,6 +69,7 @@ impl Machine {
         Machine {
             identity: Identity::new(&settings, &membership),
             clients: Clients::new(&settings),
+            time: Timekeeper::new(&settings),
             vote_wait: VoteWait::default(),
             watches: Watches::new(settings.page_bytes, settings.election_timeout),
             state: State::under(settings.rules, settings.seed),
@@ -80,7 +82,6 @@ impl Machine {
             is_halted: false,
             is_pausing: false,
             expired_before: 0,
-            unix_ms: 0,
             restored: Slot::ZERO,
             log_proves: Slot::ZERO,
         }
@@ -142,9 +143,14 @@ impl Machine {
             Input::Client { id, request } => {
                 return self.on_request(now, Requester::Client(id), request, effects);
             }
-            Input::Forward { from, relay, request } => {
+            Input::Forward {
+                from,
+                relay,
+                request,
+                heartbeat,
+            } => {
                 self.on_frame(from, true, effects);
-                self.on_request(now, Requester::Peer { node: from, relay }, request, effects);
+                self.on_forward(now, Requester::Peer { node: from, relay }, request, heartbeat, effects);
             }
             Input::ForwardReply { from, relay, reply } => {
                 self.on_frame(from, true, effects);
@@ -223,6 +229,9 @@ impl Machine {
     /// A message of agreement. Some concern clients, or the identity of a node, before or instead of the replica.
     fn on_message(&mut self, now: Time, from: NodeId, dialled: bool, message: Message, effects: &mut Vec<Effect>) {
         self.on_frame(from, dialled, effects);
+        if self.replica.membership().contains(from) && from != self.settings.node {
+            self.time.on_message(now, from, &message);
+        }
         match message {
             Message::ReadPosition { ask } => {
                 let is_served = self.replica.role().keeps_clients() && self.write_refusal().is_none();
@@ -253,8 +262,14 @@ impl Machine {
                 self.append(records, effects);
             }
             message => {
-                if let Message::ReadPositionAnswer { ask, chosen_upto, .. } = &message {
-                    self.clients.reads.on_read_index(*ask, *chosen_upto);
+                if let Message::ReadPositionAnswer {
+                    ask,
+                    chosen_upto,
+                    log_time,
+                    ..
+                } = &message
+                {
+                    self.clients.reads.on_read_index(*ask, *chosen_upto, *log_time);
                 }
                 if let Message::RecoverAnswer(answer) = &message
                     && self.replica.recovery().is_some()
@@ -302,16 +317,35 @@ impl Machine {
 
     /// A turn begins.
     fn on_turn(&mut self, now: Time, clock: Boottime, unix_ms: u64, effects: &mut Vec<Effect>) {
-        self.replica.tick_clock(now, clock);
-        self.unix_ms = unix_ms;
+        self.time.on_turn(now, clock, unix_ms, &self.state);
+        if self.replica.tick_clock(now, clock) {
+            self.time.on_suspend();
+        }
         self.is_pausing = false;
         self.clients.reads.on_turn();
-        if self.identity.note_log(self.state.version(), self.replica.log_time(now)) {
+        if self.identity.note_log(self.state.version(), self.log_time(now)) {
             self.refuse_older_builds(effects);
         }
     }
 
     // Clients.
+
+    /// `forward-is-recent`: a write that was delayed on its way must not run long after its client has given up.
+    fn on_forward(
+        &mut self,
+        now: Time,
+        requester: Requester,
+        request: Request,
+        heartbeat: Option<HeartbeatId>,
+        effects: &mut Vec<Effect>,
+    ) {
+        let is_late = heartbeat.is_some_and(|heartbeat| !self.time.is_recent(heartbeat));
+        if is_late && request.op.write().is_some() && self.replica.role().keeps_clients() {
+            let agreement = Agreement::of(&self.replica, &self.identity);
+            return reply(requester, delayed_forward(), &agreement, effects);
+        }
+        self.on_request(now, requester, request, effects);
+    }
 
     fn on_request(&mut self, now: Time, requester: Requester, request: Request, effects: &mut Vec<Effect>) {
         let mut agreement = Agreement::of(&self.replica, &self.identity);
@@ -322,7 +356,7 @@ impl Machine {
         if let RequestOp::Watch { .. } | RequestOp::Unwatch { .. } = request.op {
             return self.on_watch(now, requester, request, effects);
         }
-        if let Err(refusal) = self.check_request(now, &request) {
+        if let Err(refusal) = self.check_request(&request) {
             return reply(requester, refusal, &agreement, effects);
         }
         if request.op == RequestOp::FinishUpgrade && agreement.role.keeps_clients() {
@@ -332,6 +366,7 @@ impl Machine {
         if let Some(bytes) = self.clients.disk_space_needed(&request) {
             agreement.has_disk_space = self.replica.has_room_at_quorum(bytes);
         }
+        agreement.heartbeat = self.time.last_heartbeat();
         let is_stale = request.op.is_stale_read();
         self.clients
             .on_request(now, requester, request, &agreement, &self.state, effects);
@@ -342,7 +377,7 @@ impl Machine {
 
     /// Whether a request is valid, and this node serves clients. A stale read is answered by any node whose state is
     /// sound.
-    fn check_request(&self, now: Time, request: &Request) -> Result<(), Outcome> {
+    fn check_request(&self, request: &Request) -> Result<(), Outcome> {
         check(request)?;
         let is_sound = self.replica.digests().health() == Health::Sound;
         let refusal = match request.op.is_stale_read() {
@@ -350,23 +385,10 @@ impl Machine {
             false => self.refusal(),
         };
         match refusal {
-            None if request.op.version() > 1 => self.check_new_request(now, request),
+            None if request.op.version() > 1 => self.version_refusal(request).map_or(Ok(()), Err),
             None => Ok(()),
             Some(Code::NotFounded) => Err(not_founded(&self.identity.waits_for())),
             Some(code) => Err(not_done(code)),
-        }
-    }
-
-    /// Checks a request of version 2 of the protocol: whether that is in force, and the time that a write names.
-    fn check_new_request(&self, now: Time, request: &Request) -> Result<(), Outcome> {
-        if let Some(refusal) = self.version_refusal(request) {
-            return Err(refusal);
-        }
-        match request.op {
-            RequestOp::WriteOnce { valid_until, .. } if self.replica.role().keeps_clients() => {
-                check_valid_until(valid_until, self.replica.log_time(now))
-            }
-            _ => Ok(()),
         }
     }
 
@@ -390,11 +412,11 @@ impl Machine {
 
     fn answer_reads(&mut self, now: Time, effects: &mut Vec<Effect>) {
         let agreement = Agreement::of(&self.replica, &self.identity);
-        let (replica, state) = (&self.replica, &self.state);
-        let log_time = || replica.log_time(now);
+        let (time, state) = (&self.time, &self.state);
+        let clocks = || (time.read_clock(state), time.estimate(now, state));
         self.clients
             .reads
-            .answer(&agreement, state, log_time, &mut self.out, effects);
+            .answer(&agreement, state, clocks, &mut self.out, effects);
         self.answer_stale_reads(now, effects);
     }
 
@@ -403,15 +425,25 @@ impl Machine {
             return;
         }
         let agreement = Agreement::of(&self.replica, &self.identity);
-        match self.identity.check_belongs() {
+        match self.check_own_data() {
             Ok(()) => {
-                let log_time = self.replica.log_time(now);
+                let log_time = self.log_time(now);
                 let age = || self.replica.age(now);
                 self.clients
                     .reads
                     .answer_stale(age, log_time, &agreement, &self.state, effects);
             }
             Err(code) => self.clients.reads.refuse_stale(code, &agreement, effects),
+        }
+    }
+
+    /// Whether this node's state may be shown without asking the leader. After a restore, its revision is that of the
+    /// backup until the first leader has raised it.
+    fn check_own_data(&self) -> Result<(), Code> {
+        self.identity.check_belongs()?;
+        match self.state.timeline().is_restored {
+            true => Err(Code::NoLeader),
+            false => Ok(()),
         }
     }
 
@@ -451,7 +483,7 @@ impl Machine {
         if self.replica.digests().health() != Health::Sound {
             return Err(not_done(Code::Diverged));
         }
-        match self.identity.check_belongs() {
+        match self.check_own_data() {
             Ok(()) => Ok(()),
             Err(Code::NotFounded) => Err(not_founded(&self.identity.waits_for())),
             Err(code) => Err(not_done(code)),
@@ -472,10 +504,7 @@ impl Machine {
     fn on_gathered(&mut self, now: Time, effects: &mut Vec<Effect>) {
         let role = self.replica.role();
         if let Role::Leader(_) = role {
-            // The round begins first, so that votes for the batches count as answers to it.
-            self.begin_round(now);
-            self.upgrade_empty(now);
-            self.propose_writes(now, effects);
+            self.serve(now, effects);
         } else if !role.keeps_clients() {
             let agreement = Agreement::of(&self.replica, &self.identity);
             self.clients.request_read_index(now, &agreement, &mut self.out, effects);
@@ -483,10 +512,19 @@ impl Machine {
         self.replica.on_gathered(&mut self.out);
     }
 
+    /// A leader takes the reads and writes that wait, as far as its barrier allows.
+    fn serve(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        // The round begins first, so that votes for the batches count as answers to it.
+        self.begin_round(now);
+        self.upgrade_empty(now);
+        self.propose_writes(now, effects);
+    }
+
     /// Reads that arrived in this turn are confirmed by the lease if it holds now, after their arrival; otherwise by a
-    /// round that begins now.
+    /// round that begins now. At a new leader they wait for its barrier (`recover-before-reads`).
     fn begin_round(&mut self, now: Time) {
-        if !self.clients.reads.needs_round() {
+        let is_ready = self.time.is_serving(&self.state) || !self.settings.rules.recover_before_reads;
+        if !is_ready || !self.clients.reads.needs_round() {
             return;
         }
         let by_lease = self.replica.lease_left().is_some();
@@ -496,10 +534,7 @@ impl Machine {
             self.replica.begin_read_round(now, &mut self.out)
         };
         let Some(round) = round else { return };
-        let mut index = self.replica.learner().chosen_upto();
-        if self.settings.rules.recover_before_reads {
-            index = index.max(self.replica.recovery_upto());
-        }
+        let index = self.replica.learner().chosen_upto().max(self.time.last_old_write());
         self.clients.reads.begin_round(round, index, by_lease);
     }
 
@@ -510,12 +545,19 @@ impl Machine {
             .filter(|_| self.clients.writes.has_partial_batch())
     }
 
+    /// The stamps for the next batch, if writes wait and one can be proposed now.
+    pub(super) fn stamps_for_batch(&self) -> Option<Stamps> {
+        let agreement = Agreement::of(&self.replica, &self.identity);
+        if !self.clients.writes.can_propose(&agreement) || self.next_batch_at().is_some() {
+            return None;
+        }
+        self.time.next_stamps(&self.state)
+    }
+
     /// One batch for each slot, as long as writes wait and the window has room.
     fn propose_writes(&mut self, now: Time, effects: &mut Vec<Effect>) {
-        while self.has_writes_to_propose() {
+        while let Some(stamps) = self.stamps_for_batch() {
             let agreement = Agreement::of(&self.replica, &self.identity);
-            let unix_ms = (self.state.version() > 1).then_some(self.unix_ms);
-            let stamps = (self.replica.log_time(now), unix_ms);
             let Some(batch) = self.clients.writes.next_batch(now, stamps, &agreement, effects) else {
                 return;
             };
@@ -523,6 +565,7 @@ impl Machine {
                 .replica
                 .propose(now, batch.entry.clone(), &mut self.out)
                 .expect("this node leads: only then can writes be proposed");
+            self.time.on_write_proposed(now, slot, &self.state);
             self.vote_wait.on_proposed(now, slot, batch.writes());
             self.clients.writes.on_proposed(slot, batch);
         }
@@ -598,17 +641,20 @@ impl Machine {
             let Some((slot, entry)) = self.replica.next_to_apply() else {
                 return Ok(());
             };
-            let content = translate::content(slot, &entry, self.settings.version)?;
+            let (stamp, content) = translate::content(slot, &entry, self.settings.version)?;
             let commands = content.commands();
             let mut applied = Vec::with_capacity(commands.len().max(1));
             self.state.share(&entry.body);
-            apply_guard::catch_panic(slot, || {
-                self.state.apply_entry(slot, entry.stamp, &content, &mut applied)
-            })?;
+            let is_void = self.state.is_void(stamp);
+            apply_guard::catch_panic(slot, || self.state.apply_entry(slot, stamp, &content, &mut applied))?;
+            self.time.on_applied(!is_void && !entry.is_unstamped(), &self.state);
             self.replica.note_digest(slot, self.state.digest());
             if let Some(batch) = self.clients.writes.take_proposed(slot) {
                 let agreement = Agreement::of(&self.replica, &self.identity);
-                batch.on_applied((&entry, commands), applied, &self.state, &agreement, effects);
+                match is_void {
+                    true => batch.give_up(&agreement, effects),
+                    false => batch.on_applied((&entry, commands), applied, &self.state, &agreement, effects),
+                }
             }
         }
         self.is_pausing = self.replica.has_to_apply();
@@ -620,10 +666,8 @@ impl Machine {
     /// What follows from any step: messages whose records are durable leave, clients get their replies.
     pub(super) fn after_step(&mut self, now: Time, effects: &mut Vec<Effect>) {
         self.check_own_state(now, effects);
-        self.replica
-            .set_needs_time(self.state.needs_time(), self.state.next_expiry());
-        self.replica.propose_due_entry(now, &mut self.out);
         self.replica.release(now, &mut self.out);
+        self.keep_time(now, effects);
         self.vote_wait.update(now, self.replica.learner().chosen_upto());
         self.drain(effects);
         // A leader that steps down first replies to the writes that are chosen: otherwise their outcome would be
@@ -638,6 +682,27 @@ impl Machine {
         self.continue_shutdown(now, effects);
         self.drain(effects);
         self.replica.check();
+    }
+
+    /// A leader passes its barrier, serves the requests that have waited for that, and advances log time.
+    fn keep_time(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        let was_serving = self.time.is_serving(&self.state);
+        let note = self
+            .time
+            .pass_barrier(now, &mut self.replica, &self.state, &mut self.out);
+        effects.extend(note.map(Effect::Note));
+        if !self.time.is_serving(&self.state) {
+            return;
+        }
+        if !was_serving {
+            self.serve(now, effects);
+        }
+        let demand = Demand {
+            has_writes: self.clients.waiting().writes > 0,
+            is_awaited: self.clients.await_apply(),
+        };
+        self.time
+            .propose_noops(now, demand, &mut self.replica, &self.state, &mut self.out);
     }
 
     /// Clients learn of a change of leader, and of a state that differs from a quorum's.
@@ -716,8 +781,12 @@ impl Machine {
     pub(super) fn drain(&mut self, effects: &mut Vec<Effect>) {
         if !self.out.is_empty() {
             let (identity, bytes_max) = (&self.identity, self.settings.part_bytes);
-            let outputs = self.out.drain();
-            effects.extend(outputs.filter_map(|output| translate::effect(output, identity, bytes_max)));
+            for mut output in self.out.drain() {
+                if let Output::Send { message, .. } = &mut output {
+                    self.time.on_send(message, &self.state);
+                }
+                effects.extend(translate::effect(output, identity, bytes_max));
+            }
         }
     }
 }

@@ -1,8 +1,8 @@
 //! One node as a pure state machine: inputs in, effects out. No sockets, no files, no clock, no randomness of its own.
 //!
 //! [`Machine`] routes inputs to parts that own their state: [`crate::paxos`] agrees on entries, [`crate::kv`] applies
-//! them, `identity` founds the cluster and knows the peers, `clients` batches, forwards and answers requests, and
-//! `watches` reports changes.
+//! them, `identity` founds the cluster and knows the peers, `clients` batches, forwards and answers requests,
+//! `log_time` stamps entries, and `watches` reports changes.
 //! Imports go one way: the parts know `io`, and `machine` knows the parts. One loop calls it, `node::turn`, in a real
 //! node and in the simulator. How to drive it:
 //!
@@ -21,6 +21,7 @@ mod clients;
 mod damage;
 mod identity;
 pub mod io;
+mod log_time;
 #[expect(clippy::module_inception, reason = "the machine itself, beside what it is made of")]
 mod machine;
 mod node_list;

@@ -24,7 +24,7 @@ impl Machine {
         });
         NodeList {
             version: self.state.version(),
-            log_time: self.replica.log_time(now),
+            log_time: self.log_time(now),
             config: members.number,
             nodes: nodes.collect(),
         }

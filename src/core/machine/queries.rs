@@ -5,7 +5,8 @@ use super::identity::Identity;
 use super::io::Input;
 use super::machine::Machine;
 use crate::kv::State;
-use crate::paxos::{Incarnation, NodeId, Replica};
+use crate::paxos::{Incarnation, LogTime, NodeId, Replica};
+use crate::time::Time;
 use crate::wire::Hello;
 use crate::wire::message::ErrorCode;
 use std::sync::Arc;
@@ -49,6 +50,11 @@ impl Machine {
         &self.state
     }
 
+    /// This node's estimate of the leader's log clock.
+    pub fn log_time(&self, now: Time) -> LogTime {
+        self.time.estimate(now, &self.state)
+    }
+
     /// Agreement, to read.
     pub fn replica(&self) -> &Replica {
         &self.replica
@@ -67,8 +73,7 @@ impl Machine {
     /// Whether writes wait that no further input is needed for: the window has had room again since the last turn
     /// proposed.
     pub fn has_writes_to_propose(&self) -> bool {
-        let agreement = Agreement::of(&self.replica, &self.identity);
-        self.clients.writes.can_propose(&agreement) && self.next_batch_at().is_none()
+        self.stamps_for_batch().is_some()
     }
 
     /// Whether a few reads wait for other nodes and nothing else does: then polling without sleep is worth its CPU

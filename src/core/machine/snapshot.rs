@@ -141,6 +141,7 @@ impl Machine {
         self.replica.skip_to(slot, state.log_time());
         self.replica.note_digest(slot, state.digest());
         let old = std::mem::replace(&mut self.state, state);
+        self.time.follow(&self.state);
         self.expired_before += old.expired_keys();
         self.append(vec![Record::Installed { slot }], effects);
         effects.push(Effect::Note(Note::SnapshotInstalled { slot }));

@@ -1,6 +1,7 @@
 //! Tests of a single machine, which the test steps by hand.
 
 mod cluster;
+mod log_time;
 mod node_list;
 mod undecodable;
 mod under_load;
@@ -31,7 +32,7 @@ impl Alone {
     fn leading_with(change: impl FnOnce(&mut Settings)) -> Alone {
         let node = NodeId(1);
         let mut settings = Settings::new(node, vec![node]);
-        settings.version = 1; // the first slot is that of the first command
+        settings.version = 1; // the slot after the barrier is that of the first command
         change(&mut settings);
         let mut alone = Alone {
             machine: Machine::new(settings),
@@ -95,7 +96,7 @@ impl Alone {
         assert!(
             self.machine
                 .state
-                .session(SessionRef { id: 1, opened: Slot(1) })
+                .session(SessionRef { id: 1, opened: Slot(2) })
                 .is_some()
         );
     }
@@ -115,7 +116,7 @@ impl Alone {
     fn take_request(&mut self, number: u64, deadline_ms: u32, op: RequestOp) -> RequestId {
         let request = Request {
             deadline_ms,
-            session: SessionRef { id: 1, opened: Slot(1) },
+            session: SessionRef { id: 1, opened: Slot(2) },
             number,
             low: 1,
             op,

@@ -2,7 +2,7 @@
 
 use super::identity::Identity;
 use super::io::{Effect, Note};
-use crate::kv::EntryContent;
+use crate::kv::{EntryContent, Stamp};
 use crate::paxos::{Entry, EntryKind, Output, Slot, Write};
 use crate::wire::message::ErrorCode;
 use crate::wire::{Record, body, frame};
@@ -87,11 +87,11 @@ pub(super) fn effect(output: Output, identity: &Identity, bytes_max: usize) -> O
     })
 }
 
-/// `apply-without-holes`: the content of a chosen entry, borrowed from it. `version_max`: that of this build.
+/// `apply-without-holes`: stamp and content of a chosen entry, borrowed from it. `version_max`: that of this build.
 ///
 /// # Errors
 /// In words, why this version cannot apply the entry.
-pub(super) fn content(slot: Slot, entry: &Entry, version_max: u16) -> Result<EntryContent<&[u8]>, String> {
+pub(super) fn content(slot: Slot, entry: &Entry, version_max: u16) -> Result<(Stamp, EntryContent<&[u8]>), String> {
     let is_known = match entry.kind {
         EntryKind::Batch | EntryKind::Noop => true,
         EntryKind::Version => version_max > 1,
@@ -102,8 +102,8 @@ pub(super) fn content(slot: Slot, entry: &Entry, version_max: u16) -> Result<Ent
             "slot {slot}: {entry} is of a kind that this version cannot apply; a newer version is needed"
         ));
     }
-    match body::content(entry) {
-        Ok(EntryContent::Version(version)) if version > version_max => Err(format!(
+    match body::decode(entry) {
+        Ok((_, EntryContent::Version(version))) if version > version_max => Err(format!(
             "slot {slot}: the cluster has changed to protocol version {version}, and this build knows {version_max}; \
              a newer version is needed"
         )),

@@ -30,7 +30,7 @@ impl Machine {
         if is_in_force || !self.replica.role().keeps_clients() {
             return None;
         }
-        if !self.is_sure_of_version() || self.clients.writes.await_version() || self.begins_with_new_version() {
+        if !self.is_sure_of_version() || self.clients.writes.await_version() || self.first_version().is_some() {
             return Some(not_done(Code::Busy));
         }
         let version = self.state.version();
@@ -40,11 +40,10 @@ impl Machine {
         )))
     }
 
-    /// Whether this node leads, and has applied everything that phase 1 reported. Otherwise, a later version may be in
-    /// force already.
+    /// Whether this node leads, and has applied its barrier. Otherwise, a later version may be in force already.
     fn is_sure_of_version(&self) -> bool {
         let is_leader = matches!(self.replica.role(), Role::Leader(_));
-        is_leader && self.replica.recovery_upto() <= self.state.applied()
+        is_leader && self.time.is_serving(&self.state)
     }
 
     /// Raises the version in force to that of this build. The requester gets its reply once that is done.
@@ -86,7 +85,7 @@ impl Machine {
         if !self.replica.has_room_at_quorum(reserve) {
             return Some(not_done(Code::NoSpace));
         }
-        self.propose_version(now);
+        self.propose_version(now, self.settings.version);
         None
     }
 
@@ -94,24 +93,35 @@ impl Machine {
     /// yet may have data.
     pub(super) fn upgrade_empty(&mut self, now: Time) {
         let has_open_entries = self.replica.open_size().0 > 0;
-        if !has_open_entries && self.is_sure_of_version() && self.begins_with_new_version() {
-            self.propose_version(now);
+        if !has_open_entries
+            && self.is_sure_of_version()
+            && !self.clients.writes.await_version()
+            && let Some(version) = self.first_version()
+        {
+            self.propose_version(now, version);
         }
     }
 
-    /// Whether the cluster has no data yet, and changes to the newest version before its first write.
-    fn begins_with_new_version(&self) -> bool {
-        let is_new = self.state.version() < self.settings.version && self.state.is_untouched();
-        is_new && self.upgrade_obstacle().is_none()
+    /// The version that a cluster without data changes to before its first write.
+    fn first_version(&self) -> Option<u16> {
+        if !self.state.is_untouched() {
+            return None;
+        }
+        let mut newer = (self.state.version() + 1..=self.settings.version).rev();
+        newer.find(|version| self.obstacle_to(*version).is_none())
     }
 
     /// `upgrade-with-all`: what prevents the newest version of the protocol that this build knows; `None` if nothing
     /// does, or if it is in force.
     pub fn upgrade_obstacle(&self) -> Option<String> {
-        if !self.settings.rules.upgrade_with_all || self.state.version() >= self.settings.version {
+        self.obstacle_to(self.settings.version)
+    }
+
+    fn obstacle_to(&self, version: u16) -> Option<String> {
+        if !self.settings.rules.upgrade_with_all || self.state.version() >= version {
             return None;
         }
-        let (absent, older) = self.identity.version_obstacles(self.settings.version);
+        let (absent, older) = self.identity.version_obstacles(version);
         let names = |nodes: &[NodeId]| nodes.iter().map(NodeId::to_string).collect::<Vec<_>>().join(" ");
         let older = (!older.is_empty()).then(|| format!("older builds run on: {}", names(&older)));
         let absent = (!absent.is_empty()).then(|| format!("not connected: {}", names(&absent)));
@@ -135,9 +145,13 @@ impl Machine {
         }
     }
 
-    fn propose_version(&mut self, now: Time) {
-        let entry = body::version(self.replica.log_time(now), self.settings.version);
+    fn propose_version(&mut self, now: Time, version: u16) {
+        let Some((stamp, _)) = self.time.next_stamps(&self.state) else {
+            return;
+        };
+        let entry = body::version(stamp.time, version);
         if let Some(slot) = self.replica.propose(now, entry.clone(), &mut self.out) {
+            self.time.on_write_proposed(now, slot, &self.state);
             self.clients.writes.on_version_proposed(slot, entry);
         }
     }

@@ -119,6 +119,7 @@ impl Machine {
     /// The timers of this node, each with the time at which it is due.
     pub fn timers(&self) -> Vec<(&'static str, Time)> {
         let mut timers = self.replica().timers();
+        timers.extend(self.time.idle_entry_at(&self.state).map(|due| ("idle_entry", due)));
         timers.extend(self.next_batch_at().map(|due| ("next_batch", due)));
         timers.extend(self.clients.deadline().map(|due| ("request_deadlines", due)));
         timers

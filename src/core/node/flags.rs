@@ -151,6 +151,11 @@ pub struct Flags {
     #[arg(long, env = "SYNOD_CLOCK_RATE_BOUND", value_name = "PPM", default_value_t = CLOCK_RATE_BOUND_PPM, value_parser = clap::value_parser!(u32).range(0..=300_000))]
     pub clock_rate_bound: u32,
 
+    /// Count the time without a leader towards TTLs, as far as a majority of the wall clocks shows it. With `false`, a
+    /// restart of all nodes extends every TTL by the downtime
+    #[arg(long, env = "SYNOD_COUNT_DOWNTIME", value_name = "BOOL", default_value_t = true, action = clap::ArgAction::Set)]
+    pub count_downtime: bool,
+
     /// Deadline of a request that states none
     #[arg(long, env = "SYNOD_REQUEST_TIMEOUT", value_name = "DURATION", default_value = "5s", value_parser = units::parse_positive_duration)]
     pub request_timeout: Duration,
@@ -264,6 +269,7 @@ pub struct Config {
     /// Zero: no leases.
     pub read_lease: Duration,
     pub clock_rate_bound_ppm: u32,
+    pub count_downtime: bool,
     pub request_timeout: Duration,
     pub max_connections: usize,
     /// At most a quarter of `snapshot_bytes`.
@@ -394,6 +400,7 @@ impl Flags {
             election_timeout: self.election_timeout,
             read_lease: self.read_lease.unwrap_or_default(),
             clock_rate_bound_ppm: self.clock_rate_bound,
+            count_downtime: self.count_downtime,
             request_timeout: self.request_timeout,
             max_connections: self.max_connections as usize,
             segment_bytes: self.segment_bytes.min(self.snapshot_bytes / SEGMENTS_IN_SNAPSHOT_BYTES),
@@ -523,6 +530,7 @@ impl Config {
             election_timeout: self.election_timeout,
             read_lease: self.read_lease,
             clock_rate_bound_ppm: self.clock_rate_bound_ppm,
+            count_downtime: self.count_downtime,
             request_timeout: self.request_timeout,
             queue_bytes: self.queue_bytes,
             cache_bytes: self.cache_bytes,

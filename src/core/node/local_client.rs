@@ -29,7 +29,7 @@ impl ClusterView {
         ClusterView {
             id: machine.cluster_id(),
             version: machine.state().version(),
-            log_time: machine.replica().log_time(now),
+            log_time: machine.log_time(now),
             at: now,
         }
     }

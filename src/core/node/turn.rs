@@ -228,10 +228,8 @@ impl<F: Files> Turn<F> {
 
     /// `format-follows-version`: the state may have got another version by an entry, by a snapshot, or at the start.
     fn raise_format(&mut self) -> Result<(), Fatal> {
-        if self.machine.state().version() > 1 {
-            self.storage.raise_format().map_err(Fatal::Storage)?;
-        }
-        Ok(())
+        let version = self.machine.state().version();
+        self.storage.raise_format(version).map_err(Fatal::Storage)
     }
 
     /// Gathers inputs and at once answers clients that wait for them (`apply-in-same-turn`). After many answers it
@@ -590,10 +588,24 @@ impl<F: Files> Turn<F> {
                 Effect::Append(record) => self.records.push(record),
                 Effect::Send { to, message } => env.send(to, 0, Frame::Paxos(message)),
                 Effect::SendRoster { to, founded, roster } => env.send(to, 0, Frame::Roster { founded, roster }),
-                Effect::Forward { id, to, relay, request } => {
+                Effect::Forward {
+                    id,
+                    to,
+                    relay,
+                    request,
+                    heartbeat,
+                } => {
                     env.forwarded(id, to, relay);
                     let principal = Vec::new();
-                    env.send(to, relay, Frame::Forward { principal, request });
+                    env.send(
+                        to,
+                        relay,
+                        Frame::Forward {
+                            principal,
+                            request,
+                            heartbeat,
+                        },
+                    );
                 }
                 Effect::ForwardReply { to, relay, reply } => {
                     self.answered += 1;

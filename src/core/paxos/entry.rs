@@ -10,7 +10,7 @@ use std::fmt;
 pub enum EntryKind {
     /// Client commands, in order.
     Batch,
-    /// Fills a gap; changes only log time.
+    /// No commands: a barrier, the filler of a gap, or a step of log time.
     Noop,
     /// A change of members. Reserved: no version proposes it yet.
     Config,
@@ -32,6 +32,13 @@ pub struct Entry {
     pub body: Bytes,
     /// CRC-32 of `body`.
     pub crc: u32,
+}
+
+impl Entry {
+    /// Whether this is a no-op without a stamp: a new leader's barrier, or the filler of a gap.
+    pub fn is_unstamped(&self) -> bool {
+        self.kind == EntryKind::Noop && self.stamp == LogTime(0)
+    }
 }
 
 impl PartialEq for Entry {

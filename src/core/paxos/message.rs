@@ -93,6 +93,9 @@ pub enum Message {
         ballot: Ballot,
         /// The leader's watermark. All writes that were acknowledged before the request are in slots up to here.
         chosen_upto: Slot,
+        /// The leader's log clock: the reads must not return a key that is due by then. `None` before version 3 of the
+        /// protocol.
+        log_time: Option<LogTime>,
     },
     /// A node that lost its durable state asks what it may have promised and accepted. Sent after the sync of its new
     /// incarnation.
@@ -143,7 +146,7 @@ pub struct Promise {
     pub is_last: bool,
     /// End of the prefix that the acceptor's node has as chosen. These slots are not reported.
     pub chosen_upto: Slot,
-    /// The log clock of the node; at least the highest log time of the entries that it has.
+    /// The highest stamp of the entries that the node has. Only leaders of older builds use it.
     pub log_time: LogTime,
     pub voter: Voter,
     /// Votes above `chosen_upto` in slot order.
@@ -195,7 +198,8 @@ pub struct Heartbeat {
     pub agreed: Slot,
     /// The digest at `agreed`.
     pub agreed_digest: u64,
-    /// The leader's log clock. `None` if one of the two nodes does not support the field.
+    /// The leader's log clock, which the machine adds. `None` until the leader has applied its barrier, or if one of the
+    /// two nodes does not support the field.
     pub log_time: Option<LogTime>,
 }
 
@@ -216,6 +220,16 @@ pub struct HeartbeatAck {
     /// The digest at `applied`.
     pub digest: u64,
     pub voter: Voter,
+    /// The follower's wall clock, which the machine adds. `None` if one of the two nodes does not support the field.
+    pub unix_ms: Option<u64>,
+}
+
+/// Identifies a heartbeat, and so a moment on its leader's clock.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct HeartbeatId {
+    pub ballot: Ballot,
+    pub round: u64,
 }
 
 impl Message {
@@ -360,6 +374,7 @@ impl fmt::Display for Message {
                 ask,
                 ballot,
                 chosen_upto,
+                ..
             } => {
                 write!(f, " ask={} ballot={ballot} chosen_upto={chosen_upto}", ask.number)
             }

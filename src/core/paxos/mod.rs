@@ -11,11 +11,11 @@
 //! * [`membership`]: quorums as sets of distinct voters. [`promises`]: what a quorum of acceptors reports.
 //! * [`replica`]: the roles together, with time and durability. [`outbox`]: what it asks of its environment.
 //! * [`election`]: when to campaign. [`rounds`]: whether a leader still leads, asked for each batch of reads.
-//!   [`lease`]: the same, known for a while without asking. [`log_clock`]: the time of the log.
+//!   [`lease`]: the same, known for a while without asking.
 //! * [`identity`], [`recovery`]: nodes that lose their durable state. [`digests`]: nodes whose states differ.
 //!
-//! Why this is safe: `docs/safety.md`. Not here: what an entry means ([`crate::kv`]), bytes ([`crate::wire`]), files,
-//! sockets and clocks.
+//! Why this is safe: `docs/safety.md`. Not here: what an entry means ([`crate::kv`]), bytes ([`crate::wire`]), log
+//! time (`machine::log_time`), files, sockets and clocks.
 
 #[cfg(feature = "server")]
 pub mod acceptor;
@@ -30,8 +30,6 @@ pub mod identity;
 pub mod learner;
 #[cfg(feature = "server")]
 pub mod lease;
-#[cfg(feature = "server")]
-pub mod log_clock;
 pub mod membership;
 pub mod message;
 #[cfg(feature = "server")]

@@ -7,7 +7,7 @@
 //! * `highest-ballot-wins`: A slot takes the entry of the highest ballot. An entry that a node knows as chosen wins
 //!   over all.
 
-use super::{Ballot, Entry, LogTime, Membership, NodeId, Slot, VoterSet, message};
+use super::{Ballot, Entry, Membership, NodeId, Slot, VoterSet, message};
 use crate::rules::Rules;
 use std::collections::BTreeMap;
 
@@ -21,7 +21,6 @@ pub struct Promises {
 
 /// What the complete promises of a quorum report together.
 #[derive(Clone, Debug, Default)]
-#[expect(missing_docs, reason = "the names say it")]
 pub struct QuorumReport {
     /// The highest promised ballot.
     pub promised: Ballot,
@@ -29,7 +28,6 @@ pub struct QuorumReport {
     pub chosen_upto: Slot,
     /// A node that has all slots up to `chosen_upto`.
     pub chosen_upto_at: Option<NodeId>,
-    pub log_time: LogTime,
     /// Slots that a node knows as chosen after a gap.
     pub chosen: BTreeMap<Slot, Entry>,
     /// The vote at the highest ballot, for each other slot that is reported.
@@ -105,7 +103,6 @@ impl Promises {
         for (node, parts) in self.parts.iter().filter(|(node, _)| members.has(self.whole, **node)) {
             for part in parts {
                 report.promised = report.promised.max(part.ballot);
-                report.log_time = report.log_time.max(part.log_time);
                 if part.chosen_upto > report.chosen_upto {
                     (report.chosen_upto, report.chosen_upto_at) = (part.chosen_upto, Some(*node));
                 }

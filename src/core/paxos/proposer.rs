@@ -96,7 +96,7 @@ pub struct Phase2 {
     pub ballot: Ballot,
     /// The first slot that is free for a new entry.
     pub next_slot: Slot,
-    /// The last slot that phase 1 reported. Reads wait until it is applied (`recover-before-reads`).
+    /// The last slot that phase 1 reported. The watermark may lack acknowledged writes until it is chosen.
     pub recovery_upto: Slot,
     /// The highest `chosen_upto` of phase 1. Slots up to here are fetched, not proposed (`never-propose-over-chosen`).
     pub phase1_chosen_upto: Slot,

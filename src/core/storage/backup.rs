@@ -6,9 +6,9 @@
 //! as its base in the roster. So the new cluster gets another id than the old one. Invariants:
 //! * `restore-keeps-keys`: The keys of a restored snapshot are those of the backup, with their revisions and remaining
 //!   times to live. Log time and slot continue from there. All nodes restored from one backup have the same bytes.
-//! * `restore-raises-revision`: The store's revision is far above that of the backup, which the old cluster may have
-//!   passed since. So nothing that the old cluster numbered looks newer than a change in the new one. The
-//!   operator can set a higher minimum.
+//! * `restore-raises-revision`: Nothing that the old cluster numbered looks newer than a change in the new one. From version
+//!   3 of the protocol on, the first leader raises the revision by the date (`kv::timeline`). Older backups get a fixed gap
+//!   here. The operator can set a higher minimum.
 //! * `restore-drops-sessions`: It contains no session and no record of a client. A late request from a client of the old
 //!   cluster is refused, because it names another cluster or a session that does not exist, and never runs.
 //!
@@ -21,14 +21,11 @@ use super::snapshot::{Header, SnapshotReader, SnapshotWriter, publish, temporary
 use crate::kv::digest::Digest;
 use crate::kv::item::{Item, Summary};
 use crate::kv::snapshot::Checker;
+use crate::kv::{REVISION_GAP, TIMELINE_VERSION};
 use crate::wire::bytes::COUNT_MAX;
 
 /// The restored file is synced after each piece of this size.
 const SYNC_BYTES: u64 = 8 << 20;
-
-/// The revision of the new cluster is higher than that of the backup by this number. At a million changes per second the
-/// old cluster could run for another hour before it reaches it.
-pub const REVISION_GAP: u64 = 1 << 32;
 
 /// The highest minimum revision of a restore. Revisions stay below 2^53 for 7 trillion more changes, so that programs
 /// which read JSON numbers as doubles compare them correctly.
@@ -90,11 +87,16 @@ pub fn prove_with_min_revision<F: File>(file: F, path: &str, min_revision: u64) 
 /// The position of the new cluster in the log (`restore-raises-revision`). `None`: the revision would be too high. The
 /// digest depends on the revision, so that nodes that were restored to different revisions found no cluster.
 fn restored(backup: Summary, min_revision: u64) -> Option<Summary> {
-    let revision = (backup.revision + REVISION_GAP).max(min_revision);
+    let (revision, timeline) = match backup.version >= TIMELINE_VERSION {
+        true => (backup.revision, backup.timeline.restored()),
+        false => (backup.revision + REVISION_GAP, backup.timeline),
+    };
+    let revision = revision.max(min_revision);
     let mut digest = Digest::resume(backup.digest);
     digest.word(revision);
-    (revision <= COUNT_MAX).then_some(Summary {
+    (revision <= COUNT_MAX - REVISION_GAP).then_some(Summary {
         revision,
+        timeline,
         digest: digest.value(),
         ..backup
     })

@@ -57,11 +57,14 @@ use files::LockError;
 
 /// The newest format of a data directory that this build knows. A newer one is refused by name; see the versioning rules
 /// of `protocol.md`. 1: a log from its first segment on. 2: snapshots, and the records that truncation needs. 3: the
-/// bytes after the last unit of a segment need not be zeros. 4: entries and snapshots of version 2 of the protocol.
-pub const DISK_FORMAT: u32 = 4;
+/// bytes after the last unit of a segment need not be zeros. 4: entries and snapshots of version 2 of the protocol. 5:
+/// those of version 3.
+pub const DISK_FORMAT: u32 = 5;
 /// The format of a directory until version 2 of the protocol is in force ([`Storage::raise_format`]). Builds that do not
 /// know that version can open it.
 pub const DISK_FORMAT_OF_VERSION_1: u32 = 3;
+/// The format of a directory while version 2 is in force.
+pub const DISK_FORMAT_OF_VERSION_2: u32 = 4;
 
 /// How to open a data directory.
 #[derive(Clone, Debug)]
@@ -155,18 +158,23 @@ impl<Fs: Files> Storage<Fs> {
         self.wal.recover(covered, &mut give)
     }
 
-    /// `format-follows-version`: raises the directory to [`DISK_FORMAT`], unless it has that format. `IDENTITY` is
-    /// replaced at once, and new segments follow. A crash leaves the old file or the new one, and the next start tries
-    /// again. So does the next call if the disk has no space.
+    /// `format-follows-version`: raises the directory to the format of this version of the protocol, unless it has that
+    /// format. `IDENTITY` is replaced at once, and new segments follow. A crash leaves the old file or the new one, and the
+    /// next start tries again. So does the next call if the disk has no space.
     ///
     /// # Errors
     /// [`StorageError::Failed`]: final.
-    pub fn raise_format(&mut self) -> Result<(), StorageError> {
-        if self.identity.format == DISK_FORMAT {
+    pub fn raise_format(&mut self, version: u16) -> Result<(), StorageError> {
+        let format = match version {
+            ..=1 => DISK_FORMAT_OF_VERSION_1,
+            2 => DISK_FORMAT_OF_VERSION_2,
+            3.. => DISK_FORMAT,
+        };
+        if self.identity.format >= format {
             return Ok(());
         }
         let raised = Identity {
-            format: DISK_FORMAT,
+            format,
             ..self.identity.clone()
         };
         match raised.replace(&self.files) {
@@ -175,10 +183,10 @@ impl<Fs: Files> Storage<Fs> {
             Err(failure) => return Err(failure.into()),
         }
         log::info!(
-            "{} has format {DISK_FORMAT}: builds without version 2 of the protocol cannot open it any more",
+            "{} has format {format}: builds without version {version} of the protocol cannot open it any more",
             self.files.directory()
         );
-        self.wal.set_format(DISK_FORMAT);
+        self.wal.set_format(format);
         self.identity = raised;
         Ok(())
     }

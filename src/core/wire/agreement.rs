@@ -6,7 +6,9 @@
 use super::bytes::{DecodeError, Field, Reader, Writer, take_generation};
 use super::frame::{ACCEPTED_SLOTS_MAX, FrameType};
 use super::hello::take_member_count;
-use crate::paxos::message::{AcceptedEntry, Heartbeat, HeartbeatAck, Promise, ReadPositionId, RecoverAnswer};
+use crate::paxos::message::{
+    AcceptedEntry, Heartbeat, HeartbeatAck, HeartbeatId, Promise, ReadPositionId, RecoverAnswer,
+};
 use crate::paxos::{Ballot, Entry, Incarnation, LogTime, Message, NodeId, PeerIdentity, Slot, Start, Voter};
 
 /// Bytes before an entry's body in a frame: length and crc.
@@ -97,10 +99,12 @@ pub(super) fn put_message(message: &Message, out: &mut Writer<'_>) {
             ask,
             ballot,
             chosen_upto,
+            log_time,
         } => {
             ask.put(out);
             ballot.put(out);
             chosen_upto.put(out);
+            log_time.iter().for_each(|log_time| log_time.put(out));
         }
         Message::Recover {
             incarnation,
@@ -178,6 +182,7 @@ pub(super) fn take_message(frame_type: FrameType, from: &mut Reader<'_>) -> Resu
             ask: ReadPositionId::take(from, "ask")?,
             ballot: Ballot::take(from, "ballot")?,
             chosen_upto: Slot::take(from, "chosen_upto")?,
+            log_time: take_optional(from, |from| LogTime::take(from, "log_time"))?,
         },
         FrameType::Recover => Message::Recover {
             incarnation: Incarnation::take(from, "incarnation")?,
@@ -371,10 +376,7 @@ fn take_heartbeat(from: &mut Reader<'_>) -> Result<Heartbeat, DecodeError> {
         digest: from.u64("digest")?,
         agreed: Slot::take(from, "agreed")?,
         agreed_digest: from.u64("agreed_digest")?,
-        log_time: match from.left() {
-            0 => None, // from a node without FEATURE_LOG_TIME
-            _ => Some(LogTime::take(from, "log_time")?),
-        },
+        log_time: take_optional(from, |from| LogTime::take(from, "log_time"))?,
     })
 }
 
@@ -387,6 +389,9 @@ fn put_heartbeat_ack(ack: &HeartbeatAck, out: &mut Writer<'_>) {
     ack.applied.put(out);
     out.u64(ack.digest);
     ack.voter.put(out);
+    if let Some(unix_ms) = ack.unix_ms {
+        out.u64(unix_ms);
+    }
 }
 
 fn take_heartbeat_ack(from: &mut Reader<'_>) -> Result<HeartbeatAck, DecodeError> {
@@ -399,7 +404,16 @@ fn take_heartbeat_ack(from: &mut Reader<'_>) -> Result<HeartbeatAck, DecodeError
         applied: Slot::take(from, "applied")?,
         digest: from.u64("digest")?,
         voter: Voter::take(from, "voter")?,
+        unix_ms: take_optional(from, |from| from.count("unix_ms"))?,
     })
+}
+
+/// The last field of a frame, which older builds leave out.
+pub(super) fn take_optional<'a, T>(
+    from: &mut Reader<'a>,
+    take: impl FnOnce(&mut Reader<'a>) -> Result<T, DecodeError>,
+) -> Result<Option<T>, DecodeError> {
+    (from.left() > 0).then(|| take(from)).transpose()
 }
 
 /// A slot that can hold an entry: not 0.
@@ -437,6 +451,19 @@ impl Field for ReadPositionId {
         let start = from.u64(field)?;
         let number = from.count(field)?;
         Ok(ReadPositionId { start, number })
+    }
+}
+
+impl Field for HeartbeatId {
+    fn put(&self, out: &mut Writer<'_>) {
+        self.ballot.put(out);
+        out.u64(self.round);
+    }
+
+    fn take(from: &mut Reader<'_>, field: &'static str) -> Result<Self, DecodeError> {
+        let ballot = Ballot::take(from, field)?;
+        let round = from.count(field)?;
+        Ok(HeartbeatId { ballot, round })
     }
 }
 

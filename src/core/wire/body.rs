@@ -1,8 +1,9 @@
 //! Entry bodies: the contents of a slot, encoded once by the leader that proposes it.
 //!
 //! `kind u8 | format u8 | stamp u64`, followed in a batch by `count u32 | commands`, and in a change of the version in
-//! force by `version u16`. A batch of format 2 has the leader's Unix time, `u64`, before the count. All kinds, also
-//! future ones, begin with these ten bytes, so a node can store, forward and order an entry of an unknown kind. It cannot
+//! force by `version u16`. A batch of format 2 has the leader's Unix time, `u64`, before the count. A batch or no-op of
+//! format 3 has `ballot | earliest u64 | latest u64` there: its leader's ballot, and two bounds of the Unix time. All
+//! kinds, also future ones, begin with the same ten bytes, so a node can store, forward and order an entry of an unknown kind. It cannot
 //! apply one. The CRC-32 of a body is computed once, with the body, and is sent and stored beside it.
 //!
 //! Not here: the layout of a command (`command`); the messages and records that contain bodies (`agreement`,
@@ -10,8 +11,8 @@
 
 use super::bytes::{ByteString, DecodeError, Field, Reader, Writer};
 use super::command;
-use crate::kv::{Command, EntryContent, command::KEY_BYTES_MAX, command::VALUE_BYTES_MAX, txn::TXN_BYTES_MAX};
-use crate::paxos::{Entry, EntryKind, LogTime};
+use crate::kv::{Command, EntryContent, Stamp, command::KEY_BYTES_MAX, command::VALUE_BYTES_MAX, txn::TXN_BYTES_MAX};
+use crate::paxos::{Ballot, Entry, EntryKind, LogTime};
 use byteorder::{BigEndian, ByteOrder};
 use bytes::Bytes;
 
@@ -21,6 +22,8 @@ pub const BODY_HEAD_BYTES: usize = 1 + 1 + 8;
 pub const BATCH_HEAD_BYTES: usize = BODY_HEAD_BYTES + 4;
 /// Bytes of the Unix time in a batch of format 2.
 const UNIX_TIME_BYTES: usize = 8;
+/// Bytes of the ballot and the two dates in an entry of format 3.
+const ORIGIN_BYTES: usize = 10 + 2 * UNIX_TIME_BYTES;
 /// Bytes of the largest legal command: a `cas` with a key and two values of maximum length.
 pub const COMMAND_BYTES_MAX: usize = command::COMMAND_BYTES_MIN + 2 + KEY_BYTES_MAX + 2 * (4 + VALUE_BYTES_MAX) + 2;
 /// Longest body accepted from the network or the disk. Any legal command fits, and so does the largest batch.
@@ -31,7 +34,7 @@ const _: () = assert!(
     "a transaction is no larger than the largest cas"
 );
 const _: () = assert!(
-    BATCH_HEAD_BYTES + UNIX_TIME_BYTES + COMMAND_BYTES_MAX <= BODY_BYTES_MAX,
+    BATCH_HEAD_BYTES + ORIGIN_BYTES + COMMAND_BYTES_MAX <= BODY_BYTES_MAX,
     "any legal command fits one body"
 );
 
@@ -43,6 +46,8 @@ const KIND_VERSION: u8 = 4;
 const FORMAT: u8 = 1;
 /// The format of batches from version 2 of the protocol on.
 const FORMAT_WITH_TIME: u8 = 2;
+/// The format of batches and no-ops from version 3 on.
+const FORMAT_WITH_BALLOT: u8 = 3;
 
 /// Bytes of `command` in a batch.
 pub fn command_bytes(command: &Command) -> usize {
@@ -60,19 +65,23 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// An empty batch with this stamp, with capacity for `room` bytes of commands. `unix_ms`: the Unix time, from version
-    /// 2 of the protocol on.
-    pub fn new(stamp: LogTime, unix_ms: Option<u64>, room: usize) -> Batch {
-        let mut body = Vec::with_capacity(BATCH_HEAD_BYTES + UNIX_TIME_BYTES + room);
-        let format = if unix_ms.is_some() { FORMAT_WITH_TIME } else { FORMAT };
-        put_head(&mut body, KIND_BATCH, format, stamp);
-        if let Some(unix_ms) = unix_ms {
-            Writer::new(&mut body).u64(unix_ms);
+    /// An empty batch with this stamp, with capacity for `room` bytes of commands. `unix_ms`: the Unix time that the
+    /// commands see, from version 2 of the protocol on.
+    pub fn new(stamp: impl Into<Stamp>, unix_ms: Option<u64>, room: usize) -> Batch {
+        let stamp = stamp.into();
+        let mut body = Vec::with_capacity(BATCH_HEAD_BYTES + ORIGIN_BYTES + room);
+        match unix_ms {
+            None => put_head(&mut body, KIND_BATCH, FORMAT, stamp.time),
+            Some(unix_ms) if stamp.ballot == Ballot::ZERO => {
+                put_head(&mut body, KIND_BATCH, FORMAT_WITH_TIME, stamp.time);
+                Writer::new(&mut body).u64(unix_ms);
+            }
+            Some(unix_ms) => put_head_with_ballot(&mut body, KIND_BATCH, stamp, unix_ms),
         }
         let count_at = body.len();
         Writer::new(&mut body).u32(0); // filled in by `seal`
         Batch {
-            stamp,
+            stamp: stamp.time,
             count: 0,
             count_at,
             body,
@@ -110,11 +119,19 @@ pub fn batch(stamp: LogTime, commands: &[Command]) -> Entry {
     batch.seal()
 }
 
-/// An entry that fills a gap. It changes nothing except log time.
+/// A no-op of format 1. It changes nothing except log time.
 pub fn noop(stamp: LogTime) -> Entry {
-    let mut body = Vec::with_capacity(BODY_HEAD_BYTES);
-    put_head(&mut body, KIND_NOOP, FORMAT, stamp);
-    seal(EntryKind::Noop, stamp, body)
+    stamped_noop(stamp.into(), 0)
+}
+
+/// A no-op in the format that `stamp` needs. `unix_ms`: the earliest date, which only format 3 holds.
+pub fn stamped_noop(stamp: Stamp, unix_ms: u64) -> Entry {
+    let mut body = Vec::with_capacity(BODY_HEAD_BYTES + ORIGIN_BYTES);
+    match stamp.ballot {
+        Ballot::ZERO => put_head(&mut body, KIND_NOOP, FORMAT, stamp.time),
+        _ => put_head_with_ballot(&mut body, KIND_NOOP, stamp, unix_ms),
+    }
+    seal(EntryKind::Noop, stamp.time, body)
 }
 
 /// An entry from which on this version of the protocol is in force.
@@ -155,6 +172,7 @@ pub fn commands(entry: &Entry) -> Result<Vec<Command>, DecodeError> {
 pub fn command_count(entry: &Entry) -> u32 {
     let unix_time = match entry.body.get(1) {
         Some(&FORMAT_WITH_TIME) => UNIX_TIME_BYTES,
+        Some(&FORMAT_WITH_BALLOT) => ORIGIN_BYTES,
         _ => 0,
     };
     let count = entry
@@ -171,18 +189,29 @@ pub fn command_count(entry: &Entry) -> u32 {
 /// # Errors
 /// As [`commands`].
 pub fn content<'a, B: ByteString<'a>>(entry: &'a Entry) -> Result<EntryContent<B>, DecodeError> {
+    decode(entry).map(|(_, content)| content)
+}
+
+/// The stamp and the content of an entry: all that the state machine applies.
+///
+/// # Errors
+/// As [`commands`].
+pub fn decode<'a, B: ByteString<'a>>(entry: &'a Entry) -> Result<(Stamp, EntryContent<B>), DecodeError> {
     let mut reader = Reader::new(&entry.body);
-    let (kind, format, _stamp) = take_head(&mut reader)?;
+    let (kind, format, time) = take_head(&mut reader)?;
+    let mut stamp = Stamp::from(time);
+    let unix_ms = match (kind, format) {
+        (EntryKind::Batch, FORMAT_WITH_TIME) => Some(reader.count("unix time")?),
+        (EntryKind::Batch | EntryKind::Noop, FORMAT_WITH_BALLOT) => Some(take_origin(&mut reader, &mut stamp)?),
+        _ => None,
+    };
     let found = match (kind, format) {
-        (EntryKind::Batch, FORMAT | FORMAT_WITH_TIME) => EntryContent::Commands {
-            unix_ms: match format {
-                FORMAT => None,
-                _ => Some(reader.count("unix time")?),
-            },
+        (EntryKind::Batch, FORMAT | FORMAT_WITH_TIME | FORMAT_WITH_BALLOT) => EntryContent::Commands {
+            unix_ms,
             commands: take_commands(&mut reader)?,
         },
-        (EntryKind::Noop, FORMAT) => EntryContent::Commands {
-            unix_ms: None,
+        (EntryKind::Noop, FORMAT | FORMAT_WITH_BALLOT) => EntryContent::Commands {
+            unix_ms,
             commands: Vec::new(),
         },
         (EntryKind::Version, FORMAT) => EntryContent::Version(reader.u16("version")?),
@@ -194,7 +223,19 @@ pub fn content<'a, B: ByteString<'a>>(entry: &'a Entry) -> Result<EntryContent<B
         }
     };
     reader.finish()?;
-    Ok(found)
+    Ok((stamp, found))
+}
+
+/// Reads the fields of format 3 into `stamp`, and returns the earliest date.
+fn take_origin(reader: &mut Reader<'_>, stamp: &mut Stamp) -> Result<u64, DecodeError> {
+    let field = "entry ballot";
+    stamp.ballot = Ballot::take(reader, field)?;
+    if stamp.ballot == Ballot::ZERO {
+        return Err(DecodeError::OutOfRange { field, value: 0 });
+    }
+    let earliest = reader.count("earliest unix time")?;
+    stamp.latest_unix_ms = reader.count("latest unix time")?;
+    Ok(earliest)
 }
 
 fn unknown_kind(byte: u8) -> DecodeError {
@@ -217,6 +258,14 @@ fn put_head(body: &mut Vec<u8>, kind: u8, format: u8, stamp: LogTime) {
     writer.u8(kind);
     writer.u8(format);
     stamp.put(&mut writer);
+}
+
+fn put_head_with_ballot(body: &mut Vec<u8>, kind: u8, stamp: Stamp, earliest_unix_ms: u64) {
+    put_head(body, kind, FORMAT_WITH_BALLOT, stamp.time);
+    let mut writer = Writer::new(body);
+    stamp.ballot.put(&mut writer);
+    writer.u64(earliest_unix_ms);
+    writer.u64(stamp.latest_unix_ms);
 }
 
 fn take_head(reader: &mut Reader<'_>) -> Result<(EntryKind, u8, LogTime), DecodeError> {

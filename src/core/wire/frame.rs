@@ -9,11 +9,12 @@
 //! Not here: the layouts of bodies (`agreement`, `command`, `answer`, [`super::hello`], [`super::transfer`]).
 
 use super::body::{BODY_BYTES_MAX, BODY_HEAD_BYTES};
-use super::bytes::{DecodeError, Reader, Writer};
+use super::bytes::{DecodeError, Field, Reader, Writer};
 use super::hello::{self, put_hello, put_roster, take_hello, take_roster};
 use super::message::{ErrorCode, WORDS_BYTES_MAX};
 use super::{Frame, agreement, answer, command, transfer};
-use crate::paxos::{Entry, Message, message::AcceptedEntry};
+use crate::paxos::message::{AcceptedEntry, HeartbeatId};
+use crate::paxos::{Entry, Message};
 use byteorder::{BigEndian, ByteOrder};
 use bytes::{Buf, Bytes, BytesMut};
 use std::fmt;
@@ -292,6 +293,9 @@ impl FrameType {
 pub fn needs(frame: &Frame) -> u64 {
     let fields = match frame {
         Frame::Paxos(Message::Heartbeat(heartbeat)) if heartbeat.log_time.is_some() => hello::FEATURE_LOG_TIME,
+        Frame::Paxos(Message::HeartbeatAck(ack)) if ack.unix_ms.is_some() => hello::FEATURE_CLOCKS,
+        Frame::Paxos(Message::ReadPositionAnswer { log_time: Some(_), .. })
+        | Frame::Forward { heartbeat: Some(_), .. } => hello::FEATURE_CLOCKS,
         _ => 0,
     };
     FrameType::of(frame).needs() | fields
@@ -300,10 +304,11 @@ pub fn needs(frame: &Frame) -> u64 {
 /// Removes optional fields that a peer does not know, since it would refuse them as trailing bytes. `knows` returns
 /// whether both the peer and this node have these feature bits.
 pub fn without_unknown_fields(mut message: Message, knows: impl Fn(u64) -> bool) -> Message {
-    if let Message::Heartbeat(heartbeat) = &mut message
-        && !knows(hello::FEATURE_LOG_TIME)
-    {
-        heartbeat.log_time = None;
+    match &mut message {
+        Message::Heartbeat(heartbeat) if !knows(hello::FEATURE_LOG_TIME) => heartbeat.log_time = None,
+        Message::HeartbeatAck(ack) if !knows(hello::FEATURE_CLOCKS) => ack.unix_ms = None,
+        Message::ReadPositionAnswer { log_time, .. } if !knows(hello::FEATURE_CLOCKS) => *log_time = None,
+        _ => {}
     }
     message
 }
@@ -431,10 +436,15 @@ fn put_body(frame: &Frame, out: &mut Writer<'_>) {
             put_roster(roster, out);
         }
         Frame::Transfer(transfer) => transfer::put_transfer(transfer, out),
-        Frame::Forward { principal, request } => {
+        Frame::Forward {
+            principal,
+            request,
+            heartbeat,
+        } => {
             out.length16(principal.len());
             out.slice(principal);
             command::put_request(request, out);
+            heartbeat.iter().for_each(|heartbeat| heartbeat.put(out));
         }
         Frame::ForwardReply(reply) | Frame::Reply(reply) => answer::put_reply(reply, out),
         Frame::Request(request) => command::put_request(request, out),
@@ -477,6 +487,7 @@ fn take_body(frame_type: FrameType, from: &mut Reader<'_>) -> Result<Frame, Deco
         FrameType::Forward => Frame::Forward {
             principal: take_principal(from)?,
             request: command::take_request(from)?,
+            heartbeat: agreement::take_optional(from, |from| HeartbeatId::take(from, "heartbeat"))?,
         },
         FrameType::ForwardReply => Frame::ForwardReply(answer::take_reply(from)?),
         FrameType::Request => Frame::Request(command::take_request(from)?),

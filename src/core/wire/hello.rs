@@ -15,7 +15,7 @@ pub const ADDRESS_BYTES_MAX: usize = 255;
 /// Lowest protocol version that this build supports.
 pub const PROTOCOL_VERSION_MIN: u16 = 1;
 /// Highest protocol version that this build supports.
-pub const PROTOCOL_VERSION_MAX: u16 = 2;
+pub const PROTOCOL_VERSION_MAX: u16 = 3;
 /// From this version on, HELLO may have further fields at the end.
 const VERSION_WITH_MORE: u16 = 2;
 /// Feature bit: the node knows RECOVER, RECOVER_ANSWER and FORGOTTEN.
@@ -34,9 +34,17 @@ pub const FEATURE_ANSWERS: u64 = 16;
 pub const FEATURE_LOG_TIME: u64 = 32;
 /// Feature bit: the node answers DEBUG.
 pub const FEATURE_DEBUG: u64 = 64;
+/// Feature bit: the node reads the optional last fields of HEARTBEAT_ACK, READ_POSITION_ANSWER and FORWARD. Every build
+/// that knows version 3 has it.
+pub const FEATURE_CLOCKS: u64 = 128;
 /// Feature bits that every node of this build offers.
-pub const FEATURES: u64 =
-    FEATURE_RECOVERY | FEATURE_SNAPSHOTS | FEATURE_READ_POSITIONS | FEATURE_ANSWERS | FEATURE_LOG_TIME | FEATURE_DEBUG;
+pub const FEATURES: u64 = FEATURE_RECOVERY
+    | FEATURE_SNAPSHOTS
+    | FEATURE_READ_POSITIONS
+    | FEATURE_ANSWERS
+    | FEATURE_LOG_TIME
+    | FEATURE_DEBUG
+    | FEATURE_CLOCKS;
 
 /// Longest lease: after the loss of a leader, the cluster may be unavailable for this time.
 pub const LEASE_MS_MAX: u32 = 60_000;
@@ -435,10 +443,11 @@ mod tests {
         // lowest, highest, chosen version
         let table = [
             (1, 1, Ok(1)),
-            (1, 9, Ok(2)),
-            (2, 9, Ok(2)),
+            (1, 2, Ok(2)),
+            (1, 9, Ok(3)),
+            (2, 9, Ok(3)),
             (0, 1, Ok(1)),
-            (3, 9, Err(ErrorCode::BadVersion)),
+            (4, 9, Err(ErrorCode::BadVersion)),
             (0, 0, Err(ErrorCode::BadVersion)),
             (2, 1, Err(ErrorCode::BadVersion)),
         ];
@@ -466,8 +475,8 @@ mod tests {
             frame::decode(header, body.into())
         };
         assert!(matches!(hello_with(1, 2), Ok(Frame::Hello(_))));
-        assert!(matches!(hello_with(2, 3), Ok(Frame::Hello(_))));
-        assert_eq!(hello_with(3, 4), Err(DecodeError::Version { min: 3, max: 4 }));
+        assert!(matches!(hello_with(3, 4), Ok(Frame::Hello(_))));
+        assert_eq!(hello_with(4, 5), Err(DecodeError::Version { min: 4, max: 5 }));
         assert_eq!(hello_with(1, 1), Err(DecodeError::TrailingBytes { count: 26 }));
         assert_eq!(frame::decode(header, vec![0; 30].into()), Err(DecodeError::BadMagic));
     }

@@ -28,6 +28,9 @@ pub enum Frame {
         principal: Vec<u8>,
         /// The request with the client's session and number, and with the remaining time as its deadline.
         request: Request,
+        /// The last heartbeat that the forwarder has received, which bounds the age of this frame. `None` if one of the
+        /// two nodes does not support the field.
+        heartbeat: Option<paxos::message::HeartbeatId>,
     },
     /// Between nodes: the reply to a FORWARD, with its relay number.
     ForwardReply(Reply),

@@ -179,7 +179,7 @@ pub enum Code {
     TooLate,
     /// The client has used the number for another write.
     NumberReused,
-    /// The time until which the write could run is too far ahead. Nothing was proposed.
+    /// The time until which the write could run is too far from the leader's clock. Nothing was proposed.
     TooEarly,
     /// The user of the connection may not do this, or there is none. Clients of version 1 get [`Code::BadRequest`].
     Forbidden,

@@ -94,17 +94,20 @@ proptest! {
     }
 
     #[test]
-    fn every_batch_of_version_2_gives_time_and_commands_back(
+    fn every_batch_of_versions_2_and_3_gives_stamp_time_and_commands_back(
+        stamp in prop_oneof![Just(LogTime(1).into()), values::stamp()],
         unix_ms in count(),
         commands in vec(prop_oneof![command(), command_of_client()], 0..20),
     ) {
-        let mut batch = body::Batch::new(LogTime(1), Some(unix_ms), 0);
+        let mut batch = body::Batch::new(stamp, Some(unix_ms), 0);
         commands.iter().for_each(|command| batch.push(command));
         let entry = batch.seal();
         let bytes: usize = commands.iter().map(body::command_bytes).sum();
-        prop_assert_eq!(entry.body.len(), body::BATCH_HEAD_BYTES + 8 + bytes);
+        let origin = if stamp.ballot == Ballot::ZERO { 8 } else { 10 + 8 + 8 };
+        prop_assert_eq!(entry.body.len(), body::BATCH_HEAD_BYTES + origin + bytes);
+        prop_assert_eq!(body::command_count(&entry) as usize, commands.len());
         let unix_ms = Some(unix_ms);
-        prop_assert_eq!(body::content(&entry), Ok(EntryContent::Commands { unix_ms, commands }));
+        prop_assert_eq!(body::decode(&entry), Ok((stamp, EntryContent::Commands { unix_ms, commands })));
     }
 
     #[test]
@@ -210,6 +213,7 @@ fn the_largest_legal_command_fits_every_message() {
         Frame::Forward {
             principal: vec![0; frame::PRINCIPAL_BYTES_MAX],
             request,
+            heartbeat: Some(Default::default()),
         },
         Frame::Reply(Reply {
             outcome: Outcome::Done(Served::Done(Done {

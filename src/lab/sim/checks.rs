@@ -11,7 +11,7 @@
 //! | `replies`, `reads`, `outcomes` | replies to clients, and what clients conclude from them |
 //! | `expected` | the answers of the store, computed a second time |
 //! | `node_state`, `log_growth` | the state of a node after a turn |
-//! | `log_time` | log time against real time |
+//! | `time` | expiry and uncertain writes, against real time |
 //! | `upgrades` | the change to another version of the protocol |
 //! | `watches` | the changes that watches report |
 //!
@@ -20,7 +20,6 @@
 mod elections;
 mod expected;
 mod log_growth;
-pub(super) mod log_time;
 mod messages;
 mod node_state;
 mod outcomes;
@@ -28,28 +27,31 @@ mod reads;
 mod replies;
 #[cfg(test)]
 mod tests;
+mod time;
 mod upgrades;
 mod watches;
 
 pub(super) use outcomes::name_of;
 pub use replies::ExpectedReply;
+pub(super) use time::ClockErrors;
 pub use watches::WatchPosition;
 
 use super::narrate;
 use super::report::{Counts, Violation};
 use crate::kv::state::State;
-use crate::kv::{Done, EntryContent};
-use crate::paxos::{Ballot, Entry, Incarnation, LogTime, NodeId, Slot, Start};
+use crate::kv::{Done, EntryContent, Stamp};
+use crate::paxos::{Ballot, Entry, Incarnation, NodeId, Slot, Start};
+use crate::time::Time;
 use crate::wire::{Record, body};
 use elections::Elections;
 use expected::Expected;
 use log_growth::LogGrowth;
-use log_time::LogTimeCheck;
 use outcomes::Operations;
 use reads::{Acknowledged, AskedPositions, Followed};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
+use time::TimeCheck;
 use upgrades::Builds;
 
 pub(super) type CheckResult = Result<(), Violation>;
@@ -63,8 +65,6 @@ pub struct Checks {
     slots: Vec<SlotState>,
     /// End of the chosen prefix.
     chosen_upto: Slot,
-    /// The highest log time of the entries chosen at each ballot.
-    log_times: BTreeMap<Ballot, LogTime>,
     used: BTreeSet<Ballot>,
     /// Checksum of the entry in each proposal that was sent.
     proposed: BTreeMap<(Slot, Ballot), u32>,
@@ -79,7 +79,8 @@ pub struct Checks {
     operations: Operations,
     builds: Builds,
     elections: Elections,
-    log_time_check: Option<LogTimeCheck>,
+    time: TimeCheck,
+    void_entries: u64,
     acknowledged: Acknowledged,
     asked_positions: AskedPositions,
     followed: Followed,
@@ -138,7 +139,8 @@ struct DiskState {
 struct SlotState {
     votes: Vec<Votes>,
     chosen: Option<(Ballot, Entry)>,
-    /// The content of the chosen entry.
+    /// The stamp and the content of the chosen entry.
+    stamp: Stamp,
     content: EntryContent,
 }
 
@@ -224,7 +226,6 @@ impl Checks {
             disks: (0..nodes).map(|_| DiskState::default()).collect(),
             slots: Vec::new(),
             chosen_upto: Slot::ZERO,
-            log_times: BTreeMap::new(),
             used: BTreeSet::new(),
             proposed: BTreeMap::new(),
             reference: State::new(),
@@ -234,7 +235,8 @@ impl Checks {
             operations: Operations::default(),
             builds: Builds::new(nodes),
             elections: Elections::new(nodes),
-            log_time_check: None,
+            time: TimeCheck::new(nodes),
+            void_entries: 0,
             acknowledged: Acknowledged::default(),
             asked_positions: AskedPositions::default(),
             followed: Followed::default(),
@@ -253,11 +255,15 @@ impl Checks {
         self
     }
 
-    /// Compares log time with real time. All clocks must run at the same rate, and all nodes must be of the newest
-    /// build.
-    pub(super) fn with_log_time(mut self, log_time_check: Option<LogTimeCheck>) -> Checks {
-        self.log_time_check = log_time_check;
+    /// Allows for these errors of clocks.
+    pub(super) fn with_clock_errors(mut self, errors: ClockErrors) -> Checks {
+        self.time.errors = errors;
         self
+    }
+
+    /// Since when the promises about real time hold: version 3 of the protocol is in force.
+    pub(super) fn keeps_time_since(&self) -> Option<Time> {
+        self.time.in_force_since
     }
 
     /// Removes the events collected so far.
@@ -310,7 +316,9 @@ impl Checks {
     pub fn count(&self, counts: &mut Counts) {
         counts.marks("keys expired", self.reference.expired_keys());
         counts.marks("transactions", self.operations.transactions());
-        counts.marks("clusters of version 2", u64::from(self.version() > 1));
+        counts.marks("void entries", self.void_entries);
+        counts.marks("clusters of version 2", u64::from(self.version() == 2));
+        counts.marks("clusters of version 3", u64::from(self.version() == 3));
     }
 
     /// End of the chosen prefix.
@@ -349,7 +357,12 @@ impl Checks {
     }
 
     /// A node writes records.
-    pub fn on_append(&mut self, node: NodeId, records: &[Record]) {
+    pub fn on_append(&mut self, node: NodeId, records: &[Record], now: Time) {
+        for record in records {
+            if let Record::Accepted { slot, entry, .. } = record {
+                self.time.on_entry(*slot, entry, now);
+            }
+        }
         let disk = self.disk_mut(node);
         disk.appended.extend_from_slice(records);
         disk.log_growth.on_write(records, disk.written);
@@ -490,8 +503,8 @@ impl Checks {
 
     fn choose(&mut self, slot: Slot, ballot: Ballot, entry: &Entry) -> CheckResult {
         let disk = self.slot_mut(slot);
-        disk.content = match body::content(entry) {
-            Ok(content) => content,
+        (disk.stamp, disk.content) = match body::decode(entry) {
+            Ok(decoded) => decoded,
             Err(error) => {
                 return fail(
                     "entry-body-never-changes",
@@ -500,8 +513,6 @@ impl Checks {
             }
         };
         disk.chosen = Some((ballot, entry.clone()));
-        let log_time = self.log_times.entry(ballot).or_default();
-        *log_time = entry.stamp.max(*log_time);
         if let Some(events) = &mut self.events {
             let text = format!("slot {slot} is chosen at ballot {ballot}: {}", narrate::entry(entry));
             events.push((None, text));
@@ -537,9 +548,6 @@ impl Checks {
     /// Something that was durable is missing.
     pub fn on_restart(&mut self, node: NodeId, base: Slot, records: &[Record]) -> CheckResult {
         self.elections.starts(node);
-        let last_ballot = self.used.last().copied().unwrap_or_default();
-        let log_time_check = self.log_time_check.iter_mut();
-        log_time_check.for_each(|log_time_check| log_time_check.starts(last_ballot));
         let before = std::mem::take(self.disk_mut(node));
         self.disk_mut(node).written = before.written;
         self.disk_mut(node).log_growth = before.log_growth;

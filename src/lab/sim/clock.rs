@@ -1,10 +1,20 @@
 //! A node's monotonic clock: it has its own origin and rate, and may jump forward, as after a suspended machine wakes
-//! up.
+//! up. Also the true date, from which wall clocks differ.
 
 use crate::time::Time;
 use std::time::Duration;
 
 const MILLION: u64 = 1_000_000;
+
+/// The true Unix time when a run begins, in milliseconds.
+pub(super) const FIRST_UNIX_MS: u64 = 1_800_000_000_000;
+/// A wall clock counts as right if its error is at most this.
+pub(super) const WALL_CLOCK_ERROR_MS: u64 = 400;
+
+/// The true Unix time at a simulated time, in milliseconds.
+pub(super) fn true_unix_ms(now: Time) -> u64 {
+    FIRST_UNIX_MS + now.0 / MILLION
+}
 
 /// A clock, as a function of simulated time.
 #[derive(Clone, Copy, Debug)]

@@ -6,7 +6,7 @@
 //! the disk holds at that moment.
 
 use super::checks::{Checks, ExpectedReply};
-use super::clock::Clock;
+use super::clock::{Clock, true_unix_ms};
 use super::narrate;
 use super::network::Host;
 use super::node::Build;
@@ -100,6 +100,8 @@ pub struct SimEnvironment {
     pub clock: Clock,
     /// The clock that includes suspended time. It never jumps, and its error is within the bound that leases allow.
     pub boottime: Clock,
+    /// How far the wall clock is ahead of the true date.
+    pub wall_clock_error_ms: i64,
     /// Shortest and longest duration of a sync, microseconds.
     pub sync_us: (u64, u64),
     build: Build,
@@ -148,6 +150,7 @@ impl SimEnvironment {
             now,
             clock,
             boottime: clock,
+            wall_clock_error_ms: 0,
             sync_us: (50, 300),
             build: Build {
                 version: PROTOCOL_VERSION_MAX,
@@ -416,7 +419,7 @@ impl SimEnvironment {
         if let RequestOp::Watch { .. } = asked.op {
             self.watched.insert(connection);
         }
-        if let Some(checked) = self.shared.checks.borrow_mut().on_request(&asked, at) {
+        if let Some(checked) = self.shared.checks.borrow_mut().on_request(&asked, at, self.now) {
             self.asked.insert(id, checked);
         }
         inputs.push(Input::Client { id, request: asked }.into());
@@ -450,6 +453,7 @@ impl SimEnvironment {
             Note::Founded { .. } => "founded",
             Note::WaitsFor { .. } => "waits to be founded",
             Note::LostMemory { .. } => "knows that memory is lost",
+            Note::CountedDowntime { .. } => "counts downtime",
             Note::SnapshotTaken { .. } => "takes a snapshot",
             Note::SnapshotPutOff { .. } => "puts a snapshot off",
             Note::WaitsForMemory { .. } => "waits for peers to remember",
@@ -497,7 +501,7 @@ impl Environment for SimEnvironment {
     }
 
     fn unix_ms(&mut self) -> u64 {
-        self.boottime.at(self.now).0 / 1_000_000
+        true_unix_ms(self.now).saturating_add_signed(self.wall_clock_error_ms)
     }
 
     fn boottime(&mut self) -> Boottime {
@@ -588,7 +592,7 @@ impl Environment for SimEnvironment {
     fn before_sync(&mut self, records: &[Record]) {
         let (least, most) = self.sync_us;
         self.now = self.now + Duration::from_micros(self.rng.u64(least..=most));
-        self.shared.checks.borrow_mut().on_append(self.node, records);
+        self.shared.checks.borrow_mut().on_append(self.node, records, self.now);
     }
 
     fn sliced(&mut self, _: Duration) {}

@@ -49,6 +49,8 @@ pub enum Fault {
     ClockRate,
     /// A clock jumps forward.
     ClockJump,
+    /// A wall clock is set to a wrong date, or back to the right one. Every majority keeps one that is right.
+    WallClockJump,
     /// Syncs are slow.
     SlowDisk,
     /// A sync fails, which ends the process.
@@ -99,7 +101,7 @@ pub struct FaultSet(u64);
 
 impl Fault {
     /// Every kind.
-    pub const ALL: [Fault; 42] = [
+    pub const ALL: [Fault; 43] = [
         Fault::Loss,
         Fault::Duplicate,
         Fault::Reorder,
@@ -122,6 +124,7 @@ impl Fault {
         Fault::Pause,
         Fault::ClockRate,
         Fault::ClockJump,
+        Fault::WallClockJump,
         Fault::SlowDisk,
         Fault::SyncFailure,
         Fault::WriteFailure,
@@ -169,6 +172,7 @@ impl Fault {
             Fault::Pause => "pause",
             Fault::ClockRate => "clock-rate",
             Fault::ClockJump => "clock-jump",
+            Fault::WallClockJump => "wall-clock-jump",
             Fault::SlowDisk => "slow-disk",
             Fault::SyncFailure => "sync-failure",
             Fault::WriteFailure => "write-failure",

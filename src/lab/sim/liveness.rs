@@ -225,7 +225,7 @@ impl World {
         });
         let leader = machines.clone().find_map(|(node, machine)| {
             let leads = matches!(machine.replica().role(), Role::Leader(_));
-            leads.then(|| machine.replica().log_time(node.clock.at(self.now)))
+            leads.then(|| machine.log_time(node.clock.at(self.now)))
         });
         let Some(log_time) = leader else { return Ok(()) };
         for (node, machine) in machines {

@@ -3,8 +3,7 @@
 //! While a client counts the lock as held, no other may do so (`one-lock-holder`), and each holder has a higher token than
 //! all before. The processes of the clients stand still now and then, as on a busy machine.
 //!
-//! The holders depend on log time, which may gain more than usual on real time after the start of a node. So a lock that
-//! is older than the last start is not compared. Nor is one in a world where clocks run at different rates.
+//! Only locks that were requested under version 3 of the protocol are compared. Before it, log time may gain on real time.
 
 use super::client::{Mix, SimClient};
 use super::network::Host;
@@ -53,8 +52,6 @@ pub(super) struct Lockers {
     /// What each client counts as held.
     holders: BTreeMap<usize, Holder>,
     highest_token: u64,
-    /// When a node last started.
-    node_started: Time,
     requests: u64,
 }
 
@@ -124,11 +121,6 @@ impl World {
 
     pub(super) fn is_locker(&self, client: usize) -> bool {
         self.lockers.lockers.contains_key(&client)
-    }
-
-    /// A node starts, and has forgotten its leader's clock.
-    pub(super) fn note_start_for_locks(&mut self) {
-        self.lockers.node_started = self.now;
     }
 
     fn lock_later(&mut self, client: usize, at: Time) {
@@ -293,9 +285,9 @@ impl World {
         let since = expires_at - 10 * expires_at.since(until); // a tenth is left for clocks
         let holder = Holder { token, since, until };
         let before = self.lockers.holders.insert(client, holder);
-        if !self.has_even_clocks() {
+        let Some(promised_since) = self.shared.checks.borrow().keeps_time_since() else {
             return Ok(());
-        }
+        };
         let fail = |text| {
             let checked = Err(Violation {
                 rule: "one-lock-holder",
@@ -303,9 +295,8 @@ impl World {
             });
             self.shared.checks.borrow().unless_ignored(checked)
         };
-        let started = self.lockers.node_started;
         let mut others = self.lockers.holders.iter().filter(|(other, _)| **other != client);
-        if let Some((other, held)) = others.find(|(_, held)| held.until > now && held.since > started) {
+        if let Some((other, held)) = others.find(|(_, held)| held.until > now && held.since > promised_since) {
             fail(format!(
                 "client {client} has the lock with token {token}, and client {other} counts it as its own until {}, with \
                  token {}",

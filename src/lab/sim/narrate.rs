@@ -347,7 +347,7 @@ pub(super) fn note(note: &Note) -> (String, bool) {
 
 /// The invariants that the checker knows (`docs/invariants.md`), and the reason for each. The last two are no
 /// invariants of the store.
-pub const RULES: [(&str, &str); 49] = [
+pub const RULES: [(&str, &str); 53] = [
     (
         "never-accept-below-promise",
         "a new leader relies on the promise: whatever is accepted below it, the leader does not see",
@@ -417,9 +417,22 @@ pub const RULES: [(&str, &str); 49] = [
         "sessions expire by log time: if it falls, they live longer than promised",
     ),
     (
-        "log-time-stays-near-quorum",
-        "sessions expire by log time: if it leaps ahead, they all end too early",
+        "no-early-expiry",
+        "a lock is a key with a TTL: if it ends early, its holder still works while the next one begins",
     ),
+    (
+        "reads-wait-for-expiry",
+        "a session or token must not be usable after its TTL",
+    ),
+    (
+        "uncertain-write-is-decided",
+        "a client that reads to learn the fate of its write must be able to rely on the answer",
+    ),
+    (
+        "void-older-ballots",
+        "an entry of a replaced leader must not take effect after its successor has served reads",
+    ),
+    ("dates-by-majority", "one wrong wall clock must not end keys early"),
     (
         "permit-every-key",
         "a user must not read or change a single key without the right to it",

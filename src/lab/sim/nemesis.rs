@@ -228,6 +228,12 @@ impl World {
                 let span = Duration::from_micros(rng.u64(0..1 << 22));
                 self.nodes[node].clock.jump(self.now, span);
             }
+            Fault::WallClockJump => {
+                self.fault(kind);
+                let minority = (self.nodes.len() / 2).max(1);
+                let error_ms = [0, 5_000, 3_600_000][rng.usize(0..3)];
+                self.nodes[node % minority].wall_clock_error_ms = if rng.bool() { error_ms } else { -error_ms };
+            }
             Fault::SlowDisk => {
                 self.fault(kind);
                 self.nodes[node].sync_us = (100, 1 << rng.u32(9..21));

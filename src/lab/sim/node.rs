@@ -39,13 +39,20 @@ pub struct Build {
     pub features: u64,
 }
 
-/// The newest build and older ones.
-const BUILDS: [Build; 6] = [
+/// The feature bits of the last build of version 2: all that are older than `FEATURE_CLOCKS`.
+const FEATURES_OF_VERSION_2: u64 = hello::FEATURES & (hello::FEATURE_CLOCKS - 1);
+
+/// The newest build and older ones. The last build of each older version has that version as its index.
+const BUILDS: [Build; 7] = [
     Build {
         version: PROTOCOL_VERSION_MAX,
         features: hello::FEATURES,
     },
     old_build(0),
+    Build {
+        version: 2,
+        features: FEATURES_OF_VERSION_2,
+    },
     old_build(hello::FEATURE_LOG_TIME),
     old_build(hello::FEATURE_LOG_TIME | hello::FEATURE_ANSWERS),
     old_build(hello::FEATURE_LOG_TIME | hello::FEATURE_READ_POSITIONS),
@@ -56,7 +63,7 @@ const BUILDS: [Build; 6] = [
 const fn old_build(without: u64) -> Build {
     Build {
         version: 1,
-        features: hello::FEATURES & !(hello::FEATURE_DEBUG | without),
+        features: FEATURES_OF_VERSION_2 & !(hello::FEATURE_DEBUG | without),
     }
 }
 
@@ -70,6 +77,8 @@ pub struct SimNode {
     pub clock: Clock,
     /// Its clock that includes suspended time.
     pub boottime: Clock,
+    /// How far its wall clock is ahead of the true date.
+    pub wall_clock_error_ms: i64,
     /// Whether an earlier process knew that the cluster is founded.
     pub was_founded: bool,
     /// Shortest and longest duration of a sync, microseconds.
@@ -174,6 +183,7 @@ impl SimNode {
             disk,
             clock,
             boottime,
+            wall_clock_error_ms: 0,
             was_founded: false,
             sync_us: (50, 300),
             process: None,
@@ -194,6 +204,11 @@ impl SimNode {
             pace,
             failed_before: (0, 0),
         }
+    }
+
+    /// Whether it reads by a lease while it leads.
+    pub fn has_leases(&self) -> bool {
+        !self.settings.read_lease.is_zero()
     }
 
     /// Whether its process runs.
@@ -239,9 +254,9 @@ impl SimNode {
         self.set_build(BUILDS[0]);
     }
 
-    /// Selects the last build of version 1 for the next starts.
-    pub fn downgrade(&mut self) {
-        self.set_build(BUILDS[1]);
+    /// Selects the last build of an older version for the next starts.
+    pub fn downgrade(&mut self, version: u16) {
+        self.set_build(BUILDS[usize::from(version)]);
     }
 
     /// The cluster has changed to a version of the protocol that this build does not know. A real build of that age
@@ -335,6 +350,7 @@ impl SimNode {
         process.env.now = now;
         process.env.clock = self.clock;
         process.env.boottime = self.boottime;
+        process.env.wall_clock_error_ms = self.wall_clock_error_ms;
         process.env.sync_us = self.sync_us;
         let ran = process.turn.run(&mut process.env);
         let told = std::mem::take(&mut process.env.told_of);

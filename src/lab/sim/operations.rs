@@ -5,6 +5,7 @@
 //! checker computes each answer a second time (`checks::expected`).
 
 use super::client::Newer;
+use super::clock::FIRST_UNIX_MS;
 use super::options::OpId;
 use crate::kv::{Action, Condition, Op, Page, Query, Range, RangeContent, Test, Ttl, Txn};
 use crate::paxos::Slot;
@@ -16,8 +17,8 @@ use fastrand::Rng;
 const KEYS: u64 = 12;
 /// Longest time to live, milliseconds: most keys expire within a run.
 const TTL_MS_MAX: u64 = 3_000;
-/// The Unix time of the nodes begins with at most this, milliseconds.
-const UNIX_MS_MAX: u64 = 1 << 21;
+/// Expiry dates are at most this long after the beginning of a run, milliseconds.
+const DATE_MS_MAX: u64 = 40_000;
 /// One operation in this number finishes the upgrade of the cluster.
 const UPGRADES: u32 = 16;
 
@@ -146,7 +147,7 @@ fn ttl(rng: &mut Rng) -> Ttl {
     match rng.u8(0..8) {
         0 | 1 => Ttl::Never,
         2 => Ttl::Keep,
-        3 => Ttl::At(rng.u64(0..UNIX_MS_MAX)),
+        3 => Ttl::At(FIRST_UNIX_MS + rng.u64(0..DATE_MS_MAX)),
         _ => Ttl::After(rng.u64(1..=TTL_MS_MAX)),
     }
 }

@@ -4,11 +4,10 @@
 //! and its frames are sent at the times at which a real node would send them. Nothing blocks, and everything random
 //! comes from the seed.
 
-use super::checks::Checks;
-use super::checks::log_time::LogTimeCheck;
+use super::checks::{Checks, ClockErrors};
 use super::client::{Mix, SimClient, UnknownWrite};
 use super::client_events::SentWrite;
-use super::clock::Clock;
+use super::clock::{Clock, WALL_CLOCK_ERROR_MS};
 use super::connections::Connection;
 use super::env::Shared;
 use super::faults::Fault;
@@ -31,6 +30,7 @@ use crate::paxos::NodeId;
 use crate::storage::scrub::Pace;
 use crate::storage::sim::SimDisk;
 use crate::time::Time;
+use crate::wire::hello::PROTOCOL_VERSION_MAX;
 use crate::workload::record::Recorder;
 use bytes::Bytes;
 use fastrand::Rng;
@@ -39,8 +39,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Of the clusters with several builds, one in this number begins with version 1 of the protocol.
-const CLUSTERS_OF_VERSION_1: u8 = 2;
+/// Of the clusters with several builds, one in this number begins with an older version of the protocol.
+const CLUSTERS_OF_OLDER_VERSIONS: u8 = 2;
 /// One cluster in this number has leases.
 const CLUSTERS_WITH_LEASES: u8 = 3;
 /// Offset of the checksum in a frame.
@@ -92,12 +92,15 @@ impl World {
         let prng = Prng::new(options.seed);
         let size = options.size();
         let nemesis = Nemesis::new(options, prng);
+        let mut nodes = nodes(size, options, pace(&nemesis, prng), prng);
+        let errors = set_clock_errors(&mut nodes, &nemesis, prng);
         let checks = Checks::new(size)
+            .with_clock_errors(errors)
             .with_events(transcript.is_on())
             .ignoring(&options.overlook);
         let shared = Shared {
             numbers: Rc::new(Cell::new(0)),
-            checks: Rc::new(RefCell::new(checks.with_log_time(log_time_check(&nemesis)))),
+            checks: Rc::new(RefCell::new(checks)),
             counts: Rc::new(RefCell::new(Counts::default())),
             transcript,
         };
@@ -105,7 +108,7 @@ impl World {
             now: Time::ZERO,
             queue: Queue::default(),
             network: Network::new(size, clients.len(), prng, options.luck),
-            nodes: nodes(size, options, pace(&nemesis, prng), prng),
+            nodes,
             clients,
             connections: BTreeMap::new(),
             shared,
@@ -122,9 +125,10 @@ impl World {
             prng,
         };
         if world.nemesis.plan.kinds.has(Fault::OtherBuild)
-            && prng.stream(Stream::Settings, 3, 0).u8(0..CLUSTERS_OF_VERSION_1) == 0
+            && prng.stream(Stream::Settings, 3, 0).u8(0..CLUSTERS_OF_OLDER_VERSIONS) == 0
         {
-            world.nodes.iter_mut().for_each(SimNode::downgrade);
+            let version = prng.stream(Stream::Settings, 3, 1).u16(1..PROTOCOL_VERSION_MAX);
+            world.nodes.iter_mut().for_each(|node| node.downgrade(version));
         }
         world.schedule_start();
         world
@@ -313,18 +317,25 @@ fn clients(options: &Options, nodes: usize, prng: Prng) -> Vec<SimClient> {
         .collect()
 }
 
-impl World {
-    /// Whether all clocks run at the same rate, and no older build takes part.
-    pub(super) fn has_even_clocks(&self) -> bool {
-        log_time_check(&self.nemesis).is_some()
-    }
-}
+impl World {}
 
-/// The check of log time, if all clocks run at the same rate and no older build takes part.
-fn log_time_check(nemesis: &Nemesis) -> Option<LogTimeCheck> {
-    let faults = [Fault::ClockRate, Fault::ClockJump, Fault::OtherBuild];
-    let may_differ = faults.into_iter().any(|fault| nemesis.plan.kinds.has(fault));
-    (!may_differ).then(|| LogTimeCheck::new(Settings::new(NodeId(1), vec![NodeId(1)]).election_timeout))
+/// Gives each node a wall clock that is nearly right. Clock rates are exact unless a fault or leases need errors, so that
+/// most worlds check expiry to the millisecond.
+fn set_clock_errors(nodes: &mut [SimNode], nemesis: &Nemesis, prng: Prng) -> ClockErrors {
+    let kinds = nemesis.plan.kinds;
+    let has_rate_errors = kinds.has(Fault::ClockRate) || nodes.iter().any(SimNode::has_leases);
+    for node in nodes {
+        let mut rng = prng.stream(Stream::Node, node.id.0.into(), 1);
+        let most = WALL_CLOCK_ERROR_MS.cast_signed();
+        node.wall_clock_error_ms = rng.i64(-most..=most);
+        if has_rate_errors {
+            node.boottime.set_rate(Time::ZERO, clock_off_by(&mut rng));
+        }
+    }
+    ClockErrors {
+        rate_ppm: if has_rate_errors { CLOCK_RATE_BOUND_PPM } else { 0 },
+        has_jumps: kinds.has(Fault::WallClockJump),
+    }
 }
 
 /// The scrub pace of all nodes. The scrub is off unless bits may flip.
@@ -374,8 +385,7 @@ fn nodes(size: usize, options: &Options, pace: Pace, prng: Prng) -> Vec<SimNode>
             let mut rng = prng.stream(Stream::Node, id.0.into(), 0);
             let clock = Clock::new(Time::ZERO, Time(rng.u64(0..1 << 40)), 0);
             let disk = SimDisk::new(rng.u64(..)).named(&id.to_string());
-            let (showed, off_by) = (Time(rng.u64(0..1 << 40)), clock_off_by(&mut rng));
-            let clocks = (clock, Clock::new(Time::ZERO, showed, off_by));
+            let clocks = (clock, Clock::new(Time::ZERO, Time(rng.u64(0..1 << 40)), 0));
             SimNode::new(settings, (segment_bytes, snapshot_bytes, pace), clocks, disk)
         })
         .collect()

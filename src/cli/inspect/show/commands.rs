@@ -6,7 +6,7 @@ use crate::kv::{
     Action, Answer, Command, Condition, Done, EntryContent, Expect, Op, Previous, Query, Range, RangeContent, Test,
     Ttl, Writer,
 };
-use crate::paxos::{Entry, EntryKind};
+use crate::paxos::{Ballot, Entry, EntryKind};
 use crate::wire::{Outcome, Reply, Request, RequestOp, body};
 use serde_json::{Map, Value, json};
 
@@ -22,15 +22,20 @@ pub(in crate::cli::inspect) fn entry(of: &Entry) -> Value {
     let mut fields = as_object(json!({
         "kind": kind, "stamp_ms": of.stamp.0, "bytes": of.body.len(), "crc": format!("{:08x}", of.crc),
     }));
-    match body::content(of) {
-        Ok(EntryContent::Commands { unix_ms, commands }) if of.kind == EntryKind::Batch => {
+    match body::decode(of) {
+        Ok((stamp, EntryContent::Commands { unix_ms, commands })) => {
             if let Some(unix_ms) = unix_ms {
                 fields.insert("unix_ms".into(), unix_ms.into());
             }
-            fields.insert("commands".into(), commands.iter().map(command).collect());
+            if stamp.ballot != Ballot::ZERO {
+                fields.insert("latest_unix_ms".into(), stamp.latest_unix_ms.into());
+                fields.insert("created_at".into(), stamp.ballot.to_string().into());
+            }
+            if of.kind == EntryKind::Batch {
+                fields.insert("commands".into(), commands.iter().map(command).collect());
+            }
         }
-        Ok(EntryContent::Commands { .. }) => {}
-        Ok(EntryContent::Version(version)) => {
+        Ok((_, EntryContent::Version(version))) => {
             fields.insert("protocol".into(), version.into());
         }
         Err(error) => {

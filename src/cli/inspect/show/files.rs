@@ -3,6 +3,7 @@
 use super::commands::{done_fields, entry};
 use super::{as_object, hex, id, ids, roster, session, versioned};
 use crate::command::render::put_bytes;
+use crate::kv::TIMELINE_VERSION;
 use crate::kv::item::{Item, SessionHead};
 use crate::paxos::Start;
 use crate::storage::Identity;
@@ -44,7 +45,7 @@ pub(super) fn unit(header: &UnitHeader) -> Value {
 
 pub(super) fn snapshot(header: &Header, format: u32) -> Value {
     let summary = &header.summary;
-    json!({
+    let mut shown = json!({
         "format": format,
         "cluster_id": hex(header.cluster_id),
         "slot": summary.slot.0,
@@ -59,7 +60,15 @@ pub(super) fn snapshot(header: &Header, format: u32) -> Value {
         "bytes": summary.bytes,
         "config": header.config,
         "members": ids(&header.members),
-    })
+    });
+    if summary.version >= TIMELINE_VERSION {
+        let timeline = &summary.timeline;
+        shown["ballot"] = timeline.ballot.to_string().into();
+        shown["unix_ms"] = timeline.unix_ms.into();
+        shown["guarded_until_ms"] = timeline.guarded_until.0.into();
+        shown["restored"] = timeline.is_restored.into();
+    }
+    shown
 }
 
 pub(super) fn item(of: &Item) -> (&'static str, Value) {

@@ -145,9 +145,14 @@ pub(super) fn message(of: &Message) -> Value {
             ask,
             ballot,
             chosen_upto,
-        } => json!({
-            "start": hex(ask.start), "ask": ask.number, "ballot": ballot.to_string(), "chosen_upto": chosen_upto.0,
-        }),
+            log_time,
+        } => with_optional(
+            json!({
+                "start": hex(ask.start), "ask": ask.number, "ballot": ballot.to_string(), "chosen_upto": chosen_upto.0,
+            }),
+            "log_time_ms",
+            log_time.map(|time| time.0),
+        ),
         Message::Recover {
             incarnation,
             nonce,
@@ -207,7 +212,7 @@ fn promise(of: &Promise) -> Value {
 }
 
 fn heartbeat(of: &Heartbeat) -> Value {
-    let mut fields = as_object(json!({
+    let fields = json!({
         "ballot": of.ballot.to_string(),
         "round": of.round,
         "chosen_upto": of.chosen_upto.0,
@@ -217,15 +222,20 @@ fn heartbeat(of: &Heartbeat) -> Value {
         "digest": hex(of.digest),
         "agreed": of.agreed.0,
         "agreed_digest": hex(of.agreed_digest),
-    }));
-    if let Some(log_time) = of.log_time {
-        fields.insert("log_time_ms".into(), log_time.0.into());
+    });
+    with_optional(fields, "log_time_ms", of.log_time.map(|time| time.0))
+}
+
+/// Adds a field that older builds leave out.
+fn with_optional(mut object: Value, name: &str, number: Option<u64>) -> Value {
+    if let Some(number) = number {
+        object[name] = number.into();
     }
-    Value::Object(fields)
+    object
 }
 
 fn heartbeat_ack(of: &HeartbeatAck) -> Value {
-    json!({
+    let fields = json!({
         "ballot": of.ballot.to_string(),
         "round": of.round,
         "chosen_upto": of.chosen_upto.0,
@@ -234,5 +244,6 @@ fn heartbeat_ack(of: &HeartbeatAck) -> Value {
         "applied": of.applied.0,
         "digest": hex(of.digest),
         "voter": voter(&of.voter),
-    })
+    });
+    with_optional(fields, "unix_ms", of.unix_ms)
 }

@@ -55,10 +55,18 @@ pub(super) fn frame(header: frame::Header, of: &Frame) -> Value {
         Frame::Paxos(of) => message(of),
         Frame::Roster { founded, roster: of } => json!({ "founded": founded, "roster": roster(of) }),
         Frame::Transfer(of) => transfer(of),
-        Frame::Forward { principal, request: of } => {
+        Frame::Forward {
+            principal,
+            request: of,
+            heartbeat,
+        } => {
             let mut fields = Map::new();
             put_bytes(&mut fields, "principal", principal);
             fields.insert("request".into(), request(of));
+            if let Some(heartbeat) = heartbeat {
+                let named = json!({ "ballot": heartbeat.ballot.to_string(), "round": heartbeat.round });
+                fields.insert("heartbeat".into(), named);
+            }
             Value::Object(fields)
         }
         Frame::Debug { line } => text("line", line),

@@ -23,14 +23,14 @@ mod writes;
 pub use read_index::ReadIndexCounts;
 pub(super) use reads::Reads;
 pub use reply::{QUEUE_WAIT_MAX, busy_for};
-pub(super) use reply::{Requester, check, check_valid_until, not_done, not_founded, not_supported, reply};
+pub(super) use reply::{Requester, check, delayed_forward, not_done, not_founded, not_supported, reply};
 
 use super::agreement::Agreement;
 use super::io::{Effect, Input, RESERVE_FOR_VOTES, Settings};
 use crate::kv::{Command, Op, SessionRef, State};
 use crate::paxos::{Entry, NodeId, Outbox, Role, Slot};
 use crate::time::Time;
-use crate::wire::hello::FEATURE_READ_POSITIONS;
+use crate::wire::hello::{FEATURE_CLOCKS, FEATURE_READ_POSITIONS};
 use crate::wire::{Code, Outcome, Reply, Request, RequestOp};
 use read_queue::{Lookup, Read};
 use relays::{Relay, Relays};
@@ -247,7 +247,14 @@ impl Clients {
         let left = u32::try_from(deadline.since(now).as_millis()).unwrap_or(u32::MAX);
         request.deadline_ms = left.max(1);
         let relay = self.relays.add(id, to, deadline, &request);
-        effects.push(Effect::Forward { id, to, relay, request });
+        let heartbeat = Some(agreement.heartbeat).filter(|_| agreement.identity.both_know(to, FEATURE_CLOCKS));
+        effects.push(Effect::Forward {
+            id,
+            to,
+            relay,
+            request,
+            heartbeat,
+        });
         Ok(())
     }
 

@@ -1,6 +1,6 @@
 //! Reads that wait.
 //!
-//! A linearizable read needs no log entry. Together with `recover-before-reads` and `ask-for-position` this gives
+//! A linearizable read needs no log entry. Together with `barrier-before-service` and `ask-for-position` this gives
 //! `linearizability`:
 //! * `confirm-reads`: The leader answers a read after a quorum has replied to messages that were sent after the read
 //!   arrived.
@@ -11,7 +11,7 @@
 
 use super::reply::Requester;
 use crate::kv::Query;
-use crate::paxos::Slot;
+use crate::paxos::{LogTime, Slot};
 use crate::time::Time;
 use bytes::Bytes;
 use std::collections::VecDeque;
@@ -51,6 +51,14 @@ impl Confirmation {
     }
 }
 
+/// A read index: a read is answered once `slot` is applied.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ReadIndex {
+    pub(super) slot: Slot,
+    /// The leader's log clock after the read arrived; `None` before version 3 of the protocol.
+    pub(super) clock: Option<LogTime>,
+}
+
 /// Linearizable reads in the order of their steps, and stale reads.
 #[derive(Debug, Default)]
 pub(super) struct ReadQueue {
@@ -61,7 +69,9 @@ pub(super) struct ReadQueue {
     /// Elsewhere, in order of the numbers of their read index requests.
     requested: VecDeque<Waiting<u64>>,
     /// Elsewhere, each with its read index, until that slot is applied.
-    indexed: VecDeque<Waiting<Slot>>,
+    indexed: VecDeque<Waiting<ReadIndex>>,
+    /// Reads that have met a due key, in order of the slots after which they are tried again.
+    deferred: VecDeque<Waiting<ReadIndex>>,
     /// Stale reads, each with the slot that must be applied first.
     stale: Vec<(Read, Slot)>,
 }
@@ -85,7 +95,7 @@ impl ReadQueue {
     }
 
     pub(super) fn linearizable(&self) -> usize {
-        self.new.len() + self.confirming.len() + self.requested.len() + self.indexed.len()
+        self.new.len() + self.confirming.len() + self.requested.len() + self.indexed.len() + self.deferred.len()
     }
 
     /// Whether reads wait for a read index that was requested.
@@ -109,7 +119,7 @@ impl ReadQueue {
 
     /// Request `number` was answered with `index`. This holds for all reads that waited when the request left; returns
     /// their number.
-    pub(super) fn on_index(&mut self, number: u64, index: Slot) -> usize {
+    pub(super) fn on_index(&mut self, number: u64, index: ReadIndex) -> usize {
         let count = self.requested.partition_point(|waiting| waiting.until <= number);
         self.indexed
             .extend(self.requested.drain(..count).map(|waiting| Waiting {
@@ -130,7 +140,10 @@ impl ReadQueue {
     pub(super) fn ready_keys(&self, confirmed_round: u64, applied: Slot) -> impl Iterator<Item = &[u8]> {
         let is_ready = move |waiting: &&Waiting<Confirmation>| waiting.until.is_complete(confirmed_round, applied);
         let confirmed = self.confirming.iter().take_while(is_ready).map(|waiting| &waiting.read);
-        let indexed = self.indexed.iter().take_while(move |waiting| waiting.until <= applied);
+        let indexed = self
+            .indexed
+            .iter()
+            .take_while(move |waiting| waiting.until.slot <= applied);
         let ready = confirmed.chain(indexed.map(|waiting| &waiting.read));
         ready.map_while(|read| match &read.what {
             Lookup::Key(key) => Some(&**key),
@@ -138,27 +151,43 @@ impl ReadQueue {
         })
     }
 
-    /// The next linearizable read that can be answered.
-    pub(super) fn next_ready(&mut self, confirmed_round: u64, applied: Slot) -> Option<Read> {
+    /// The next linearizable read that can be answered, and the clock by which keys are due for it. `own_clock`: that of
+    /// this node, if it leads.
+    pub(super) fn next_ready(
+        &mut self,
+        confirmed_round: u64,
+        applied: Slot,
+        own_clock: impl FnOnce() -> Option<LogTime>,
+    ) -> Option<(Read, Option<LogTime>)> {
         let is_ready = |waiting: &Waiting<Confirmation>| waiting.until.is_complete(confirmed_round, applied);
         if self.confirming.front().is_some_and(is_ready) {
-            return self.confirming.pop_front().map(|waiting| waiting.read);
+            return self.confirming.pop_front().map(|waiting| (waiting.read, own_clock()));
         }
-        if self.indexed.front().is_some_and(|waiting| waiting.until <= applied) {
-            return self.indexed.pop_front().map(|waiting| waiting.read);
-        }
-        None
+        let mut queues = [&mut self.indexed, &mut self.deferred].into_iter();
+        let ready = queues.find(|queue| queue.front().is_some_and(|waiting| waiting.until.slot <= applied))?;
+        ready.pop_front().map(|waiting| (waiting.read, waiting.until.clock))
+    }
+
+    /// Tries a read again later. Other reads do not wait for it.
+    pub(super) fn defer(&mut self, read: Read, until: ReadIndex) {
+        self.deferred.push_back(Waiting { read, until });
     }
 
     pub(super) fn has_stale(&self) -> bool {
         !self.stale.is_empty()
     }
 
-    /// Takes the stale reads whose slot is applied, and at most `pages` of those that ask for pages.
-    pub(super) fn take_stale(&mut self, applied: Slot, pages: &mut usize) -> Vec<Read> {
+    /// Takes the stale reads whose slot is applied, and at most `pages` of those that ask for pages. Those
+    /// that are `is_held` stay.
+    pub(super) fn take_stale(
+        &mut self,
+        applied: Slot,
+        pages: &mut usize,
+        is_held: impl Fn(&Lookup) -> bool,
+    ) -> Vec<Read> {
         let is_taken = |(read, at_least): &mut (Read, Slot)| {
             let is_page = matches!(read.what, Lookup::Query(_));
-            let is_taken = *at_least <= applied && !(is_page && *pages == 0);
+            let is_taken = *at_least <= applied && !(is_page && *pages == 0) && !is_held(&read.what);
             *pages -= usize::from(is_taken && is_page);
             is_taken
         };
@@ -179,13 +208,15 @@ impl ReadQueue {
         take_expired_of(&mut self.confirming, now, &mut expired);
         take_expired_of(&mut self.requested, now, &mut expired);
         take_expired_of(&mut self.indexed, now, &mut expired);
+        take_expired_of(&mut self.deferred, now, &mut expired);
         expired
     }
 
     /// Takes all linearizable reads.
     pub(super) fn take_all(&mut self) -> Vec<Read> {
         self.restart();
-        self.new.extend(self.indexed.drain(..).map(|waiting| waiting.read));
+        let indexed = self.indexed.drain(..).chain(self.deferred.drain(..));
+        self.new.extend(indexed.map(|waiting| waiting.read));
         std::mem::take(&mut self.new)
     }
 
@@ -217,12 +248,17 @@ mod tests {
     }
 
     fn answered(reads: &mut ReadQueue, applied: Slot) -> Vec<u64> {
-        std::iter::from_fn(|| reads.next_ready(0, applied))
-            .map(|read| match read.requester {
+        std::iter::from_fn(|| reads.next_ready(0, applied, || None))
+            .map(|(read, _)| match read.requester {
                 Requester::Client(id) => id.request,
                 Requester::Peer { .. } => panic!("no peer forwards here"),
             })
             .collect()
+    }
+
+    fn index(slot: u64) -> ReadIndex {
+        let (slot, clock) = (Slot(slot), None);
+        ReadIndex { slot, clock }
     }
 
     #[test]
@@ -232,20 +268,20 @@ mod tests {
             reads.push(read(request));
             reads.request_index(request);
         }
-        assert_eq!(reads.on_index(0, Slot(9)), 0, "no read waits for a request that old");
+        assert_eq!(reads.on_index(0, index(9)), 0, "no read waits for a request that old");
         assert_eq!(
-            reads.on_index(2, Slot(5)),
+            reads.on_index(2, index(5)),
             2,
             "the third read arrived after the second request"
         );
         assert_eq!(
-            reads.on_index(1, Slot(1)),
+            reads.on_index(1, index(1)),
             0,
             "the late answer to the first changes nothing"
         );
         assert!(answered(&mut reads, Slot(4)).is_empty(), "not applied yet");
         assert_eq!(answered(&mut reads, Slot(5)), [1, 2]);
-        assert_eq!((reads.on_index(3, Slot(5)), reads.await_index()), (1, false));
+        assert_eq!((reads.on_index(3, index(5)), reads.await_index()), (1, false));
         assert_eq!(answered(&mut reads, Slot(5)), [3]);
         assert_eq!(reads.len(), 0);
     }
@@ -261,7 +297,7 @@ mod tests {
                 _ => reads.request_index(request),
             }
         }
-        reads.on_index(2, Slot(7));
+        reads.on_index(2, index(7));
         reads.push_stale(read(5), Slot(9));
         assert_eq!((reads.linearizable(), reads.len()), (4, 5));
         for request in 1..=4 {

@@ -1,8 +1,12 @@
 //! Reads at this node: answered after a round of confirmation at the leader, or with a read index of the leader's
 //! elsewhere.
+//!
+//! `reads-wait-for-expiry`: From version 3 of the protocol on, a linearizable read returns no key that is due by the
+//! leader's clock. It cannot just leave the key out, because the next leader's clock may be behind, and the key would be
+//! back. So it waits until an applied entry has reached that time. Reads of other keys do not wait.
 
 use super::read_index::{PENDING_MAX, PendingReadIndex, ReadIndexCounts, ReadIndexRequest};
-use super::read_queue::{Lookup, Read, ReadQueue};
+use super::read_queue::{Lookup, Read, ReadIndex, ReadQueue};
 use super::reply::{Requester, not_done, reply};
 use crate::kv::query::{PAGE_BYTES, PAGE_KEYS_MAX};
 use crate::kv::{Answer, Done, Query, State};
@@ -13,6 +17,7 @@ use crate::paxos::{LogTime, Message, NodeId, Outbox, Role, Slot};
 use crate::rules::Rules;
 use crate::time::Time;
 use crate::wire::{Code, Outcome, Served};
+use std::cell::LazyCell;
 use std::time::Duration;
 
 /// Work for queries in one turn: that of four full pages. Each takes up to two milliseconds, in which the node does
@@ -120,7 +125,8 @@ impl Reads {
         let ask = self.request.next(now, has_new_reads, self.resend_after);
         self.queue.request_index(ask.number);
         if !self.rules.ask_for_position {
-            self.queue.on_index(ask.number, Slot::ZERO);
+            let (slot, clock) = (Slot::ZERO, None);
+            self.queue.on_index(ask.number, ReadIndex { slot, clock });
         }
         self.index_counts.requested += 1;
         out.send(leader, Message::ReadPosition { ask });
@@ -142,9 +148,9 @@ impl Reads {
     }
 
     /// The leader sent a read index.
-    pub(in crate::machine) fn on_read_index(&mut self, request: ReadPositionId, index: Slot) {
+    pub(in crate::machine) fn on_read_index(&mut self, request: ReadPositionId, slot: Slot, clock: Option<LogTime>) {
         if self.request.is_own(request) {
-            let reads = self.queue.on_index(request.number, index);
+            let reads = self.queue.on_index(request.number, ReadIndex { slot, clock });
             self.index_counts.reads += reads as u64;
             self.request.on_answer(self.queue.await_index());
         }
@@ -152,13 +158,13 @@ impl Reads {
 
     // Replies.
 
-    /// Answers linearizable reads and read index requests, as far as they are confirmed and applied. `log_time`: this
-    /// node's reading, for remaining times to live.
+    /// Answers linearizable reads and read index requests, as far as they are confirmed and applied. `clocks` returns
+    /// the log clock if this node leads, and its estimate of log time for the remaining TTLs.
     pub(in crate::machine) fn answer(
         &mut self,
         agreement: &Agreement<'_>,
         state: &State,
-        log_time: impl Fn() -> LogTime,
+        clocks: impl Fn() -> (Option<LogTime>, LogTime),
         out: &mut Outbox,
         effects: &mut Vec<Effect>,
     ) {
@@ -166,6 +172,7 @@ impl Reads {
             true => agreement.confirmed_round,
             false => u64::MAX,
         };
+        let clocks = LazyCell::new(clocks);
         if let Role::Leader(ballot) = agreement.role {
             for (to, ask) in self.pending.take_ready(confirmed, state.applied()) {
                 self.index_counts.answered += 1;
@@ -176,6 +183,7 @@ impl Reads {
                         ask,
                         ballot,
                         chosen_upto,
+                        log_time: clocks.0,
                     },
                 );
             }
@@ -185,17 +193,36 @@ impl Reads {
             state.prefetch_keys(keys());
         }
         while self.work_left > 0
-            && let Some(read) = self.queue.next_ready(confirmed, state.applied())
+            && let Some((read, clock)) = self.queue.next_ready(confirmed, state.applied(), || clocks.0)
         {
-            let done = match &read.what {
-                Lookup::Key(key) => state.read(key),
-                Lookup::Query(query) => {
-                    let done = page(state, query, log_time(), self.page_bytes);
-                    self.work_left = self.work_left.saturating_sub(work_of(query, &done));
-                    done
+            match self.look_up(&read.what, state, clock, || clocks.1) {
+                Some(done) => reply(read.requester, Outcome::Done(Served::Done(done)), agreement, effects),
+                None => {
+                    let slot = state.applied().next();
+                    self.queue.defer(read, ReadIndex { slot, clock });
                 }
-            };
-            reply(read.requester, Outcome::Done(Served::Done(done)), agreement, effects);
+            }
+        }
+    }
+
+    /// The answer to a linearizable read; `None` if it would show a key that is due by `clock`.
+    fn look_up(
+        &mut self,
+        what: &Lookup,
+        state: &State,
+        clock: Option<LogTime>,
+        log_time: impl FnOnce() -> LogTime,
+    ) -> Option<Done> {
+        match what {
+            Lookup::Key(key) if clock.is_some_and(|clock| state.is_due_by(key, clock)) => None,
+            Lookup::Key(key) => Some(state.read(key)),
+            Lookup::Query(_) if waits_for_backlog(what, state) => None,
+            Lookup::Query(query) => {
+                let (done, first_expiry) = page(state, query, log_time(), self.page_bytes);
+                self.work_left = self.work_left.saturating_sub(work_of(query, &done));
+                let is_due = first_expiry.zip(clock).is_some_and(|(expiry, clock)| expiry <= clock);
+                (!is_due).then_some(done)
+            }
         }
     }
 
@@ -214,7 +241,9 @@ impl Reads {
     ) {
         let pages_max = self.work_left.div_ceil(PAGE_KEYS_MAX);
         let mut pages_left = pages_max;
-        let ready = self.queue.take_stale(state.applied(), &mut pages_left);
+        let ready = self
+            .queue
+            .take_stale(state.applied(), &mut pages_left, |what| waits_for_backlog(what, state));
         let work = (pages_max - pages_left) * PAGE_KEYS_MAX;
         self.work_left = self.work_left.saturating_sub(work);
         if ready.is_empty() {
@@ -230,7 +259,7 @@ impl Reads {
                     found: state.get(key),
                 },
                 Lookup::Query(query) => Served::StaleDone {
-                    done: page(state, query, log_time, self.page_bytes),
+                    done: page(state, query, log_time, self.page_bytes).0,
                     age_ms,
                 },
             };
@@ -245,7 +274,7 @@ impl Reads {
         agreement: &Agreement<'_>,
         effects: &mut Vec<Effect>,
     ) {
-        for read in self.queue.take_stale(Slot(u64::MAX), &mut { usize::MAX }) {
+        for read in self.queue.take_stale(Slot(u64::MAX), &mut { usize::MAX }, |_| false) {
             reply(read.requester, not_done(code), agreement, effects);
         }
     }
@@ -297,11 +326,18 @@ fn work_of(query: &Query, done: &Done) -> usize {
     keys.len().max(bytes / BYTES_PER_KEY)
 }
 
-/// The answer to a query.
-fn page(state: &State, query: &Query, log_time: LogTime, bytes_max: usize) -> Done {
-    Done {
+/// The list of changes must include the removal of every key that other pages no longer show.
+fn waits_for_backlog(what: &Lookup, state: &State) -> bool {
+    matches!(what, Lookup::Query(query) if matches!(**query, Query::Changes { .. })) && state.has_expiry_backlog()
+}
+
+/// The answer to a query, and when the first key in it expires.
+fn page(state: &State, query: &Query, log_time: LogTime, bytes_max: usize) -> (Done, Option<LogTime>) {
+    let (page, first_expiry) = state.query_page(query, log_time, bytes_max);
+    let done = Done {
         slot: state.applied(),
         revision: state.revision(),
-        answer: Answer::Page(state.query_page(query, log_time, bytes_max).into()),
-    }
+        answer: Answer::Page(page.into()),
+    };
+    (done, first_expiry)
 }

@@ -4,9 +4,9 @@
 //! * `never-deny-proposed-write`: "Not done" means that the write was never proposed, and never will be. After it was
 //!   proposed, only the state machine can refuse it. If its leader steps down, its outcome is unknown.
 
-use crate::kv::clients::VALID_MS_REFUSED;
+use crate::kv::clients::{GRACE_MS, VALID_MS_REFUSED};
 use crate::kv::session::{IDLE_EXPIRY_MS, IN_FLIGHT_MAX, KEPT_BYTES_MAX, SessionView};
-use crate::kv::{Command, Refusal, State, Writer};
+use crate::kv::{Command, Op, Refusal, State, Writer};
 use crate::machine::agreement::Agreement;
 use crate::machine::io::{Effect, RequestId};
 use crate::paxos::{LogTime, NodeId};
@@ -160,17 +160,29 @@ pub(in crate::machine) fn check(request: &Request) -> Result<(), Outcome> {
     })
 }
 
-/// Whether the leader proposes a write that may run until `valid_until`.
+/// Whether the leader proposes `command` with the stamp `now`.
 ///
 /// # Errors
-/// The refusal of a write that could keep its client's record for too long.
-pub(in crate::machine) fn check_valid_until(valid_until: LogTime, now: LogTime) -> Result<(), Outcome> {
-    let ahead_ms = valid_until.0.saturating_sub(now.0);
-    if ahead_ms <= VALID_MS_REFUSED {
+/// The refusal of a write whose client has a wrong reading of log time. Too far ahead, it would keep the client's record for
+/// too long. Too far behind, as after an outage, the log would answer `number_forgotten`, and the client would give up.
+pub(super) fn check_valid_until(command: &Command, now: LogTime) -> Result<(), Outcome> {
+    let Writer::Client { valid_until, .. } = command.writer else {
         return Ok(());
-    }
-    let words = format!("the write may run for another {ahead_ms} ms of log time, at most {VALID_MS_REFUSED}");
+    };
+    let (ahead_ms, behind_ms) = (valid_until.0.saturating_sub(now.0), now.0.saturating_sub(valid_until.0));
+    let words = if ahead_ms > VALID_MS_REFUSED {
+        format!("the write may run for another {ahead_ms} ms of log time, at most {VALID_MS_REFUSED}")
+    } else if behind_ms > GRACE_MS && command.op != Op::Settle {
+        format!("the write's time limit is {behind_ms} ms behind log time: read log time again")
+    } else {
+        return Ok(());
+    };
     Err(refuse(Code::TooEarly, words))
+}
+
+/// Refuses a forwarded write that may have been on its way for long. The next attempt names a newer heartbeat.
+pub(in crate::machine) fn delayed_forward() -> Outcome {
+    refuse(Code::Busy, "the write was delayed on its way to the leader".into())
 }
 
 fn refuse(code: Code, detail: String) -> Outcome {

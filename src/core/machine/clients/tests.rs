@@ -71,6 +71,7 @@ impl Node {
             open_slots: 0,
             open_bytes: 0,
             quorum: 2,
+            heartbeat: Default::default(),
             has_disk_space: true,
             identity: &self.identity,
         };
@@ -103,8 +104,11 @@ impl Node {
     }
 
     fn propose(&mut self) -> ProposedBatch {
-        let batch = self
-            .with(|clients, agreement, effects| clients.writes.next_batch(NOW, (LogTime(1), None), agreement, effects));
+        let batch = self.with(|clients, agreement, effects| {
+            clients
+                .writes
+                .next_batch(NOW, (LogTime(1).into(), None), agreement, effects)
+        });
         batch.expect("a write waits")
     }
 
@@ -147,18 +151,18 @@ fn a_follower_forwards_a_write_and_reads_at_the_index_that_the_leader_sends() {
         panic!("{sent:?}")
     };
     let other_process = ReadPositionId { start: 1, ..ask };
-    node.clients.reads.on_read_index(other_process, Slot::ZERO);
+    node.clients.reads.on_read_index(other_process, Slot::ZERO, None);
     let answer = |node: &mut Node| {
         let (state, mut out) = (State::under(crate::rules::Rules::KEPT, 1), Outbox::default());
         node.with(|clients, agreement, effects| {
             clients
                 .reads
-                .answer(agreement, &state, || LogTime(0), &mut out, effects)
+                .answer(agreement, &state, || (None, LogTime(0)), &mut out, effects)
         });
         node.outcomes()
     };
     assert_eq!(answer(&mut node), [], "the answer to another process serves no read");
-    node.clients.reads.on_read_index(ask, Slot::ZERO);
+    node.clients.reads.on_read_index(ask, Slot::ZERO, None);
     let outcomes = answer(&mut node);
     assert!(matches!(outcomes[..], [Outcome::Done(Served::Done(_))]), "{outcomes:?}");
 }

@@ -4,12 +4,13 @@
 //! * `entries-decode`: A leader proposes only commands that it has decoded. The Redis and debug ports build their
 //!   requests without the request decoder, and a chosen entry that cannot be decoded stops every node.
 
-use super::reply::{Requester, not_done, refused, reply};
+use super::reply::{Requester, check_valid_until, not_done, refused, reply};
 use super::write_queue::{QueuedWrite, WriteQueue};
 use crate::kv::{Applied, Command, State};
 use crate::machine::agreement::Agreement;
 use crate::machine::io::{Effect, Settings};
-use crate::paxos::{Entry, EntryKind, LogTime, Role, Slot};
+use crate::machine::log_time::Stamps;
+use crate::paxos::{Entry, EntryKind, Role, Slot};
 use crate::time::Time;
 use crate::wire::body::Batch;
 use crate::wire::{Code, DecodeError, Outcome, Served};
@@ -112,7 +113,7 @@ impl Writes {
     pub(in crate::machine) fn next_batch(
         &mut self,
         now: Time,
-        (stamp, unix_ms): (LogTime, Option<u64>),
+        (stamp, unix_ms): Stamps,
         agreement: &Agreement<'_>,
         effects: &mut Vec<Effect>,
     ) -> Option<ProposedBatch> {
@@ -129,6 +130,10 @@ impl Writes {
             }
             if let Err(error) = batch.try_push(&write.command) {
                 reply(write.requester, undecodable(&error), agreement, effects);
+                continue;
+            }
+            if let Err(refusal) = check_valid_until(&write.command, stamp.time) {
+                reply(write.requester, refusal, agreement, effects);
                 continue;
             }
             bytes += write.bytes;
@@ -275,8 +280,8 @@ impl ProposedBatch {
         }
     }
 
-    /// The leader lost its ballot before the batch was seen to be chosen: it may be, or not.
-    pub(super) fn give_up(self, agreement: &Agreement<'_>, effects: &mut Vec<Effect>) {
+    /// The leader lost its ballot before the batch was seen to take effect. Its clients retry.
+    pub(in crate::machine) fn give_up(self, agreement: &Agreement<'_>, effects: &mut Vec<Effect>) {
         for requester in self.waiters.into_iter().filter_map(|waiter| waiter.requester) {
             reply(
                 requester,

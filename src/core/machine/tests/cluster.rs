@@ -1,14 +1,20 @@
 //! Machines that exchange their messages at once, without sockets and files. A test stops them, starts them with another
 //! build, and cuts them off.
 
-use crate::kv::SessionRef;
+use crate::kv::{Op, SessionRef};
 use crate::machine::{Effect, Input, Machine, RequestId, Settings};
-use crate::paxos::{Entry, NodeId, Slot, Start};
+use crate::paxos::{Entry, LogTime, NodeId, Slot, Start};
 use crate::time::{Boottime, Time};
 use crate::wire::message::ErrorCode;
 use crate::wire::{Record, Reply, Request, RequestOp};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
+
+/// The true Unix time when a test begins, in milliseconds.
+pub(super) const FIRST_UNIX_MS: u64 = 1_800_000_000_000;
+
+/// Selects messages by their receiver and content.
+pub(super) type Filter = Box<dyn Fn(NodeId, &Input) -> bool>;
 
 /// The nodes of one cluster.
 pub(super) struct Cluster {
@@ -20,6 +26,15 @@ pub(super) struct Cluster {
     inputs: VecDeque<(NodeId, Input)>,
     /// Nodes whose messages are lost in both directions, while their connections stay open.
     pub(super) cut_off: BTreeSet<NodeId>,
+    /// Nodes whose process is stopped: they take no turns, and messages to them are lost.
+    pub(super) paused: BTreeSet<NodeId>,
+    /// The messages that go to `held` instead of their receivers.
+    pub(super) holds: Option<Filter>,
+    held: Vec<(NodeId, Input)>,
+    /// How far the wall clock of a node is ahead of the true date, in milliseconds.
+    pub(super) wall_clock_errors: BTreeMap<NodeId, i64>,
+    /// Changes the settings of the nodes that start from now on.
+    pub(super) adjust: fn(&mut Settings),
     /// Connections that were refused after their handshake: by whom, to whom, and why.
     pub(super) refusals: Vec<(NodeId, NodeId, ErrorCode)>,
     /// Nodes that stopped at an entry, with the reason.
@@ -46,6 +61,11 @@ impl Cluster {
             now: Time::from_millis(1),
             inputs: VecDeque::new(),
             cut_off: BTreeSet::new(),
+            paused: BTreeSet::new(),
+            holds: None,
+            held: Vec::new(),
+            wall_clock_errors: BTreeMap::new(),
+            adjust: |_| {},
             refusals: Vec::new(),
             halted: BTreeMap::new(),
             replies: BTreeMap::new(),
@@ -72,6 +92,7 @@ impl Cluster {
                 token: settings.start.token - (starts + 1 - counter),
             })
             .collect();
+        (self.adjust)(&mut settings);
         let mut machine = Machine::new(settings);
         for record in &records {
             if let Err(reason) = machine.recover(record.clone()) {
@@ -143,7 +164,8 @@ impl Cluster {
         for _ in 0..100 {
             let is_leader = |id: &&NodeId| {
                 let status = self.nodes[*id].machine.status(self.now);
-                !self.cut_off.contains(id) && status.role == "leader" && status.has_quorum
+                let is_reached = !self.cut_off.contains(id) && !self.paused.contains(id);
+                is_reached && status.role == "leader" && status.has_quorum
             };
             if let Some(leader) = self.nodes.keys().find(is_leader) {
                 return *leader;
@@ -155,12 +177,36 @@ impl Cluster {
 
     /// Sends a request to a node, and returns its number.
     pub(super) fn request(&mut self, to: NodeId, op: RequestOp) -> u64 {
+        let client = u128::from(op.write().is_some());
+        self.request_of(client, to, op)
+    }
+
+    /// Sends the write of a new client, which may run for five seconds by the node's estimate of log time.
+    pub(super) fn write(&mut self, to: NodeId, op: Op) -> u64 {
+        let valid_until = LogTime(self.machine(to).log_time(self.now).0 + 5_000);
+        let client = u128::from(self.requests) + 2;
+        self.request_of(client, to, RequestOp::WriteOnce { valid_until, op })
+    }
+
+    /// Delivers the messages that were held, and holds no more.
+    pub(super) fn release(&mut self) {
+        self.holds = None;
+        self.inputs.extend(self.held.drain(..));
+        self.deliver();
+    }
+
+    /// The true Unix time in milliseconds.
+    pub(super) fn unix_ms(&self) -> u64 {
+        FIRST_UNIX_MS + self.now.0 / 1_000_000
+    }
+
+    fn request_of(&mut self, client: u128, to: NodeId, op: RequestOp) -> u64 {
         self.requests += 1;
         let number = u64::from(matches!(op, RequestOp::WriteOnce { .. }));
         let request = Request {
             deadline_ms: 1_000,
             session: SessionRef {
-                id: u128::from(op.write().is_some()),
+                id: client,
                 opened: Slot::ZERO,
             },
             number,
@@ -185,7 +231,8 @@ impl Cluster {
         let until = self.now + span;
         while self.now < until {
             self.deliver();
-            let deadlines = self.nodes.values().filter_map(|node| node.machine.deadline());
+            let awake = self.nodes.iter().filter(|(id, _)| !self.paused.contains(id));
+            let deadlines = awake.filter_map(|(_, node)| node.machine.deadline());
             let next = deadlines.min().unwrap_or(until).min(until);
             self.now = next.max(self.now + Duration::from_millis(1));
             for id in self.nodes.keys().copied().collect::<Vec<_>>() {
@@ -217,13 +264,16 @@ impl Cluster {
     }
 
     fn turn(&mut self, id: NodeId, input: Input) {
-        self.decide(id, [input]);
-        self.sync(id);
+        if !self.paused.contains(&id) {
+            self.decide(id, [input]);
+            self.sync(id);
+        }
     }
 
     fn decide(&mut self, id: NodeId, inputs: impl IntoIterator<Item = Input>) {
+        let error_ms = self.wall_clock_errors.get(&id).copied().unwrap_or(0);
+        let (clock, unix_ms) = (Boottime(self.now.0), self.unix_ms().saturating_add_signed(error_ms));
         let Some(node) = self.nodes.get_mut(&id) else { return };
-        let (clock, unix_ms) = (Boottime(self.now.0), 0);
         let mut effects = Vec::new();
         for input in [Input::Clock { clock, unix_ms }]
             .into_iter()
@@ -260,13 +310,28 @@ impl Cluster {
                 Effect::SendRoster { to, founded, roster } => {
                     self.send(from, to, Input::Roster { from, founded, roster });
                 }
-                Effect::Forward { to, relay, request, .. } => {
+                Effect::Forward {
+                    to,
+                    relay,
+                    request,
+                    heartbeat,
+                    ..
+                } => {
                     let known = self.nodes.get(&to).map(|node| node.machine.settings.version);
                     assert!(
                         known.is_none_or(|known| known >= request.op.version()),
                         "send-only-known-features: {to} does not know {request:?}"
                     );
-                    self.send(from, to, Input::Forward { from, relay, request });
+                    self.send(
+                        from,
+                        to,
+                        Input::Forward {
+                            from,
+                            relay,
+                            request,
+                            heartbeat,
+                        },
+                    );
                 }
                 Effect::ForwardReply { to, relay, reply } => {
                     self.send(from, to, Input::ForwardReply { from, relay, reply });
@@ -299,8 +364,12 @@ impl Cluster {
             node.is_some_and(|node| node.machine.identity().connected().contains(peer))
         };
         let is_cut_off = self.cut_off.contains(&from) || self.cut_off.contains(&to);
-        if !is_cut_off && is_linked(&from, &to) && self.nodes.contains_key(&to) {
-            self.inputs.push_back((to, input));
+        if is_cut_off || !is_linked(&from, &to) || !self.nodes.contains_key(&to) {
+            return;
+        }
+        match self.holds.as_ref().is_some_and(|holds| holds(to, &input)) {
+            true => self.held.push((to, input)),
+            false => self.inputs.push_back((to, input)),
         }
     }
 

@@ -18,6 +18,7 @@ fn list(cluster: &mut Cluster, at: NodeId) -> NodeList {
 fn any_node_lists_the_members_also_without_a_quorum() {
     let mut cluster = Cluster::start(&[2, 2, 2]);
     let leader = cluster.leader();
+    cluster.run(std::time::Duration::from_millis(60)); // until the followers have applied the version
     let [one, other] = super::upgrade::others(leader);
     for at in [leader, one] {
         let found = list(&mut cluster, at);

@@ -263,7 +263,7 @@ fn a_node_that_was_away_takes_the_version_from_a_snapshot() {
 }
 
 #[test]
-fn the_change_of_a_leader_that_died_stays_proposed_until_its_slot_is_chosen() {
+fn the_change_of_a_leader_that_died_loses_its_slot_to_the_next_barrier() {
     let mut cluster = upgraded();
     let first = cluster.leader();
     cluster.cut_off.extend(others(first));
@@ -278,14 +278,13 @@ fn the_change_of_a_leader_that_died_stays_proposed_until_its_slot_is_chosen() {
     assert_eq!(refusal(&cluster, request), format!("not connected: {first}"));
 
     cluster.start_node(first, 2);
-    cluster.run(SOON);
-    assert_eq!(versions(&cluster), [1; 3]);
-    assert!(cluster.machine(first).has_open_upgrade(), "it may be chosen yet");
-    assert!(!cluster.machine(second).has_open_upgrade());
-    cluster.request(second, RequestOp::Write(Op::Open));
+    assert!(
+        cluster.machine(first).has_open_upgrade(),
+        "for all it knows, it may be chosen yet"
+    );
     cluster.run(SOON);
     assert!(ALL.iter().all(|id| !cluster.machine(*id).has_open_upgrade()));
-    assert_eq!(versions(&cluster), [1; 3], "a write took its slot");
+    assert_eq!(versions(&cluster), [1; 3]);
 }
 
 #[test]

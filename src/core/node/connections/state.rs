@@ -113,7 +113,12 @@ impl Role {
                 let from = Remote::Peer(from);
                 return Some(TurnInput::Transfer { from, transfer });
             }
-            (Role::From(from), Frame::Forward { request, .. }) => Input::Forward { from, relay, request },
+            (Role::From(from), Frame::Forward { request, heartbeat, .. }) => Input::Forward {
+                from,
+                relay,
+                request,
+                heartbeat,
+            },
             (Role::From(from), Frame::ForwardReply(reply)) => Input::ForwardReply { from, relay, reply },
             _ => return None,
         };

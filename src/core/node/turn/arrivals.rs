@@ -3,7 +3,7 @@
 use super::unsynced::RECORD_HEAD_BYTES;
 use crate::machine::Input;
 use crate::node::input::TurnInput;
-use crate::paxos::Message;
+use crate::paxos::{Entry, Message};
 
 /// With at least this many requests per connection, on average, clients send without waiting for answers.
 const PIPELINED_REQUESTS: usize = 4;
@@ -23,15 +23,19 @@ pub(super) fn is_pipelined(inputs: &[TurnInput]) -> bool {
     requests > 0 && requests >= PIPELINED_REQUESTS * connections
 }
 
-/// Bytes of the entries that `input` may append to the log.
+/// Bytes of the entries that `input` may append to the log. Barriers do not count: they may use the reserve for promises.
 pub(super) fn entry_bytes(input: &TurnInput) -> usize {
+    let bytes = |entry: &Entry| match entry.is_unstamped() {
+        true => 0,
+        false => entry.body.len() + RECORD_HEAD_BYTES,
+    };
     match input.as_machine() {
         Some(Input::Paxos { message, .. }) => match message {
-            Message::Accept { entry, .. } => entry.body.len() + RECORD_HEAD_BYTES,
-            Message::Chosen { entries, .. } => entries.iter().map(|entry| entry.body.len() + RECORD_HEAD_BYTES).sum(),
+            Message::Accept { entry, .. } => bytes(entry),
+            Message::Chosen { entries, .. } => entries.iter().map(bytes).sum(),
             Message::RecoverAnswer(answer) => {
                 let shown = answer.promise.accepted.iter();
-                shown.map(|shown| shown.entry.body.len() + RECORD_HEAD_BYTES).sum()
+                shown.map(|shown| bytes(&shown.entry)).sum()
             }
             _ => 0,
         },

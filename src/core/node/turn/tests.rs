@@ -147,7 +147,7 @@ fn node(
         past_starts: identity.past_starts().to_vec(),
         cluster_name: "test".into(),
         disk_reserve: 1 << 20,
-        // A lone node would begin with a change of the version. Here the first slot is that of the first command.
+        // A lone node would begin with a change of the version. Here the first command follows the barrier.
         version: if nodes.len() == 1 { 1 } else { 2 },
         ..Settings::new(id, nodes)
     };
@@ -435,7 +435,7 @@ fn an_acceptor_that_fails_while_it_rereads_begins_anew() {
     let disk = SimDisk::new(6);
     let (mut turn, mut env) = one_leader(&disk);
     env.arrivals.push_back(vec![open(1)]);
-    let session = SessionRef { id: 1, opened: Slot(1) };
+    let session = SessionRef { id: 1, opened: Slot(2) };
     let write = |number| from_client(number, session, number, put("key", vec![b'v'; 1 << 20]));
     env.arrivals.extend((1..=3).map(|number| vec![write(number)]));
     for _ in 0..4 {

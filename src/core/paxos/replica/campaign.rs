@@ -243,7 +243,7 @@ impl Replica {
             return;
         };
         let (attempt, from_slot) = (phase1.attempt, phase1.from_slot);
-        for part in self.promise_parts(self.log_time(now), ballot, attempt, from_slot) {
+        for part in self.promise_parts(ballot, attempt, from_slot) {
             self.add_promise(now, self.config.node, part, out);
         }
     }

@@ -61,14 +61,11 @@ impl Replica {
             digest,
             agreed,
             agreed_digest,
-            log_time,
+            log_time: _,
         } = heartbeat;
         self.observe(ballot);
         if ballot.node != from || !self.on_leader_contact(now, ballot, out) {
             return;
-        }
-        if let Some(log_time) = log_time {
-            self.hear_log_time(now, ballot, log_time);
         }
         self.on_watermark(now, from, ballot, chosen_upto, out);
         self.digests.on_peer_digest(from, applied, digest);
@@ -92,6 +89,7 @@ impl Replica {
                 applied,
                 digest,
                 voter: self.voter(),
+                unix_ms: None,
             };
             out.send(from, Message::HeartbeatAck(ack));
         }

@@ -8,7 +8,7 @@ use crate::paxos::message::{Heartbeat, HeartbeatAck};
 use crate::paxos::outbox::{Note, Outbox, Write};
 use crate::paxos::proposer::{Phase2, QuorumReport};
 use crate::paxos::rounds::{LastHeard, Rounds};
-use crate::paxos::{Ballot, Entry, LogTime, Message, NodeId, Slot, Voter, VoterSet};
+use crate::paxos::{Ballot, Entry, Message, NodeId, Slot, Voter, VoterSet};
 use crate::time::Time;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,10 +28,8 @@ pub(super) struct Leader {
     pub(super) held: HeldLease,
     heard: LastHeard,
     since: Time,
-    /// Log time when this ballot began to lead. It was then on the disks of a quorum, or close to that.
-    pub(super) first_time: LogTime,
     /// When the last new entry was proposed.
-    pub(super) last_entry_at: Time,
+    last_entry_at: Time,
     /// The last round that asked all peers, and when it began.
     full_round: (u64, Time),
     /// When the last round for reads began.
@@ -160,8 +158,6 @@ impl Replica {
         for (slot, entry) in chosen.range(..=mark) {
             self.learn_from_peer(*slot, entry, out);
         }
-        let first_time = self.log_time(now).max(report.log_time);
-        self.hear_log_time(now, ballot, first_time);
         let phase2 = Phase2::new(ballot, &report, self.learner.highest(), now).under(self.config.rules);
         let recovery_upto = phase2.recovery_upto;
         self.proposer = Proposer::Leader(Box::new(Leader {
@@ -173,7 +169,6 @@ impl Replica {
             held: HeldLease::default(),
             heard: LastHeard::all(&self.config.membership, now),
             since: now,
-            first_time,
             last_entry_at: now,
             full_round: (0, now),
             read_round_at: None,
@@ -202,7 +197,7 @@ impl Replica {
         let mut recovered = 0;
         while slot <= upto {
             if !self.learner.knows(slot) {
-                let noop = || (self.config.noop)(self.log_time(now));
+                let noop = self.config.noop;
                 let entry = report.accepted.get(&slot).map_or_else(noop, |(_, entry)| entry.clone());
                 self.propose_at(now, slot, entry, out);
                 recovered += 1;
@@ -286,7 +281,6 @@ impl Replica {
             self.incarnations.note_vote(from, ballot, last);
             leader.rounds.voted(&self.config.membership, from, last);
             self.renew_lease();
-            self.confirm_log_clock();
         }
         self.add_votes(now, from, first, last, out);
     }
@@ -350,7 +344,6 @@ impl Replica {
             leader.rounds.answer(&self.config.membership, self.config.node, round);
             self.grant(ballot, out);
             self.renew_lease(); // a cluster of one
-            self.confirm_log_clock();
         }
         let is_asked = |node: &NodeId| asked.is_none_or(|asked| self.config.membership.has(asked, *node));
         for node in self.others().filter(is_asked) {
@@ -380,7 +373,7 @@ impl Replica {
             digest,
             agreed,
             agreed_digest,
-            log_time: Some(self.log_time(now)),
+            log_time: None,
         };
         out.send(node, Message::Heartbeat(heartbeat));
     }
@@ -404,7 +397,6 @@ impl Replica {
             counted_bytes: leader.proposed.counted_bytes(),
         };
         self.renew_lease();
-        self.confirm_log_clock();
         self.digests.on_peer_digest(from, ack.applied, ack.digest);
         // A follower may know slots as chosen that this leader misses.
         self.learner.observe(ack.chosen_upto.min(self.fetch_limit()));
@@ -475,7 +467,6 @@ impl Replica {
             self.begin_round(now, out);
         }
         self.resend_overdue(now, out);
-        self.propose_idle_entry(now, out);
     }
 
     /// Sends open slots without progress again: the same entry at the same ballot.
@@ -616,14 +607,6 @@ impl Replica {
         match &self.proposer {
             Proposer::Leader(leader) => leader.phase2.next_slot,
             _ => self.learner.highest().next(),
-        }
-    }
-
-    /// Reads wait until this slot is applied (`recover-before-reads`).
-    pub fn recovery_upto(&self) -> Slot {
-        match &self.proposer {
-            Proposer::Leader(leader) => leader.phase2.recovery_upto,
-            _ => Slot::ZERO,
         }
     }
 

@@ -27,12 +27,15 @@ impl Replica {
         self.grants.set_length(length);
     }
 
-    /// A reading of the clock that counts suspension, taken after all input of this turn.
-    pub fn tick_clock(&mut self, now: Time, clock: Boottime) {
+    /// A reading of the clock that counts suspension, taken after all input of this turn. Returns whether the machine was
+    /// suspended since the last one.
+    pub fn tick_clock(&mut self, now: Time, clock: Boottime) -> bool {
         self.grants.tick(clock);
-        if self.suspends.read(now, clock) {
+        let was_suspended = self.suspends.read(now, clock);
+        if was_suspended {
             self.distrust_clock();
         }
+        was_suspended
     }
 
     /// After a suspension the clock may be off by more than leases allow, so nothing measured across it counts. The

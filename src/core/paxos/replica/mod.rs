@@ -12,13 +12,12 @@
 //! * [`mod@self`]: routing, durability, deadlines.
 //! * `votes`: the answers of the acceptor. `campaign`: pre-vote and phase 1. `leader`: phase 2, heartbeats, step-down.
 //! * `leases`: leases, granted and held. `catch_up`: watermarks and missing entries. `state_recovery`: lost durable
-//!   state. `log_time`: log time.
+//!   state.
 
 mod campaign;
 mod catch_up;
 mod leader;
 mod leases;
-mod log_time;
 mod state_recovery;
 #[cfg(test)]
 mod tests;
@@ -32,7 +31,6 @@ use super::election::{Election, PreVote, Timing};
 use super::identity::Incarnations;
 use super::learner::Learner;
 use super::lease::Grants;
-use super::log_clock::LogClock;
 use super::outbox::{Note, Outbox, Output, PeerFault, Write};
 use super::proposer::Phase1;
 use super::recovery::Recovery;
@@ -81,9 +79,7 @@ pub struct Config {
     /// Seed of the replica's own generator.
     pub seed: u64,
     /// Makes the no-op that fills a gap. Paxos agrees on opaque entries and cannot encode one.
-    pub noop: fn(LogTime) -> Entry,
-    /// Disk space that entries without data leave free, bytes.
-    pub reserve_for_votes: u64,
+    pub noop: fn() -> Entry,
 }
 
 /// The state of this node's proposer.
@@ -165,10 +161,6 @@ pub struct Replica {
     incarnations: Incarnations,
     catch_up: CatchUp,
     freshness: Freshness,
-    log_clock: LogClock,
-    /// For both see [`Replica::set_needs_time`].
-    needs_time: bool,
-    next_expiry: Option<LogTime>,
     /// The highest ballot that this node has used, durable or not yet (`use-ballots-once`).
     used: Ballot,
     /// The highest ballot seen in any message. The next ballot that this node uses is above it.
@@ -206,9 +198,6 @@ impl Replica {
             incarnations: Incarnations::new(config.node, config.incarnation),
             catch_up: CatchUp::default(),
             freshness: Freshness::default(),
-            log_clock: LogClock::default(),
-            needs_time: false,
-            next_expiry: None,
             used: Ballot::ZERO,
             highest_seen: Ballot::ZERO,
             after_sync: VecDeque::new(),
@@ -342,7 +331,8 @@ impl Replica {
         bodies.map(|body| body as u64 + RECORD_BYTES).sum::<u64>() <= self.room
     }
 
-    /// Reserves disk space for an entry. False if it does not fit.
+    /// Reserves disk space for an entry. False if it does not fit. A barrier may use the reserve for promises, because no
+    /// read is served without it.
     fn take_room(&mut self, entry: &Entry) -> bool {
         if self.room == u64::MAX {
             return true; // no disk was measured
@@ -350,7 +340,7 @@ impl Replica {
         let bytes = entry.body.len() as u64 + RECORD_BYTES;
         let left = self.room.checked_sub(bytes);
         self.room = left.unwrap_or(self.room);
-        left.is_some()
+        left.is_some() || entry.is_unstamped()
     }
 
     /// The digest of the state as of `applied`.
@@ -544,12 +534,7 @@ impl Replica {
             Proposer::Candidate { phase1, .. } if phase1.is_durable => next = next.min(phase1.resend_at),
             _ => {}
         }
-        let others = [
-            self.catch_up.deadline(),
-            self.recovery_deadline(),
-            self.idle_entry_at(),
-            self.duel_at,
-        ];
+        let others = [self.catch_up.deadline(), self.recovery_deadline(), self.duel_at];
         next = others.into_iter().flatten().fold(next, Time::min);
         (next != Time(u64::MAX)).then_some(next)
     }
@@ -666,7 +651,6 @@ impl Replica {
         timers.push((election, self.election.deadline()));
         timers.extend(self.catch_up.deadline().map(|due| ("catch_up", due)));
         timers.extend(self.recovery_deadline().map(|due| ("ask_for_memory", due)));
-        timers.extend(self.idle_entry_at().map(|due| ("idle_entry", due)));
         timers.extend(self.duel_at.map(|due| ("duel", due)));
         timers.retain(|(_, due)| *due != Time(u64::MAX));
         timers

@@ -112,7 +112,7 @@ impl Replica {
         if !is_whole || !self.may_vote || self.acceptor().is_none() || self.digests.is_diverged() {
             return; // `recover-from-the-whole`
         }
-        for promise in self.promise_parts(self.known_log_time(), self.promised(), attempt, from_slot) {
+        for promise in self.promise_parts(self.promised(), attempt, from_slot) {
             let answer = RecoverAnswer {
                 nonce,
                 highest: self.highest_seen,

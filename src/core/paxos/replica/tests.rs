@@ -1,4 +1,4 @@
-//! Tests of single replicas with hand-made messages: the age of state, log time, limits, and faults of peers.
+//! Tests of single replicas with hand-made messages: the age of state, limits, and faults of peers.
 
 use super::*;
 use crate::paxos::message::{AcceptedEntry, Heartbeat, HeartbeatAck, Promise};
@@ -29,8 +29,7 @@ fn replica(node: u16) -> Replica {
         cache_bytes: 1 << 20,
         part_bytes: PART_BYTES,
         seed: 1,
-        noop: |_| entry(b"noop"),
-        reserve_for_votes: 0,
+        noop: || entry(b"noop"),
     });
     for peer in [1, 2, 3] {
         replica.know(NodeId(peer), incarnation);
@@ -82,6 +81,7 @@ fn ack(n1: &mut Replica, now: Time, clock_ms: u64, out: &mut Outbox) {
         applied: Slot::ZERO,
         digest: 0,
         voter: n1.voter(),
+        unix_ms: None,
     };
     n1.on_message(now, NodeId(2), Message::HeartbeatAck(ack), out);
 }
@@ -509,106 +509,11 @@ fn without_room_nothing_is_accepted_or_learned_and_nothing_that_is_chosen_is_pro
     assert_eq!(n1.role(), Role::Follower);
 }
 
-/// The stamps of the entries that a leader has open, in slot order.
-fn open_stamps(leader: &Replica) -> Vec<LogTime> {
-    let slots = (1..leader.first_open().0).map(Slot);
-    slots
-        .filter_map(|slot| leader.open_entry(slot))
-        .map(|entry| entry.stamp)
-        .collect()
-}
-
-fn stamped(stamp: LogTime) -> Entry {
-    Entry {
-        stamp,
-        ..entry(b"noop")
-    }
-}
-
-#[test]
-fn a_promise_reports_the_clock_of_the_leader_that_was_heard() {
-    const HOURS: u64 = 4 * 3_600_000;
-    let mut out = Outbox::default();
-    let mut n2 = replica(2);
-    let heartbeat = Heartbeat {
-        ballot: ballot(1, 1),
-        round: 1,
-        chosen_upto: Slot::ZERO,
-        confirmed_ms: 5,
-        echo_ms: 0,
-        applied: Slot::ZERO,
-        digest: 0,
-        agreed: Slot::ZERO,
-        agreed_digest: 0,
-        log_time: Some(LogTime(HOURS)),
-    };
-    n2.on_message(MS(100), NodeId(1), Message::Heartbeat(heartbeat), &mut out);
-    let mut reported = |now, round| {
-        let prepare = Message::Prepare {
-            ballot: ballot(round, 3),
-            attempt: 1,
-            config: 1,
-            from_slot: Slot(1),
-        };
-        n2.on_message(MS(now), NodeId(3), prepare, &mut out);
-        sync(&mut n2, MS(now), &mut out);
-        let promise = out.drain().find_map(|output| match output {
-            Output::Send {
-                message: Message::Promise(promise),
-                ..
-            } => Some(promise.log_time.0 - HOURS),
-            _ => None,
-        });
-        promise.expect("a promise")
-    };
-    assert_eq!(reported(350, 2), 250, "it goes on");
-    assert_eq!(reported(60_000, 3), 300, "without a leader, for one election timeout");
-}
-
-#[test]
-fn a_leaders_clock_goes_on_only_while_a_quorum_confirms_it() {
-    let mut out = Outbox::default();
-    let mut n1 = leader(&mut out);
-    assert_eq!(n1.log_time(MS(1_200)), LogTime(200));
-    heartbeat(&mut n1, MS(1_200), &mut out);
-    // Nobody answers, or this process was stopped for an hour. A new entry has no later stamp.
-    assert_eq!(n1.log_time(MS(3_600_000)), LogTime(300));
-    let ack = HeartbeatAck {
-        ballot: ballot(1, 1),
-        round: 2,
-        chosen_upto: Slot::ZERO,
-        clock_ms: 1,
-        free_bytes: 0,
-        applied: Slot::ZERO,
-        digest: 0,
-        voter: n1.voter(),
-    };
-    n1.on_message(MS(1_250), NodeId(2), Message::HeartbeatAck(ack), &mut out);
-    assert_eq!(n1.log_time(MS(1_400)), LogTime(400));
-    assert_eq!(n1.log_time(MS(3_600_000)), LogTime(500));
-}
-
-#[test]
-fn rounds_that_follow_each_other_within_a_millisecond_do_not_slow_log_time() {
-    let (mut n1, mut out) = alone();
-    let (began, first) = (
-        n1.deadline().expect("a heartbeat"),
-        n1.log_time(n1.deadline().expect("a heartbeat")),
-    );
-    for step in 1..=5_000 {
-        n1.begin_round(began + Duration::from_micros(300 * step), &mut out);
-        out.drain();
-    }
-    let passed = n1.log_time(began + Duration::from_micros(1_500_000)).0 - first.0;
-    assert!((1_499..=1_501).contains(&passed), "{passed} ms in 1500 ms");
-}
-
 /// A cluster of one, which confirms itself.
 fn alone() -> (Replica, Outbox) {
     let mut out = Outbox::default();
     let mut n1 = Replica::new(Config {
         membership: Membership::founding([NodeId(1)]),
-        noop: stamped,
         ..replica(1).config
     });
     n1.set_may_vote(true);
@@ -619,52 +524,6 @@ fn alone() -> (Replica, Outbox) {
         sync(&mut n1, due, &mut out);
     }
     (n1, out)
-}
-
-/// Handles all deadlines from `now` to `until`, on a disk that syncs at once.
-fn pass(n1: &mut Replica, mut now: Time, until: Time, out: &mut Outbox) {
-    while let Some(due) = n1.deadline().filter(|due| *due <= until) {
-        now = now.max(due);
-        n1.on_deadline(now, out);
-        sync(n1, now, out);
-        while n1.next_to_apply().is_some() {}
-        out.drain();
-    }
-}
-
-#[test]
-fn an_idle_leader_keeps_log_time_on_disk_while_anything_expires_and_then_comes_to_rest() {
-    let (mut n1, mut out) = alone();
-    pass(&mut n1, MS(0), MS(60_000), &mut out);
-    assert_eq!(
-        n1.learner().chosen_upto(),
-        Slot::ZERO,
-        "nothing expires, nothing is written"
-    );
-    let resting = n1.log_time(MS(60_000));
-    assert!(resting <= LogTime(10_300), "and the clock stands still: {resting:?}");
-    n1.set_needs_time(true, None);
-    pass(&mut n1, MS(60_000), MS(160_000), &mut out);
-    let slots = n1.learner().chosen_upto().0;
-    assert!((9..=11).contains(&slots), "{slots} no-ops in 100 s");
-    let passed = n1.log_time(MS(160_000)).0 - resting.0;
-    assert!((99_000..=100_300).contains(&passed), "{passed} ms of log time in 100 s");
-    n1.set_needs_time(false, None);
-    pass(&mut n1, MS(160_000), MS(3_600_000), &mut out);
-    assert_eq!(n1.learner().chosen_upto(), Slot(slots));
-    assert_eq!(open_stamps(&n1), []);
-}
-
-#[test]
-fn a_leader_that_was_paused_removes_no_due_key_before_a_quorum_confirms_it() {
-    let (mut n1, mut out) = alone();
-    pass(&mut n1, MS(0), MS(5_000), &mut out);
-    n1.set_needs_time(true, Some(n1.log_time(MS(5_000))));
-    n1.propose_due_entry(MS(9_000), &mut out);
-    assert_eq!(open_stamps(&n1), []);
-    n1.begin_round(MS(9_000), &mut out);
-    n1.propose_due_entry(MS(9_000), &mut out);
-    assert_eq!(open_stamps(&n1).len(), 1);
 }
 
 #[test]
@@ -685,150 +544,4 @@ fn after_a_suspend_no_lease_counts_that_was_granted_or_held_before() {
     assert_eq!(bound, Some(Duration::from_millis(500)), "bound for a full length again");
     n1.begin_round(MS(5_620), &mut out);
     assert!(n1.lease_left().is_some(), "a round that began after the suspend counts");
-}
-
-/// Three replicas on disks that sync at once, connected by links without delay.
-struct Trio {
-    replicas: Vec<Replica>,
-    outs: Vec<Outbox>,
-    now: Time,
-    /// Nodes without links.
-    cut: Vec<NodeId>,
-    /// The stamps of the entries that n1, n2 and n3 applied, in slot order.
-    applied: Vec<Vec<LogTime>>,
-}
-
-impl Trio {
-    fn new() -> Trio {
-        let replica = |node| {
-            let mut made = replica(node).config;
-            (made.noop, made.rules) = (stamped, Rules::KEPT);
-            made.timing.heartbeat = Duration::from_secs(1); // a test over hours needs few steps
-            made.timing.election_timeout = Duration::from_secs(6);
-            made.seed = node.into();
-            let mut replica = Replica::new(made);
-            for peer in [1, 2, 3] {
-                replica.know(NodeId(peer), Incarnation::default());
-            }
-            replica.set_may_vote(true);
-            replica.set_needs_time(true, None);
-            replica.start(Time::ZERO);
-            replica
-        };
-        Trio {
-            replicas: [1, 2, 3].map(replica).into(),
-            outs: vec![Outbox::default(); 3],
-            now: Time::ZERO,
-            cut: Vec::new(),
-            applied: vec![Vec::new(); 3],
-        }
-    }
-
-    fn of(&mut self, node: u16) -> (&mut Replica, &mut Outbox) {
-        let place = usize::from(node) - 1;
-        (&mut self.replicas[place], &mut self.outs[place])
-    }
-
-    /// Delivers messages until none are left.
-    fn deliver(&mut self) {
-        loop {
-            let mut sent = Vec::new();
-            for node in 1..=3 {
-                let now = self.now;
-                let (replica, out) = self.of(node);
-                sync(replica, now, out);
-                let stamps: Vec<LogTime> = std::iter::from_fn(|| replica.next_to_apply())
-                    .map(|(_, entry)| entry.stamp)
-                    .collect();
-                let messages = out.drain().filter_map(|output| match output {
-                    Output::Send { to, message } => Some((NodeId(node), to, message)),
-                    _ => None,
-                });
-                sent.extend(messages);
-                self.applied[usize::from(node) - 1].extend(stamps);
-            }
-            if sent.is_empty() {
-                return;
-            }
-            for (from, to, message) in sent {
-                if !self.cut.contains(&from) && !self.cut.contains(&to) {
-                    let now = self.now;
-                    let (replica, out) = self.of(to.0);
-                    replica.on_message(now, from, message, out);
-                }
-            }
-        }
-    }
-
-    /// Passes `span`.
-    fn pass(&mut self, span: Duration) {
-        let until = self.now + span;
-        while let Some(due) = self.replicas.iter().filter_map(Replica::deadline).min()
-            && due <= until
-        {
-            self.now = self.now.max(due);
-            for node in 1..=3 {
-                let now = self.now;
-                let (replica, out) = self.of(node);
-                if replica.deadline().is_some_and(|due| due <= now) {
-                    replica.on_deadline(now, out);
-                }
-            }
-            self.deliver();
-        }
-        self.now = until;
-    }
-
-    /// The leader among the connected nodes.
-    fn leader(&self) -> u16 {
-        let leads = |node: &u16| matches!(self.replicas[usize::from(*node) - 1].role(), Role::Leader(_));
-        let reached = |node: &u16| !self.cut.contains(&NodeId(*node));
-        (1..=3).filter(reached).find(leads).expect("somebody leads")
-    }
-
-    fn propose(&mut self, node: u16) -> LogTime {
-        let now = self.now;
-        let (leader, out) = self.of(node);
-        let stamp = leader.log_time(now);
-        leader.propose(now, stamped(stamp), out).expect("it leads");
-        stamp
-    }
-}
-
-#[test]
-fn an_entry_that_an_idle_leader_proposed_in_vain_moves_log_time_by_seconds_at_most() {
-    const TIMEOUT: u64 = 6_000;
-    let mut trio = Trio::new();
-    trio.pass(Duration::from_secs(30));
-    let first = trio.leader();
-    let (began, started) = (trio.now, trio.propose(first));
-    trio.pass(Duration::from_secs(4 * 3_600));
-    assert_eq!(trio.leader(), first, "four idle hours");
-    // It is cut off with three entries that no other node has.
-    trio.cut = vec![NodeId(first)];
-    let orphan = [(); 3].map(|()| trio.propose(first))[2];
-    let idle = trio.now.since(began).as_millis() as u64;
-    assert!(orphan.0 + 100 >= started.0 + idle, "{orphan:?} after {idle} ms");
-    trio.deliver();
-    trio.pass(Duration::from_secs(30));
-    let second = trio.leader();
-    let after = trio.propose(second);
-    trio.deliver();
-    assert!(orphan.0 <= after.0 + TIMEOUT, "{orphan:?} comes after {after:?}");
-    // The second leader is cut off. A quorum with the first one finds the older entry.
-    trio.cut = vec![NodeId(second)];
-    trio.pass(Duration::from_secs(60));
-    let third = usize::from(trio.leader()) - 1;
-    let applied = &trio.applied[third];
-    assert!(
-        applied.contains(&orphan) && applied.contains(&after),
-        "{:?}",
-        applied.last()
-    );
-    let highest = applied.iter().max().expect("entries");
-    let passed = trio.now.since(began).as_millis() as u64;
-    assert!(
-        highest.0 <= started.0 + passed + TIMEOUT,
-        "{highest:?} after {passed} ms"
-    );
 }

@@ -30,7 +30,7 @@ impl Replica {
             return out.send(from, Message::Nack { ballot, promised });
         }
         self.yield_to(now, ballot, out);
-        for promise in self.promise_parts(self.log_time(now), ballot, attempt, from_slot) {
+        for promise in self.promise_parts(ballot, attempt, from_slot) {
             let (to, message) = (from, Message::Promise(promise));
             if self.config.rules.sync_before_promise {
                 self.run_after_sync(AfterSync::Send { to, message }, out);
@@ -70,13 +70,7 @@ impl Replica {
     }
 
     /// A promise of this acceptor, in parts (`promise-is-one-moment`).
-    pub(super) fn promise_parts(
-        &self,
-        log_time: LogTime,
-        ballot: Ballot,
-        attempt: u32,
-        from_slot: Slot,
-    ) -> Vec<Promise> {
+    pub(super) fn promise_parts(&self, ballot: Ballot, attempt: u32, from_slot: Slot) -> Vec<Promise> {
         let part = |first: Slot| Promise {
             ballot,
             attempt,
@@ -84,7 +78,7 @@ impl Replica {
             last: first.prev(),
             is_last: false,
             chosen_upto: self.learner.chosen_upto(),
-            log_time,
+            log_time: self.known_log_time(),
             voter: self.voter(),
             accepted: Vec::new(),
         };
@@ -141,7 +135,7 @@ impl Replica {
     }
 
     /// The highest log time of any entry that this node has applied or accepted.
-    pub(super) fn known_log_time(&self) -> LogTime {
+    fn known_log_time(&self) -> LogTime {
         self.learner
             .log_time()
             .max(self.acceptor().map_or(LogTime(0), Acceptor::log_time))

@@ -1,16 +1,18 @@
 //! Layout of a snapshot file: header, head of a block, trailer. `protocol.md`, "On disk", has the bytes.
 
 use super::super::error::{Damage, DamageKind, OpenError};
+use crate::kv::Timeline;
 use crate::kv::item::Summary;
-use crate::paxos::{LogTime, NodeId, Slot};
+use crate::paxos::{Ballot, LogTime, NodeId, Slot};
 use crate::wire::bytes::{DecodeError, Field, Reader, Writer};
 use crate::wire::state::ITEM_BYTES_MAX;
 
 /// First bytes of every snapshot.
 pub const SNAPSHOT_MAGIC: &[u8; 8] = b"SYNODSNP";
-/// The newest format that this build reads. It writes this one from version 2 of the protocol on, and `FORMAT_1`
-/// before.
-pub const SNAPSHOT_FORMAT: u32 = 2;
+/// The newest format that this build reads. A snapshot has the format of the version of the protocol in force.
+pub const SNAPSHOT_FORMAT: u32 = 3;
+/// The format without a [`Timeline`].
+const FORMAT_2: u32 = 2;
 /// The format without clients of version 2.
 const FORMAT_1: u32 = 1;
 /// A block is closed when its items reach this size. The last item may exceed it.
@@ -63,6 +65,7 @@ impl Header {
             clients,
             version,
             bytes: data_bytes,
+            timeline,
         } = self.summary;
         slot.put(&mut out);
         out.u64(revision);
@@ -76,6 +79,12 @@ impl Header {
             out.u64(clients);
             out.u16(version);
         }
+        if self.format() > FORMAT_2 {
+            timeline.ballot.put(&mut out);
+            out.u64(timeline.unix_ms);
+            timeline.guarded_until.put(&mut out);
+            out.flag(timeline.is_restored);
+        }
         let crc = crc32fast::hash(&bytes);
         Writer::new(&mut bytes).u32(crc);
         bytes
@@ -83,17 +92,17 @@ impl Header {
 
     /// The format of the snapshot.
     fn format(&self) -> u32 {
-        if self.summary.version > 1 {
-            SNAPSHOT_FORMAT
-        } else {
-            FORMAT_1
-        }
+        u32::from(self.summary.version).clamp(FORMAT_1, SNAPSHOT_FORMAT)
     }
 
     /// Length of the header: the prefix, a cluster id, the eight numbers of the summary, the configuration, in format 2
-    /// clients and version, the crc.
+    /// clients and version, in format 3 also the timeline, the crc.
     fn encoded_bytes(&self) -> usize {
-        let more = if self.format() > FORMAT_1 { 8 + 2 } else { 0 };
+        let more = match self.format() {
+            FORMAT_1 => 0,
+            FORMAT_2 => 8 + 2,
+            _ => 8 + 2 + 10 + 8 + 8 + 1,
+        };
         HEADER_PREFIX_BYTES + 8 + 8 * 8 + 8 + 1 + 2 * self.members.len() + more + 4
     }
 
@@ -123,6 +132,14 @@ impl Header {
         if format > FORMAT_1 {
             summary.clients = from.count("clients")?;
             summary.version = from.u16("version")?;
+        }
+        if format > FORMAT_2 {
+            summary.timeline = Timeline {
+                ballot: Ballot::take(&mut from, "ballot")?,
+                unix_ms: from.count("unix time")?,
+                guarded_until: LogTime::take(&mut from, "guarded until")?,
+                is_restored: from.flag("restored")?,
+            };
         }
         from.finish()?;
         Ok(Header {

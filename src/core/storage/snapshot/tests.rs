@@ -6,9 +6,10 @@ use super::*;
 use crate::kv::item::Summary;
 use crate::kv::testing::put;
 use crate::kv::{
-    Action, Answer, Applied, Command, Condition, Done, EntryContent, Op, SessionRef, State, Test, Ttl, Txn, Writer,
+    Action, Answer, Applied, Command, Condition, Done, EntryContent, Op, SessionRef, Stamp, State, Test, Ttl, Txn,
+    Writer,
 };
-use crate::paxos::{LogTime, NodeId};
+use crate::paxos::{Ballot, LogTime, NodeId};
 use crate::wire::bytes::COUNT_MAX;
 use bytes::Bytes;
 
@@ -86,6 +87,24 @@ pub(in crate::storage) fn state_of_version_2(keys: u64, value_bytes: usize) -> S
     state.apply_entry(state.applied().next(), LogTime(7), &content, &mut applied);
     assert!(matches!(&applied[..], [_, Applied::Done(Done { answer: Answer::Txn(txn), .. })] if txn.held));
     assert_eq!((state.clients().len(), state.expiring_keys()), (1, 1));
+    state
+}
+
+/// The same state after a change to version 3, and after a stamped no-op of that version.
+pub(in crate::storage) fn state_of_version_3(keys: u64, value_bytes: usize) -> State {
+    let mut state = state_of_version_2(keys, value_bytes);
+    let version = EntryContent::<Bytes>::Version(3);
+    state.apply_entry(state.applied().next(), LogTime(8), &version, &mut Vec::new());
+    let stamp = Stamp {
+        time: LogTime(9),
+        ballot: Ballot {
+            round: 4,
+            node: NodeId(2),
+        },
+        latest_unix_ms: 1_700_000_000_009,
+    };
+    let noop = EntryContent::<Bytes>::default();
+    state.apply_entry(state.applied().next(), stamp, &noop, &mut Vec::new());
     state
 }
 

@@ -216,7 +216,7 @@ fn a_raised_directory_has_the_new_format_at_once_and_new_segments_have_it() {
     let disk = disk_with(&[vec![accepted(1, 10)]]);
     let (mut storage, ..) = open(&disk).unwrap();
     assert_eq!(formats(&disk), (3, vec![3]));
-    storage.raise_format().unwrap();
+    storage.raise_format(2).unwrap();
     disk.fork().crash();
     assert_eq!(formats(&disk), (4, vec![3]));
     for slot in 2..5 {
@@ -230,6 +230,11 @@ fn a_raised_directory_has_the_new_format_at_once_and_new_segments_have_it() {
     // A log that takes the place of a damaged one has it, too.
     set_log_aside(&disk, &options()).unwrap();
     assert_eq!(formats(&disk), (4, vec![4]));
+    let (mut storage, ..) = open(&disk).unwrap();
+    for (version, format) in [(1, 4), (3, 5), (2, 5)] {
+        storage.raise_format(version).unwrap();
+        assert_eq!(formats(&disk).0, format, "a format never falls");
+    }
 }
 
 #[test]
@@ -238,13 +243,13 @@ fn a_crash_at_any_step_of_raising_leaves_a_directory_that_opens() {
         let disk = disk_with(&[vec![accepted(1, 10)]]);
         let (mut storage, ..) = open(&disk).unwrap();
         disk.cut_power_after(step);
-        let is_raised = storage.raise_format().is_ok();
+        let is_raised = storage.raise_format(2).is_ok();
         drop(storage);
         disk.crash();
         let (mut storage, identity, records) = open(&disk).unwrap();
         assert_eq!(records, [accepted(1, 10)]);
         assert!([3, 4].contains(&identity.format) && (identity.format == 4 || !is_raised));
-        storage.raise_format().unwrap();
+        storage.raise_format(2).unwrap();
         assert_eq!(formats(&disk).0, 4);
         if is_raised {
             assert!(step > 4, "raising takes some operations");
@@ -258,16 +263,16 @@ fn a_full_disk_delays_the_new_format_only_if_there_is_no_spare_file() {
     let disk = disk_with(&[vec![accepted(1, 10)]]);
     let (mut storage, ..) = open(&disk).unwrap();
     disk.set_capacity(disk.used_bytes());
-    storage.raise_format().unwrap();
+    storage.raise_format(2).unwrap();
     assert_eq!(formats(&disk).0, 4, "the spare file has space for it");
 
     let disk = disk_with(&[vec![accepted(1, 10)]]);
     let (mut storage, ..) = open(&disk).unwrap();
     disk.remove("IDENTITY.spare").unwrap();
     disk.set_capacity(disk.used_bytes());
-    storage.raise_format().unwrap();
+    storage.raise_format(2).unwrap();
     assert_eq!(formats(&disk).0, 3);
     disk.set_capacity(u64::MAX);
-    storage.raise_format().unwrap();
+    storage.raise_format(2).unwrap();
     assert_eq!(formats(&disk).0, 4);
 }

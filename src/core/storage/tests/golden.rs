@@ -1,11 +1,11 @@
 //! Files of every disk format that this build reads. They are in `tests/golden/`, in hex, so that a diff shows a
 //! changed byte.
 //!
-//! The tests compare the files of the formats that this build writes byte for byte: 3 and 4, as the version of the
+//! The tests compare the files of the formats that this build writes byte for byte: 3 to 5, as the version of the
 //! protocol demands. `RECORD=1` writes them again: only after a deliberate change of the format, and with a new format
 //! number if old bytes get another meaning. Files of older formats never change: a build reads them or refuses them by
 //! name. Format 1 had the first eight kinds of records and no snapshots. Format 2 had zeros after the last unit of every
-//! segment. Format 3 had no entries of version 2 of the protocol.
+//! segment. Format 3 has no entries of version 2 of the protocol, and format 4 none of version 3.
 
 use super::super::identity::IDENTITY_NAME;
 use super::super::inspect::{self, Kind, Part, log::LogWalk};
@@ -14,7 +14,7 @@ use super::super::sim::SimDisk;
 use super::super::snapshot::{self, Loading, snapshot_name};
 use super::super::testing::{self, SEGMENT_BYTES, ballot, entry, open, options};
 use super::super::{DISK_FORMAT, DISK_FORMAT_OF_VERSION_1, Files, Identity, OpenError, Storage, Wal};
-use crate::kv::{Action, Command, Op, State, Txn, Writer};
+use crate::kv::{Action, Command, Op, Stamp, State, Txn, Writer};
 use crate::paxos::{Incarnation, LogTime, NodeId, Slot, Start};
 use crate::wire::hello::Base;
 use crate::wire::{Record, RosterEntry, body};
@@ -142,13 +142,39 @@ fn unit_of_version_2() -> Vec<Record> {
     vec![accepted(8, body::version(LogTime(10), 2)), accepted(9, batch.seal())]
 }
 
+/// The entries that the fifth format added: a barrier, a no-op and a batch that name their ballot.
+fn unit_of_version_3() -> Vec<Record> {
+    let barrier = Stamp {
+        ballot: ballot(4),
+        ..Stamp::default()
+    };
+    let stamp = Stamp {
+        time: LogTime(13),
+        latest_unix_ms: 1_700_000_000_009,
+        ..barrier
+    };
+    let entries = [
+        body::version(LogTime(12), 3),
+        body::stamped_noop(barrier, 0),
+        body::stamped_noop(stamp, 1_700_000_000_002),
+        body::Batch::new(stamp, Some(1_700_000_000_002), 0).seal(),
+    ];
+    let accepted = |(slot, entry)| Record::Accepted {
+        slot: Slot(slot),
+        ballot: ballot(4),
+        entry,
+    };
+    (10..).zip(entries).map(accepted).collect()
+}
+
 /// The records of a golden directory, unit by unit.
 fn units_of(format: u32) -> Vec<Vec<Record>> {
     let [first, second] = units();
     match format {
         1 => vec![first],
         2 | 3 => vec![first, second],
-        _ => vec![first, second, unit_of_version_2()],
+        4 => vec![first, second, unit_of_version_2()],
+        _ => vec![first, second, unit_of_version_2(), unit_of_version_3()],
     }
 }
 
@@ -156,9 +182,8 @@ fn units_of(format: u32) -> Vec<Vec<Record>> {
 fn write_directory(format: u32) -> SimDisk {
     let disk = SimDisk::new(1);
     let (mut storage, _) = Storage::open(disk.clone(), &options()).unwrap();
-    if format == DISK_FORMAT {
-        storage.raise_format().unwrap();
-    }
+    let version = 1 + format - DISK_FORMAT_OF_VERSION_1;
+    storage.raise_format(version as u16).unwrap();
     drop(storage);
     let identity = Identity::read(&disk).unwrap().unwrap();
     disk.remove(&segment_name(1)).unwrap();
@@ -193,7 +218,7 @@ fn with_format(bytes: &[u8], header_bytes: usize, format: u32) -> Vec<u8> {
 
 #[test]
 fn this_build_writes_the_present_formats_byte_for_byte() {
-    for format in [DISK_FORMAT_OF_VERSION_1, DISK_FORMAT] {
+    for format in DISK_FORMAT_OF_VERSION_1..=DISK_FORMAT {
         let disk = write_directory(format);
         for name in [IDENTITY_NAME, &segment_name(1)] {
             let bytes = disk.contents(name).unwrap();
@@ -209,12 +234,12 @@ fn this_build_writes_the_present_formats_byte_for_byte() {
 }
 
 /// The states in the golden snapshots.
-fn snapshots() -> [(u32, State); 2] {
-    let (first, second) = (
-        snapshot::tests::state(3, 20),
-        snapshot::tests::state_of_version_2(3, 20),
-    );
-    [(1, first), (snapshot::SNAPSHOT_FORMAT, second)]
+fn snapshots() -> [(u32, State); 3] {
+    [
+        (1, snapshot::tests::state(3, 20)),
+        (2, snapshot::tests::state_of_version_2(3, 20)),
+        (snapshot::SNAPSHOT_FORMAT, snapshot::tests::state_of_version_3(3, 20)),
+    ]
 }
 
 #[test]
@@ -226,11 +251,11 @@ fn directories_of_every_format_hold_what_was_written_and_can_be_continued() {
         assert_eq!((identity.node, identity.cluster_name.as_str()), (NodeId(1), "test"));
         assert_eq!(identity.format, format.max(DISK_FORMAT_OF_VERSION_1));
         assert_eq!(identity.past_starts().len(), 1, "and the present one");
-        storage.wal_mut().append(&[testing::accepted(10, 50)]).unwrap();
+        storage.wal_mut().append(&[testing::accepted(20, 50)]).unwrap();
         storage.wal_mut().sync().unwrap();
         drop(storage);
         let (.., records) = open(&disk).unwrap();
-        assert_eq!(records.last(), Some(&testing::accepted(10, 50)), "format {format}");
+        assert_eq!(records.last(), Some(&testing::accepted(20, 50)), "format {format}");
     }
 }
 
@@ -315,5 +340,5 @@ fn every_golden_file_is_shown_without_damage() {
         );
         shown += 1;
     }
-    assert_eq!(shown, 10, "files in tests/golden");
+    assert_eq!(shown, 13, "files in tests/golden");
 }

@@ -1,7 +1,10 @@
 //! Random frames between nodes, and random records.
 
 use super::requests::{bytes, command, command_of_client, reply, request};
-use crate::paxos::message::{AcceptedEntry, Heartbeat, HeartbeatAck, Promise, ReadPositionId, RecoverAnswer};
+use crate::kv::Stamp;
+use crate::paxos::message::{
+    AcceptedEntry, Heartbeat, HeartbeatAck, HeartbeatId, Promise, ReadPositionId, RecoverAnswer,
+};
 use crate::paxos::{Ballot, Entry, Incarnation, LogTime, Message, NodeId, PeerIdentity, Slot, Start, Voter};
 use crate::wire::bytes::COUNT_MAX;
 use crate::wire::hello::{self, Base, HelloKind, NodeHello, RedisAddresses};
@@ -85,7 +88,8 @@ pub(super) fn entry() -> BoxedStrategy<Entry> {
         body::parse(body.into(), crc).expect("the head is whole")
     });
     let noop = count().prop_map(|stamp| body::noop(LogTime(stamp)));
-    prop_oneof![batch, batch_with_time, version, noop, unknown].boxed()
+    let noop_with_ballot = (stamp(), count()).prop_map(|(stamp, unix_ms)| body::stamped_noop(stamp, unix_ms));
+    prop_oneof![batch, batch_with_time, version, noop, noop_with_ballot, unknown].boxed()
 }
 
 pub(super) fn promise() -> impl Strategy<Value = Promise> {
@@ -136,9 +140,9 @@ fn heartbeat() -> impl Strategy<Value = Message> {
 }
 
 fn heartbeat_ack() -> impl Strategy<Value = Message> {
-    let numbers = (count(), count(), any::<u64>(), any::<u64>());
+    let numbers = (count(), count(), any::<u64>(), any::<u64>(), option::of(count()));
     (ballot(), slot(), slot(), numbers, voter()).prop_map(|(ballot, chosen_upto, applied, numbers, voter)| {
-        let (round, clock_ms, free_bytes, digest) = numbers;
+        let (round, clock_ms, free_bytes, digest, unix_ms) = numbers;
         Message::HeartbeatAck(HeartbeatAck {
             ballot,
             round,
@@ -148,7 +152,39 @@ fn heartbeat_ack() -> impl Strategy<Value = Message> {
             applied,
             digest,
             voter,
+            unix_ms,
         })
+    })
+}
+
+fn position_answer() -> impl Strategy<Value = Message> {
+    let log_time = option::of(count().prop_map(LogTime));
+    (position_ask(), ballot(), slot(), log_time).prop_map(|(ask, ballot, chosen_upto, log_time)| {
+        Message::ReadPositionAnswer {
+            ask,
+            ballot,
+            chosen_upto,
+            log_time,
+        }
+    })
+}
+
+fn forward() -> impl Strategy<Value = Frame> {
+    let heartbeat = option::of((ballot(), count()).prop_map(|(ballot, round)| HeartbeatId { ballot, round }));
+    (vec(any::<u8>(), 0..8), request(), heartbeat).prop_map(|(principal, request, heartbeat)| Frame::Forward {
+        principal,
+        request,
+        heartbeat,
+    })
+}
+
+/// The stamp of an entry of format 3.
+pub(super) fn stamp() -> impl Strategy<Value = Stamp> {
+    let used = ballot().prop_filter("no leader has ballot zero", |ballot| *ballot != Ballot::ZERO);
+    (count(), used, count()).prop_map(|(time, ballot, latest_unix_ms)| Stamp {
+        time: LogTime(time),
+        ballot,
+        latest_unix_ms,
     })
 }
 
@@ -241,11 +277,7 @@ fn message() -> BoxedStrategy<Message> {
         1 => hand_over,
         1 => ballot().prop_map(|ballot| Message::Release { ballot }),
         1 => position_ask().prop_map(|ask| Message::ReadPosition { ask }),
-        1 => (position_ask(), ballot(), slot()).prop_map(|(ask, ballot, chosen_upto)| Message::ReadPositionAnswer {
-            ask,
-            ballot,
-            chosen_upto,
-        }),
+        1 => position_answer(),
         1 => recover,
         1 => recover_answer(),
         1 => forgotten
@@ -347,8 +379,7 @@ fn transfer() -> impl Strategy<Value = Transfer> {
 
 pub(super) fn any_frame() -> impl Strategy<Value = Frame> {
     let error = (select(ErrorCode::ALL.to_vec()), ".{0,30}").prop_map(|(code, detail)| Frame::Error { code, detail });
-    let forward =
-        (vec(any::<u8>(), 0..8), request()).prop_map(|(principal, request)| Frame::Forward { principal, request });
+    let forward = forward();
     prop_oneof![
         2 => any_hello().prop_map(Frame::Hello),
         8 => message().prop_map(Frame::Paxos),

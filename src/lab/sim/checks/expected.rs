@@ -9,10 +9,11 @@
 mod actions;
 mod queries;
 
-use crate::kv::{Answer, Done, EntryContent, Expect, Op, Previous, Versioned};
-use crate::paxos::{LogTime, Slot};
+use crate::kv::{Answer, Done, EntryContent, Expect, Op, Previous, Stamp, Versioned};
+use crate::paxos::{Ballot, LogTime, Slot};
 use bytes::Bytes;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 /// One value of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,6 +39,10 @@ pub(super) struct Expected {
     revision: u64,
     log_time: LogTime,
     unix_ms: u64,
+    /// The highest ballot that has created an applied entry.
+    ballot: Ballot,
+    /// The keys whose expiry the last write has changed.
+    new_ttls: BTreeSet<Bytes>,
 }
 
 impl Item {
@@ -55,10 +60,14 @@ impl Item {
 }
 
 impl Expected {
-    /// The next entry begins: log time advances, and keys expire in order, each with a revision of its own.
-    pub(super) fn begin<B>(&mut self, slot: Slot, stamp: LogTime, content: &EntryContent<B>) {
+    /// The next entry begins: log time advances, and keys expire in order, each with a revision of its own. Returns
+    /// false if the entry is void.
+    pub(super) fn begin<B>(&mut self, slot: Slot, stamp: Stamp, content: &EntryContent<B>) -> bool {
         self.slot = slot;
-        self.log_time = self.log_time.max(stamp);
+        if stamp.ballot < self.ballot {
+            return false;
+        }
+        (self.ballot, self.log_time) = (stamp.ballot, self.log_time.max(stamp.time));
         self.unix_ms = match content {
             EntryContent::Commands { unix_ms, .. } => unix_ms.unwrap_or(0),
             EntryContent::Version(_) => 0,
@@ -73,6 +82,7 @@ impl Expected {
             self.revision += 1;
             self.set(&key, None);
         }
+        true
     }
 
     /// The entry ends.
@@ -82,6 +92,7 @@ impl Expected {
 
     /// The answer of a write that runs in the present entry.
     pub(super) fn run(&mut self, op: &Op) -> Done {
+        self.new_ttls.clear();
         let answer = match op {
             Op::Open | Op::Close => unreachable!("{} changes no key", op.name()),
             Op::Settle => Answer::Never,
@@ -148,6 +159,10 @@ impl Expected {
     }
 
     fn set(&mut self, key: &Bytes, item: Option<Item>) {
+        let expiry_of = |item: Option<&Item>| Some(item?.expiry?.0);
+        if expiry_of(item.as_ref()) != expiry_of(self.present.get(key)) {
+            self.new_ttls.insert(key.clone());
+        }
         match &item {
             Some(item) => drop(self.present.insert(key.clone(), item.clone())),
             None => drop(self.present.remove(key)),
@@ -159,6 +174,18 @@ impl Expected {
             Some((_, last)) => *last = item,
             None => past.push((self.slot, item)),
         }
+    }
+
+    /// The version of a key that expires, its expiry, and the log time until then.
+    pub(super) fn ttl_of(&self, key: &Bytes) -> Option<(u64, LogTime, Duration)> {
+        let item = self.present.get(key)?;
+        let left = Duration::from_millis(item.ttl_ms(self.log_time)?);
+        Some((item.version, item.expiry?.0, left))
+    }
+
+    /// Whether the last write has changed the expiry of `key`.
+    pub(super) fn has_new_ttl(&self, key: &Bytes) -> bool {
+        self.new_ttls.contains(key)
     }
 
     /// Number of keys, and the revision.

@@ -77,7 +77,7 @@ impl Checks {
                 entry,
                 ..
             } => {
-                self.check_log_time(*slot, *ballot, entry, now)?;
+                self.time.on_entry(*slot, entry, now);
                 self.check_upgrade(node, *slot, entry, now)?;
                 self.check_proposal(node, *slot, *ballot, entry)?;
                 self.check_watermark(node, message, *chosen_upto)
@@ -159,23 +159,8 @@ impl Checks {
         Ok(())
     }
 
-    /// Checks log time against real time.
-    fn check_log_time(&mut self, slot: Slot, ballot: Ballot, entry: &Entry, now: Time) -> CheckResult {
-        let mut proposed = self.proposed.range((slot, Ballot::ZERO)..=(slot, ballot));
-        let before = proposed.find(|(_, crc)| **crc == entry.crc);
-        let stamped_at = before.map_or(ballot, |((_, first), _)| *first);
-        let is_new = before.is_none();
-        let log_time_check = self.log_time_check.as_mut();
-        log_time_check.map_or(Ok(()), |log_time_check| {
-            log_time_check.proposes(entry.stamp, now, stamped_at, is_new)
-        })
-    }
-
     /// Checks an ACCEPT: one entry for a slot and a ballot, and no other entry for a chosen slot.
     fn check_proposal(&mut self, node: NodeId, slot: Slot, ballot: Ballot, entry: &Entry) -> CheckResult {
-        if !self.proposed.contains_key(&(slot, ballot)) {
-            self.check_stamp(node, slot, ballot, entry)?;
-        }
         let first = *self.proposed.entry((slot, ballot)).or_insert(entry.crc);
         if first != entry.crc {
             return fail(
@@ -195,21 +180,6 @@ impl Checks {
             }
             _ => Ok(()),
         }
-    }
-
-    /// A new entry must have a log time that is not below that of any entry chosen at its ballot or a lower one. An
-    /// entry that was proposed before keeps its log time. A deposed leader cannot know entries chosen at a higher
-    /// ballot.
-    fn check_stamp(&self, node: NodeId, slot: Slot, ballot: Ballot, entry: &Entry) -> CheckResult {
-        let mut before = self.proposed.range((slot, Ballot::ZERO)..(slot, ballot));
-        let known = self.log_times.range(..=ballot).map(|(_, time)| *time).max();
-        if Some(entry.stamp) >= known || before.any(|(_, crc)| *crc == entry.crc) {
-            return Ok(());
-        }
-        let (stamp, chosen) = (entry.stamp.0, known.unwrap_or_default().0);
-        let text =
-            format!("{node} stamps slot {slot} at {ballot} with {stamp} ms, {chosen} ms stands in a chosen entry");
-        fail("log-time-never-falls", text)
     }
 
     /// A message arrives at a node.

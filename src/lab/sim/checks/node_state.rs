@@ -134,6 +134,7 @@ impl Checks {
             let place = slot.0 as usize - 1;
             let Some(SlotState {
                 chosen: Some((_, entry)),
+                stamp,
                 content,
                 ..
             }) = self.slots.get(place)
@@ -144,9 +145,22 @@ impl Checks {
                 );
             };
             outcomes.clear();
-            self.reference.apply_entry(slot, entry.stamp, content, &mut outcomes);
+            let is_void = !self.expected.begin(slot, *stamp, content);
+            let mut created = None;
+            if !is_void {
+                let begun = self.time.begin_entry(&self.reference, (entry, *stamp), content);
+                created = begun.or_else(|violation| self.report(violation.rule, violation.text).map(|()| None))?;
+            }
+            self.reference.apply_entry(slot, *stamp, content, &mut outcomes);
             self.digests.push((self.reference.digest(), self.reference.content()));
-            self.expected.begin(slot, entry.stamp, content);
+            self.void_entries += u64::from(is_void && !content.commands().is_empty());
+            if is_void && !outcomes.is_empty() {
+                let text = format!(
+                    "slot {slot} takes effect, although a higher ballot than {} was applied",
+                    stamp.ballot
+                );
+                return fail("void-older-ballots", text);
+            }
             let commands = content.commands().iter().zip(&outcomes);
             let checked = commands.map(|(command, outcome)| {
                 let is_first = check_runs_once(&mut self.done, slot, command, outcome)?;
@@ -160,7 +174,10 @@ impl Checks {
                     let text = format!("slot {slot}: the answer of {op} is {done:?}, it should be {expected:?}");
                     return fail("answers-fit-slot", text);
                 }
-                self.operations.runs(slot, command)
+                self.operations.runs(slot, command)?;
+                created.map_or(Ok(()), |created| {
+                    self.time.on_write(slot, (command, created), &self.expected)
+                })
             });
             checked.collect::<CheckResult>()?;
             self.expected.end();

@@ -22,6 +22,8 @@ pub enum ExpectedReply {
         read: RequestOp,
         /// The highest slot that was acknowledged when the read arrived.
         acknowledged: Slot,
+        /// When it arrived.
+        at: Time,
     },
     /// A stale read.
     Stale {
@@ -91,13 +93,18 @@ fn stale_answer(served: &Served) -> Option<(Done, u32)> {
 }
 
 impl Checks {
-    /// A client's request arrives at a node.
-    pub fn on_request(&mut self, request: &Request, now: Time) -> Option<ExpectedReply> {
+    /// A client's request has arrived at a node at `now`, and the node reads it at `read_at`.
+    pub fn on_request(&mut self, request: &Request, now: Time, read_at: Time) -> Option<ExpectedReply> {
+        self.time.on_request(request, read_at);
         match &request.op {
             RequestOp::Get { .. } | RequestOp::Query(_) => {
                 let acknowledged = self.acknowledged.by(now);
                 let read = request.op.clone();
-                Some(ExpectedReply::Read { read, acknowledged })
+                Some(ExpectedReply::Read {
+                    read,
+                    acknowledged,
+                    at: now,
+                })
             }
             RequestOp::GetStale { at_least, .. } | RequestOp::QueryStale { at_least, .. } => {
                 Some(ExpectedReply::Stale {
@@ -154,7 +161,10 @@ impl Checks {
                 );
                 return fail("reads-see-done-writes", text);
             }
-            Some(ExpectedReply::Read { read, .. }) => self.check_answer(node, read, done)?,
+            Some(ExpectedReply::Read { read, at, .. }) => {
+                self.check_answer(node, read, done)?;
+                self.time.on_read(read, done, *at)?;
+            }
             Some(ExpectedReply::Stale { .. }) | None => {}
         }
         self.acknowledged.note(done.slot, now);

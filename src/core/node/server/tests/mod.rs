@@ -77,6 +77,7 @@ impl OneNode {
             election_timeout: Duration::from_millis(300),
             read_lease: Duration::ZERO,
             clock_rate_bound_ppm: 0,
+            count_downtime: true,
             request_timeout: Duration::from_secs(5),
             max_connections,
             segment_bytes: 64 << 20,
