@@ -530,6 +530,7 @@ fn checker(measure: &Measure<'_>) {
     };
     let history = History {
         operations: (0..OPERATIONS).map(operation).collect(),
+        ..History::default()
     };
     measure("check a history, per operation", OPERATIONS, &mut || {
         let verdict = check::check(black_box(&history), Duration::from_secs(60));

@@ -221,6 +221,10 @@ impl Links {
         &mut self.clock
     }
 
+    pub(super) fn version_in_force(&self) -> u16 {
+        self.clock.version()
+    }
+
     /// The highest version of the protocol that a connected endpoint knows.
     pub(super) fn version_of(&self, endpoint: usize) -> u16 {
         self.endpoints[endpoint].version_max

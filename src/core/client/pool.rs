@@ -159,6 +159,11 @@ impl Pool {
         self.members[client].machine.open_operations()
     }
 
+    /// The version of the protocol in force, as far as `client` knows.
+    pub fn protocol_version(&self, client: usize) -> u16 {
+        self.members[client].machine.protocol_version()
+    }
+
     /// The nodes that `client` has met, with the addresses of their debug ports.
     pub fn nodes(&self, client: usize) -> Vec<(NodeId, String)> {
         let nodes = self.members[client].machine.nodes();

@@ -17,12 +17,14 @@
 //! `"slot":7,"revision":12`, and `version` where the value of a key is shown. Transactions, reads of several keys and
 //! watches have no `key`; [`forms`] has the form of their values.
 //!
+//! A line with `"protocol":3` says that this version of the protocol was in force by its time.
+//!
 //! Not here: what operations mean, and whether a history is linearizable ([`super::check`]).
 
 mod error;
 pub mod forms;
 
-use crate::kv::Query;
+use crate::kv::{Query, TIMELINE_VERSION};
 pub use error::{LineError, Malformed, ReadError};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -88,6 +90,8 @@ pub struct Event {
     pub time: u64,
     /// Only of [`EventKind::Ok`].
     pub place: Option<Place>,
+    /// The version of the protocol in force, on the first line after the recorder has learned it.
+    pub protocol: Option<u64>,
 }
 
 /// How an operation ended.
@@ -124,6 +128,15 @@ pub struct Operation {
 pub struct History {
     /// Includes failed operations.
     pub operations: Vec<Operation>,
+    /// From this time on the cluster promises that no key expires early; `None`: the history does not say so.
+    pub exact_ttls_from: Option<u64>,
+}
+
+impl History {
+    /// Whether a TTL that is requested at `time` may not end early.
+    pub fn has_exact_ttls_at(&self, time: u64) -> bool {
+        self.exact_ttls_from.is_some_and(|from| from <= time)
+    }
 }
 
 impl Function {
@@ -211,6 +224,9 @@ impl Event {
         if let Some(place) = self.place {
             object.as_object_mut().expect("it is an object").extend(place.fields());
         }
+        if let Some(protocol) = self.protocol {
+            object["protocol"] = protocol.into();
+        }
         object
     }
 }
@@ -248,6 +264,7 @@ pub struct HistoryBuilder {
     /// Number of events so far, which serves as the clock if lines have no time. Line numbers would not do, because
     /// several events may share a line.
     events: u64,
+    exact_ttls_from: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -268,6 +285,9 @@ impl HistoryBuilder {
         }
         self.events += 1;
         event.time = time.unwrap_or(self.events);
+        if event.protocol >= Some(TIMELINE_VERSION.into()) {
+            self.exact_ttls_from.get_or_insert(event.time);
+        }
         let process = self.processes.entry(event.process).or_insert(Process::Idle);
         match (event.kind, *process) {
             (_, Process::Retired { line }) => Err(LineError::UsedAfterInfo { since: line }),
@@ -323,6 +343,7 @@ impl HistoryBuilder {
     pub fn finish(self) -> History {
         History {
             operations: self.operations,
+            exact_ttls_from: self.exact_ttls_from,
         }
     }
 }
@@ -435,6 +456,7 @@ pub(super) fn parse(value: Value) -> Result<Option<Timed>, LineError> {
         value,
         time: time.unwrap_or(0),
         place,
+        protocol: number("protocol"),
     };
     Ok(Some((event, time)))
 }
@@ -505,6 +527,7 @@ mod tests {
             value: json!(["a", "b"]),
             time: 123_456,
             place: None,
+            protocol: None,
         };
         let mut out = Vec::new();
         event.write(&mut out).unwrap();

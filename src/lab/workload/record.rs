@@ -28,6 +28,8 @@ pub struct Recorder {
     fresh: u64,
     /// The open operation of each worker.
     open: Vec<Option<Open>>,
+    /// The version of the protocol in force, and whether a line has said so.
+    protocol: (u16, bool),
 }
 
 #[derive(Clone, Debug)]
@@ -84,7 +86,15 @@ impl Recorder {
             processes: Vec::new(),
             fresh: 0,
             open: Vec::new(),
+            protocol: (1, true),
         })
+    }
+
+    /// A client has learned that this version of the protocol is in force.
+    pub fn note_protocol(&mut self, version: u16) {
+        if version > self.protocol.0 {
+            self.protocol = (version, false);
+        }
     }
 
     /// Records the start of an operation. `now` must be before its first byte is sent.
@@ -151,6 +161,7 @@ impl Recorder {
         value: Value,
         now: Time,
     ) -> Result<(), RecordError> {
+        let is_recorded = std::mem::replace(&mut self.protocol.1, true);
         let event = Event {
             process: self.processes[worker],
             kind,
@@ -159,6 +170,7 @@ impl Recorder {
             value,
             time: now.0,
             place,
+            protocol: (!is_recorded).then_some(self.protocol.0.into()),
         };
         if let Some(file) = &mut self.file
             && self.file_error.is_none()

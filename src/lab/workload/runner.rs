@@ -321,6 +321,7 @@ impl Runner<'_, '_> {
         }
         let ended = to_ended(end);
         if let Some(recorder) = &mut self.recorder {
+            recorder.note_protocol(self.pool.protocol_version(client));
             recorder.end(worker, &ended, now)?;
         }
         let in_flight = self.open.get_mut(worker).and_then(Option::take);

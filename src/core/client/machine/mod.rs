@@ -109,6 +109,11 @@ impl ClientMachine {
         &self.options.cluster_name
     }
 
+    /// The version of the protocol in force, as far as the client knows.
+    pub fn protocol_version(&self) -> u16 {
+        self.links.version_in_force()
+    }
+
     /// The nodes that the client has met, with the addresses of their debug ports (empty if off).
     pub fn nodes(&self) -> impl Iterator<Item = (NodeId, &str)> {
         let met = self.links.all().iter().filter_map(|endpoint| endpoint.node.as_ref());

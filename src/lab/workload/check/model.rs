@@ -418,6 +418,7 @@ mod tests {
                 put(json!("k"), json!("seen")),
                 get,
             ],
+            ..History::default()
         };
         let keys = split(&history);
         assert_eq!(keys.len(), 2);

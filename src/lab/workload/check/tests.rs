@@ -50,6 +50,7 @@ fn history(lines: &str) -> History {
     let lines = lines.lines().filter(|line| !line.trim().is_empty());
     History {
         operations: lines.map(operation).collect(),
+        ..History::default()
     }
 }
 

@@ -5,9 +5,11 @@ use crate::kv::command::VALUE_BYTES_MAX;
 use crate::kv::{Action, ActionAnswer, ActionError, Condition, Test, Ttl, decimal};
 use bytes::Bytes;
 
-/// How much earlier than its time to live says a key may expire, at most: log time may run ahead of real time by an
-/// election timeout at each change of the leader, or by this much when all nodes restart.
-const EARLY_NANOS: u64 = 10_000_000_000;
+/// How much earlier than its TTL a key may expire before version 3 of the protocol, when nodes restart or the leader
+/// changes.
+const EARLY_NANOS_BEFORE_VERSION_3: u64 = 10_000_000_000;
+/// Log time is counted in whole milliseconds.
+const ROUNDING_NANOS: u64 = 1_000_000;
 /// The clocks of nodes may run faster than that of the history by one part in this number.
 const CLOCK_RATE: u64 = 10;
 
@@ -39,6 +41,8 @@ pub(super) struct Moment<'a> {
     pub(super) revision: Option<u64>,
     /// When it was called.
     pub(super) call: u64,
+    /// Whether version 3 of the protocol was in force by then.
+    pub(super) has_exact_ttls: bool,
     /// The revisions of all operations that were done, ascending.
     pub(super) claimed: &'a [u64],
 }
@@ -130,7 +134,11 @@ impl Moment<'_> {
             Ttl::Keep => before.and_then(|cell| cell.expiry),
             Ttl::After(ms) => {
                 let nanos = ms.saturating_mul(1_000_000);
-                let least = (nanos - nanos / CLOCK_RATE).saturating_sub(EARLY_NANOS);
+                let early = match self.has_exact_ttls {
+                    true => ROUNDING_NANOS,
+                    false => EARLY_NANOS_BEFORE_VERSION_3,
+                };
+                let least = (nanos - nanos / CLOCK_RATE).saturating_sub(early);
                 Some(Expiry {
                     from: self.call.saturating_add(least),
                     ttl_ms: Some(ms),

@@ -152,6 +152,7 @@ impl<'h> Replay<'h> {
                 state.operations += 1;
                 state.add_attempt(Attempt {
                     call: history.operations[origin].invoked,
+                    has_exact_ttls: history.has_exact_ttls_at(history.operations[origin].invoked),
                     origin,
                     alternatives,
                 });
@@ -206,6 +207,7 @@ impl<'h> Replay<'h> {
         let moment = Moment {
             revision: Some(ordered.place.revision),
             call: ordered.call,
+            has_exact_ttls: self.history.has_exact_ttls_at(ordered.call),
             claimed: &self.claimed,
         };
         let mut by_key: BTreeMap<&Bytes, Vec<&Step>> = BTreeMap::new();

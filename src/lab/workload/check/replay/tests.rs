@@ -612,15 +612,18 @@ fn hundreds_of_unknown_writes_cost_little_and_thousands_leave_the_key_undecided(
 #[test]
 fn a_key_expires_no_earlier_than_its_time_to_live_says() {
     let put = json!({ "then": [{ "f": "put", "key": "a", "value": "1", "ttl_ms": 60_000 }] });
-    let history = |seconds: u64| {
+    let history = |protocol: u16, seconds: u64| {
         let begun = seconds * 1_000 * MILLI;
         read_lines(&format!(
-            r#"{{"process":0,"type":"invoke","f":"txn","value":{put},"time":0}}
+            r#"{{"process":0,"type":"invoke","f":"txn","value":{put},"time":0,"protocol":{protocol}}}
 {{"process":0,"type":"ok","f":"txn","value":{{"held":true,"answers":["done"]}},"time":1,"slot":1,"revision":1}}
 {{"process":0,"type":"invoke","f":"get","key":"a","value":null,"time":{begun}}}
 {{"process":0,"type":"ok","f":"get","key":"a","value":null,"time":{begun},"slot":2,"revision":2}}"#
         ))
     };
-    assert!(why(&history(30)).contains("the key holds \"1\""));
-    assert_eq!(outcome(&history(61)), Outcome::Explained);
+    // A tenth is left for the rates of clocks, and before version 3 another ten seconds.
+    for (protocol, seconds) in [(2, 44), (3, 54)] {
+        assert!(why(&history(protocol, seconds - 1)).contains("the key holds \"1\""));
+        assert_eq!(outcome(&history(protocol, seconds)), Outcome::Explained);
+    }
 }

@@ -18,6 +18,8 @@ const WORLDS_MAX: usize = 2_048;
 pub(super) struct Attempt {
     /// Time of the call: it cannot have run earlier.
     pub(super) call: u64,
+    /// See [`Moment::has_exact_ttls`].
+    pub(super) has_exact_ttls: bool,
     /// Index of the operation in the history.
     pub(super) origin: usize,
     /// What it may have done here: one of these lists of steps.
@@ -187,6 +189,7 @@ impl KeyState {
                 let moment = Moment {
                     revision: None,
                     call: attempt.call,
+                    has_exact_ttls: attempt.has_exact_ttls,
                     claimed,
                 };
                 let mut used = world.used.clone();
