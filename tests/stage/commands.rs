@@ -14,14 +14,15 @@
 //! fill n1 x 700000             puts a value of 700000 bytes
 //! again n2                     the client retries its last write, with the same sequence number
 //! decide n2                    the client asks whether its last write ran, and prevents it if not (version 2)
-//! finish-upgrade n1            an operator asks for the change to version 2 of the protocol
+//! finish-upgrade n1            an operator asks for the change to the node's highest version of the protocol
 //! deliver [[n1 ->] n2] [KIND]  delivers messages; each receiver processes its messages in one turn
 //! drop, repeat [[n1 ->] n2] [KIND] [#2]    loses or duplicates messages (#2: only the second match)
 //! keep [[n1 ->] n2] [KIND]     messages are received but not processed, so a crash of the sender does not lose them
+//! hold [[n1 ->] n2] [KIND], release    delays messages, so that no command delivers them; ends all delays
 //! settle                       delivers messages until the network is empty
 //! wait [n1] 600ms              time passes at all nodes or one node, without deliveries
 //! wait n1                      time passes until the node's next deadline
-//! sleep n1 600ms               the machine is suspended: only its boot-time clock, which leases use, advances
+//! sleep n1 600ms               the machine is suspended: only its boot-time clock and its wall clock advance
 //! run 2s                       time passes at all nodes, and messages are delivered immediately
 //! campaign n1                  time passes at n1 until it starts an election
 //! elect n1                     the same until it is the leader, with all messages delivered
@@ -89,6 +90,11 @@ impl Stage {
             }
             ("drop", which) => drop(self.take_messages(&MessageFilter::parse(which))),
             ("keep", which) => self.keep(&MessageFilter::parse(which)),
+            ("hold", which) => {
+                let messages = self.take_messages(&MessageFilter::parse(which));
+                self.delayed.extend(messages);
+            }
+            ("release", []) => self.network.append(&mut self.delayed),
             ("repeat", which) => self.repeat(&MessageFilter::parse(which)),
             ("settle", []) => self.settle(),
             ("wait", [id]) if id.starts_with('n') => {
@@ -321,7 +327,7 @@ impl Stage {
             .records()
             .iter()
             .filter(is_shown)
-            .map(words::of_record)
+            .map(|record| self.of_record(record))
             .collect();
         records
             .into_iter()
@@ -336,7 +342,7 @@ impl Stage {
                     "{} -> {}  {}",
                     message.from,
                     message.to,
-                    words::of_input(message.kind, &message.input)
+                    self.of_input(message.kind, &message.input)
                 )
             })
             .collect();

@@ -18,10 +18,10 @@ use disk::Disk;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use synod::kv::{Answer, Done, Op, SessionRef};
-use synod::machine::{Effect, Input, Machine, RequestId, Settings};
+use synod::machine::{Effect, Input, Machine, Note, RequestId, Settings};
 use synod::node::input::TurnInput;
 use synod::node::snapshots::transfer::{Remote, SnapshotTransfer};
-use synod::paxos::{Incarnation, LogTime, Message, NodeId, Slot, Start};
+use synod::paxos::{self, Ballot, Incarnation, LogTime, Message, NodeId, Slot, Start};
 use synod::storage::Files;
 use synod::storage::sim::SimDisk;
 use synod::time::{Boottime, Time};
@@ -32,6 +32,8 @@ use words::Line;
 const CLIENT: u64 = 1;
 /// The log time until which the client's writes may run.
 const VALID_UNTIL: LogTime = LogTime(5_000);
+/// The Unix time at which the wall clocks of all nodes start, in milliseconds.
+const START_UNIX_MS: u64 = 1_800_000_000_000;
 /// Most rounds of delivery, after which the test fails because messages never end.
 const ROUNDS_MAX: usize = 200;
 
@@ -40,7 +42,7 @@ struct Node {
     machine: Option<Machine>,
     settings: Settings,
     now: Time,
-    /// Time that the machine was suspended, which only the boot-time clock includes.
+    /// Time that the machine was suspended, which only the boot-time clock and the wall clock include.
     slept: Duration,
     disk: Disk,
     /// Its snapshots.
@@ -54,6 +56,8 @@ struct Node {
     holds_sync: bool,
     /// The last slot whose application was shown.
     shown_applied: Slot,
+    /// The highest ballot that created an entry up to that slot.
+    shown_ballot: Ballot,
 }
 
 /// A message in the network.
@@ -79,6 +83,8 @@ struct Shown {
 pub(crate) struct Stage {
     nodes: BTreeMap<NodeId, Node>,
     network: Vec<SentMessage>,
+    /// Messages that the script holds back. Crashes and cuts do not lose them.
+    delayed: Vec<SentMessage>,
     /// Directed pairs of nodes between which all messages are lost.
     cut: BTreeSet<(NodeId, NodeId)>,
     /// Connections as pairs of nodes, with the dialling node first.
@@ -93,6 +99,8 @@ pub(crate) struct Stage {
     starts: u64,
     /// Copies of data directories.
     saved: BTreeMap<NodeId, (Settings, Vec<Record>)>,
+    /// The slots in which leaders began. Before version 3, only its slot distinguishes a barrier from a gap filler.
+    barriers: BTreeSet<Slot>,
     shown: Shown,
     is_quiet: bool,
     lines: Vec<Line>,
@@ -139,6 +147,7 @@ impl Stage {
             synced: 0,
             holds_sync: false,
             shown_applied: Slot::ZERO,
+            shown_ballot: Ballot::ZERO,
             settings,
         };
         self.nodes.insert(node.settings.node, node);
@@ -170,6 +179,7 @@ impl Stage {
         let mut effects = Vec::new();
         machine.start(node.now, &mut effects);
         node.shown_applied = machine.state().applied();
+        node.shown_ballot = machine.state().timeline().ballot;
         (node.machine, node.synced) = (Some(machine), 0);
         self.perform(id, effects);
         self.end_turn(id);
@@ -275,8 +285,10 @@ impl Stage {
     fn update_clock(&mut self, id: NodeId) {
         let node = &self.nodes[&id];
         if node.machine.is_some() {
-            let clock = Boottime((node.now + node.slept).0);
-            self.step(id, Input::Clock { clock, unix_ms: 0 });
+            let real = node.now + node.slept;
+            let clock = Boottime(real.0);
+            let unix_ms = START_UNIX_MS + real.since(Time(0)).as_millis() as u64;
+            self.step(id, Input::Clock { clock, unix_ms });
         }
     }
 
@@ -334,6 +346,10 @@ impl Stage {
         let mut effects = Vec::new();
         machine.step(now, input, &mut effects);
         machine.apply(now, &mut effects);
+        self.barriers.extend(effects.iter().filter_map(|effect| match effect {
+            Effect::Note(Note::Paxos(paxos::Note::Leads { first_open, .. })) => Some(*first_open),
+            _ => None,
+        }));
         self.show_applied(id);
         self.perform(id, effects);
     }
@@ -433,7 +449,7 @@ impl Stage {
         }
         let is_lost = self.cut.contains(&(from, to));
         if self.is_shown(kind) {
-            self.show_sent(from, to, words::of_input(kind, &input), is_lost, first_line);
+            self.show_sent(from, to, self.of_input(kind, &input), is_lost, first_line);
         }
         if !is_lost {
             let is_received = false;

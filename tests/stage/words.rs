@@ -4,11 +4,11 @@
 use super::{Node, Stage};
 use std::fmt;
 use synod::command::render;
-use synod::kv::{Answer, Command, Done, Expect, Op, Versioned};
+use synod::kv::{Answer, Done, EntryContent, Expect, Op, Stamp, Versioned};
 use synod::machine::{Input, Note};
 use synod::node::input::TurnInput;
 use synod::paxos::message::RecoverAnswer;
-use synod::paxos::{Entry, EntryKind, Message, NodeId, Slot};
+use synod::paxos::{Ballot, Entry, EntryKind, Message, NodeId, Slot};
 use synod::wire::{Code, Outcome, Record, Reply, Request, RequestOp, Served, body};
 
 /// Longest value that is shown. For longer ones, only the length is shown.
@@ -80,15 +80,23 @@ impl Stage {
 
     /// Shows the entries that a step has applied.
     pub(super) fn show_applied(&mut self, id: NodeId) {
-        let node = self.node(id);
+        let node = &self.nodes[&id];
         let Some(machine) = &node.machine else { return };
-        let applied = machine.state().applied();
+        let (state, mut highest) = (machine.state(), node.shown_ballot);
         let mut lines = Vec::new();
-        while node.shown_applied < applied {
-            let slot = node.shown_applied.next();
-            node.shown_applied = slot;
-            lines.push(format!("{id} applies slot={slot} {}", applied_words(node, slot)));
+        for slot in (node.shown_applied.0 + 1..=state.applied().0).map(Slot) {
+            let words = applied_entry(node, slot).map_or_else(String::new, |entry| {
+                let (stamp, _) = decoded(&entry);
+                // The state is already past all entries of the step. A barrier voids only those that follow it.
+                let is_void = state.is_void(stamp) && stamp.ballot < highest;
+                highest = highest.max(stamp.ballot);
+                self.of_entry(slot, &entry) + if is_void { "  (void)" } else { "" }
+            });
+            lines.push(format!("{id} applies slot={slot} {words}"));
         }
+        let shown = (state.applied(), state.timeline().ballot);
+        let node = self.node(id);
+        (node.shown_applied, node.shown_ballot) = shown;
         lines.into_iter().for_each(|line| self.say(line));
     }
 
@@ -100,7 +108,7 @@ impl Stage {
         };
         if wanted || self.node(id).holds_sync {
             let unsynced = if self.node(id).holds_sync { "  (not synced)" } else { "" };
-            self.say(format!("{id} writes {}{unsynced}", of_record(record)));
+            self.say(format!("{id} writes {}{unsynced}", self.of_record(record)));
         }
     }
 
@@ -129,10 +137,10 @@ impl Stage {
 }
 
 /// The entry applied in `slot`, from memory or from the disk.
-fn applied_words(node: &Node, slot: Slot) -> String {
+fn applied_entry(node: &Node, slot: Slot) -> Option<Entry> {
     let learner = node.machine.as_ref().map(|machine| machine.replica().learner());
     if let Some(entry) = learner.and_then(|learner| learner.entry(slot)) {
-        return of_entry(entry);
+        return Some(entry.clone());
     }
     let pending = node.pending.iter().rev().find_map(|record| match record {
         Record::Accepted { slot: at, entry, .. }
@@ -140,59 +148,108 @@ fn applied_words(node: &Node, slot: Slot) -> String {
         | Record::Copied { slot: at, entry, .. }
             if *at == slot =>
         {
-            Some(entry)
+            Some(entry.clone())
         }
         _ => None,
     });
-    let synced = node.disk.chosen(slot, slot);
-    pending.or(synced.first()).map_or_else(String::new, of_entry)
+    pending.or_else(|| node.disk.chosen(slot, slot).pop())
 }
 
-pub(super) fn of_input(kind: &str, input: &TurnInput) -> String {
-    let input = match input {
-        TurnInput::Machine(input) => input,
-        TurnInput::Transfer { transfer, .. } => return transfer.to_string(),
-        other => unreachable!("{other:?} is no message"),
-    };
-    match input {
-        Input::Paxos { message, .. } => of_message(message),
-        Input::Roster { founded, .. } => format!("{kind} founded={founded}"),
-        Input::Forward { request, .. } => format!("{kind} {}", of_request(request)),
-        Input::ForwardReply { reply, .. } => format!("{kind} {}", of_reply(reply)),
-        other => unreachable!("{other:?} is no message"),
+fn decoded(entry: &Entry) -> (Stamp, EntryContent) {
+    body::decode(entry).expect("the machines of this script made it")
+}
+
+impl Stage {
+    pub(super) fn of_input(&self, kind: &str, input: &TurnInput) -> String {
+        let input = match input {
+            TurnInput::Machine(input) => input,
+            TurnInput::Transfer { transfer, .. } => return transfer.to_string(),
+            other => unreachable!("{other:?} is no message"),
+        };
+        match input {
+            Input::Paxos { message, .. } => self.of_message(message),
+            Input::Roster { founded, .. } => format!("{kind} founded={founded}"),
+            Input::Forward { request, .. } => format!("{kind} {}", of_request(request)),
+            Input::ForwardReply { reply, .. } => format!("{kind} {}", of_reply(reply)),
+            other => unreachable!("{other:?} is no message"),
+        }
     }
-}
 
-/// A message with the commands of its entries instead of their size and checksum.
-fn of_message(message: &Message) -> String {
-    let mut words = message.to_string();
-    let mut put_in_words = |entry: &Entry| words = words.replace(&entry.to_string(), &of_entry(entry));
-    match message {
-        Message::Accept { entry, .. } => put_in_words(entry),
-        Message::RecoverAnswer(RecoverAnswer { promise, .. }) | Message::Promise(promise) => promise
-            .accepted
-            .iter()
-            .for_each(|accepted| put_in_words(&accepted.entry)),
-        Message::Chosen { entries, .. } => {
-            for entry in entries {
-                words += &format!(" [{}]", of_entry(entry));
+    /// A message with the commands of its entries instead of their size and checksum.
+    fn of_message(&self, message: &Message) -> String {
+        let text = message.to_string();
+        let entries: Vec<(Slot, &Entry)> = match message {
+            Message::Accept { slot, entry, .. } => vec![(*slot, entry)],
+            Message::RecoverAnswer(RecoverAnswer { promise, .. }) | Message::Promise(promise) => {
+                promise.accepted.iter().map(|vote| (vote.slot, &vote.entry)).collect()
+            }
+            Message::Chosen { first, entries, .. } => {
+                let entries = (first.0..).map(Slot).zip(entries);
+                return entries.fold(text, |text, (slot, entry)| {
+                    format!("{text} [{}]", self.of_entry(slot, entry))
+                });
+            }
+            _ => Vec::new(),
+        };
+        let (mut words, mut rest) = (String::new(), text.as_str());
+        for (slot, entry) in entries {
+            if let Some((before, after)) = rest.split_once(&entry.to_string()) {
+                words += before;
+                words += &self.of_entry(slot, entry);
+                rest = after;
             }
         }
-        _ => {}
+        words + rest
     }
-    words
-}
 
-fn of_entry(entry: &Entry) -> String {
-    if entry.kind != EntryKind::Batch {
-        return entry.to_string();
+    /// An entry, with the ballot that created it if its format has one. A no-op is a `barrier`, a `noop` that fills a
+    /// gap, or a `noop` with the log time to which it advances.
+    fn of_entry(&self, slot: Slot, entry: &Entry) -> String {
+        let (stamp, content) = decoded(entry);
+        let has_ballot = stamp.ballot != Ballot::ZERO;
+        let words = match content {
+            EntryContent::Version(_) => entry.to_string(),
+            _ if entry.is_unstamped() && (has_ballot || self.barriers.contains(&slot)) => "barrier".into(),
+            _ if entry.is_unstamped() => "noop".into(),
+            _ if entry.kind == EntryKind::Noop => format!("noop time={}ms", stamp.time.0),
+            EntryContent::Commands { commands, .. } => {
+                let commands: Vec<String> = commands.iter().map(|command| of_op(&command.op)).collect();
+                commands.join(", ")
+            }
+        };
+        match has_ballot {
+            true => format!("{words} created={}", stamp.ballot),
+            false => words,
+        }
     }
-    let commands = body::commands(entry).expect("the machines of this play made it");
-    commands.iter().map(of_command).collect::<Vec<_>>().join(", ")
-}
 
-fn of_command(command: &Command) -> String {
-    of_op(&command.op)
+    pub(super) fn of_record(&self, record: &Record) -> String {
+        let name = record.name();
+        match record {
+            Record::Promised(ballot) | Record::Used(ballot) => format!("{name} {ballot}"),
+            Record::Accepted { slot, ballot, entry } | Record::Copied { slot, ballot, entry } => {
+                format!("{name} slot={slot} ballot={ballot} {}", self.of_entry(*slot, entry))
+            }
+            Record::Learned { slot, entry } => format!("{name} slot={slot} {}", self.of_entry(*slot, entry)),
+            Record::ChosenUpto(slot) => format!("{name} {slot}"),
+            Record::Roster(roster) => {
+                let nodes: Vec<String> = roster.iter().map(|entry| entry.node.to_string()).collect();
+                format!("{name} {}", nodes.join(" "))
+            }
+            Record::Founded | Record::Recovered => name.into(),
+            Record::Lease(ms) => format!("{name} {ms}ms"),
+            Record::Life(incarnation) => format!("{name} {}", incarnation.generation),
+            Record::Peer { node, .. } => format!("{name} {node}"),
+            Record::Checkpoint {
+                slot,
+                promised,
+                used,
+                chosen_upto,
+                ..
+            } => format!("{name} slot={slot} promised={promised} used={used} chosen_upto={chosen_upto}"),
+            Record::Installed { slot } => format!("{name} slot={slot}"),
+        }
+    }
 }
 
 fn of_op(op: &Op) -> String {
@@ -290,34 +347,6 @@ pub(super) fn is_of_founding(record: &Record) -> bool {
         record,
         Record::Roster(_) | Record::Lease(_) | Record::Founded | Record::Peer { .. }
     )
-}
-
-pub(super) fn of_record(record: &Record) -> String {
-    let name = record.name();
-    match record {
-        Record::Promised(ballot) | Record::Used(ballot) => format!("{name} {ballot}"),
-        Record::Accepted { slot, ballot, entry } | Record::Copied { slot, ballot, entry } => {
-            format!("{name} slot={slot} ballot={ballot} {}", of_entry(entry))
-        }
-        Record::Learned { slot, entry } => format!("{name} slot={slot} {}", of_entry(entry)),
-        Record::ChosenUpto(slot) => format!("{name} {slot}"),
-        Record::Roster(roster) => {
-            let nodes: Vec<String> = roster.iter().map(|entry| entry.node.to_string()).collect();
-            format!("{name} {}", nodes.join(" "))
-        }
-        Record::Founded | Record::Recovered => name.into(),
-        Record::Lease(ms) => format!("{name} {ms}ms"),
-        Record::Life(incarnation) => format!("{name} {}", incarnation.generation),
-        Record::Peer { node, .. } => format!("{name} {node}"),
-        Record::Checkpoint {
-            slot,
-            promised,
-            used,
-            chosen_upto,
-            ..
-        } => format!("{name} slot={slot} promised={promised} used={used} chosen_upto={chosen_upto}"),
-        Record::Installed { slot } => format!("{name} slot={slot}"),
-    }
 }
 
 /// A note as the node logs it, except that damage is shown without the path of the file and the kind.
