@@ -48,7 +48,7 @@ const REFUSALS: &[Refusal] = &[
     ),
     refusal(
         "busy",
-        "a queue was full",
+        "a queue was full, the leader was not ready for it, or it reached the leader too late",
         "Wait a moment and try again, or use fewer clients.",
     ),
     refusal(
@@ -105,7 +105,7 @@ const REFUSALS: &[Refusal] = &[
     ),
     refusal(
         "too_early",
-        "the time until which it could run is too far ahead",
+        "the time until which it could run is too far from the leader's clock",
         "Let the client read the time of the cluster again.",
     ),
     refusal(

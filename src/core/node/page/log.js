@@ -82,7 +82,7 @@ const isHole = (slot, node) => slot.slot < lastSlots.get(node);
 
 const ENTRIES = {
   data: "It holds writes of clients.",
-  noop: "It holds a no-op: a new leader closed a gap, or began with it.",
+  noop: "It holds a no-op: a new leader's barrier, the filler of a gap, or a step of log time, by which keys expire.",
   config: "It holds the list of members.",
   version: "It holds the version of the protocol.",
 };

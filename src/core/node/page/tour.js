@@ -66,7 +66,11 @@ const TOUR = [
         "After 300 to 600 ms without heartbeats, a node asks with PREVOTE whether the others miss the leader, too.",
         ({ kind }) => kind === "PREVOTE",
       ],
-      ["Then it sends PREPARE with a higher ballot. A majority promises it, and the node leads.", ({ kind }) => kind === "PREPARE"],
+      [
+        "Then it sends PREPARE with a higher ballot. A majority promises it, and the node leads. It serves clients once " +
+          "it has applied a no-op, its barrier.",
+        ({ kind }) => kind === "PREPARE",
+      ],
       [
         "The old leader wakes up and still believes that it leads. The higher ballot shows it that it does not.",
         ({ text, node }, { leader }) => node === leader && text?.startsWith("steps down"),
