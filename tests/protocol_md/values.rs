@@ -306,11 +306,14 @@ fn heartbeat_ack() -> HeartbeatAck {
     }
 }
 
+/// The feature bits of the builds before version 3.
+pub(super) const FEATURES_OF_VERSION_2: u64 = hello::FEATURES & (hello::FEATURE_CLOCKS - 1);
+
 pub(super) fn hello_of(cluster_id: u64, kind: HelloKind) -> Frame {
     Frame::Hello(Hello {
         version_min: 1,
         version_max: 1,
-        features: hello::FEATURES & (hello::FEATURE_CLOCKS - 1), // those of the builds before version 3
+        features: FEATURES_OF_VERSION_2,
         kind,
         cluster_name: "synod".into(),
         cluster_id,

@@ -1,6 +1,6 @@
 //! The values in the hex blocks of `protocol.md` that only version 2 of the protocol has.
 
-use super::values::{SESSION_ID, from_leader, hello_of, node_hello, read, roster, versioned};
+use super::values::{FEATURES_OF_VERSION_2, SESSION_ID, from_leader, hello_of, node_hello, read, roster, versioned};
 use bytes::Bytes;
 use synod::kv::query::Entry as PageEntry;
 use synod::kv::{
@@ -269,7 +269,11 @@ pub(super) fn frames() -> Vec<(&'static str, u64, Frame)> {
         ..version_1
     });
     let secret = Secret::of_bits(*b"twenty random bytes!");
-    let client = Hello::of_client("synod".into(), 0).with_secret(Some(secret));
+    let client = Hello {
+        version_max: 2,
+        features: FEATURES_OF_VERSION_2,
+        ..Hello::of_client("synod".into(), 0).with_secret(Some(secret))
+    };
     let mut frames = vec![("hello-version-2", 0, hello), ("hello-secret", 0, Frame::Hello(client))];
     for (name, id, request) in requests() {
         assert_eq!(request.check(), Ok(()), "{name} is an example of what a node takes");
