@@ -24,6 +24,7 @@ mod observation;
 mod page;
 mod prometheus;
 mod protocol_md;
+mod quota;
 mod redis;
 mod scripts;
 mod shell;

@@ -49,6 +49,7 @@ fn under_all_faults_no_rule_is_broken_and_every_request_is_served_in_the_end() {
         "counts downtime",
         "void entries",
         "needs a newer build",
+        "refused by the quota",
     ] {
         assert!(total.marked(event) > 0, "this never happened: {event}");
     }

@@ -14,7 +14,7 @@
 //! * [`load`]: `run` and `bench`; also a script under `synod cluster --run`, which may kill and start nodes.
 //! * [`certs`]: the certificates of a cluster.
 //! * `args`: the definition of the command line, and its parser. `global`: the flags that all subcommands share, with those of `tls`.
-//! * `debug_port`: questions to one node. `observe`: what all nodes show at one moment.
+//! * `debug_port`: questions to one node. `observe`: what all nodes show at one moment. `quota`: how full they are.
 //! * [`sim`]: simulated clusters under faults. [`lesson`]: what goes wrong if a rule of the protocol is broken.
 //! * [`shell`]: a prompt for all commands. [`pages`]: completion scripts of shells, and manual pages.
 //! * [`user`]: the users file of nodes. `secret`: the secret of this program's user.
@@ -43,6 +43,7 @@ pub mod lock;
 mod observe;
 pub mod pages;
 mod progress;
+mod quota;
 pub mod reports;
 pub mod restore;
 mod secret;

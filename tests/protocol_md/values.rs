@@ -403,6 +403,19 @@ fn between_nodes() -> Vec<(&'static str, u64, Frame)> {
             Frame::ForwardReply(done(8, 13, written(Previous::NotAsked))),
         ),
         (
+            "progress",
+            0,
+            Frame::Progress(synod::wire::Progress {
+                applied: Slot(9),
+                free_bytes: 10 << 30,
+                clock_ms: 61_000,
+                quota_bytes: 1 << 30,
+                sync_median_us: 800,
+                connected: vec![NodeId(1), NodeId(3)],
+                ..Default::default()
+            }),
+        ),
+        (
             "debug",
             12,
             Frame::Debug {

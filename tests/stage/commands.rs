@@ -44,6 +44,7 @@ use synod::kv::Op;
 use synod::machine::{Input, Settings};
 use synod::paxos::NodeId;
 use synod::units::parse_duration;
+use synod::wire::hello::FEATURE_PROGRESS;
 use synod::wire::{Request, RequestOp};
 
 /// Time limit for a node to begin or win an election.
@@ -138,6 +139,7 @@ impl Stage {
         let ids: Vec<NodeId> = (1..=count).map(NodeId).collect();
         for id in &ids {
             let mut settings = Settings::new(*id, ids.clone());
+            settings.features &= !FEATURE_PROGRESS; // regular reports would hide the messages of a scenario
             settings.start.counter = 0;
             settings.version = 1;
             options.iter().for_each(|option| set_option(&mut settings, option));
@@ -170,6 +172,7 @@ impl Stage {
     fn another_node(&mut self, id: NodeId, words: &[&str]) {
         let (options, listed): (Vec<&str>, Vec<&str>) = words.iter().partition(|word| word.contains('='));
         let mut settings = Settings::new(id, listed.into_iter().map(node).collect());
+        settings.features &= !FEATURE_PROGRESS; // regular reports would hide the messages of a scenario
         settings.start.counter = 0;
         settings.version = 1;
         options.iter().for_each(|option| set_option(&mut settings, option));

@@ -367,6 +367,7 @@ impl Stage {
                     let from = id;
                     self.send(id, to, "ROSTER", Input::Roster { from, founded, roster }, first_line);
                 }
+                Effect::SendProgress { .. } => unreachable!("nodes of a scenario lack this feature"),
                 Effect::Forward {
                     to,
                     relay,

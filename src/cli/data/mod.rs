@@ -86,6 +86,9 @@ fn refuse(error: &ParseError) -> io::Result<u8> {
 /// Runs a command that is one operation.
 fn run_request(global: &Global, client: &mut Client, op: RequestOp, form: &Form) -> io::Result<u8> {
     let is_write = matches!(op, RequestOp::Write(_) | RequestOp::FinishUpgrade);
+    if op == RequestOp::FinishUpgrade {
+        super::quota::warn_before_upgrade(global);
+    }
     let end = match run_pages(client, op) {
         Ok(end) => end,
         Err(error) if is_write => {

@@ -4,6 +4,7 @@
 
 use super::Finding;
 use crate::cli::observe::{Facts, Node, Observation};
+use crate::cli::quota::{self, Usage};
 use crate::cli::{status, verify};
 use crate::units::round_size;
 use std::collections::BTreeSet;
@@ -36,6 +37,7 @@ pub(super) fn examine(now: &Observation) -> Vec<Finding> {
         findings.extend(facts.iter().flat_map(|node| links(node, &facts)));
         findings.extend(lag(&facts));
         findings.extend(facts.iter().flat_map(|node| [sync(node), free_space(node)]).flatten());
+        findings.extend(memory(&facts));
         findings.extend(differences(nodes, &facts));
         findings.extend(now.problem.as_ref().map(|problem| {
             let text = format!("sync times, round trips and clocks are missing: {problem}");
@@ -158,6 +160,14 @@ fn free_space(node: &Facts) -> Option<Finding> {
     at(node, vec![finding]).pop()
 }
 
+fn memory(facts: &[&Facts]) -> Option<Finding> {
+    let usage = Usage::fullest(facts.iter().map(|node| &node.status))?;
+    Some(match usage.is_high() {
+        true => Finding::change("quota", usage.text(), quota::ADVICE).at(usage.node),
+        false => Finding::fine("quota", usage.text()),
+    })
+}
+
 /// What should be equal on all nodes.
 fn differences(nodes: &[Node], facts: &[&Facts]) -> Vec<Finding> {
     let builds: BTreeSet<&str> = facts.iter().filter_map(|node| node.build.as_deref()).collect();
@@ -221,7 +231,8 @@ mod tests {
         Facts {
             status: json!({
                 "id": id, "role": if id == 1 { "leader" } else { "follower" }, "has_quorum": true, "applied": 5_000,
-                "peers_up": [1, 2, 3], "voter": true, "faults": [], "damage": [], "free_bytes": 1_u64 << 40
+                "peers_up": [1, 2, 3], "voter": true, "faults": [], "damage": [], "free_bytes": 1_u64 << 40,
+                "quota_used_bytes": 799, "quota_bytes": 1000, "quota_node": 2, "quota_enforced": true
             }),
             counters: json!({}),
             build: Some("1.0".into()),
@@ -257,7 +268,8 @@ mod tests {
     fn each_problem_is_found_at_its_node() {
         use Level::{Change, Hint};
         type Case = (fn(&mut Facts), Level, &'static str);
-        let cases: [Case; 9] = [
+        let cases: [Case; 10] = [
+            (|node| node.status["quota_used_bytes"] = json!(800), Change, "quota"),
             (|node| node.status["voter"] = json!(false), Change, "votes"),
             (|node| node.status["faults"] = json!(["isolate"]), Change, "faults"),
             (

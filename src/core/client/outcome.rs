@@ -168,7 +168,7 @@ fn code_words(code: Code) -> &'static str {
         Code::SessionExpired => "the session has expired",
         Code::NumberForgotten => "the session has forgotten the request's number",
         Code::Expired => "the deadline passed before the cluster took the request up",
-        Code::NoSpace => "a majority is out of disk space",
+        Code::NoSpace => "the cluster is out of disk space or memory",
         Code::ShuttingDown => "the node is shutting down",
         Code::NotCaughtUp => "the node had not applied the slot in time",
         Code::LeaderLost => "the leader was lost with the request proposed",

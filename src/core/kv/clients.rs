@@ -137,7 +137,7 @@ impl Clients {
                 id,
                 replies: &mut client.replies,
                 content,
-                bytes: Some(&mut self.bytes),
+                bytes: &mut self.bytes,
                 mark: Mark::ValidUntil(until),
             }),
         }

@@ -310,6 +310,15 @@ impl ValueRef<'_> {
 }
 
 impl<B> Op<B> {
+    /// Whether it may store new data. The others are those that free a full disk or a full quota, and renewals.
+    pub fn adds_data(&self) -> bool {
+        match self {
+            Op::Put { .. } | Op::Cas { .. } => true,
+            Op::Txn(txn) => txn.adds_data(),
+            Op::Open | Op::Close | Op::Del { .. } | Op::Settle => false,
+        }
+    }
+
     /// The key of the operation, if it has one. Of a transaction: that of its first action.
     pub fn key(&self) -> Option<&B> {
         match self {

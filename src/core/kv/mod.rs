@@ -12,6 +12,7 @@
 //!   table that both are. `replies`: the numbers and kept replies of one client.
 //! * [`state`]: all of this, applied entry by entry.
 //! * `map`: the ordered map below all tables. `key` and `stored`: its keys and values.
+//! * [`usage`]: the memory that the quota counts.
 //! * [`digest`]: the digests that replicas compare.
 //! * [`snapshot`]: the state as of one slot, read while later slots are applied. [`item`]: its parts.
 
@@ -55,6 +56,8 @@ pub mod state;
 pub mod store;
 #[cfg(feature = "server")]
 mod stored;
+#[cfg(feature = "server")]
+pub mod usage;
 
 #[cfg(test)]
 #[cfg(feature = "server")]

@@ -16,9 +16,9 @@ use std::num::NonZeroU32;
 /// Most bytes of kept replies of one session. Beyond it: [`Refusal::Busy`].
 pub const KEPT_BYTES_MAX: usize = 4 << 20;
 /// Size of a kept reply without the values that it contains.
-const REPLY_OVERHEAD_BYTES: usize = 128;
+pub(super) const REPLY_OVERHEAD_BYTES: usize = 128;
 /// Size of one answer in the reply to a transaction, without its value.
-const ACTION_OVERHEAD_BYTES: usize = 64;
+pub(super) const ACTION_OVERHEAD_BYTES: usize = 64;
 
 /// Bounds on the kept replies of one client.
 #[derive(Clone, Copy, Debug)]

@@ -19,7 +19,7 @@ use super::command::{Answer, Command, Done, Refusal, SessionRef, Writer};
 use super::digest;
 use super::item::{ItemRef, Position, SessionHead};
 use super::records::{Record, Records};
-use super::replies::{Mark, Replies, Verdict, fingerprint};
+use super::replies::{Mark, Replies, Verdict, fingerprint, reply_bytes};
 use crate::ids::{LogTime, Slot};
 use crate::rules::Rules;
 use std::collections::BTreeMap;
@@ -49,6 +49,8 @@ pub struct Sessions {
     records: Records<Session>,
     /// Sessions by one of their commands (`session-indexed-once`), with the log time there.
     by_age: BTreeMap<Position, (LogTime, u128)>,
+    /// Bytes of all kept replies.
+    bytes: u64,
 }
 
 /// A client that may run a write, but has not reserved space for its reply.
@@ -58,8 +60,8 @@ pub struct Admitted<'a> {
     pub(super) replies: &'a mut Replies,
     /// The digest of the client's table.
     pub(super) content: &'a mut u64,
-    /// Bytes of all kept replies, if they have a common bound.
-    pub(super) bytes: Option<&'a mut u64>,
+    /// Bytes of all kept replies of that table.
+    pub(super) bytes: &'a mut u64,
     pub(super) mark: Mark,
 }
 
@@ -98,8 +100,13 @@ impl Sessions {
     pub(super) fn seeded(seed: u64) -> Sessions {
         Sessions {
             records: Records::seeded(seed),
-            by_age: BTreeMap::new(),
+            ..Sessions::default()
         }
+    }
+
+    /// Bytes of all kept replies.
+    pub(super) fn bytes(&self) -> u64 {
+        self.bytes
     }
 
     /// Number of open sessions.
@@ -201,14 +208,16 @@ impl Sessions {
         };
         let before = session.head_digest(id);
         session.touch(at, now);
+        let bytes_before = session.replies.bytes();
         let dropped = session.replies.raise_low(id, command.low);
+        self.bytes -= (bytes_before - session.replies.bytes()) as u64;
         *content = changed(*content, before, session.head_digest(id)).wrapping_sub(dropped);
         match session.replies.verdict(command.number, fingerprint, rules) {
             Verdict::New => Admission::Run(Admitted {
                 id,
                 replies: &mut session.replies,
                 content,
-                bytes: None,
+                bytes: &mut self.bytes,
                 mark: Mark::Fingerprint(Some(fingerprint)),
             }),
             Verdict::Repeat(done) => Admission::Repeat(done),
@@ -252,6 +261,7 @@ impl Sessions {
 
     fn remove(&mut self, id: u128) -> SessionRef {
         let session = self.records.remove(id).expect("only living sessions are removed");
+        self.bytes -= session.replies.bytes() as u64;
         let indexed = self.by_age.remove(&session.indexed).map(|(_, id)| id);
         assert_eq!(
             indexed,
@@ -301,6 +311,7 @@ impl Sessions {
 
     /// Loads a kept reply of session `id`. Returns false if the session cannot have it.
     pub(super) fn load_reply(&mut self, id: u128, number: u64, done: Done) -> bool {
+        self.bytes += reply_bytes(&done) as u64;
         self.records.load_reply(id, number, Mark::Fingerprint(None), done)
     }
 
@@ -323,9 +334,7 @@ impl Admitted<'_> {
     /// [`Refusal::Busy`] if there is no space. Then nothing has changed, and the write must not run.
     pub fn keep(self, number: u64, done: &Done) -> Result<(), Refusal> {
         let kept = self.replies.keep(number, self.mark, done)?;
-        if let Some(bytes) = self.bytes {
-            *bytes += kept as u64;
-        }
+        *self.bytes += kept as u64;
         let part = digest::of_reply(self.id, number, self.mark.valid_until(), done);
         *self.content = self.content.wrapping_add(part);
         Ok(())

@@ -427,6 +427,11 @@ impl State {
         self.store.bytes()
     }
 
+    /// Bytes of the replies that are kept for sessions and clients.
+    pub(super) fn kept_reply_bytes(&self) -> u64 {
+        self.sessions.bytes() + self.clients.bytes()
+    }
+
     /// The summary for a snapshot of the present state.
     pub fn summary(&self) -> Summary {
         let mut summary = Summary {

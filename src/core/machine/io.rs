@@ -1,5 +1,6 @@
 //! The inputs, effects and settings of the machine.
 
+use super::quota::Quota;
 use crate::kv::query::PAGE_BYTES;
 use crate::paxos::election::Timing;
 use crate::paxos::message::HeartbeatId;
@@ -9,7 +10,7 @@ use crate::rules::Rules;
 use crate::time::Boottime;
 use crate::wire::hello::{Base, FEATURES, PROTOCOL_VERSION_MAX, RedisAddresses};
 use crate::wire::transfer::CHUNK_BYTES;
-use crate::wire::{Hello, Record, Reply, Request, RosterEntry, body};
+use crate::wire::{Hello, Progress, Record, Reply, Request, RosterEntry, body};
 use std::fmt;
 use std::time::Duration;
 
@@ -60,6 +61,8 @@ pub enum Input {
         founded: bool,
         roster: Vec<RosterEntry>,
     },
+    /// A peer's report about itself.
+    Progress { from: NodeId, progress: Progress },
     /// A client's request that a peer forwards.
     Forward {
         from: NodeId,
@@ -134,6 +137,8 @@ pub enum Effect {
         founded: bool,
         roster: Vec<RosterEntry>,
     },
+    /// Send this node's report to a peer.
+    SendProgress { to: NodeId, progress: Progress },
     /// Forward a client's request to the leader.
     Forward {
         /// Of the client.
@@ -277,6 +282,8 @@ pub struct Settings {
     pub seed: u64,
     /// Longest pause between two messages of a leader.
     pub heartbeat: Duration,
+    /// Time between two PROGRESS reports: that between two heartbeats. A simulation may give a longer one.
+    pub progress_every: Duration,
     /// Shortest silence after which a leader counts as lost. The deadline is drawn between one and two of these.
     pub election_timeout: Duration,
     /// First pause before a campaign is repeated.
@@ -304,6 +311,8 @@ pub struct Settings {
     pub queue_bytes: usize,
     /// Free space on the disk below which this node accepts no new entries, bytes.
     pub disk_reserve: u64,
+    /// Most memory for the replicated state.
+    pub quota: Quota,
     /// Most bytes of applied entries in memory, for peers that catch up.
     pub cache_bytes: usize,
     /// Most bytes of entries in one part of a promise, and in one message to a peer that catches up. One entry always
@@ -370,6 +379,8 @@ impl Settings {
             clock_rate_bound_ppm: CLOCK_RATE_BOUND_PPM,
             count_downtime: true,
             request_timeout: Duration::from_secs(5),
+            progress_every: Duration::from_millis(50),
+            quota: Quota::NONE,
             window_slots: 256,
             window_bytes: 4 << 20,
             batch_bytes: 1 << 20,

@@ -14,6 +14,8 @@ use super::identity::{Identity, Origin, Records};
 use super::io::{Effect, Input, Note, RequestId, Settings};
 use super::log_time::{Demand, Stamps, Timekeeper};
 use super::notices::Notices;
+use super::progress::Reports;
+use super::quota::QuotaCheck;
 use super::shutdown::Shutdown;
 use super::translate;
 use super::vote_wait::VoteWait;
@@ -39,6 +41,7 @@ pub struct Machine {
     pub(super) identity: Identity,
     pub(super) clients: Clients,
     pub(super) time: Timekeeper,
+    pub(super) reports: Reports,
     vote_wait: VoteWait,
     pub(super) watches: Watches,
     pub(super) shutdown: Option<Shutdown>,
@@ -70,6 +73,7 @@ impl Machine {
             identity: Identity::new(&settings, &membership),
             clients: Clients::new(&settings),
             time: Timekeeper::new(&settings),
+            reports: Reports::default(),
             vote_wait: VoteWait::default(),
             watches: Watches::new(settings.page_bytes, settings.election_timeout),
             state: State::under(settings.rules, settings.seed),
@@ -164,6 +168,10 @@ impl Machine {
                 let records = self.identity.on_roster(from, founded, &roster, self.out.written());
                 self.append(records, effects);
             }
+            Input::Progress { from, progress } => {
+                self.on_frame(from, true, effects);
+                self.on_progress(from, progress);
+            }
             Input::LinkUp { peer } => self.on_link_up(now, peer, effects),
             Input::LinkDown { peer } => {
                 self.identity.on_link_down(peer);
@@ -208,6 +216,7 @@ impl Machine {
             self.clients.deadline(),
             self.next_batch_at(),
             self.watches.deadline(),
+            self.reports.deadline(),
             self.shutdown.as_ref().and_then(Shutdown::deadline),
         ]
         .into_iter()
@@ -300,6 +309,7 @@ impl Machine {
         if !self.identity.is_silent() {
             self.send_roster([peer], effects);
         }
+        self.send_progress(now, effects);
         self.replica.on_link_up(now, peer, &mut self.out);
         let agreement = Agreement::of(&self.replica, &self.identity);
         self.clients.on_link_up(now, peer, &agreement);
@@ -321,6 +331,7 @@ impl Machine {
         if self.replica.tick_clock(now, clock) {
             self.time.on_suspend();
         }
+        self.reports.on_turn(clock);
         self.is_pausing = false;
         self.clients.reads.on_turn();
         if self.identity.note_log(self.state.version(), self.log_time(now)) {
@@ -558,7 +569,9 @@ impl Machine {
     fn propose_writes(&mut self, now: Time, effects: &mut Vec<Effect>) {
         while let Some(stamps) = self.stamps_for_batch() {
             let agreement = Agreement::of(&self.replica, &self.identity);
-            let Some(batch) = self.clients.writes.next_batch(now, stamps, &agreement, effects) else {
+            let (state, limit) = (&self.state, self.quota_limit());
+            let quota = QuotaCheck { state, limit };
+            let Some(batch) = self.clients.writes.next_batch(now, stamps, quota, &agreement, effects) else {
                 return;
             };
             let slot = self
@@ -590,6 +603,9 @@ impl Machine {
         }
         let agreement = Agreement::of(&self.replica, &self.identity);
         self.clients.on_deadline(now, &agreement, effects);
+        if self.reports.deadline().is_some_and(|due| now >= due) {
+            self.send_progress(now, effects);
+        }
     }
 
     /// A leader that is short of disk space hands over to a node that is not.

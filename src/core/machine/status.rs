@@ -4,6 +4,7 @@ use super::clients::ReadIndexCounts;
 use super::identity::LeaseView;
 use super::machine::Machine;
 use super::notices;
+use super::quota::QuotaView;
 use crate::paxos::lease::BlockingLease;
 use crate::paxos::{Ballot, Health, NodeId, Role, Slot};
 use crate::time::Time;
@@ -38,6 +39,8 @@ pub struct Status {
     pub content: u64,
     /// Bytes of all keys and values.
     pub bytes: u64,
+    /// The memory quota, and how much of it is used.
+    pub quota: QuotaView,
     /// Number of keys.
     pub keys: usize,
     /// Number of keys that expire.
@@ -130,6 +133,7 @@ impl Machine {
             digest: self.state.digest(),
             content: self.state.content(),
             bytes: self.state.bytes(),
+            quota: self.quota(),
             keys: self.state.keys(),
             expiring_keys: self.state.expiring_keys(),
             sessions: self.state.sessions(),

@@ -122,10 +122,12 @@ impl Machine {
         timers.extend(self.time.idle_entry_at(&self.state).map(|due| ("idle_entry", due)));
         timers.extend(self.next_batch_at().map(|due| ("next_batch", due)));
         timers.extend(self.clients.deadline().map(|due| ("request_deadlines", due)));
+        timers.extend(self.reports.deadline().map(|due| ("progress", due)));
         timers
     }
 
-    /// Why a write at this node would be refused now, as far as the node knows.
+    /// Why a write at this node would be refused now, as far as the node knows. The memory quota does not count:
+    /// it depends on the size of the write.
     pub fn write_obstacle(&self, now: Time) -> Option<Code> {
         if let Some(code) = self.write_refusal() {
             return Some(code);
@@ -142,7 +144,10 @@ impl Machine {
             Role::Follower | Role::Candidate { keeps_clients: false } => {
                 let agreement = Agreement::of(self.replica(), self.identity());
                 let is_reachable = agreement.reachable_leader().is_some();
-                (!is_reachable).then(|| agreement.why_no_leader())
+                if !is_reachable {
+                    return Some(agreement.why_no_leader());
+                }
+                (!self.is_room_reported(self.settings.disk_reserve)).then_some(Code::NoSpace)
             }
         }
     }

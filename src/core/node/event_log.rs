@@ -109,6 +109,12 @@ pub struct EventLog {
 impl EventLog {
     /// Records one event.
     pub fn push(&mut self, at: Time, event: Event) {
+        // Reports between all pairs of nodes would soon displace everything else.
+        if let Event::Sent(_, frame) | Event::Received(_, frame) | Event::Dropped(_, frame, _) = &event
+            && frame.name == "PROGRESS"
+        {
+            return;
+        }
         if self.events.len() == EVENTS_MAX {
             self.events.pop_front();
             self.gone += 1;

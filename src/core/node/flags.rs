@@ -6,11 +6,13 @@
 
 use super::cluster_list::{ClusterList, Member, split_port};
 use super::http::Hosts;
+use super::memory::{self, BUFFER_BYTES_MIN, QUEUE_BYTES_MIN};
 use crate::command::AcceptorFailures;
 use crate::environment;
-use crate::machine::Settings;
 use crate::machine::io::CLOCK_RATE_BOUND_PPM;
+use crate::machine::{Quota, Settings};
 use crate::paxos::NodeId;
+use crate::platform;
 use crate::tls::Files;
 use crate::units;
 use crate::version::VERSION;
@@ -34,6 +36,9 @@ pub const SEGMENT_BYTES_MIN: u64 = 4 << 20;
 /// Smallest ratio of the log between two snapshots and a segment. The log is truncated by whole segments, so larger
 /// ones would keep much more of it than necessary.
 pub const SEGMENTS_IN_SNAPSHOT_BYTES: u64 = 4;
+/// Smallest quota. A lower one is a size without its unit, or a 0 that is meant as no limit; it would stop the writes of
+/// the whole cluster.
+const QUOTA_BYTES_MIN: u64 = 64 << 10;
 
 const EXIT_CODES: &str = "\
 Exit codes:
@@ -183,17 +188,25 @@ pub struct Flags {
     #[arg(long, env = "SYNOD_SCRUB_BYTES_PER_SECOND", value_name = "SIZE", default_value = "1MiB", value_parser = units::parse_size)]
     pub scrub_bytes_per_second: u64,
 
+    /// Most memory for keys, values and kept replies; above it writes are refused as `no_space`, and deletes continue. The
+    /// lowest quota of all nodes counts [default: half of the memory that the buffers below and 64MiB leave]
+    #[arg(long, env = "SYNOD_QUOTA", value_name = "SIZE", value_parser = units::parse_size)]
+    pub quota: Option<u64>,
+
     /// Most bytes of requests that wait to be proposed or relayed; above it clients get `busy`
-    #[arg(long, env = "SYNOD_QUEUE_BYTES", value_name = "SIZE", default_value = "64MiB", value_parser = units::parse_size)]
-    pub queue_bytes: u64,
+    /// [default: 64MiB, at most 1/8 of the memory]
+    #[arg(long, env = "SYNOD_QUEUE_BYTES", value_name = "SIZE", value_parser = units::parse_size)]
+    pub queue_bytes: Option<u64>,
 
     /// Most bytes that all connections buffer together, of input and output; above it clients are not read
-    #[arg(long, env = "SYNOD_BUFFER_BYTES", value_name = "SIZE", default_value = "256MiB", value_parser = units::parse_size)]
-    pub buffer_bytes: u64,
+    /// [default: 256MiB, at most 1/8 of the memory]
+    #[arg(long, env = "SYNOD_BUFFER_BYTES", value_name = "SIZE", value_parser = units::parse_size)]
+    pub buffer_bytes: Option<u64>,
 
     /// Recent log entries kept in memory for peers that catch up
-    #[arg(long, env = "SYNOD_CACHE_BYTES", value_name = "SIZE", default_value = "64MiB", value_parser = units::parse_size)]
-    pub cache_bytes: u64,
+    /// [default: 64MiB, at most 1/8 of the memory]
+    #[arg(long, env = "SYNOD_CACHE_BYTES", value_name = "SIZE", value_parser = units::parse_size)]
+    pub cache_bytes: Option<u64>,
 
     /// Allows the `fault` commands of the debug port
     #[arg(long, env = "SYNOD_ALLOW_FAULTS", value_parser = BoolishValueParser::new())]
@@ -277,6 +290,7 @@ pub struct Config {
     pub snapshot_bytes: u64,
     pub disk_reserve: u64,
     pub scrub_bytes_per_second: u64,
+    pub quota: Quota,
     pub queue_bytes: usize,
     pub buffer_bytes: usize,
     pub cache_bytes: usize,
@@ -380,6 +394,13 @@ impl Flags {
         if self.users.is_some() && tls.as_ref().is_none_or(|tls| tls.mode != TlsMode::Require) {
             return Err(UsageError::Users { has_tls: tls.is_some() });
         }
+        let given = memory::Given {
+            buffer: self.buffer_bytes,
+            queue: self.queue_bytes,
+            cache: self.cache_bytes,
+            quota: self.quota,
+        };
+        let sizes = given.with_defaults(platform::memory_limit());
         Ok(Config {
             node: NodeId(self.id),
             members: self.cluster.into_members(),
@@ -407,9 +428,10 @@ impl Flags {
             snapshot_bytes: self.snapshot_bytes,
             scrub_bytes_per_second: self.scrub_bytes_per_second,
             disk_reserve: self.disk_reserve,
-            queue_bytes: usize::try_from(self.queue_bytes).unwrap_or(usize::MAX),
-            buffer_bytes: usize::try_from(self.buffer_bytes).unwrap_or(usize::MAX),
-            cache_bytes: usize::try_from(self.cache_bytes).unwrap_or(usize::MAX),
+            quota: sizes.quota,
+            queue_bytes: usize::try_from(sizes.queue).unwrap_or(usize::MAX),
+            buffer_bytes: usize::try_from(sizes.buffer).unwrap_or(usize::MAX),
+            cache_bytes: usize::try_from(sizes.cache).unwrap_or(usize::MAX),
             allow_faults: self.allow_faults,
             acceptor_failures: self.acceptor_failures,
             exit_with_parent: self.exit_with_parent,
@@ -452,10 +474,16 @@ impl Flags {
         if !(SEGMENTS_IN_SNAPSHOT_BYTES * SEGMENT_BYTES_MIN..=1 << 40).contains(&self.snapshot_bytes) {
             return range("--snapshot-bytes", "16MiB to 1TiB");
         }
-        if self.queue_bytes < 4 << 20 {
+        if self.quota.is_some_and(|bytes| bytes < QUOTA_BYTES_MIN) {
+            return range(
+                "--quota",
+                "at least 64KiB; without the flag, it follows from the memory",
+            );
+        }
+        if self.queue_bytes.is_some_and(|bytes| bytes < QUEUE_BYTES_MIN) {
             return range("--queue-bytes", "at least 4MiB");
         }
-        if self.buffer_bytes < 8 << 20 {
+        if self.buffer_bytes.is_some_and(|bytes| bytes < BUFFER_BYTES_MIN) {
             return range("--buffer-bytes", "at least 8MiB");
         }
         Ok(())
@@ -535,6 +563,8 @@ impl Config {
             queue_bytes: self.queue_bytes,
             cache_bytes: self.cache_bytes,
             disk_reserve: self.disk_reserve,
+            quota: self.quota,
+            progress_every: self.heartbeat,
             ..Settings::new(self.node, self.members.iter().map(|member| member.node).collect())
         }
     }

@@ -48,6 +48,7 @@ pub mod link;
 mod local_client;
 pub mod log_queue;
 pub mod logging;
+mod memory;
 pub mod metrics;
 pub mod output;
 pub mod page;

@@ -22,6 +22,7 @@ pub fn of_frame(frame: &Frame) -> Right<'static> {
         // Only nodes send these, and the protocol refuses them from clients.
         Frame::Paxos(_)
         | Frame::Roster { .. }
+        | Frame::Progress(_)
         | Frame::Forward { .. }
         | Frame::ForwardReply(_)
         | Frame::Debug { .. }

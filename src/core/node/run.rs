@@ -14,6 +14,7 @@ use crate::paxos::{NodeId, Slot};
 use crate::rules::Rules;
 use crate::storage::scrub::Pace;
 use crate::storage::{Disk, OpenError, Options};
+use crate::units::round_size;
 use std::fmt;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -46,6 +47,16 @@ pub enum StartError {
     Fatal(Fatal),
 }
 
+/// A node above its quota starts all the same, so that keys can be deleted.
+fn log_quota(machine: &Machine) {
+    let quota = machine.quota();
+    let (used, own) = (round_size(quota.usage), round_size(quota.own));
+    match quota.usage > quota.own {
+        true => log::warn!("the data takes {used}, above the memory quota of {own}: delete keys, or raise --quota"),
+        false => log::info!("the data takes {used} of the memory quota of {own}"),
+    }
+}
+
 impl Node {
     /// Opens the addresses and the directory, and recovers from the log. The first turn may follow.
     ///
@@ -63,6 +74,7 @@ impl Node {
         let mut server = Server::new(&config, room.sockets).map_err(StartError::Server)?;
         let seed = getrandom::u64().map_err(StartError::Randomness)?;
         let mut turn = open_directory(&config, seed)?;
+        log_quota(turn.machine());
         turn.start(&mut server).map_err(StartError::Fatal)?;
         Ok(Node { turn, server })
     }

@@ -107,6 +107,7 @@ pub fn json(
         leases(&status),
         snapshots(storage, now),
         versions(&status),
+        quota(&status),
         tls(security, now),
     ] {
         if let (Value::Object(fields), Value::Object(more)) = (&mut fields, more) {
@@ -117,11 +118,12 @@ pub fn json(
 }
 
 /// Fields that only admins get: digests, counts of data, and what names files.
-const PRIVATE: [&str; 10] = [
+const PRIVATE: [&str; 11] = [
     "digest",
     "content",
     "keys",
     "data_bytes",
+    "quota_used_bytes",
     "sessions",
     "watches",
     "expiring_keys",
@@ -139,6 +141,17 @@ pub fn add_users(status: &mut Value, users: Option<&UsersFile>, is_admin: bool) 
     if !is_admin {
         PRIVATE.iter().for_each(|name| drop(fields.shift_remove(*name)));
     }
+}
+
+fn quota(status: &Status) -> Value {
+    let (bytes, node) = status.quota.lowest;
+    json!({
+        "quota_used_bytes": status.quota.usage,
+        "quota_bytes": bytes,
+        "quota_node": node.0,
+        "quota_enforced": status.quota.is_enforced,
+        "own_quota_bytes": status.quota.own,
+    })
 }
 
 fn versions(status: &Status) -> Value {

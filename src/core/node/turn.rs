@@ -438,6 +438,7 @@ impl<F: Files> Turn<F> {
             took: now.since(began),
         };
         env.event(now, synced);
+        self.machine.note_sync_time(now.since(began));
         self.machine.step(now, Input::Synced { up_to }, &mut self.effects);
         self.carry_out(now, env)
     }
@@ -588,6 +589,7 @@ impl<F: Files> Turn<F> {
                 Effect::Append(record) => self.records.push(record),
                 Effect::Send { to, message } => env.send(to, 0, Frame::Paxos(message)),
                 Effect::SendRoster { to, founded, roster } => env.send(to, 0, Frame::Roster { founded, roster }),
+                Effect::SendProgress { to, progress } => env.send(to, 0, Frame::Progress(progress)),
                 Effect::Forward {
                     id,
                     to,

@@ -71,6 +71,41 @@ pub fn is_off_network(error: &io::Error) -> bool {
     error.raw_os_error() == Some(Errno::NONET.raw_os_error())
 }
 
+/// RAM, or the lowest limit of this process's control groups, bytes.
+pub(super) fn system_memory() -> Option<u64> {
+    let machine = rustix::system::sysinfo();
+    let ram = u64::try_from(u128::from(machine.totalram) * u128::from(machine.mem_unit)).ok();
+    let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    ram.into_iter()
+        .chain(cgroup_memory(&groups, Path::new("/sys/fs/cgroup")))
+        .min()
+}
+
+/// The lowest memory limit of `groups`, the lines of `/proc/self/cgroup`, and of all groups above them. In a container the
+/// directory of the group itself may be mounted at `root`.
+fn cgroup_memory(groups: &str, root: &Path) -> Option<u64> {
+    let mut files = Vec::new();
+    for line in groups.lines() {
+        let mut fields = line.splitn(3, ':').skip(1);
+        let (Some(controllers), Some(group)) = (fields.next(), fields.next()) else {
+            continue;
+        };
+        let (mount, names): (_, &[&str]) = match controllers {
+            "" => (root.to_owned(), &["memory.max", "memory.high"]),
+            _ if controllers.split(',').any(|name| name == "memory") => {
+                (root.join(controllers), &["memory.limit_in_bytes"])
+            }
+            _ => continue,
+        };
+        for group in Path::new(group.trim_start_matches('/')).ancestors() {
+            files.extend(names.iter().map(|name| mount.join(group).join(name)));
+        }
+    }
+    // A group without a limit has the text "max".
+    let limit = |file| fs::read_to_string(file).ok()?.trim().parse().ok();
+    files.iter().filter_map(limit).min()
+}
+
 /// Resident memory of this process, bytes.
 pub fn resident_bytes() -> Option<u64> {
     let kib: u64 = own_status("VmRSS:")?.strip_suffix("kB")?.trim().parse().ok()?;
@@ -184,5 +219,29 @@ mod tests {
         assert_eq!(own.unwrap().parent, rustix::process::getppid());
         assert!(is_signal_ignored(Signal::PIPE.as_raw()), "every Rust program does");
         assert!(!is_signal_ignored(Signal::KILL.as_raw()));
+    }
+
+    #[test]
+    fn the_lowest_memory_limit_of_a_control_group_and_its_parents_counts() {
+        let root = tempfile::tempdir().unwrap();
+        for (file, text) in [
+            ("a/b/memory.max", "max\n"),
+            ("a/b/memory.high", "900\n"),
+            ("a/memory.max", "700\n"),
+            ("c/memory.max", "max\n"),
+            ("memory/memory.limit_in_bytes", "500\n"),
+        ] {
+            let file = root.path().join(file);
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(file, text).unwrap();
+        }
+        for (groups, limit) in [
+            ("0::/a/b\n", Some(700)),
+            ("0::/c\n", None),
+            ("5:cpu,cpuacct:/a\n4:memory:/docker/1f\n0::/c\n", Some(500)),
+            ("", None),
+        ] {
+            assert_eq!(cgroup_memory(groups, root.path()), limit, "{groups}");
+        }
     }
 }

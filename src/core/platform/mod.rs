@@ -15,7 +15,7 @@ mod system;
 
 pub use system::*;
 
-use rustix::process::Pid;
+use rustix::process::{Pid, Resource, getrlimit};
 use rustix::time::clock_gettime;
 use std::time::Duration;
 
@@ -24,6 +24,13 @@ use std::time::Duration;
 pub fn boottime() -> Duration {
     let now = clock_gettime(BOOTTIME);
     Duration::from_secs(now.tv_sec.unsigned_abs()) + Duration::from_nanos(now.tv_nsec.unsigned_abs())
+}
+
+/// The most memory that this process can use, bytes: the lowest of RAM, the limits of its control groups, `RLIMIT_AS` and
+/// `RLIMIT_DATA`. `None`: none of them is known.
+pub fn memory_limit() -> Option<u64> {
+    let of_process = [Resource::As, Resource::Data].map(|resource| getrlimit(resource).current);
+    of_process.into_iter().chain([system_memory()]).flatten().min()
 }
 
 /// An entry of the process table: see [`processes`].

@@ -57,6 +57,13 @@ pub fn is_off_network(_: &io::Error) -> bool {
     false
 }
 
+/// RAM, as the program `sysctl` reports it.
+pub(super) fn system_memory() -> Option<u64> {
+    let mut sysctl = std::process::Command::new("/usr/sbin/sysctl");
+    let output = sysctl.args(["-n", "hw.memsize"]).output().ok()?;
+    std::str::from_utf8(&output.stdout).ok()?.trim().parse().ok()
+}
+
 /// Unknown.
 pub fn resident_bytes() -> Option<u64> {
     None

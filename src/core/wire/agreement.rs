@@ -201,6 +201,7 @@ pub(super) fn take_message(frame_type: FrameType, from: &mut Reader<'_>) -> Resu
         | FrameType::Pong
         | FrameType::Error
         | FrameType::Roster
+        | FrameType::Progress
         | FrameType::Forward
         | FrameType::ForwardReply
         | FrameType::Debug

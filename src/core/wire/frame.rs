@@ -12,7 +12,7 @@ use super::body::{BODY_BYTES_MAX, BODY_HEAD_BYTES};
 use super::bytes::{DecodeError, Field, Reader, Writer};
 use super::hello::{self, put_hello, put_roster, take_hello, take_roster};
 use super::message::{ErrorCode, WORDS_BYTES_MAX};
-use super::{Frame, agreement, answer, command, transfer};
+use super::{Frame, agreement, answer, command, progress, transfer};
 use crate::paxos::message::{AcceptedEntry, HeartbeatId};
 use crate::paxos::{Entry, Message};
 use byteorder::{BigEndian, ByteOrder};
@@ -105,6 +105,7 @@ pub enum FrameType {
     ReadPositionAnswer = 0x27,
     Debug = 0x28,
     DebugReply = 0x29,
+    Progress = 0x2a,
     Request = 0x30,
     Reply = 0x31,
 }
@@ -145,7 +146,7 @@ pub enum FrameError {
 
 impl FrameType {
     /// Every type, ordered by byte.
-    pub const ALL: [FrameType; 32] = [
+    pub const ALL: [FrameType; 33] = [
         FrameType::Hello,
         FrameType::Ping,
         FrameType::Pong,
@@ -176,6 +177,7 @@ impl FrameType {
         FrameType::ReadPositionAnswer,
         FrameType::Debug,
         FrameType::DebugReply,
+        FrameType::Progress,
         FrameType::Request,
         FrameType::Reply,
     ];
@@ -234,6 +236,7 @@ impl FrameType {
             Frame::Hello(_) => FrameType::Hello,
             Frame::Paxos(message) => FrameType::of_message(message),
             Frame::Roster { .. } => FrameType::Roster,
+            Frame::Progress(_) => FrameType::Progress,
             Frame::Transfer(transfer) => transfer.frame_type(),
             Frame::Forward { .. } => FrameType::Forward,
             Frame::ForwardReply(_) => FrameType::ForwardReply,
@@ -279,6 +282,7 @@ impl FrameType {
             FrameType::Release => hello::FEATURE_LEASES,
             FrameType::ReadPosition | FrameType::ReadPositionAnswer => hello::FEATURE_READ_POSITIONS,
             FrameType::Debug | FrameType::DebugReply => hello::FEATURE_DEBUG,
+            FrameType::Progress => hello::FEATURE_PROGRESS,
             _ => 0,
         }
     }
@@ -435,6 +439,7 @@ fn put_body(frame: &Frame, out: &mut Writer<'_>) {
             out.flag(*founded);
             put_roster(roster, out);
         }
+        Frame::Progress(report) => progress::put_progress(report, out),
         Frame::Transfer(transfer) => transfer::put_transfer(transfer, out),
         Frame::Forward {
             principal,
@@ -477,6 +482,7 @@ fn take_body(frame_type: FrameType, from: &mut Reader<'_>) -> Result<Frame, Deco
             code: ErrorCode::from_byte(from.u8("code")?)?,
             detail: from.text16(WORDS_BYTES_MAX, "detail")?,
         },
+        FrameType::Progress => Frame::Progress(progress::take_progress(from)?),
         FrameType::Roster => Frame::Roster {
             founded: from.flag("founded")?,
             roster: take_roster(from)?,

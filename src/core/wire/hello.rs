@@ -37,6 +37,8 @@ pub const FEATURE_DEBUG: u64 = 64;
 /// Feature bit: the node reads the optional last fields of HEARTBEAT_ACK, READ_POSITION_ANSWER and FORWARD. Every build
 /// that knows version 3 has it.
 pub const FEATURE_CLOCKS: u64 = 128;
+/// Feature bit: the node reads PROGRESS.
+pub const FEATURE_PROGRESS: u64 = 1024;
 /// Feature bits that every node of this build offers.
 pub const FEATURES: u64 = FEATURE_RECOVERY
     | FEATURE_SNAPSHOTS
@@ -44,7 +46,8 @@ pub const FEATURES: u64 = FEATURE_RECOVERY
     | FEATURE_ANSWERS
     | FEATURE_LOG_TIME
     | FEATURE_DEBUG
-    | FEATURE_CLOCKS;
+    | FEATURE_CLOCKS
+    | FEATURE_PROGRESS;
 
 /// Longest lease: after the loss of a leader, the cluster may be unavailable for this time.
 pub const LEASE_MS_MAX: u32 = 60_000;
@@ -341,7 +344,7 @@ fn take_node_hello(features: u64, version_max: u16, from: &mut Reader<'_>) -> Re
         founded: from.flag("founded")?,
         advertise: from.text8(ADDRESS_BYTES_MAX, "advertise")?,
         debug: from.text8(ADDRESS_BYTES_MAX, "debug")?,
-        listed: take_listed(from)?,
+        listed: take_nodes(from, "listed count", "listed")?,
         base: Base::take(from, "base")?,
         roster: take_roster(from)?,
         lease_ms: take_lease_ms(features, from)?,
@@ -373,17 +376,22 @@ fn take_lease_ms(features: u64, from: &mut Reader<'_>) -> Result<u32, DecodeErro
     }
 }
 
-fn take_listed(from: &mut Reader<'_>) -> Result<Vec<NodeId>, DecodeError> {
-    let count = take_member_count(from, 2, "listed count")?;
-    let mut listed: Vec<NodeId> = Vec::with_capacity(count);
+/// Node ids in ascending order, after their count.
+pub(super) fn take_nodes(
+    from: &mut Reader<'_>,
+    count_field: &'static str,
+    field: &'static str,
+) -> Result<Vec<NodeId>, DecodeError> {
+    let count = take_member_count(from, 2, count_field)?;
+    let mut nodes: Vec<NodeId> = Vec::with_capacity(count);
     for _ in 0..count {
-        let node = NodeId::take(from, "listed")?;
-        if node <= listed.last().copied().unwrap_or(NodeId(0)) {
-            return Err(DecodeError::NotAscending { field: "listed" });
+        let node = NodeId::take(from, field)?;
+        if node <= nodes.last().copied().unwrap_or(NodeId(0)) {
+            return Err(DecodeError::NotAscending { field });
         }
-        listed.push(node);
+        nodes.push(node);
     }
-    Ok(listed)
+    Ok(nodes)
 }
 
 /// The version to use on the connection: the highest that both sides support.

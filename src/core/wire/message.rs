@@ -1,7 +1,7 @@
 //! The contents of all frames, as types.
 
 use super::bytes::DecodeError;
-use super::{Hello, Reply, Request, RosterEntry, Transfer};
+use super::{Hello, Progress, Reply, Request, RosterEntry, Transfer};
 use crate::paxos;
 use bytes::Bytes;
 use std::fmt;
@@ -19,6 +19,8 @@ pub enum Frame {
     Paxos(paxos::Message),
     /// Between nodes: the roster that the sender has stored, and whether it knows that the cluster is founded.
     Roster { founded: bool, roster: Vec<RosterEntry> },
+    /// Between nodes: the sender's regular report about itself.
+    Progress(Progress),
     /// Between nodes: transfer of a snapshot's file.
     Transfer(Transfer),
     /// Between nodes: a client's request, forwarded once. The request id in the header is the relay number of the
@@ -173,6 +175,7 @@ impl Frame {
             Frame::Hello(_) => "HELLO",
             Frame::Paxos(message) => message.name(),
             Frame::Roster { .. } => "ROSTER",
+            Frame::Progress(_) => "PROGRESS",
             Frame::Transfer(transfer) => transfer.name(),
             Frame::Forward { .. } => "FORWARD",
             Frame::ForwardReply(_) => "FORWARD_REPLY",

@@ -19,6 +19,7 @@ pub mod hello;
 pub mod message;
 pub mod nodes;
 #[cfg(feature = "server")]
+mod progress;
 pub mod record;
 pub mod request;
 pub mod secret;
@@ -31,6 +32,7 @@ pub use bytes::DecodeError;
 pub use frame::{FrameError, FrameType};
 pub use hello::{Hello, HelloKind, RosterEntry};
 pub use message::Frame;
+pub use progress::Progress;
 #[cfg(feature = "server")]
 pub use record::Record;
 pub use request::{Code, Outcome, Reply, Request, RequestOp, Served};

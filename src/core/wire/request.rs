@@ -11,6 +11,9 @@ use crate::paxos::{LogTime, NodeId, Slot};
 use bytes::Bytes;
 use std::sync::Arc;
 
+/// The detail of [`Code::NoSpace`] begins with this if the memory quota is the cause, and not a disk.
+pub const QUOTA_DETAIL: &str = "memory quota";
+
 /// A client's request. Its id is in the frame's header and is repeated in every reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
@@ -160,7 +163,7 @@ pub enum Code {
     NumberForgotten,
     /// The deadline passed before anything was proposed.
     Expired,
-    /// A quorum is out of disk space.
+    /// A quorum is out of disk space, or the write would exceed the memory quota.
     NoSpace,
     /// The node is shutting down and had not proposed it.
     ShuttingDown,

@@ -12,6 +12,7 @@
 //! | `expected` | the answers of the store, computed a second time |
 //! | `node_state`, `log_growth` | the state of a node after a turn |
 //! | `time` | expiry and uncertain writes, against real time |
+//! | `quota` | the data against the memory quota |
 //! | `upgrades` | the change to another version of the protocol |
 //! | `watches` | the changes that watches report |
 //!
@@ -23,6 +24,7 @@ mod log_growth;
 mod messages;
 mod node_state;
 mod outcomes;
+mod quota;
 mod reads;
 mod replies;
 #[cfg(test)]
@@ -32,6 +34,7 @@ mod upgrades;
 mod watches;
 
 pub(super) use outcomes::name_of;
+pub(super) use quota::KnownQuotas;
 pub use replies::ExpectedReply;
 pub(super) use time::ClockErrors;
 pub use watches::WatchPosition;
@@ -47,6 +50,7 @@ use elections::Elections;
 use expected::Expected;
 use log_growth::LogGrowth;
 use outcomes::Operations;
+use quota::QuotaCheck;
 use reads::{Acknowledged, AskedPositions, Followed};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -78,6 +82,7 @@ pub struct Checks {
     expected: Expected,
     operations: Operations,
     builds: Builds,
+    quota: QuotaCheck,
     elections: Elections,
     time: TimeCheck,
     void_entries: u64,
@@ -234,6 +239,7 @@ impl Checks {
             expected: Expected::default(),
             operations: Operations::default(),
             builds: Builds::new(nodes),
+            quota: QuotaCheck::default(),
             elections: Elections::new(nodes),
             time: TimeCheck::new(nodes),
             void_entries: 0,
@@ -354,6 +360,11 @@ impl Checks {
 
     fn disk_mut(&mut self, node: NodeId) -> &mut DiskState {
         &mut self.disks[usize::from(node.0) - 1]
+    }
+
+    /// A leader sends or writes an entry of its ballot. `limit`: see [`KnownQuotas::limit`].
+    pub(super) fn on_proposal(&mut self, slot: Slot, entry: &Entry, limit: u64) {
+        self.quota.on_proposal(slot, entry, limit);
     }
 
     /// A node writes records.

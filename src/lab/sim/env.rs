@@ -5,6 +5,7 @@
 //! by its duration. Connections follow the node's own protocol ([`Sockets`]). [`Checks`] compares every claim with what
 //! the disk holds at that moment.
 
+use super::checks::KnownQuotas;
 use super::checks::{Checks, ExpectedReply};
 use super::clock::{Clock, true_unix_ms};
 use super::narrate;
@@ -16,6 +17,7 @@ use super::transcript::{LineKind, Transcript};
 use super::users::{self, UsersVersion};
 use crate::access::Denied;
 use crate::kv::Range;
+use crate::machine::Quota;
 use crate::machine::{DamageFinding, Input, Machine, Note, RequestId};
 use crate::node::connections::{Channel, DialFailure, Role};
 use crate::node::env::Environment;
@@ -27,6 +29,7 @@ use crate::time::{Boottime, Time};
 use crate::wire::frame::{self, FRAME_BYTES_MAX, FrameType};
 use crate::wire::hello::{FEATURE_ANSWERS, FEATURE_LEASES, FEATURES, PROTOCOL_VERSION_MAX};
 use crate::wire::message::ErrorCode;
+use crate::wire::request::QUOTA_DETAIL;
 use crate::wire::{Code, Frame, Outcome, Record, Reply, Request, RequestOp, Served, Transfer};
 use bytes::{Bytes, BytesMut};
 use fastrand::Rng;
@@ -93,6 +96,8 @@ const SLOW_US: u64 = 400_000;
 
 /// The environment of one process of one node.
 pub struct SimEnvironment {
+    /// The quotas that this process knows of.
+    pub(super) quotas: KnownQuotas,
     node: NodeId,
     /// Simulated time within the present turn of this node.
     pub now: Time,
@@ -146,6 +151,7 @@ impl SimEnvironment {
         let last = shared.numbers.clone();
         let sockets = Sockets::new(others, clock.at(now), seed.rotate_left(32), last);
         SimEnvironment {
+            quotas: KnownQuotas::new(Quota::NONE),
             node,
             now,
             clock,
@@ -245,6 +251,7 @@ impl SimEnvironment {
 
     /// Processes arrivals. The next turn, which does not wait, processes those beyond the limit.
     fn read_inbox(&mut self, machine: &Machine, inputs: &mut Vec<TurnInput>) {
+        self.quotas.on_gather(machine.state().version());
         // Reading takes a little time, in which more input may arrive.
         self.now = self.now + Duration::from_nanos(self.rng.u64(1_000..20_000));
         let mut inbox = std::mem::take(&mut self.inbox).into_iter();
@@ -368,6 +375,9 @@ impl SimEnvironment {
                     self.check_features(role, from, &frame);
                     if let Frame::Paxos(message) = &frame {
                         self.shared.checks.borrow_mut().on_receive(self.node, from, message);
+                    }
+                    if let (Role::From(from), Frame::Progress(progress)) = (role, &frame) {
+                        self.quotas.on_report(from, progress.quota_bytes);
                     }
                     inputs.extend(role.peer_input(request_id, frame));
                 }
@@ -537,11 +547,20 @@ impl Environment for SimEnvironment {
         if let Frame::Paxos(Message::ReadPositionAnswer { .. }) = &frame {
             self.shared.counts.borrow_mut().mark("tells a read position");
         }
+        if let Frame::Paxos(Message::Accept { slot, entry, .. }) = &frame {
+            self.shared
+                .checks
+                .borrow_mut()
+                .on_proposal(*slot, entry, self.quotas.limit());
+        }
         self.sockets.send(to, request_id, &frame);
     }
 
     fn reply(&mut self, id: RequestId, reply: Reply) {
         let asked = self.asked.remove(&id);
+        if matches!(&reply.outcome, Outcome::NotDone { detail, .. } if detail.starts_with(QUOTA_DETAIL)) {
+            self.shared.counts.borrow_mut().mark("refused by the quota");
+        }
         let checked = self
             .shared
             .checks
@@ -592,7 +611,14 @@ impl Environment for SimEnvironment {
     fn before_sync(&mut self, records: &[Record]) {
         let (least, most) = self.sync_us;
         self.now = self.now + Duration::from_micros(self.rng.u64(least..=most));
-        self.shared.checks.borrow_mut().on_append(self.node, records, self.now);
+        let mut checks = self.shared.checks.borrow_mut();
+        checks.on_append(self.node, records, self.now);
+        for record in records {
+            // A single node sends no ACCEPT.
+            if let Record::Accepted { slot, entry, .. } = record {
+                checks.on_proposal(*slot, entry, self.quotas.limit());
+            }
+        }
     }
 
     fn sliced(&mut self, _: Duration) {}

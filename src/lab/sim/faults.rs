@@ -93,6 +93,8 @@ pub enum Fault {
     Impostor,
     /// Two nodes campaign against each other, without asking first.
     Duel,
+    /// A node restarts with a memory quota of its own, which the data may already exceed.
+    SmallQuota,
 }
 
 /// A set of kinds.
@@ -101,7 +103,7 @@ pub struct FaultSet(u64);
 
 impl Fault {
     /// Every kind.
-    pub const ALL: [Fault; 43] = [
+    pub const ALL: [Fault; 44] = [
         Fault::Loss,
         Fault::Duplicate,
         Fault::Reorder,
@@ -145,6 +147,7 @@ impl Fault {
         Fault::CutOffHello,
         Fault::Impostor,
         Fault::Duel,
+        Fault::SmallQuota,
     ];
 
     /// The name in flags and summaries.
@@ -193,6 +196,7 @@ impl Fault {
             Fault::CutOffHello => "cut-off-hello",
             Fault::Impostor => "impostor",
             Fault::Duel => "duel",
+            Fault::SmallQuota => "small-quota",
         }
     }
 

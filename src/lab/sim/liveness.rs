@@ -65,6 +65,7 @@ impl World {
             requests: self.last_requests(),
             asked: Vec::new(),
         });
+        self.lift_quotas();
         for other in (0..self.nodes.len()).filter(|node| !majority.contains(node)) {
             self.leave_out(other, &majority, &mut rng);
         }

@@ -32,6 +32,7 @@ pub(super) fn frame(frame: &Frame) -> Option<String> {
     match frame {
         Frame::Hello(_)
         | Frame::Roster { .. }
+        | Frame::Progress(_)
         | Frame::Ping { .. }
         | Frame::Pong { .. }
         | Frame::Debug { .. }
@@ -347,7 +348,7 @@ pub(super) fn note(note: &Note) -> (String, bool) {
 
 /// The invariants that the checker knows (`docs/invariants.md`), and the reason for each. The last two are no
 /// invariants of the store.
-pub const RULES: [(&str, &str); 53] = [
+pub const RULES: [(&str, &str); 54] = [
     (
         "never-accept-below-promise",
         "a new leader relies on the promise: whatever is accepted below it, the leader does not see",
@@ -464,6 +465,10 @@ pub const RULES: [(&str, &str); 53] = [
     (
         "expire-by-log-time",
         "a key is there until log time has reached its end, and is gone in the next entry",
+    ),
+    (
+        "data-fits-quota",
+        "every voter holds all data, so no write may take it beyond the lowest quota",
     ),
     (
         "upgrade-with-all",

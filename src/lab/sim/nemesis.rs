@@ -13,6 +13,7 @@ use super::report::Violation;
 use super::world::{World, clock_off_by};
 use crate::kv::Op;
 use crate::machine::Input;
+use crate::machine::Quota;
 use crate::paxos::Role;
 use crate::storage::sim::{Fault as DiskFault, Op as DiskOp};
 use crate::time::Time;
@@ -150,6 +151,19 @@ impl World {
         Ok(())
     }
 
+    /// Restarts all nodes without a quota, if any had one. Until it restarts, a node keeps the quota of an absent voter.
+    pub(super) fn lift_quotas(&mut self) {
+        if self.shared.counts.borrow().of(Fault::SmallQuota) == 0 {
+            return;
+        }
+        for node in 0..self.nodes.len() {
+            self.nodes[node].set_quota(Quota::NONE);
+            if self.nodes[node].is_up() {
+                self.stop_process(node, StopCause::Killed);
+            }
+        }
+    }
+
     /// A node that believes that it leads.
     pub(super) fn leader(&self) -> Option<usize> {
         let leads = |node: &SimNode| {
@@ -174,6 +188,15 @@ impl World {
                 let Build { version, features } = self.nodes[node].change_build(rng);
                 self.log_at(Host::Node(node), || {
                     format!("is to come back as a build of version {version} with features {features:#x}")
+                });
+                self.stop_process(node, StopCause::Killed);
+            }
+            Fault::SmallQuota => {
+                self.fault(kind);
+                let (bytes, is_explicit) = (rng.u64(256..512) << rng.u32(0..10), rng.bool());
+                self.nodes[node].set_quota(Quota { bytes, is_explicit });
+                self.log_at(Host::Node(node), || {
+                    format!("is to come back with a quota of {bytes} B")
                 });
                 self.stop_process(node, StopCause::Killed);
             }

@@ -3,12 +3,14 @@
 #[cfg(test)]
 mod tests;
 
+use super::checks::KnownQuotas;
 use super::clock::Clock;
 use super::disk_loss::DirectoryCopy;
 use super::env::{Shared, SimEnvironment};
 use super::narrate;
 use super::network::Host;
 use super::report::Violation;
+use crate::machine::Quota;
 use crate::machine::{Machine, Settings};
 use crate::node::fatal::Fatal;
 use crate::node::recover::{self, Progress, RecoverError};
@@ -249,6 +251,11 @@ impl SimNode {
         self.build()
     }
 
+    /// Sets the memory quota for the next starts.
+    pub fn set_quota(&mut self, quota: Quota) {
+        self.settings.quota = quota;
+    }
+
     /// Selects the newest build for the next starts.
     pub fn upgrade(&mut self) {
         self.set_build(BUILDS[0]);
@@ -322,6 +329,7 @@ impl SimNode {
             env: SimEnvironment::new(self.id, &others, now, clock, disk, seed, shared.clone()),
         };
         process.env.boottime = self.boottime;
+        process.env.quotas = KnownQuotas::new(self.settings.quota);
         process.env.set_build(self.build());
         shared.checks.borrow_mut().on_start(self.id, self.settings.version, now);
         // In one turn a node reads much less than a segment from a connection.

@@ -365,6 +365,8 @@ fn nodes(size: usize, options: &Options, pace: Pace, prng: Prng) -> Vec<SimNode>
     let read_lease = options.read_lease.unwrap_or(Duration::from_millis(drawn));
     let piece_bytes = 1 << rng.u32(10..=18);
     let page_bytes = 1 << rng.u32(6..=20);
+    // At the real interval, the reports between all pairs of nodes would take most of a run's time.
+    let progress_every = Duration::from_millis(if rng.u8(0..16) == 0 { 50 } else { rng.u64(500..2_000) });
     ids.iter()
         .map(|id| {
             let settings = Settings {
@@ -376,6 +378,7 @@ fn nodes(size: usize, options: &Options, pace: Pace, prng: Prng) -> Vec<SimNode>
                 part_bytes,
                 page_bytes,
                 piece_bytes,
+                progress_every,
                 queue_requests,
                 disk_reserve: 16 << 10,
                 read_lease,

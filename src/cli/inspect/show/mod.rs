@@ -54,6 +54,17 @@ pub(super) fn frame(header: frame::Header, of: &Frame) -> Value {
         Frame::Hello(of) => hello(of),
         Frame::Paxos(of) => message(of),
         Frame::Roster { founded, roster: of } => json!({ "founded": founded, "roster": roster(of) }),
+        Frame::Progress(of) => json!({
+            "applied": of.applied.0,
+            "free_bytes": of.free_bytes,
+            "recovering": of.is_recovering,
+            "diverged": of.is_diverged,
+            "stopping": of.is_stopping,
+            "clock_ms": of.clock_ms,
+            "quota_bytes": of.quota_bytes,
+            "sync_median_us": of.sync_median_us,
+            "connected": of.connected.iter().map(|node| node.0).collect::<Vec<_>>(),
+        }),
         Frame::Transfer(of) => transfer(of),
         Frame::Forward {
             principal,

@@ -235,6 +235,7 @@ impl ClientMachine {
             | Frame::Request(_)
             | Frame::Paxos(_)
             | Frame::Roster { .. }
+            | Frame::Progress(_)
             | Frame::Transfer(_)
             | Frame::Forward { .. }
             | Frame::ForwardReply(_)

@@ -145,12 +145,7 @@ impl Clients {
     /// proposed first, so their bytes count as well. Writes that add data leave the reserve alone. Deletes, and the
     /// sessions that they need, may use most of it: they are what frees a full disk. The rest is for votes.
     pub(super) fn disk_space_needed(&self, request: &Request) -> Option<u64> {
-        let adds_data = match request.op.write()? {
-            Op::Put { .. } | Op::Cas { .. } => true,
-            Op::Txn(txn) => txn.adds_data(),
-            Op::Open | Op::Close | Op::Del { .. } | Op::Settle => false,
-        };
-        let reserve = match adds_data {
+        let reserve = match request.op.write()?.adds_data() {
             true => self.disk_reserve,
             false => self.disk_reserve / RESERVE_FOR_VOTES,
         };

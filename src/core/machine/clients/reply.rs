@@ -185,7 +185,7 @@ pub(in crate::machine) fn delayed_forward() -> Outcome {
     refuse(Code::Busy, "the write was delayed on its way to the leader".into())
 }
 
-fn refuse(code: Code, detail: String) -> Outcome {
+pub(super) fn refuse(code: Code, detail: String) -> Outcome {
     Outcome::NotDone {
         code,
         retry_after_ms: retry_after_ms(code),

@@ -6,6 +6,7 @@ use crate::kv::Applied;
 use crate::kv::EntryContent;
 use crate::machine::RequestId;
 use crate::machine::identity::Identity;
+use crate::machine::quota::QuotaCheck;
 use crate::paxos::message::ReadPositionId;
 use crate::paxos::{Ballot, LogTime, Membership, Message, Output};
 use crate::wire::Served;
@@ -104,10 +105,12 @@ impl Node {
     }
 
     fn propose(&mut self) -> ProposedBatch {
+        let (state, limit) = (&State::new(), (u64::MAX, OWN));
+        let quota = QuotaCheck { state, limit };
         let batch = self.with(|clients, agreement, effects| {
             clients
                 .writes
-                .next_batch(NOW, (LogTime(1).into(), None), agreement, effects)
+                .next_batch(NOW, (LogTime(1).into(), None), quota, agreement, effects)
         });
         batch.expect("a write waits")
     }

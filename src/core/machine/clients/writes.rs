@@ -4,12 +4,13 @@
 //! * `entries-decode`: A leader proposes only commands that it has decoded. The Redis and debug ports build their
 //!   requests without the request decoder, and a chosen entry that cannot be decoded stops every node.
 
-use super::reply::{Requester, check_valid_until, not_done, refused, reply};
+use super::reply::{Requester, check_valid_until, not_done, refuse, refused, reply};
 use super::write_queue::{QueuedWrite, WriteQueue};
 use crate::kv::{Applied, Command, State};
 use crate::machine::agreement::Agreement;
 use crate::machine::io::{Effect, Settings};
 use crate::machine::log_time::Stamps;
+use crate::machine::quota::QuotaCheck;
 use crate::paxos::{Entry, EntryKind, Role, Slot};
 use crate::time::Time;
 use crate::wire::body::Batch;
@@ -36,6 +37,8 @@ pub(in crate::machine) struct Writes {
 pub(in crate::machine) struct ProposedBatch {
     pub(in crate::machine) entry: Entry,
     pub(super) waiters: Vec<Waiter>,
+    /// The most that its writes add to the usage, bytes.
+    pub(super) growth: u64,
 }
 
 /// The requester of one command of a batch.
@@ -114,12 +117,14 @@ impl Writes {
         &mut self,
         now: Time,
         (stamp, unix_ms): Stamps,
+        quota: QuotaCheck<'_>,
         agreement: &Agreement<'_>,
         effects: &mut Vec<Effect>,
     ) -> Option<ProposedBatch> {
         let bytes_max = self.batch_bytes;
         let mut batch = Batch::new(stamp, unix_ms, self.queue.bytes().min(bytes_max));
         let (mut waiters, mut bytes) = (Vec::new(), 0);
+        let (open_growth, mut growth) = (self.proposed.values().map(|open| open.growth).sum::<u64>(), 0);
         while let Some(write) = self
             .queue
             .pop_fitting(bytes_max.saturating_sub(bytes), waiters.is_empty())
@@ -128,13 +133,20 @@ impl Writes {
                 reply(write.requester, not_done(Code::Expired), agreement, effects);
                 continue;
             }
-            if let Err(error) = batch.try_push(&write.command) {
-                reply(write.requester, undecodable(&error), agreement, effects);
-                continue;
-            }
-            if let Err(refusal) = check_valid_until(&write.command, stamp.time) {
-                reply(write.requester, refusal, agreement, effects);
-                continue;
+            // Every check comes before the push: a command in the batch must have a waiter.
+            let pushed = check_valid_until(&write.command, stamp.time).and_then(|()| {
+                let most = quota
+                    .admit(&write.command.op, open_growth + growth)
+                    .map_err(over_quota)?;
+                batch.try_push(&write.command).map_err(undecodable)?;
+                Ok(most)
+            });
+            match pushed {
+                Ok(most) => growth += most,
+                Err(refusal) => {
+                    reply(write.requester, refusal, agreement, effects);
+                    continue;
+                }
             }
             bytes += write.bytes;
             waiters.push(Waiter {
@@ -145,6 +157,7 @@ impl Writes {
         (!waiters.is_empty()).then(|| ProposedBatch {
             entry: batch.seal(),
             waiters,
+            growth,
         })
     }
 
@@ -155,8 +168,8 @@ impl Writes {
 
     /// A change of the version was proposed in `slot`.
     pub(in crate::machine) fn on_version_proposed(&mut self, slot: Slot, entry: Entry) {
-        let waiters = Vec::new();
-        self.proposed.insert(slot, ProposedBatch { entry, waiters });
+        let (waiters, growth) = (Vec::new(), 0);
+        self.proposed.insert(slot, ProposedBatch { entry, waiters, growth });
     }
 
     /// Adds a requester that waits for the proposed change of the version. Returns false if there is none, or if too many
@@ -221,12 +234,15 @@ impl Writes {
     }
 }
 
-fn undecodable(error: &DecodeError) -> Outcome {
-    Outcome::NotDone {
-        code: Code::BadRequest,
-        retry_after_ms: 0,
-        detail: format!("the command cannot be stored in the log: {error}"),
-    }
+fn over_quota(detail: String) -> Outcome {
+    refuse(Code::NoSpace, detail)
+}
+
+fn undecodable(error: DecodeError) -> Outcome {
+    refuse(
+        Code::BadRequest,
+        format!("the command cannot be stored in the log: {error}"),
+    )
 }
 
 impl ProposedBatch {

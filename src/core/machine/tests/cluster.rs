@@ -2,11 +2,11 @@
 //! build, and cuts them off.
 
 use crate::kv::{Op, SessionRef};
-use crate::machine::{Effect, Input, Machine, RequestId, Settings};
+use crate::machine::{Effect, Input, Machine, Quota, RequestId, Settings};
 use crate::paxos::{Entry, LogTime, NodeId, Slot, Start};
 use crate::time::{Boottime, Time};
 use crate::wire::message::ErrorCode;
-use crate::wire::{Record, Reply, Request, RequestOp};
+use crate::wire::{Code, Record, Reply, Request, RequestOp};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
@@ -39,6 +39,8 @@ pub(super) struct Cluster {
     pub(super) refusals: Vec<(NodeId, NodeId, ErrorCode)>,
     /// Nodes that stopped at an entry, with the reason.
     pub(super) halted: BTreeMap<NodeId, String>,
+    /// The quotas for the next starts.
+    pub(super) quotas: BTreeMap<NodeId, Quota>,
     replies: BTreeMap<u64, Reply>,
     requests: u64,
 }
@@ -68,6 +70,7 @@ impl Cluster {
             adjust: |_| {},
             refusals: Vec::new(),
             halted: BTreeMap::new(),
+            quotas: BTreeMap::new(),
             replies: BTreeMap::new(),
             requests: 0,
         };
@@ -82,6 +85,7 @@ impl Cluster {
         let (records, starts) = self.disks.remove(&id).unwrap_or_default();
         let mut settings = Settings::new(id, self.ids.clone());
         settings.version = version;
+        settings.quota = self.quotas.get(&id).copied().unwrap_or(Quota::NONE);
         settings.advertise = format!("node-{}:7001", id.0);
         settings.debug = format!("node-{}:7101", id.0);
         settings.start.counter = starts + 1;
@@ -221,6 +225,16 @@ impl Cluster {
         self.requests
     }
 
+    /// Tells a node how much space its disk has.
+    pub(super) fn set_free_bytes(&mut self, id: NodeId, bytes: u64) {
+        self.turn(id, Input::FreeSpace { bytes });
+    }
+
+    /// Why a node would refuse a write now.
+    pub(super) fn write_obstacle(&self, id: NodeId) -> Option<Code> {
+        self.machine(id).write_obstacle(self.now)
+    }
+
     /// The reply to a request, if there is one by now.
     pub(super) fn reply(&self, request: u64) -> Option<&Reply> {
         self.replies.get(&request)
@@ -310,6 +324,7 @@ impl Cluster {
                 Effect::SendRoster { to, founded, roster } => {
                     self.send(from, to, Input::Roster { from, founded, roster });
                 }
+                Effect::SendProgress { to, progress } => self.send(from, to, Input::Progress { from, progress }),
                 Effect::Forward {
                     to,
                     relay,

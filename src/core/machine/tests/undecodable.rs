@@ -1,4 +1,4 @@
-//! Commands that did not pass the request decoder.
+//! Commands that the leader refuses while it builds their batch.
 
 use super::*;
 
@@ -29,4 +29,22 @@ fn a_command_that_cannot_be_decoded_is_refused_and_its_batch_goes_on() {
     };
     assert_eq!(*code, Code::BadRequest, "{detail}");
     assert!(detail.contains("number cannot be"), "{detail}");
+}
+
+#[test]
+fn a_write_that_is_refused_as_too_early_stays_out_of_its_batch() {
+    let mut cluster = cluster::Cluster::start(&[3, 3, 3]);
+    let leader = cluster.leader();
+    cluster.run(Duration::from_millis(200));
+    let (valid_until, op) = (LogTime(1 << 40), Op::Settle);
+    let refused = cluster.request(leader, RequestOp::WriteOnce { valid_until, op });
+    let done = cluster.write(leader, Op::Settle);
+    cluster.turn_with_all(leader, Duration::ZERO);
+    cluster.run(Duration::from_millis(200));
+    let outcomes = [refused, done].map(|request| &cluster.reply(request).expect("a reply").outcome);
+    let [Outcome::NotDone { code, .. }, Outcome::Done(_)] = outcomes else {
+        panic!("{outcomes:?}")
+    };
+    assert_eq!(*code, Code::TooEarly);
+    assert_eq!(cluster.machine(leader).state().clients().len(), 1);
 }

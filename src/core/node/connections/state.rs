@@ -109,6 +109,7 @@ impl Role {
             (Role::From(from), Frame::Paxos(message)) => Input::Paxos { from, message },
             (Role::To(from), Frame::Paxos(message)) => Input::Answer { from, message },
             (Role::From(from), Frame::Roster { founded, roster }) => Input::Roster { from, founded, roster },
+            (Role::From(from), Frame::Progress(progress)) => Input::Progress { from, progress },
             (Role::From(from), Frame::Transfer(transfer)) => {
                 let from = Remote::Peer(from);
                 return Some(TurnInput::Transfer { from, transfer });

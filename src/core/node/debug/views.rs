@@ -250,6 +250,7 @@ pub(super) fn config(config: &Config) -> Value {
         "snapshot_bytes": config.snapshot_bytes,
         "scrub_bytes_per_second": config.scrub_bytes_per_second,
         "disk_reserve": config.disk_reserve,
+        "quota": config.quota.bytes,
         "queue_bytes": config.queue_bytes,
         "buffer_bytes": config.buffer_bytes,
         "cache_bytes": config.cache_bytes,

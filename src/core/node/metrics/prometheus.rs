@@ -162,6 +162,16 @@ fn store(page: &mut Page, now: &Observation<'_>) {
     page.gauge("synod_keys", "Keys in the store.", status.keys);
     page.gauge("synod_data_bytes", "Bytes of all keys and values.", status.bytes);
     page.gauge(
+        "synod_quota_used_bytes",
+        "Memory that counts towards the quota: keys, values and kept replies.",
+        now.status.quota.usage,
+    );
+    page.gauge(
+        "synod_quota_bytes",
+        "The lowest memory quota of a voter. Writes that would exceed it are refused.",
+        now.status.quota.lowest.0,
+    );
+    page.gauge(
         "synod_expiring_keys",
         "Keys that have a time to live.",
         status.expiring_keys,

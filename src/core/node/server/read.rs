@@ -240,6 +240,7 @@ impl Server {
             }
             Frame::Paxos(_)
             | Frame::Roster { .. }
+            | Frame::Progress(_)
             | Frame::Transfer(_)
             | Frame::Forward { .. }
             | Frame::ForwardReply(_) => {

@@ -8,6 +8,7 @@ use crate::redis::error::Error;
 use crate::redis::run::Failure;
 use crate::time::Time;
 use crate::wire::Code;
+use crate::wire::request::QUOTA_DETAIL;
 use std::time::Duration;
 
 /// For how long the commands behind a failed one are refused, if more of them keep coming.
@@ -51,6 +52,9 @@ fn error_of(failure: &Failure, has_changed_keys: bool) -> Error {
     let (code, words) = match failure.code {
         Code::Busy if !failure.detail.is_empty() => ("TRYAGAIN", &*failure.detail),
         Code::Busy => ("TRYAGAIN", "too much to do"),
+        Code::NoSpace if failure.detail.starts_with(QUOTA_DETAIL) => {
+            return Error::new(format!("OOM nothing was done: {}", failure.detail));
+        }
         Code::NoSpace => return Error::new("MISCONF no space left on the disks, nothing was done"),
         Code::NotSupported => return Error::new("ERR the cluster is being upgraded: see synod finish-upgrade"),
         Code::Forbidden => return Error::new(format!("NOPERM {}", failure.detail)),

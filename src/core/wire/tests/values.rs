@@ -6,6 +6,7 @@ use crate::paxos::message::{
     AcceptedEntry, Heartbeat, HeartbeatAck, HeartbeatId, Promise, ReadPositionId, RecoverAnswer,
 };
 use crate::paxos::{Ballot, Entry, Incarnation, LogTime, Message, NodeId, PeerIdentity, Slot, Start, Voter};
+use crate::wire::Progress;
 use crate::wire::bytes::COUNT_MAX;
 use crate::wire::hello::{self, Base, HelloKind, NodeHello, RedisAddresses};
 use crate::wire::message::ErrorCode;
@@ -377,6 +378,26 @@ fn transfer() -> impl Strategy<Value = Transfer> {
     ]
 }
 
+fn progress() -> impl Strategy<Value = Progress> {
+    let numbers = (count(), any::<u64>(), count(), any::<u64>(), any::<u32>());
+    let connected = btree_set(1..=u16::MAX, 0..7);
+    (numbers, any::<[bool; 3]>(), connected).prop_map(|(numbers, health, connected)| {
+        let (applied, free_bytes, clock_ms, quota_bytes, sync_median_us) = numbers;
+        let [is_recovering, is_diverged, is_stopping] = health;
+        Progress {
+            applied: Slot(applied),
+            free_bytes,
+            is_recovering,
+            is_diverged,
+            is_stopping,
+            clock_ms,
+            quota_bytes,
+            sync_median_us,
+            connected: connected.into_iter().map(NodeId).collect(),
+        }
+    })
+}
+
 pub(super) fn any_frame() -> impl Strategy<Value = Frame> {
     let error = (select(ErrorCode::ALL.to_vec()), ".{0,30}").prop_map(|(code, detail)| Frame::Error { code, detail });
     let forward = forward();
@@ -384,6 +405,7 @@ pub(super) fn any_frame() -> impl Strategy<Value = Frame> {
         2 => any_hello().prop_map(Frame::Hello),
         8 => message().prop_map(Frame::Paxos),
         1 => (any::<bool>(), roster()).prop_map(|(founded, roster)| Frame::Roster { founded, roster }),
+        1 => progress().prop_map(Frame::Progress),
         1 => transfer().prop_map(Frame::Transfer),
         1 => forward,
         1 => reply().prop_map(Frame::ForwardReply),

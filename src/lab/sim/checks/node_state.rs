@@ -2,6 +2,7 @@
 
 use super::super::narrate;
 use super::super::node::SimNode;
+use super::quota::data_bytes;
 use super::replies::check_runs_once;
 use super::{CheckResult, Checks, SlotState, fail};
 use crate::kv::Applied;
@@ -151,7 +152,10 @@ impl Checks {
                 let begun = self.time.begin_entry(&self.reference, (entry, *stamp), content);
                 created = begun.or_else(|violation| self.report(violation.rule, violation.text).map(|()| None))?;
             }
+            let data_before = data_bytes(&self.reference);
             self.reference.apply_entry(slot, *stamp, content, &mut outcomes);
+            self.quota
+                .check(slot, entry, (data_before, data_bytes(&self.reference)))?;
             self.digests.push((self.reference.digest(), self.reference.content()));
             self.void_entries += u64::from(is_void && !content.commands().is_empty());
             if is_void && !outcomes.is_empty() {

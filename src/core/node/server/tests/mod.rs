@@ -84,6 +84,7 @@ impl OneNode {
             scrub_bytes_per_second: 0,
             snapshot_bytes: 64 << 20,
             disk_reserve: 1 << 20,
+            quota: crate::machine::Quota::NONE,
             queue_bytes: 64 << 20,
             buffer_bytes: BUFFER_BYTES,
             cache_bytes: 64 << 20,

@@ -8,6 +8,9 @@ use crate::paxos::{Ballot, Message};
 use crate::trace::event::Place;
 use crate::wire::Transfer;
 
+/// The features of a played peer. Regular reports would come between the frames that a test expects.
+const FEATURES: u64 = hello::FEATURES & !hello::FEATURE_PROGRESS;
+
 /// Starts node 1 of three. The test plays node 2 and listens at its address. Nothing listens at the address of node 3.
 fn node_with_a_played_peer() -> (OneNode, std::net::TcpListener) {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
@@ -35,7 +38,7 @@ fn hello_of_two(node: &OneNode) -> Frame {
 
 /// Accepts the connection that the node opens to node 2, and completes its handshake.
 fn take_dialled(node: &OneNode, listener: &std::net::TcpListener) -> Client {
-    take_dialled_with(node, listener, hello::FEATURES)
+    take_dialled_with(node, listener, FEATURES)
 }
 
 /// The same for a build of node 2 with these features.
@@ -134,7 +137,7 @@ fn a_short_answer_goes_back_where_the_question_came_from_if_the_peer_takes_it_th
         let [ballot, promised] = [1, round].map(|round| Ballot { round, node: NodeId(2) });
         Frame::Paxos(Message::Nack { ballot, promised })
     };
-    for (features, round) in [(hello::FEATURES, 7), (hello::FEATURES & !hello::FEATURE_ANSWERS, 8)] {
+    for (features, round) in [(FEATURES, 7), (FEATURES & !hello::FEATURE_ANSWERS, 8)] {
         let Frame::Hello(mut hello) = hello_of_two(&node) else {
             unreachable!()
         };
@@ -383,7 +386,7 @@ fn a_trace_asks_no_older_build_and_names_who_did_not_report() {
     let debug = node.debug;
     let trace = || std::thread::spawn(move || clients::say(debug, &[b"json trace 5\n"]));
     let no_connection = || Some("no connection".to_string());
-    let older = take_dialled_with(&node, &listener, hello::FEATURES & !hello::FEATURE_DEBUG);
+    let older = take_dialled_with(&node, &listener, FEATURES & !hello::FEATURE_DEBUG);
     let found = problems(&trace().join().unwrap());
     assert!(
         found[0].as_ref().is_some_and(|why| why.contains("older build")),

@@ -1,0 +1,68 @@
+//! How full the memory quota is, by the status of the nodes: for `doctor` and `finish-upgrade`.
+
+use super::Global;
+use crate::console::print_note;
+use crate::units::round_size;
+use serde_json::Value;
+use std::time::Duration;
+
+/// From this share of the quota on, operators are warned.
+const WARN_PERCENT: u64 = 80;
+/// What a warning advises.
+pub(super) const ADVICE: &str = "delete keys, or restart that node with more memory or a higher --quota";
+/// Time limit for the status of the nodes. A node that does not answer prevents the upgrade anyway.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The use of the lowest quota.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Usage {
+    used: u64,
+    quota: u64,
+    /// The node with that quota.
+    pub(super) node: u64,
+    is_enforced: bool,
+}
+
+impl Usage {
+    /// The fullest among these statuses. `None`: only older builds answered, or the user is no admin.
+    pub(super) fn fullest<'a>(statuses: impl Iterator<Item = &'a Value>) -> Option<Usage> {
+        let usage = |status: &Value| {
+            Some(Usage {
+                used: status["quota_used_bytes"].as_u64()?,
+                quota: status["quota_bytes"].as_u64()?,
+                node: status["quota_node"].as_u64()?,
+                is_enforced: status["quota_enforced"] == true,
+            })
+        };
+        statuses.filter_map(usage).max_by_key(Usage::percent)
+    }
+
+    fn percent(&self) -> u64 {
+        self.used.saturating_mul(100) / self.quota.max(1)
+    }
+
+    pub(super) fn is_high(&self) -> bool {
+        self.percent() >= WARN_PERCENT
+    }
+
+    pub(super) fn text(&self) -> String {
+        let (used, quota) = (round_size(self.used), round_size(self.quota));
+        let consequence = match (self.is_high(), self.is_enforced) {
+            (false, _) => "",
+            (true, true) => "; writes that exceed it are refused",
+            (true, false) => "; after the upgrade, writes that exceed it are refused",
+        };
+        let (percent, node) = (self.percent(), self.node);
+        format!("the data takes {used}, {percent}% of the {quota} memory quota of n{node}{consequence}")
+    }
+}
+
+/// Warns before `finish-upgrade`, from which on default quotas count, if the data nearly fills one.
+pub(super) fn warn_before_upgrade(global: &Global) {
+    let answers = global.statuses(&global.endpoints, STATUS_TIMEOUT.min(global.timeout));
+    // The upgrade itself reports why nodes cannot be asked.
+    let usage = Usage::fullest(answers.iter().flatten().flatten());
+    if let Some(usage) = usage.filter(Usage::is_high) {
+        print_note(format!("synod: warning: {}: {ADVICE}", usage.text()));
+    }
+}

@@ -1,0 +1,81 @@
+//! `data-fits-quota`: no chosen entry makes the data grow beyond the quota that its leader had to apply.
+
+use super::{CheckResult, fail};
+use crate::kv::State;
+use crate::machine::Quota;
+use crate::paxos::{Entry, NodeId, Slot};
+use std::collections::BTreeMap;
+
+/// The quotas that one process was started with or was sent.
+#[derive(Debug)]
+pub(in crate::sim) struct KnownQuotas {
+    own: Quota,
+    reported: BTreeMap<NodeId, u64>,
+    /// The version of the protocol in force when the process last read its input.
+    version: u16,
+    /// The limit before that: the process may propose before it has looked at all of the new input.
+    limit_before: u64,
+}
+
+/// The limits under which entries were first proposed.
+#[derive(Debug, Default)]
+pub(super) struct QuotaCheck {
+    /// By slot and checksum.
+    limits: BTreeMap<(Slot, u32), u64>,
+}
+
+impl KnownQuotas {
+    pub(in crate::sim) fn new(own: Quota) -> KnownQuotas {
+        KnownQuotas {
+            own,
+            reported: BTreeMap::new(),
+            version: 1,
+            limit_before: u64::MAX,
+        }
+    }
+
+    /// The process begins to read input.
+    pub(in crate::sim) fn on_gather(&mut self, version: u16) {
+        self.version = version;
+        self.limit_before = self.lowest();
+    }
+
+    pub(in crate::sim) fn on_report(&mut self, from: NodeId, quota_bytes: u64) {
+        self.reported.insert(from, quota_bytes);
+    }
+
+    /// The most data that an entry may leave which the process proposes now, bytes.
+    pub(in crate::sim) fn limit(&self) -> u64 {
+        self.lowest().max(self.limit_before)
+    }
+
+    fn lowest(&self) -> u64 {
+        match self.version {
+            3.. => self.reported.values().copied().fold(self.own.bytes, u64::min),
+            _ if self.own.is_explicit => self.own.bytes,
+            _ => u64::MAX,
+        }
+    }
+}
+
+impl QuotaCheck {
+    /// A leader proposes an entry. If phase 1 has found it, the limit of its first leader stays.
+    pub(super) fn on_proposal(&mut self, slot: Slot, entry: &Entry, limit: u64) {
+        self.limits.entry((slot, entry.crc)).or_insert(limit);
+    }
+
+    /// The chosen entry of `slot` has changed [`data_bytes`] from `before` to `after`.
+    pub(super) fn check(&self, slot: Slot, entry: &Entry, (before, after): (u64, u64)) -> CheckResult {
+        let limit = self.limits.get(&(slot, entry.crc)).copied().unwrap_or(u64::MAX);
+        if after <= before.max(limit) {
+            return Ok(());
+        }
+        let text = format!("slot {slot} raises the data from {before} B to {after} B, above the quota of {limit} B");
+        fail("data-fits-quota", text)
+    }
+}
+
+/// The usage without kept replies, to which deletes and renewals add beyond any quota.
+pub(super) fn data_bytes(state: &State) -> u64 {
+    state.bytes() + 160 * state.keys() as u64
+}

@@ -1,0 +1,146 @@
+//! Real nodes at their memory quota.
+
+#![expect(clippy::unwrap_used, reason = "where a test cannot go on, it says where it stood")]
+
+use crate::support::{SYNODD, TestCluster, client, http_get, start_cluster, start_cluster_of};
+use std::process::{Command, Output};
+use std::time::Duration;
+use synod::client::blocking::Client;
+use synod::client::{Cause, End};
+use synod::cluster::local::{LocalCluster, REDIS_ADDRESS};
+use synod::kv::{Action, Op, Ttl, Txn};
+use synod::wire::{Code, RequestOp};
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// The memory of a node. Its default quota is 18 MiB.
+const MEMORY_KIB: u64 = 160 << 10;
+const QUOTA_BYTES: u64 = 18 << 20;
+
+/// Writes groups of keys, each in one transaction.
+struct Filler {
+    patient: Client,
+    /// A client repeats a write that is refused as `no_space` until its timeout.
+    hasty: Client,
+    keys_per_group: usize,
+    value_bytes: usize,
+}
+
+impl Filler {
+    fn op(&self, group: usize, is_delete: bool) -> RequestOp {
+        let value = bytes::Bytes::from(vec![fastrand::u8(..); self.value_bytes]);
+        let action = |index| {
+            let (key, value, ttl) = (format!("{group}/{index}").into(), value.clone(), Ttl::Never);
+            if is_delete {
+                Action::Del { key }
+            } else {
+                Action::Put { key, value, ttl }
+            }
+        };
+        let then = (0..self.keys_per_group).map(action).collect();
+        RequestOp::Write(Op::Txn(Box::new(Txn { then, ..Txn::default() })))
+    }
+
+    fn run(&mut self, group: usize, is_delete: bool) {
+        let end = self.patient.run(self.op(group, is_delete)).unwrap();
+        assert!(matches!(end, End::Done(_)), "group {group}: {end}");
+    }
+
+    /// Writes new groups until the quota refuses one, and returns their number.
+    fn fill(&mut self, cluster: &mut TestCluster) -> usize {
+        let mut groups = 0;
+        // Without a quota, this many writes are far more than the nodes can hold.
+        for _ in 0..2_000 {
+            match self.hasty.run(self.op(groups, false)).unwrap() {
+                End::Done(_) => groups += 1,
+                End::NotDone(failure) if failure.cause == Cause::Code(Code::NoSpace) => {
+                    assert!(failure.detail.starts_with("memory quota"), "{failure}");
+                    return groups;
+                }
+                _ => cluster.rest(Duration::from_millis(1)), // a busy machine; fails if a node has ended
+            }
+        }
+        panic!("no write was refused")
+    }
+}
+
+/// A field in the status of every node; 0 if a node does not answer.
+fn numbers(nodes: &LocalCluster, field: &str) -> Vec<u64> {
+    let number = |id| nodes.status(id).and_then(|status| status[field].as_u64());
+    nodes.ids().into_iter().map(|id| number(id).unwrap_or(0)).collect()
+}
+
+#[test]
+fn nodes_with_a_memory_limit_survive_being_filled_also_during_snapshots() {
+    let directory = tempfile::tempdir().unwrap();
+    let limited = directory.path().join("synodd");
+    // Another process writes it: a program cannot start while a child of this one has inherited it open for writing.
+    let script = format!("#!/bin/sh\nulimit -c 0\nulimit -d {MEMORY_KIB}\nexec '{SYNODD}' \"$@\"");
+    let mut write = Command::new("sh");
+    write.args(["-c", r#"printf '%s\n' "$1" >"$0" && chmod +x "$0""#]);
+    assert!(write.arg(&limited).arg(script).status().unwrap().success());
+    let mut cluster = start_cluster_of(&limited, 3, &["--snapshot-bytes", "16MiB"]);
+    assert!(cluster.wait_until(TIMEOUT, |nodes| numbers(nodes, "quota_bytes") == [QUOTA_BYTES; 3]));
+
+    for (keys_per_group, value_bytes) in [(1_000, 1), (1, 500_000)] {
+        let mut filler = Filler {
+            patient: client(&cluster.addresses(), TIMEOUT),
+            hasty: client(&cluster.addresses(), Duration::from_millis(400)),
+            keys_per_group,
+            value_bytes,
+        };
+        let groups = filler.fill(&mut cluster);
+        let is_full = |used: &u64| (QUOTA_BYTES / 10 * 8..=QUOTA_BYTES).contains(used);
+        assert!(cluster.wait_until(TIMEOUT, |nodes| numbers(nodes, "quota_used_bytes").iter().all(is_full)));
+        // A snapshot keeps a copy of each key that changes before it was written. Those at its end change first.
+        let before = numbers(&cluster, "applied").into_iter().min();
+        let mut order: Vec<usize> = (0..=groups).collect();
+        order.sort_by_key(|group| std::cmp::Reverse(format!("{group}/")));
+        order.drain(..4).for_each(|group| filler.run(group, true));
+        for id in cluster.ids() {
+            assert!(cluster.wait_until(TIMEOUT, |nodes| nodes.ask(id, "snapshot").is_ok()));
+        }
+        order.iter().for_each(|group| filler.run(*group, false));
+        let has_snapshots = |nodes: &LocalCluster| numbers(nodes, "snapshot_slot").into_iter().min() >= before;
+        assert!(cluster.wait_until(TIMEOUT, has_snapshots));
+        order.iter().for_each(|group| filler.run(*group, true));
+    }
+    cluster.rest(Duration::from_millis(1)); // fails if a node has ended
+}
+
+fn synod(cluster: &TestCluster, arguments: &[&str]) -> Output {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
+    command.envs(cluster.variables()).args(arguments).output().unwrap()
+}
+
+#[test]
+fn a_full_quota_shows_in_redis_errors_metrics_doctor_and_finish_upgrade() {
+    let mut cluster = start_cluster(3, &["--quota", "{id}MiB", "--redis-listen", REDIS_ADDRESS]);
+    assert!(cluster.wait_until(TIMEOUT, |nodes| numbers(nodes, "quota_bytes") == [1 << 20; 3]));
+    let (mut writer, value) = (client(&cluster.addresses(), TIMEOUT), "x".repeat(900 << 10));
+    writer.put("first", value.clone()).unwrap();
+    let is_applied = |nodes: &LocalCluster| numbers(nodes, "keys") == [1; 3];
+    assert!(cluster.wait_until(TIMEOUT, is_applied));
+
+    let follower = cluster.wait_for_leader() % 3 + 1;
+    let redis = redis::Client::open(format!("redis://{}", cluster.redis_address(follower))).unwrap();
+    let mut set = redis::cmd("SET");
+    let error = set.arg("second").arg(&value).exec(&mut redis.get_connection().unwrap());
+    let error = error.unwrap_err();
+    assert_eq!(error.code(), Some("OOM"), "{error}");
+    assert!(error.to_string().contains("memory quota of n1"), "{error}");
+
+    let (_, metrics) = http_get(cluster.debug_address(follower), "/metrics", "localhost");
+    assert!(metrics.contains("\nsynod_quota_bytes 1048576\n"), "{metrics}");
+    assert!(metrics.contains("\nsynod_quota_used_bytes 921"), "{metrics}");
+    let (doctor, upgrade) = (synod(&cluster, &["doctor"]), synod(&cluster, &["finish-upgrade"]));
+    assert!(
+        !doctor.status.success() && upgrade.status.success(),
+        "{doctor:?} {upgrade:?}"
+    );
+    for text in [&doctor.stdout, &upgrade.stderr].map(|bytes| String::from_utf8_lossy(bytes)) {
+        assert!(text.contains("87% of the"), "{text}");
+    }
+
+    writer.del("first").unwrap();
+    set.exec(&mut redis.get_connection().unwrap()).unwrap();
+}
