@@ -2,7 +2,7 @@
 #
 #   make run-cluster [NODES=3] [PORT=7001] [TLS=1]   build, and run a cluster on this machine; Ctrl-C stops it
 #   make test                           all tests, one build profile
-#   make test-upgrade                   a cluster of the last release is upgraded under load; compiles that release first
+#   make test-upgrade                   a cluster of each release is upgraded under load; compiles the releases first
 #   make test-reconnect [CONNECTIONS=10000]   clients that connect with TLS at once, while a follower restarts; an optimised build
 #   make test-promtool [PROMTOOL=promtool]   Prometheus' own tool checks /metrics, and the rules in docs/operations.md
 #   make test-prometheus [PROMETHEUS=prometheus]   a real Prometheus evaluates the queries of the dashboard and of the alerts

@@ -1,4 +1,4 @@
-//! The programs of this build, and those of the released build that a cluster is upgraded from.
+//! The programs of this build, and those of the releases that a cluster is upgraded from.
 
 use crate::support::SYNODD;
 use std::env;
@@ -6,10 +6,20 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-/// The commit of the release. It knows version 1 of the protocol.
-const RELEASE: &str = "fb126ac";
-/// Names a directory with the programs of the release, so that nothing is compiled.
-const RELEASE_DIR: &str = "SYNOD_RELEASE_DIR";
+/// A released commit.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Release {
+    pub(crate) commit: &'static str,
+    /// The highest version of the protocol that it knows.
+    pub(crate) protocol: u64,
+}
+
+impl Release {
+    /// The variable that names a directory with its programs, so that nothing is compiled.
+    fn variable(self) -> String {
+        format!("SYNOD_RELEASE_DIR_{}", self.commit)
+    }
+}
 
 /// Both programs of a build.
 #[derive(Clone, Debug)]
@@ -27,8 +37,8 @@ impl Build {
     }
 
     /// The release, compiled from its commit unless that was done before.
-    pub(crate) fn release() -> Build {
-        let directory = env::var_os(RELEASE_DIR).map_or_else(compile_release, PathBuf::from);
+    pub(crate) fn release(release: Release) -> Build {
+        let directory = env::var_os(release.variable()).map_or_else(|| compile(release), PathBuf::from);
         Build {
             synod: directory.join("synod"),
             synodd: directory.join("synodd"),
@@ -47,32 +57,35 @@ impl Build {
 
 /// Exports the sources of the release into the target directory and compiles them with their own lock file. Returns the
 /// directory of the programs.
-fn compile_release() -> PathBuf {
-    let place = Path::new(env!("CARGO_TARGET_TMPDIR")).join(RELEASE);
+fn compile(release: Release) -> PathBuf {
+    let (commit, variable) = (release.commit, release.variable());
+    let place = Path::new(env!("CARGO_TARGET_TMPDIR")).join(commit);
     let (sources, programs) = (place.join("sources"), place.join("target/release"));
     if programs.join("synod").exists() && programs.join("synodd").exists() {
         return programs;
     }
     let repository = env!("CARGO_MANIFEST_DIR");
     let mut has_commit = Command::new("git");
-    has_commit.args(["-C", repository, "cat-file", "-e", &format!("{RELEASE}^{{commit}}")]);
+    has_commit.args(["-C", repository, "cat-file", "-e", &format!("{commit}^{{commit}}")]);
     let is_there = has_commit.output().is_ok_and(|output| output.status.success());
     assert!(
         is_there,
-        "this clone has no commit {RELEASE}, which the test upgrades from: run `git fetch --unshallow`, or name a directory \
-         with its programs in {RELEASE_DIR}"
+        "this clone has no commit {commit}, which the test upgrades from: run `git fetch --unshallow`, or name a directory \
+         with its programs in {variable}"
     );
 
     fs::create_dir_all(&sources).expect("the target directory can be written");
     let archive = place.join("sources.tar");
     let mut export = Command::new("git");
     export.args(["-C", repository, "archive", "--format=tar", "-o"]);
-    run(export.arg(&archive).arg(RELEASE));
+    run(export.arg(&archive).arg(commit));
     run(Command::new("tar").arg("-xf").arg(&archive).arg("-C").arg(&sources));
     // Otherwise, cargo takes the package for a part of the workspace around it.
     let manifest = sources.join("Cargo.toml");
     let text = fs::read_to_string(&manifest).expect("the release has a manifest");
-    fs::write(&manifest, text + "\n[workspace]\n").expect("the target directory can be written");
+    if !text.lines().any(|line| line == "[workspace]") {
+        fs::write(&manifest, text + "\n[workspace]\n").expect("the target directory can be written");
+    }
 
     let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo

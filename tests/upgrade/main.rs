@@ -1,55 +1,80 @@
-//! A cluster of the released build is upgraded under load, node by node, and then changes to version 2 of the protocol.
+//! A cluster of each release is upgraded under load, node by node, and then changes to the newest version of the protocol.
 //!
-//! `make test-upgrade` runs it. It is no part of `make test`, because it compiles the release first.
+//! `make test-upgrade` runs it. It is no part of `make test`, because it compiles the releases first.
 
 mod builds;
 mod load;
 #[path = "../support/mod.rs"]
 mod support;
 
-use builds::Build;
+use builds::{Build, Release};
 use load::Load;
 use std::fs;
 use std::path::Path;
 use std::process::Output;
-use std::time::Duration;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
 use support::{TestCluster, start_cluster_of};
 use synod::cluster::LocalCluster;
+use synod::wire::hello::PROTOCOL_VERSION_MAX;
 
 /// Time limit for a node to start, catch up and vote, on a busy machine.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Exit code of a node that cannot use its data directory.
 const BAD_DIRECTORY: i32 = 3;
+const NEWEST: u64 = PROTOCOL_VERSION_MAX as u64;
 
 #[test]
-fn a_cluster_is_upgraded_node_by_node_under_load() {
-    let (release, present) = (Build::release(), Build::present());
+fn a_cluster_of_fb126ac_is_upgraded_under_load() {
+    let (commit, protocol) = ("fb126ac", 1);
+    upgrade(Release { commit, protocol });
+}
+
+#[test]
+fn a_cluster_of_2011561_is_upgraded_under_load() {
+    let (commit, protocol) = ("2011561", 2);
+    upgrade(Release { commit, protocol });
+}
+
+fn upgrade(from: Release) {
+    // The compiler of one test would starve the nodes of the other.
+    static TURN: Mutex<()> = Mutex::new(());
+    let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+    let (release, present) = (Build::release(from), Build::present());
     let directory = tempfile::tempdir().expect("the system has room for a directory");
     let mut cluster = start_cluster_of(&release.synodd, 3, &[]);
     let endpoints = cluster.endpoints();
     for (build, key) in [(&release, "by-release"), (&present, "by-present")] {
         succeed(&build.synod(&endpoints, &["put", key, "value"]));
     }
-    assert_refused(&present.synod(&endpoints, &["incr", "count"]), "runs an older build");
+    let mut counter = (from.protocol >= 2).then(|| Counter::start([&release, &present], &endpoints));
+    if counter.is_none() {
+        assert_refused(&present.synod(&endpoints, &["incr", "count"]), "runs an older build");
+    }
+    let mut check = || {
+        counter.iter_mut().for_each(Counter::step);
+        verify(&present, &endpoints);
+    };
     let loads = [("release", &release), ("present", &present)]
         .map(|(name, build)| Load::start(name, build, &endpoints, directory.path()));
 
     restart(&mut cluster, 1, &present);
+    check();
     restart(&mut cluster, 2, &present);
-    assert_trace_without_release(&cluster);
-    let refusal = "older build"; // by the node that got the request, by the leader, or because of node 3
-    assert_refused(&present.synod(&endpoints, &["finish-upgrade"]), refusal);
+    assert_trace_of_mixed_builds(&cluster, from);
+    assert_no_change_with_release(&cluster, from, &present);
     restart(&mut cluster, 1, &release);
-    verify(&present, &endpoints);
+    check();
     restart(&mut cluster, 1, &present);
     restart(&mut cluster, 3, &present);
-    assert_eq!(versions(&cluster), [1, 1, 1]);
-    verify(&present, &endpoints);
+    assert_eq!(versions(&cluster), [from.protocol; 3]);
+    check();
 
     stop(&mut cluster, 2);
     assert_refused(&finish_upgrade(&mut cluster, &present), "not connected: n2");
     start(&mut cluster, 2, &present);
     succeed(&finish_upgrade(&mut cluster, &present));
+    check();
     use_version_2(&present, &endpoints, directory.path());
     for build in [&release, &present] {
         let output = build.synod(&endpoints, &["get", "by-release"]);
@@ -62,17 +87,65 @@ fn a_cluster_is_upgraded_node_by_node_under_load() {
     assert_eq!(cluster.log().iter().find(has_code), None);
 
     refuse_release(&mut cluster, &release, &present);
-    assert_eq!(versions(&cluster), [2, 2, 2]);
+    assert_eq!(versions(&cluster), [NEWEST; 3]);
     loads.into_iter().for_each(|load| load.finish(&present));
-    verify(&present, &endpoints);
+    check();
 }
 
-/// A trace of the new nodes names node 3, which is a release and must not be asked: it would close the connection.
-fn assert_trace_without_release(cluster: &TestCluster) {
+/// A counter with a TTL, which the clients of both builds increment at every stage of the upgrade.
+struct Counter<'a> {
+    builds: [&'a Build; 2],
+    endpoints: &'a str,
+    count: u64,
+    /// Before its TTL was set.
+    started: Instant,
+}
+
+impl<'a> Counter<'a> {
+    const TTL: Duration = Duration::from_secs(3_600);
+
+    fn start(builds: [&'a Build; 2], endpoints: &'a str) -> Counter<'a> {
+        let (started, ttl) = (support::now(), format!("{}s", Counter::TTL.as_secs()));
+        succeed(&builds[0].synod(endpoints, &["put", "steps", "0", "--ttl", &ttl]));
+        Counter {
+            builds,
+            endpoints,
+            count: 0,
+            started,
+        }
+    }
+
+    /// Each increment runs once, and the key keeps its TTL.
+    fn step(&mut self) {
+        for build in self.builds {
+            self.count += 1;
+            let sum = succeed(&build.synod(self.endpoints, &["incr", "steps"]));
+            assert_eq!(sum, format!("{}\n", self.count));
+            let shown = succeed(&build.synod(self.endpoints, &["--output", "json", "ttl", "steps"]));
+            let shown: serde_json::Value = serde_json::from_str(&shown).expect("a line of JSON");
+            let left = Duration::from_millis(shown["ttl_ms"].as_u64().expect("the key has a TTL"));
+            // A displayed TTL is an estimate, and the log clock of the release may be ahead by an election timeout.
+            let least = Counter::TTL - support::now().duration_since(self.started) - Duration::from_secs(1);
+            assert!(left >= least, "{left:?} are left, less than {least:?}");
+        }
+    }
+}
+
+/// Node 3 runs the release, so the version stays. If it leads and knows the request, it reports its own as the newest.
+fn assert_no_change_with_release(cluster: &TestCluster, from: Release, present: &Build) {
+    let output = present.synod(&cluster.endpoints(), &["finish-upgrade"]);
+    if from.protocol == 1 || !output.status.success() {
+        assert_refused(&output, "older build"); // by the node that got the request, by the leader, or because of node 3
+    }
+    assert!(versions(cluster).iter().all(|version| *version == from.protocol));
+}
+
+/// Node 3 runs the release. One of version 1 must not be asked for its part of a trace: it would close the connection.
+fn assert_trace_of_mixed_builds(cluster: &TestCluster, from: Release) {
     for id in [1, 2] {
         let (code, trace) = support::http_get(cluster.debug_address(id), "/trace.json", "localhost");
         assert!(
-            code == 200 && trace.matches("an older build").count() == 1,
+            code == 200 && trace.matches("an older build").count() == usize::from(from.protocol == 1),
             "node {id}: {trace}"
         );
     }
@@ -100,8 +173,8 @@ fn refuse_release(cluster: &mut TestCluster, release: &Build, present: &Build) {
     let (data, aside) = (cluster.data_dir(id), cluster.data_dir(id).with_extension("aside"));
     fs::rename(&data, &aside).expect("no process uses it");
     cluster.start_node(id).expect("it can be run");
-    let words = "the cluster has changed to protocol version 2";
-    let is_refused = |cluster: &TestCluster| cluster.log().iter().any(|line| line.contains(words));
+    let words = format!("the cluster has changed to protocol version {NEWEST}");
+    let is_refused = |cluster: &TestCluster| cluster.log().iter().any(|line| line.contains(&words));
     for _ in 0..300 {
         if is_refused(cluster) {
             break;
@@ -115,7 +188,7 @@ fn refuse_release(cluster: &mut TestCluster, release: &Build, present: &Build) {
     start(cluster, id, present);
 }
 
-/// Commands that only version 2 has.
+/// Commands that version 1 lacks.
 fn use_version_2(build: &Build, endpoints: &str, directory: &Path) {
     let say = |arguments: &[&str]| succeed(&build.synod(endpoints, arguments));
     assert_eq!(say(&["list", "by-"]), "by-present\nby-release\n");
