@@ -35,6 +35,8 @@ pub struct Token {
     pub column: u32,
     /// Number of bytes before its first quote or backslash. `None`: it has neither.
     quoted_from: Option<usize>,
+    /// Number of bytes up to the end of its last quote or escaped character.
+    quoted_until: usize,
     /// Whether it contains `\xNN`.
     pub has_byte_escape: bool,
     /// Whether an unquoted semicolon precedes it; see [`Lexer::with_semicolons`].
@@ -42,9 +44,14 @@ pub struct Token {
 }
 
 impl Token {
-    /// The beginning of the word, up to its first quote or backslash. Only this part can have a special meaning.
+    /// The beginning of the word, up to its first quote or backslash. Quoted text has no special meaning.
     pub fn unquoted(&self) -> &[u8] {
         &self.bytes[..self.quoted_from.unwrap_or(self.bytes.len())]
+    }
+
+    /// The end of the word, after its last quote or escaped character.
+    pub fn unquoted_end(&self) -> &[u8] {
+        &self.bytes[self.quoted_until.min(self.bytes.len())..]
     }
 
     /// Keeps only the first bytes of the word.
@@ -215,7 +222,7 @@ impl Lexer {
             let character = self.take(&mut rest);
             match self.quote {
                 None => self.unquoted(character, &mut rest)?,
-                Some((quote, _)) if character == [quote] => self.quote = None,
+                Some((quote, _)) if character == [quote] => self.end_quoted_part()?,
                 Some((b'"', _)) if character == b"\\" => self.escape_in_quotes(&mut rest)?,
                 Some(_) => self.word()?.bytes.extend_from_slice(character),
             }
@@ -270,6 +277,7 @@ impl Lexer {
                 self.quoted_word()?;
                 let escaped = self.take(rest);
                 self.word()?.bytes.extend_from_slice(escaped);
+                self.end_quoted_part()?;
             }
             _ if self.origin == Origin::Person && self.is_typed_blank(character, rest)? => self.end_word(),
             _ => self.word()?.bytes.extend_from_slice(character),
@@ -333,6 +341,7 @@ impl Lexer {
             line: self.line,
             column: self.column,
             quoted_from: None,
+            quoted_until: 0,
             has_byte_escape: false,
             begins_clause: std::mem::take(&mut self.is_after_semicolon),
         }))
@@ -341,6 +350,13 @@ impl Lexer {
     fn quoted_word(&mut self) -> Result<(), WordError> {
         let word = self.word()?;
         word.quoted_from.get_or_insert(word.bytes.len());
+        Ok(())
+    }
+
+    fn end_quoted_part(&mut self) -> Result<(), WordError> {
+        self.quote = None;
+        let word = self.word()?;
+        word.quoted_until = word.bytes.len();
         Ok(())
     }
 

@@ -43,11 +43,7 @@ pub fn arguments(tokens: &[Token]) -> Vec<OsString> {
 pub fn check_one_command(tokens: &[Token]) -> Result<(), ParseError> {
     let [verb, keys @ .., _] = tokens else { return Ok(()) };
     let is_separator = |token: &&Token| {
-        let word = token.unquoted();
-        let after_semicolon = word.iter().rposition(|byte| *byte == b';').map(|at| &word[at + 1..]);
-        OPERATORS.iter().any(|operator| operator.as_bytes() == word)
-            || after_semicolon
-                .is_some_and(|rest| rest.is_empty() || DATA_VERBS.iter().any(|verb| verb.as_bytes() == rest))
+        OPERATORS.iter().any(|operator| operator.as_bytes() == token.unquoted()) || ends_command(token.unquoted_end())
     };
     match keys.iter().find(is_separator) {
         Some(word) if verb.bytes == b"del" || verb.bytes == b"get" => Err(ParseError::usage(format!(
@@ -56,6 +52,13 @@ pub fn check_one_command(tokens: &[Token]) -> Result<(), ParseError> {
         ))),
         _ => Ok(()),
     }
+}
+
+/// Whether a word ends with `;`, `&&` or `||`, alone or followed by the first word of a command.
+fn ends_command(word: &[u8]) -> bool {
+    let next_words = DATA_VERBS.iter().chain(&["synod", ""]);
+    let mut rests = next_words.filter_map(|next| word.strip_suffix(next.as_bytes()));
+    rests.any(|rest| matches!(rest, [.., b';'] | [.., b'&', b'&'] | [.., b'|', b'|']))
 }
 
 impl DataCommand {
@@ -133,6 +136,12 @@ mod tests {
             "del a;get b",
             "del a ; get b",
             "del a && get b",
+            "del \"a\"; get b",
+            "del 'a b';get b",
+            "del a\\ b; get b",
+            "del a&&get b",
+            "del a|| get b",
+            "del a;synod get b",
             "get a > file",
         ] {
             assert!(check(line).unwrap_err().to_string().contains("one command"), "{line}");
@@ -141,6 +150,8 @@ mod tests {
             "del a;",
             "del a;b c",
             "del 'a;' get b",
+            "del a\\; b",
+            "del a;'b c' d",
             "del a \\| b",
             "put a; b",
             "del >",
