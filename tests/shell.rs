@@ -90,6 +90,7 @@ fn lines_of_standard_input_run_like_command_lines() {
         ("put note “to do:\ndel precious\n”\n", 2),
         ("put note \"to do:\ndel precious\n\"\n", 0),
         ("del old; get precious\n", 2),
+        ("del 'old'; get precious\n", 2),
         ("del --dry-run precious\n", 2),
     ] {
         let (ended, _, stderr) = run(&[], lines);
@@ -100,6 +101,30 @@ fn lines_of_standard_input_run_like_command_lines() {
     let (_, stdout, stderr) = run(&[], lines);
     let values = "note\t\"to do:\\x0adel precious\\x0a\"\nt\t1\nv\t\"@a\\x0a\\x00\"\n";
     assert!(stdout.ends_with(values), "{stdout}{stderr}");
+
+    // `--literal` for the whole shell is about values, and leaves unknown flags an error.
+    assert_eq!(run(&["--literal"], "del --dry-run precious").0, Some(2));
+    assert_eq!(run(&["--literal"], "get precious"), done("1\n"));
+
+    // Quotes do not turn `@FILE` into text, and the shell says so.
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&file, "content").expect("written");
+    let name = format!("@{}", file.path().display());
+    for (line, value, message) in [
+        (format!("put f \"{name}\""), "content", "also in quotes"),
+        (format!("put --literal f '{name}'"), &name, ""),
+        (format!("put f @'{}'", &name[1..]), "content", ""),
+        ("put f \"@\\x61\"".into(), "@a", ""),
+        (format!("cas f --old \"@\\x61\" {name}"), "@a", "give --literal"),
+        ("cas f --old=\"@\\x61\" b".into(), "b", ""),
+    ] {
+        let (_, _, stderr) = run(&[], &line);
+        assert!(
+            stderr.contains(message) && stderr.is_empty() == message.is_empty(),
+            "{line}: {stderr}"
+        );
+        assert_eq!(run(&[], "get f --raw"), done(value), "{line}");
+    }
 }
 
 /// A shell at a terminal. `script` provides the terminal, and passes on what is typed.

@@ -143,12 +143,18 @@ impl Command {
 /// Those of clap, including `--help` and `--version`.
 pub(super) fn parse(words: &[OsString]) -> Result<Cli, clap::Error> {
     let cli = parse_words(words)?;
-    if let Command::Data(command) = &cli.command {
-        let flags = words.split(|word| word == LITERAL).next().unwrap_or_default();
-        let checked = command.check_flags(flags);
-        checked.map_err(|error| clap::Error::raw(ErrorKind::UnknownArgument, format!("{error}\n")))?;
-    }
+    check_flags(&cli, words)?;
     Ok(cli)
+}
+
+/// Refuses an unknown flag beside other keys, unless `--literal` precedes it in `words`.
+pub(super) fn check_flags(cli: &Cli, words: &[OsString]) -> Result<(), clap::Error> {
+    let Command::Data(command) = &cli.command else {
+        return Ok(());
+    };
+    let flags = words.split(|word| word == LITERAL).next().unwrap_or_default();
+    let checked = command.check_flags(flags);
+    checked.map_err(|error| clap::Error::raw(ErrorKind::UnknownArgument, format!("{error}\n")))
 }
 
 fn parse_words(words: &[OsString]) -> Result<Cli, clap::Error> {

@@ -18,6 +18,7 @@ use super::args::{self, Cli, Command};
 use super::{Global, Output, data, exit};
 use crate::client::blocking::Client;
 use crate::command::lexer::Token;
+use crate::command::render::quote;
 use crate::command::{DataCommand, arguments, check_one_command};
 use crate::console::{print, print_error};
 use crate::environment;
@@ -276,7 +277,9 @@ fn parse(tokens: &[Token], line: &[OsString]) -> Result<Cli, u8> {
         )));
     }
     check_one_command(tokens).map_err(|error| refuse(error.to_string()))?;
-    let mut cli = args::parse(line).map_err(|error| {
+    // The `--literal` of the whole shell must not turn the unknown flag of a line into a key.
+    let parsed = args::parse(line).and_then(|cli| args::check_flags(&cli, &arguments(tokens)).map(|()| cli));
+    let mut cli = parsed.map_err(|error| {
         let _ = error.print(); // the reader is gone
         u8::try_from(error.exit_code()).unwrap_or(exit::USAGE)
     })?;
@@ -285,18 +288,37 @@ fn parse(tokens: &[Token], line: &[OsString]) -> Result<Cli, u8> {
             "`synod {first}` is not for this shell; run it in a terminal of its own"
         )));
     }
-    // As on the command line, quotes do not turn `@FILE` into text. But a value with `\xNN` is as `list` printed it.
-    if let Command::Data(command) = &mut cli.command {
-        let is_listed = |value: &Bytes| {
-            tokens
-                .iter()
-                .any(|token| token.has_byte_escape && token.bytes == *value)
-        };
-        let mut values = command.values_mut();
-        values.retain(|value| value.starts_with(b"@") || **value == "-");
-        cli.global.literal |= !values.is_empty() && values.iter().all(|value| is_listed(value));
+    if let (Command::Data(command), false) = (&mut cli.command, cli.global.literal) {
+        cli.global.literal = are_values_literal(command, tokens).map_err(refuse)?;
     }
     Ok(cli)
+}
+
+/// Whether the values `@FILE` and `-` of a command are text, because they have `\xNN` as `list` prints it.
+///
+/// Quotes alone do not make them text, as on the command line. They do in a transaction, so such a value gets a warning.
+fn are_values_literal(command: &mut DataCommand, tokens: &[Token]) -> Result<bool, String> {
+    let values = command.values_mut().into_iter();
+    let special = values.filter(|value| matches!(value[..], [b'@', _, ..] | [b'-']));
+    let (mut has_text, mut has_source) = (false, false);
+    for value in special {
+        let is_value = |token: &&Token| *value == token.bytes.strip_prefix(b"--old=").unwrap_or(&token.bytes);
+        let token = tokens.iter().rfind(is_value);
+        let is_text = token.is_some_and(|token| token.has_byte_escape);
+        if !is_text && value.starts_with(b"@") && token.is_some_and(|token| !token.unquoted().contains(&b'@')) {
+            let value = quote(value);
+            print_error(&format!(
+                "{value} names a file, also in quotes; --literal takes it as text"
+            ));
+        }
+        (has_text, has_source) = (has_text || is_text, has_source || !is_text);
+    }
+    match has_text && has_source {
+        true => {
+            Err("one value is text with \\xNN, and the other is @FILE or `-`; give --literal, or name two files".into())
+        }
+        false => Ok(has_text),
+    }
 }
 
 /// Whether the lines after an invalid command may be meant as its block, or as its standard input.
