@@ -1,4 +1,4 @@
-//! Short examples of the client library, one for each topic. `docs/client.md` shows them.
+//! Short examples of the client library, one per topic. `docs/rust.md` shows them.
 //!
 //!     cargo run --example library -- [ENDPOINTS]
 //!
@@ -14,7 +14,7 @@ use synod::kv::{Action, ActionAnswer, Condition, Range, Ttl, Txn};
 /// An example.
 pub(crate) type Example = fn(&mut Client) -> Result<(), Box<dyn Error>>;
 
-/// All examples, by the names that `docs/client.md` gives them.
+/// All examples, by the names that `docs/rust.md` gives them.
 pub(crate) const EXAMPLES: [(&str, Example); 8] = [
     ("ranges", ranges),
     ("stream", stream),
@@ -44,13 +44,13 @@ fn ranges(client: &mut Client) -> Result<(), Box<dyn Error>> {
     client.put("user/2", "bob")?;
     let users = Range::of_prefix("user/");
 
-    // Page by page, as the loop advances. Later pages may show later writes.
+    // Fetches pages as the loop advances. Later pages may reflect later writes.
     for entry in client.entries(users.clone()) {
         let entry = entry?;
         println!("{:?} = {:?}", entry.key, entry.value.value);
     }
 
-    // All of them as of one moment, in memory.
+    // A consistent snapshot of the whole range, in memory.
     let snapshot = client.scan(users.clone())?;
     assert_eq!(snapshot.entries.len(), 2);
 
@@ -62,7 +62,7 @@ fn ranges(client: &mut Client) -> Result<(), Box<dyn Error>> {
 fn stream(client: &mut Client) -> Result<(), Box<dyn Error>> {
     client.put("config/color", "blue")?;
 
-    // As of one moment, too, but the client keeps one page at a time. Corrections follow, and the table applies them.
+    // Also a consistent snapshot, but the client holds one page at a time and then delivers corrections to apply.
     let mut table = BTreeMap::new();
     let mut updates = client.updates(Range::of_prefix("config/"));
     for update in updates.by_ref() {
@@ -84,7 +84,7 @@ fn stream(client: &mut Client) -> Result<(), Box<dyn Error>> {
 fn watch(client: &mut Client) -> Result<(), Box<dyn Error>> {
     client.put("config/color", "blue")?;
 
-    // The present configuration, and then each change of it, whatever happens to single nodes.
+    // Load the current configuration, then follow every change, even across node failures.
     let config = Range::of_prefix("config/");
     let present = client.scan(config.clone())?;
     let entries = present.entries.into_iter();
@@ -126,7 +126,7 @@ fn counters(client: &mut Client) -> Result<(), Box<dyn Error>> {
     assert_eq!(client.incr("visits", 1)?, 1);
     assert_eq!(client.incr("visits", 10)?, 11);
 
-    // Several keys at once, in the order of the question.
+    // Reads several keys at once. The results are in the order of the keys.
     let found = client.get_many(["visits", "visitors"])?;
     assert!(found[0].is_some() && found[1].is_none());
 
@@ -150,11 +150,11 @@ fn transaction(client: &mut Client) -> Result<(), Box<dyn Error>> {
 }
 
 fn lock(client: &mut Client) -> Result<(), Box<dyn Error>> {
-    let options = LockOptions::default(); // 10 s to live, and up to 30 s of waiting
-    let mut lock = client.lock("nightly", &options)?.ok_or("another has the lock")?;
+    let options = LockOptions::default(); // a 10 s TTL, and a wait of up to 30 s
+    let mut lock = client.lock("nightly", &options)?.ok_or("someone else holds the lock")?;
     println!("the token for other systems is {}", lock.token());
     for part in 1..=3 {
-        // Does nothing for a third of the time to live, then renews the lock. An error: another may have it.
+        // Renews only after a third of the TTL has passed. After an error, someone else may hold the lock.
         lock.renew()?;
 
         // Takes effect only while the lock is held, however late it arrives.
@@ -162,7 +162,7 @@ fn lock(client: &mut Client) -> Result<(), Box<dyn Error>> {
         assert!(client.txn(Txn::when([lock.condition()]).then([report]))?.held);
     }
 
-    // For work that cannot call `renew`, a thread does it meanwhile.
+    // For work that cannot call `renew`, `run` renews the lock from a thread.
     lock.run(|held| println!("{:?} left", held.time_left()))?;
 
     lock.release()?;
@@ -172,7 +172,7 @@ fn lock(client: &mut Client) -> Result<(), Box<dyn Error>> {
 
 fn settle(client: &mut Client) -> Result<(), Box<dyn Error>> {
     if let Err(error) = client.put("greeting", "hello") {
-        // Without a name, it was certainly not done. With one, no majority answered in time. Any client can decide the
+        // Without a token, the write was not done. With one, no majority answered in time. Any client can settle the
         // write, until about 15 seconds after its deadline.
         let write = client.unknown_write().ok_or(error)?;
         match client.settle(write)? {

@@ -1,4 +1,4 @@
-//! The examples of the client library do what they say, and `docs/client.md` shows them as they are.
+//! The examples of the client library do what they say, and `docs/rust.md` shows them as they are.
 
 use crate::support::{client, start_cluster};
 use std::time::Duration;
@@ -7,7 +7,7 @@ use std::time::Duration;
 mod library;
 
 const SOURCE: &str = include_str!("../examples/library.rs");
-const DOCUMENT: &str = include_str!("../docs/client.md");
+const DOCUMENT: &str = include_str!("../docs/rust.md");
 
 #[test]
 fn every_example_of_the_library_runs_and_leaves_nothing() {
@@ -42,6 +42,6 @@ fn the_document_shows_the_examples_as_they_are() {
     let names: Vec<&str> = shown.iter().map(|(name, _)| *name).collect();
     assert_eq!(names, library::EXAMPLES.map(|(name, _)| name));
     for (name, text) in shown {
-        assert_eq!(text, body(name), "docs/client.md, example={name}");
+        assert_eq!(text, body(name), "docs/rust.md, example={name}");
     }
 }
