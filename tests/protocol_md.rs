@@ -1,4 +1,5 @@
-//! Tests that `protocol.md` matches the code: every hex block in it is decoded, compared, encoded and compared again.
+//! Tests that `protocol.md` and `docs/file-formats.md` match the code: every hex block in them is decoded, compared,
+//! encoded and compared again.
 //!
 //! If a block is wrong, the failure prints the correct bytes.
 
@@ -6,7 +7,7 @@ mod values;
 mod version_2;
 mod version_3;
 
-use crate::support::examples::{DOCUMENT, Example, examples};
+use crate::support::examples::{DOCUMENT, Example, FILE_FORMATS, examples};
 use crate::support::start_cluster;
 use bytes::{Bytes, BytesMut};
 use std::collections::BTreeMap;
@@ -25,7 +26,7 @@ use values::{ballot, bodies, frames, hex, incarnation, noop, records, roster, st
 fn example<'a>(examples: &'a BTreeMap<&'static str, Example>, name: &str) -> &'a Example {
     examples
         .get(name)
-        .unwrap_or_else(|| panic!("protocol.md has no example {name}"))
+        .unwrap_or_else(|| panic!("the documents have no example {name}"))
 }
 
 #[test]
@@ -327,7 +328,10 @@ fn every_type_kind_and_code_is_documented() {
         let record = records().into_iter().find(|(_, record)| record.kind() == kind);
         let (_, record) = record.unwrap_or_else(|| panic!("no example of {kind:?}"));
         let row = format!("| {} | `{}` |", kind.byte(), record.name());
-        assert!(has_row(&row), "no row {row:?}");
+        assert!(
+            FILE_FORMATS.lines().any(|line| line.starts_with(&row)),
+            "no row {row:?}"
+        );
     }
     for code in Code::ALL {
         let class = if code.is_unknown() { "unknown" } else { "not done" };
@@ -344,15 +348,9 @@ fn every_type_kind_and_code_is_documented() {
 #[test]
 fn documented_limits_and_cluster_id_match_the_code() {
     let limits: [(&str, usize); 7] = [
-        (
-            "| piece of a snapshot | 1..=262,144.",
-            synod::wire::transfer::CHUNK_BYTES,
-        ),
-        (
-            "| length before the connection has said HELLO | 4 KiB = 4,096 |",
-            frame::HELLO_BYTES_MAX,
-        ),
-        ("| length afterwards | 4 MiB = 4,194,304 |", FRAME_BYTES_MAX),
+        ("| snapshot chunk | 1..=262,144.", synod::wire::transfer::CHUNK_BYTES),
+        ("| frame length before HELLO | 4 KiB = 4,096 |", frame::HELLO_BYTES_MAX),
+        ("| frame length after HELLO | 4 MiB = 4,194,304 |", FRAME_BYTES_MAX),
         ("| key | 1..=1,024 |", synod::kv::command::KEY_BYTES_MAX),
         ("| value | 0..=1 MiB = 1,048,576 |", synod::kv::command::VALUE_BYTES_MAX),
         ("| entry body | 3 MiB = 3,145,728.", body::BODY_BYTES_MAX),
@@ -368,28 +366,31 @@ fn documented_limits_and_cluster_id_match_the_code() {
     assert!(DOCUMENT.contains(&id), "the cluster id of the example is {id}");
 }
 
-/// Runs the program at the top of the document, as a reader would. Python is optional: without it, the test prints a
-/// note and passes.
+/// Runs the programs of the document, for the current version and for version 1, as a reader would. Python is optional:
+/// without it, the test prints a note and passes.
 #[test]
 fn the_documented_client_program_works() {
-    let program = DOCUMENT
-        .split_once("```python example-program\n")
-        .expect("the program")
-        .1;
-    let program = program.split_once("```").expect("its end").0;
+    let blocks = DOCUMENT.split("```python example-program\n").skip(1);
+    let programs: Vec<&str> = blocks
+        .map(|block| block.split_once("```").expect("its end").0)
+        .collect();
+    assert_eq!(programs.len(), 2, "one at the top, one in the appendix");
     if std::process::Command::new("python3").arg("--version").output().is_err() {
         eprintln!("skipped: there is no python3");
         return;
     }
-    let cluster = start_cluster(1, &[]);
-    let port = cluster.nodes.address(1).port().to_string();
-    let output = std::process::Command::new("python3")
-        .args(["-c", program, &port])
-        .output()
-        .expect("python3 runs");
-    let (stdout, stderr) = (
-        String::from_utf8_lossy(&output.stdout),
-        String::from_utf8_lossy(&output.stderr),
-    );
-    assert_eq!((stdout.trim_end(), output.status.code()), ("blue", Some(0)), "{stderr}");
+    for program in programs {
+        // A cluster each, so that a program cannot read what the other one wrote.
+        let cluster = start_cluster(1, &[]);
+        let port = cluster.nodes.address(1).port().to_string();
+        let output = std::process::Command::new("python3")
+            .args(["-c", program, &port])
+            .output()
+            .expect("python3 runs");
+        let (stdout, stderr) = (
+            String::from_utf8_lossy(&output.stdout),
+            String::from_utf8_lossy(&output.stderr),
+        );
+        assert_eq!((stdout.trim_end(), output.status.code()), ("blue", Some(0)), "{stderr}");
+    }
 }

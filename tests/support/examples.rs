@@ -1,14 +1,17 @@
-//! The hex blocks of `protocol.md`, for the test that compares them and as seeds of the fuzzer.
+//! The hex blocks of `protocol.md` and `docs/file-formats.md`, for the test that compares them and as fuzzer seeds.
 //!
 //! A block is fenced as ```` ```text example=NAME ````. Its first line is a caption. In every other line, the hex ends
 //! at two spaces.
 
 use std::collections::BTreeMap;
 
-/// The document.
+/// The wire protocol.
 pub(crate) const DOCUMENT: &str = include_str!("../../protocol.md");
 
-/// A hex block of the document.
+/// The files of a data directory.
+pub(crate) const FILE_FORMATS: &str = include_str!("../../docs/file-formats.md");
+
+/// A hex block of either document.
 pub(crate) struct Example {
     #[allow(dead_code, reason = "the fuzzer reads bytes only")]
     pub(crate) caption: &'static str,
@@ -18,7 +21,8 @@ pub(crate) struct Example {
 /// All hex blocks, by name.
 pub(crate) fn examples() -> BTreeMap<&'static str, Example> {
     let mut examples = BTreeMap::new();
-    for block in DOCUMENT.split("```text example=").skip(1) {
+    let blocks = |document: &'static str| document.split("```text example=").skip(1);
+    for block in blocks(DOCUMENT).chain(blocks(FILE_FORMATS)) {
         let (name, rest) = block.split_once('\n').expect("a fence ends its line");
         let (content, _) = rest.split_once("\n```").expect("every block is closed");
         let (caption, lines) = content.split_once('\n').expect("a caption, then hex");

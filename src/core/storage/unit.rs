@@ -11,7 +11,7 @@
 //! * The body has the checksum of the leader. It is checked when the body is read, and never computed again for an
 //!   append.
 //!
-//! `protocol.md`, "On disk", has the layout. Not here: where units are written (wal.rs), and the reaction to bad ones
+//! `docs/file-formats.md` has the layout. Not here: where units are written (wal.rs), and the reaction to bad ones
 //! (recovery.rs).
 
 use crate::paxos::{Ballot, Slot};

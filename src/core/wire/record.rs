@@ -73,7 +73,7 @@ pub enum Record {
 }
 
 impl Record {
-    /// The record's name in logs, inspection and `protocol.md`.
+    /// The record's name in logs, inspection and `docs/file-formats.md`.
     pub fn name(&self) -> &'static str {
         match self {
             Record::Promised(_) => "PROMISED",
