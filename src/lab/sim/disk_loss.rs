@@ -162,7 +162,7 @@ impl World {
     }
 
     /// Takes a copy of the directory, or restores the one that was taken. A copy that some peer might not recognise as
-    /// old is not restored: nothing protects against that (`docs/safety.md`, "What cannot be known").
+    /// old is not restored: nothing protects against that (`docs/safety.md`, "Known limits").
     pub(super) fn restore_copy(&mut self, node: usize) {
         let sim_node = &self.nodes[node];
         if sim_node.has_foreign_data {
