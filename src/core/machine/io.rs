@@ -327,6 +327,11 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// The age limit of forwarded writes, queued writes and wall clock readings, and the downtime that is never counted.
+    pub(super) fn time_slack(&self) -> Duration {
+        Duration::from_secs(1).max(3 * self.election_timeout)
+    }
+
     /// The part of the settings that concerns agreement.
     pub(super) fn replica_config(&self, membership: Membership) -> Config {
         Config {

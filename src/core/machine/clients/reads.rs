@@ -216,12 +216,15 @@ impl Reads {
         match what {
             Lookup::Key(key) if clock.is_some_and(|clock| state.is_due_by(key, clock)) => None,
             Lookup::Key(key) => Some(state.read(key)),
-            Lookup::Query(_) if waits_for_backlog(what, state) => None,
+            // The changes must include the removal of every key that other pages no longer show.
+            Lookup::Query(query) if matches!(**query, Query::Changes { .. }) && state.has_expiry_backlog() => None,
             Lookup::Query(query) => {
                 let (done, first_expiry) = page(state, query, log_time(), self.page_bytes);
                 self.work_left = self.work_left.saturating_sub(work_of(query, &done));
                 let is_due = first_expiry.zip(clock).is_some_and(|(expiry, clock)| expiry <= clock);
-                (!is_due).then_some(done)
+                // The page had room for nothing but due keys. Clients would take an empty page for the end of the range.
+                let is_hollow = matches!(&done.answer, Answer::Page(page) if page.count == 0 && page.next.is_some());
+                (!is_due && !is_hollow).then_some(done)
             }
         }
     }
@@ -326,9 +329,9 @@ fn work_of(query: &Query, done: &Done) -> usize {
     keys.len().max(bytes / BYTES_PER_KEY)
 }
 
-/// The list of changes must include the removal of every key that other pages no longer show.
+/// Whether a stale read waits until the due keys are removed. A range or a list of changes could be misleading until then.
 fn waits_for_backlog(what: &Lookup, state: &State) -> bool {
-    matches!(what, Lookup::Query(query) if matches!(**query, Query::Changes { .. })) && state.has_expiry_backlog()
+    matches!(what, Lookup::Query(query) if !matches!(**query, Query::Keys(_))) && state.has_expiry_backlog()
 }
 
 /// The answer to a query, and when the first key in it expires.

@@ -30,6 +30,7 @@ pub(in crate::machine) struct Writes {
     window_slots: u64,
     window_bytes: usize,
     batch_bytes: usize,
+    queued_max: Duration,
 }
 
 /// A batch that this node proposed, with the requester of each command.
@@ -57,6 +58,7 @@ impl Writes {
             window_slots: settings.window_slots,
             window_bytes: settings.window_bytes,
             batch_bytes: settings.batch_bytes,
+            queued_max: settings.time_slack(),
         }
     }
 
@@ -131,6 +133,11 @@ impl Writes {
         {
             if now >= write.deadline {
                 reply(write.requester, not_done(Code::Expired), agreement, effects);
+                continue;
+            }
+            // Its client may have lost the connection and be reading to learn the outcome (`uncertain-write-is-decided`).
+            if now.since(write.since) > self.queued_max {
+                reply(write.requester, not_done(Code::Busy), agreement, effects);
                 continue;
             }
             // Every check comes before the push: a command in the batch must have a waiter.

@@ -35,9 +35,6 @@ use wall_clocks::{Dates, Reading, WallClocks};
 
 /// While anything can expire, an idle leader stamps a no-op at this interval.
 const IDLE_ENTRY_EVERY: Duration = Duration::from_secs(10);
-/// The age limit of heartbeat rounds that forwarded writes and wall clock readings name, and the downtime that is never
-/// counted. Three election timeouts replace it if they are longer.
-const SLACK_MIN: Duration = Duration::from_secs(1);
 /// Limit for the entries that are open only to remove due keys.
 const EXPIRY_ENTRIES_MAX: usize = 32;
 /// Free disk space that a no-op needs if requests wait for it, bytes. Other no-ops leave the reserve for votes alone.
@@ -112,7 +109,7 @@ impl Timekeeper {
             heartbeat: HeartbeatId::default(),
             leader_clock: None,
             term: None,
-            slack: SLACK_MIN.max(3 * settings.election_timeout),
+            slack: settings.time_slack(),
             election_timeout: settings.election_timeout,
             counts_downtime: settings.count_downtime,
             reserve_for_votes: settings.disk_reserve / RESERVE_FOR_VOTES,
@@ -307,8 +304,9 @@ impl Timekeeper {
                 note = self.count_downtime(self.dates()?, replica, state);
             }
             self.term.as_mut()?.is_past_barrier = true;
-            // Clients must not see the revision of the backup.
-            if state.timeline().is_restored {
+            // Clients must not see the revision of a backup. And without a date, an outage could not be counted.
+            let lacks_date = state.has_timeline() && state.timeline().unix_ms == 0 && state.expiring_keys() > 0;
+            if state.timeline().is_restored || lacks_date {
                 self.propose_noop(now, false, replica, state, out);
             }
         }

@@ -33,6 +33,8 @@ pub(super) struct Cluster {
     held: Vec<(NodeId, Input)>,
     /// How far the wall clock of a node is ahead of the true date, in milliseconds.
     pub(super) wall_clock_errors: BTreeMap<NodeId, i64>,
+    /// The deadline of the requests that are sent from now on.
+    pub(super) deadline_ms: u32,
     /// Changes the settings of the nodes that start from now on.
     pub(super) adjust: fn(&mut Settings),
     /// Connections that were refused after their handshake: by whom, to whom, and why.
@@ -67,6 +69,7 @@ impl Cluster {
             holds: None,
             held: Vec::new(),
             wall_clock_errors: BTreeMap::new(),
+            deadline_ms: 1_000,
             adjust: |_| {},
             refusals: Vec::new(),
             halted: BTreeMap::new(),
@@ -208,7 +211,7 @@ impl Cluster {
         self.requests += 1;
         let number = u64::from(matches!(op, RequestOp::WriteOnce { .. }));
         let request = Request {
-            deadline_ms: 1_000,
+            deadline_ms: self.deadline_ms,
             session: SessionRef {
                 id: client,
                 opened: Slot::ZERO,

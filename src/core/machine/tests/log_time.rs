@@ -109,9 +109,8 @@ fn a_paused_node_that_remembers_a_later_clock_ends_no_key_early() {
         write(&mut cluster, second, lock("lock", 8_000));
         cluster.stop_node(second);
         cluster.paused.clear();
-        // The nodes that restarted connect to it again.
-        restart(&mut cluster, &[], ms(0), version);
-        let leader = cluster.leader();
+        elect(&mut cluster, paused);
+        let leader = paused;
         write(&mut cluster, leader, put("other", "1"));
         cluster.run(ms(6_000));
         assert!(exists(&mut cluster, leader, "lock"), "version {version}");
@@ -288,6 +287,39 @@ fn a_read_waits_for_a_write_whose_votes_are_lost_while_heartbeats_succeed() {
 }
 
 #[test]
+fn a_write_that_has_waited_long_in_the_queue_of_a_leader_is_refused() {
+    let (mut cluster, first) = serving(&[3, 3, 3]);
+    cluster.stop_node(first);
+    cluster.holds = Some(Box::new(|_, input| {
+        matches!(
+            input,
+            Input::Paxos {
+                message: Message::Accepted { .. },
+                ..
+            }
+        )
+    }));
+    let second = cluster.leader();
+    cluster.deadline_ms = 5_000;
+    let write = cluster.write(second, put("k", "uncertain"));
+    cluster.run(ms(3_500));
+    cluster.release();
+    assert_eq!(refusal(&cluster, write), Some(Code::Busy));
+    assert!(!exists(&mut cluster, second, "k"));
+}
+
+#[test]
+fn an_outage_right_after_the_upgrade_counts() {
+    let (mut cluster, leader) = serving(&[2, 2, 2]);
+    write(&mut cluster, leader, expiring("k", Ttl::After(60_000)));
+    let leader = restart(&mut cluster, &ALL, ms(10), 3);
+    cluster.request(leader, RequestOp::FinishUpgrade);
+    cluster.run(SOON);
+    let leader = restart(&mut cluster, &ALL, Duration::from_secs(3_600), 3);
+    assert!(!exists(&mut cluster, leader, "k"));
+}
+
+#[test]
 fn an_hour_without_any_node_counts_towards_ttls_and_dates() {
     let (mut cluster, leader) = serving(&[3, 3, 3]);
     let date = cluster.unix_ms() + 60_000;
@@ -432,13 +464,20 @@ fn a_key_that_is_due_after_many_others_is_absent_at_once() {
     assert!(!exists(&mut cluster, leader, "lock"));
     let (range, after) = (Range::of_key("lock"), revision);
     let changes = cluster.request(leader, RequestOp::Query(Query::Changes { range, after }));
+    let everything = cluster.request(leader, RequestOp::Query(Query::Range(Range::default())));
     let again = cluster.write(leader, lock("lock", 60_000));
     cluster.deliver();
+    assert_eq!(
+        cluster.reply(everything),
+        None,
+        "no page is empty before the end of its range"
+    );
     assert_eq!(cluster.reply(changes), None, "it waits for the backlog");
     cluster.release();
     cluster.run(ms(1_000));
     assert!(matches!(answer(&cluster, again), Answer::Txn(txn) if txn.held));
     assert!(matches!(answer(&cluster, changes), Answer::Page(page) if page.count == 1));
+    assert!(matches!(answer(&cluster, everything), Answer::Page(page) if page.count > 0));
     assert_eq!(cluster.machine(leader).state().keys(), 2);
 }
 

@@ -4,7 +4,7 @@
 //! * `reads-wait-for-expiry`: A read that arrives after a key's TTL has passed does not return the key. Each change of the
 //!   leader in between may lose a few seconds.
 //! * `uncertain-write-is-decided`: No write takes effect after a read without it that arrived an election timeout after
-//!   the write was proposed, or that much later than a second after the deadline of its last attempt.
+//!   the write was proposed, or that much later than two seconds after its last attempt reached a node.
 //! * `dates-by-majority`: The earliest date of an entry is not ahead of the true date.
 //! * `log-time-never-falls`: An entry that takes effect is not stamped before the entries that precede it.
 
@@ -24,7 +24,7 @@ use std::time::Duration;
 const MILLION: u32 = 1_000_000;
 /// Stamps are whole milliseconds.
 const ROUNDING: Duration = Duration::from_millis(1);
-/// A leader takes no forwarded write, and uses no wall clock reading, that may be older than this.
+/// The age limit of a forwarded write, of a write in the leader's queue, and of a wall clock reading.
 const MESSAGE_AGE: Duration = Duration::from_secs(1);
 /// Downtime that one election may leave uncounted: the margin, and at both ends the error and age of wall clock readings.
 const LOST_PER_ELECTION: Duration = Duration::from_millis(4_200);
@@ -43,7 +43,7 @@ pub(in crate::sim) struct ClockErrors {
 pub(super) struct TimeCheck {
     pub(super) errors: ClockErrors,
     is_single_voter: bool,
-    /// When each write first reached a node, and when the deadline of its last attempt passes.
+    /// When each write first reached a node, and when its last attempt did.
     writes: BTreeMap<(u128, u64, u64), (Time, Time)>,
     /// When each entry was first sent or written, by slot and checksum.
     created: BTreeMap<(Slot, u32), Time>,
@@ -92,10 +92,9 @@ impl TimeCheck {
     /// A node reads a client's request at `now`.
     pub(super) fn on_request(&mut self, request: &Request, now: Time) {
         if let Some(writer) = request.writer() {
-            let deadline = now + on_slow_clock(Duration::from_millis(request.deadline_ms.into()));
             let times = self.writes.entry(name_of(writer, request.number));
-            let (first, last) = times.or_insert((now, deadline));
-            (*first, *last) = (now.min(*first), deadline.max(*last));
+            let (first, last) = times.or_insert((now, now));
+            (*first, *last) = (now.min(*first), now.max(*last));
         }
     }
 
@@ -169,16 +168,16 @@ impl TimeCheck {
         (command, created): (&Command, Time),
         after: &Expected,
     ) -> CheckResult {
-        let Some((arrived, deadline)) = self.writes.get(&name_of(command.writer, command.number)).copied() else {
+        let Some((arrived, last)) = self.writes.get(&name_of(command.writer, command.number)).copied() else {
             return Ok(());
         };
         let election_timeout = Settings::new(NodeId(1), Vec::new()).election_timeout;
-        let decided_at = created.min(deadline + on_slow_clock(MESSAGE_AGE)) + on_slow_clock(election_timeout);
+        let decided_at = created.min(last + on_slow_clock(2 * MESSAGE_AGE)) + on_slow_clock(election_timeout);
         if self.last_read > decided_at {
             let (number, read) = (command.number, self.last_read);
             let text = format!(
-                "write {number} of a client runs in slot {slot}. It was proposed at {created}, its last attempt ended at \
-                 {deadline}, and a read that arrived at {read} did not show it"
+                "write {number} of a client runs in slot {slot}. It was proposed at {created}, its last attempt came at \
+                 {last}, and a read that arrived at {read} did not show it"
             );
             return fail("uncertain-write-is-decided", text);
         }
