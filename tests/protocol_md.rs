@@ -382,6 +382,13 @@ fn the_documented_client_program_works() {
     for program in programs {
         // A cluster each, so that a program cannot read what the other one wrote.
         let cluster = start_cluster(1, &[]);
+        // A new cluster activates the current version just after it has a leader, and the programs do not retry.
+        let upgrade = std::process::Command::new(env!("CARGO_BIN_EXE_synod"))
+            .arg("finish-upgrade")
+            .envs(cluster.variables())
+            .output()
+            .expect("synod runs");
+        assert!(upgrade.status.success(), "{upgrade:?}");
         let port = cluster.nodes.address(1).port().to_string();
         let output = std::process::Command::new("python3")
             .args(["-c", program, &port])
