@@ -2,7 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "where a test cannot go on, it says where it stood")]
 
-use crate::support::{SYNODD, TestCluster, client, http_get, start_cluster, start_cluster_of};
+use crate::support::{SYNODD, TestCluster, client, http_get, now, start_cluster, start_cluster_of};
 use std::process::{Command, Output};
 use std::time::Duration;
 use synod::client::blocking::Client;
@@ -47,9 +47,13 @@ impl Filler {
 
     /// Writes new groups until the quota refuses one, and returns their number.
     fn fill(&mut self, cluster: &mut TestCluster) -> usize {
-        let mut groups = 0;
-        // Without a quota, this many writes are far more than the nodes can hold.
-        for _ in 0..2_000 {
+        let (mut groups, until) = (0, now() + 4 * TIMEOUT);
+        let group_bytes = self.keys_per_group * (160 + self.value_bytes);
+        while now() < until {
+            assert!(
+                (groups * group_bytes) as u64 <= QUOTA_BYTES,
+                "{groups} groups exceed the quota"
+            );
             match self.hasty.run(self.op(groups, false)).unwrap() {
                 End::Done(_) => groups += 1,
                 End::NotDone(failure) if failure.cause == Cause::Code(Code::NoSpace) => {
@@ -59,7 +63,7 @@ impl Filler {
                 _ => cluster.rest(Duration::from_millis(1)), // a busy machine; fails if a node has ended
             }
         }
-        panic!("no write was refused")
+        panic!("only {groups} groups were written in time")
     }
 }
 
