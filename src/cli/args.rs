@@ -29,20 +29,20 @@ const GROUPS: [(&str, &[&str]); 5] = [
         ],
     ),
     (
-        "See what happens",
+        "Diagnostics",
         &[
             "status", "top", "trace", "explain", "doctor", "verify", "debug", "bundle",
         ],
     ),
     (
-        "Nodes and files",
+        "Administration",
         &["backup", "restore", "inspect", "certs", "user", "finish-upgrade"],
     ),
     (
-        "Try, measure and test",
+        "Testing and learning",
         &["cluster", "run", "bench", "check", "sim", "lesson"],
     ),
-    ("At a terminal", &["shell", "completions", "man"]),
+    ("Shell integration", &["shell", "completions", "man"]),
 ];
 
 /// Names that other tools use for a command.
@@ -68,7 +68,7 @@ const SYNONYMS: [(&str, &[&str]); 19] = [
     ("certs", &["cert", "tls", "certificates", "pki", "ca"]),
 ];
 
-/// A client of a Synod cluster, and its tools
+/// Command-line client and tools for Synod, a replicated key-value store
 #[derive(Debug, Parser)]
 #[command(name = "synod", version = VERSION.as_str(), after_help = exit::HELP, max_term_width = 120)]
 pub struct Cli {
@@ -94,14 +94,14 @@ pub(super) enum Command {
     Data(DataCommand),
     Lock(lock::LockArgs),
     Debug(debug::DebugArgs),
-    /// Show all nodes in a table: role, ballot, slots, revision, lag, faults
+    /// Show the status of all nodes: role, ballot, slots, revision, lag and faults
     Status,
     Top(top::TopArgs),
     Trace(trace::TraceArgs),
     Explain(explain::ExplainArgs),
     Doctor(doctor::DoctorArgs),
     Bundle(bundle::BundleArgs),
-    /// Compare the digests of the nodes' states: exit 0 if all are equal, 1 if not, with the first slot that differs
+    /// Check that all nodes hold the same data; if not, print the first slot that differs and exit with 1
     Verify,
     User(user::UserArgs),
     Inspect(inspect::InspectArgs),

@@ -40,13 +40,13 @@ const ROUNDS_MAX: u32 = 3;
 /// Number of restarts because the snapshot being copied was replaced by a newer one.
 const RESTARTS_MAX: u32 = 10;
 
-/// Write the state of the running cluster to a file, consistent and checked
+/// Write a consistent, verified backup of the running cluster to a file
 #[derive(Args, Debug)]
 pub struct BackupArgs {
     /// The file to write; - means standard output
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Replace an existing file. A symbolic link is kept, and the file that it points to is replaced
+    /// Replace an existing file. For a symbolic link, replace its target
     #[arg(long)]
     force: bool,
 }

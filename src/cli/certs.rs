@@ -13,7 +13,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-/// Make and renew the certificates of a cluster: docs/security.md
+/// Create and renew TLS certificates (see docs/security.md)
 #[derive(Args, Clone, Debug)]
 pub struct CertsArgs {
     #[command(subcommand)]
@@ -22,35 +22,35 @@ pub struct CertsArgs {
 
 #[derive(Clone, Debug, Subcommand)]
 enum Action {
-    /// Make a CA, a certificate for each node, and one for the user `admin`
+    /// Create a CA, a certificate for each node, and one for the user `admin`
     Init {
-        /// The folder for all files; it must not have any yet
+        /// Output directory; it must not contain any of the files yet
         #[arg(value_name = "DIR", default_value = "certs")]
         folder: PathBuf,
         /// The nodes, as in --cluster of synodd: 1=db1.example:7001,2=db2.example:7001,3=db3.example:7001
         #[arg(long, value_name = "LIST")]
         nodes: ClusterList,
-        /// Name of the cluster, as in --cluster-name of synodd
+        /// Cluster name, as in --cluster-name of synodd
         #[arg(long, env = "SYNOD_CLUSTER_NAME", value_name = "NAME", default_value = "synod", value_parser = parse_name)]
         cluster_name: String,
     },
-    /// Make the certificate of a user
+    /// Create a user certificate
     User {
-        /// The name of the user: letters, digits, and . _ @ -
+        /// User name: letters, digits, and . _ @ -
         name: String,
-        /// The folder that `init` made
+        /// The directory that `init` created
         #[arg(long = "dir", value_name = "DIR", default_value = "certs")]
         folder: PathBuf,
     },
     /// Renew the certificates and keys of all nodes and users
     Renew {
-        /// The folder that `init` made
+        /// The directory that `init` created
         #[arg(value_name = "DIR", default_value = "certs")]
         folder: PathBuf,
-        /// First round of a change of the CA: everybody also trusts a new one
+        /// First step of a CA rotation: trust a new CA in addition to the old one
         #[arg(long)]
         new_ca: bool,
-        /// Last round of a change of the CA: nobody trusts the old one any more
+        /// Last step of a CA rotation: stop trusting the old CA
         #[arg(long, conflicts_with = "new_ca")]
         drop_old_ca: bool,
     },

@@ -22,13 +22,13 @@ const FEED_LOOK: Duration = Duration::from_millis(500);
 /// Longest wait for the handshake of one node while looking for the right one.
 pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Send a command to a node's debug port and show the reply; `help` lists the commands
+/// Send a command to a node's debug port; `help` lists the commands
 #[derive(Args, Clone, Debug)]
 pub struct DebugArgs {
-    /// The node: its id, or `leader`
+    /// Node id, or `leader`
     #[arg(value_name = "ID|leader")]
     pub node: NodeChoice,
-    /// The command. A single word that contains spaces is sent unchanged
+    /// The command. A single argument that contains spaces is sent unchanged
     #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
     pub command: Vec<OsString>,
 }

@@ -33,14 +33,14 @@ pub const INTERRUPTED: u8 = 130;
 /// Part of `--help`.
 pub const HELP: &str = "\
 Exit codes:
-  0    done
-  1    done, and the answer is no: absent, mismatch, an expectation failed
-  2    wrong usage
-  3    certainly not done
-  4    unknown: it may or may not have taken effect
+  0    success
+  1    negative result: key absent, comparison failed, or expectation not met
+  2    usage error
+  3    not done: the operation definitely had no effect
+  4    unknown: the operation may or may not have taken effect
   5    no endpoint could be reached
   6    protocol, version or corruption error
-  130  interrupted: the command dies by the signal, which shells report as 130";
+  130  interrupted: the process is killed by the signal, which shells report as 130";
 
 /// The exit code of an operation.
 pub fn of(end: &End) -> u8 {

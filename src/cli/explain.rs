@@ -13,9 +13,9 @@ use std::ffi::OsString;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
 
-/// Say why the last write of KEY was slow, refused or unknown, in sentences
+/// Explain why the last write of KEY was slow, refused or unknown
 ///
-/// Without KEY, it is the last write of any key. If KEY was only read, its last read is explained.
+/// Without KEY, explains the last write of any key. If KEY was only read, explains its last read.
 #[derive(Args, Clone, Debug)]
 pub struct ExplainArgs {
     /// The key

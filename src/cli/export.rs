@@ -18,10 +18,10 @@ use std::ffi::OsString;
 use std::io;
 use std::os::unix::ffi::OsStringExt;
 
-/// Print keys and values as lines of JSON; all as of one moment
+/// Print keys and values as JSON Lines, from one consistent snapshot
 #[derive(Args, Debug)]
 pub struct ExportArgs {
-    /// Only keys that begin with this
+    /// Export only keys with this prefix
     #[arg(value_name = "PREFIX")]
     prefix: Option<OsString>,
 }

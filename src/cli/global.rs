@@ -16,10 +16,10 @@ use std::time::Duration;
 #[derive(Args, Clone, Debug)]
 #[command(mut_args(environment::clean))]
 pub struct Global {
-    /// Nodes of the cluster, HOST:PORT, separated by commas
+    /// Node addresses, as a comma-separated list of HOST:PORT
     #[arg(long, global = true, env = "SYNOD_ENDPOINTS", default_value = ENDPOINTS_DEFAULT, value_delimiter = ',', value_parser = parse_endpoint)]
     pub endpoints: Vec<String>,
-    /// Deadline of an operation, including retries
+    /// Timeout for each operation, including retries
     #[arg(long, global = true, env = "SYNOD_TIMEOUT", default_value = "5s", value_parser = parse_positive_duration)]
     pub timeout: Duration,
     /// Format of the results
@@ -28,7 +28,7 @@ pub struct Global {
     /// Print only the bytes of a value, without a newline
     #[arg(long, global = true)]
     pub raw: bool,
-    /// Take KEY and VALUE literally: no `-` for standard input, no @FILE. Flags must come before them
+    /// Take KEY and VALUE literally, including `-` and @FILE. Flags must come before them
     #[arg(long, global = true)]
     pub literal: bool,
     #[command(flatten)]
@@ -39,7 +39,7 @@ pub struct Global {
 /// Format of the results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Output {
-    /// For people.
+    /// Human-readable text.
     Text,
     /// One JSON object on one line.
     Json,

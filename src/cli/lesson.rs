@@ -10,16 +10,16 @@ use clap::builder::PossibleValuesParser;
 use std::io::{self, Write};
 use std::panic;
 
-/// Break a rule on purpose and see what goes wrong; without a name, list the lessons
+/// Break a Paxos rule on purpose and see what goes wrong; without a name, list the lessons
 #[derive(Args, Clone, Debug)]
 pub struct LessonArgs {
-    /// The lesson, by the name of its rule
+    /// Name of the rule to break
     #[arg(value_parser = PossibleValuesParser::new(LESSONS.iter().map(|lesson| lesson.name)), hide_possible_values = true)]
     pub name: Option<String>,
-    /// Show the whole transcript, however long it is
+    /// Show the full transcript
     #[arg(long, requires = "name")]
     pub whole: bool,
-    /// Run all lessons and print them as one page, in Markdown
+    /// Run all lessons and print them as one Markdown page
     #[arg(long, conflicts_with = "name")]
     pub page: bool,
 }

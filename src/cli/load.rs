@@ -33,37 +33,38 @@ const SEED_MAX: u64 = 999_999;
 /// Flags of `run` and `bench`.
 #[derive(Args, Clone, Debug)]
 pub struct RunFlags {
-    /// Repeats the same sequence of operations [default: random, and printed]
+    /// Seed for a repeatable sequence of operations [default: random, and printed]
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
-    /// Writes every operation to this file, for `synod check`; keys then begin with the name of the run
+    /// Record every operation in this file for `synod check`; keys are then prefixed with the name of the run
     #[arg(long, value_name = "FILE")]
     pub history: Option<PathBuf>,
-    /// Checks that the results are linearizable; exit 1 if not, 4 if undecided
+    /// Check that the results are linearizable; exit with 1 if not, or 4 if undecided
     #[arg(long)]
     pub check: bool,
-    /// Longest time for --check
+    /// Time limit for --check
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = parse_positive_duration)]
     pub check_time: Duration,
-    /// Where clients send linearizable reads: to the leader, or to any node, which spreads the load
+    /// Where to send linearizable reads: to the leader, or to any node to spread the load
     #[arg(long, default_value_t = ReadsFrom::Leader, value_name = "leader|any")]
     pub reads_from: ReadsFrom,
-    /// Prints each second of the run after the table; JSON always includes them
+    /// Also print per-second results (always included in JSON)
     #[arg(long)]
     pub series: bool,
-    /// Prints the distribution of latencies after the table; JSON always includes it
+    /// Also print the latency histogram (always included in JSON)
     #[arg(long)]
     pub histogram: bool,
 }
 
 /// Run a workload script against the cluster
 ///
-/// The commands are those of the command line. docs/workloads.md describes the language; workloads/ has examples.
+/// Scripts use the same commands as the command line. See docs/workloads.md for the language and workloads/ for
+/// examples.
 #[derive(Args, Clone, Debug)]
 pub struct RunArgs {
     /// The script; - means standard input
     pub file: PathBuf,
-    /// Replaces the default of a `param` line
+    /// Override the default of a `param` line
     #[arg(long = "set", value_name = "NAME=VALUE", value_parser = parse_pair)]
     pub set: Vec<(String, String)>,
     #[command(flatten)]
@@ -71,37 +72,37 @@ pub struct RunArgs {
     pub flags: RunFlags,
 }
 
-/// Measure the cluster under one of the built-in loads
+/// Benchmark the cluster with a built-in workload
 ///
-/// Each is a workload script; --show prints it. A client is one connection with one operation in flight, times
-/// --pipeline.
+/// Each preset is a workload script, which --show prints. A client is one connection with --pipeline operations in
+/// flight.
 #[derive(Args, Clone, Debug)]
 pub struct BenchArgs {
-    /// The load
+    /// The workload to run
     #[arg(value_parser = PossibleValuesParser::new(preset_names()))]
     pub preset: String,
     /// Number of clients; each has its own connection
     #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u64).range(1..))]
     pub clients: u64,
-    /// Number of operations that each client has in flight
+    /// Operations in flight per client
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=PIPELINE_MAX))]
     pub pipeline: u64,
-    /// Size of a value; longer if values must be unique [default: 256; of register 16]
+    /// Value size; increased if values must be unique [default: 256, or 16 for register]
     #[arg(long, value_name = "SIZE", value_parser = parse_size_in_memory)]
     pub value_size: Option<usize>,
-    /// Number of keys, of 16 bytes each
+    /// Number of keys; each is 16 bytes long
     #[arg(long, default_value_t = 10_000, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub keys: u64,
-    /// Length of the measurement, without the warm-up
+    /// Duration of the measurement, excluding the warm-up
     #[arg(long, default_value = "10s", value_name = "TIME", value_parser = parse_positive_duration)]
     pub duration: Duration,
-    /// Time under load before the measurement begins
+    /// Warm-up time before the measurement
     #[arg(long, default_value = "1s", value_name = "TIME", value_parser = parse_duration)]
     pub warmup: Duration,
     /// Total operations per second; latency is measured from the intended start [default: as fast as replies arrive]
     #[arg(long, default_value_t = 0, hide_default_value = true, value_name = "N")]
     pub rate: u64,
-    /// Prints the script with these flags applied, and does not run it
+    /// Print the script with these flags applied instead of running it
     #[arg(long)]
     pub show: bool,
     #[command(flatten)]

@@ -16,10 +16,10 @@ use std::path::{Path, PathBuf};
 
 const SECTION: &str = "1";
 
-/// Print the completion script of a shell
+/// Print a shell completion script
 #[derive(Args, Clone, Debug)]
 pub struct CompletionsArgs {
-    /// The shell that reads the script
+    /// The shell to generate it for
     #[arg(value_enum)]
     pub shell: Shell,
 }
@@ -27,7 +27,7 @@ pub struct CompletionsArgs {
 /// Print a manual page, or write all of them to a directory
 #[derive(Args, Clone, Debug)]
 pub struct ManArgs {
-    /// `synod`, `synodd` or a command such as `put`; `man -l -` shows it
+    /// `synod`, `synodd` or a command such as `put`; view the output with `man -l -`
     #[arg(value_name = "PAGE", default_value = "synod")]
     pub page: String,
     /// Write all pages to this directory, which is created if it does not exist

@@ -27,7 +27,7 @@ pub(super) const BUNDLE_VERSION: u64 = 1;
 /// Where the reports come from.
 #[derive(Args, Clone, Debug)]
 pub struct ReportsFrom {
-    /// Read a file of `synod bundle`; without it, the cluster is asked
+    /// Read a file written by `synod bundle` instead of querying the cluster
     #[arg(long, value_name = "FILE")]
     pub from: Option<PathBuf>,
 }

@@ -25,11 +25,10 @@ pub struct RestoreArgs {
     /// A file written by `synod backup`, or a pipe; - means standard input
     #[arg(value_name = "FILE")]
     backup: PathBuf,
-    /// A directory to create, or an empty one; once for each node of the new cluster. The `lost+found` of a new volume
-    /// may be in it
+    /// A new or empty directory (`lost+found` is ignored); repeat for each node of the new cluster
     #[arg(long = "data-dir", required = true, value_name = "DIR")]
     data_dirs: Vec<PathBuf>,
-    /// Give all changes in the new cluster revisions above N, and so all fencing tokens. Use the same N for every node
+    /// Start the new cluster's revisions, and so its fencing tokens, above N. Use the same N for every node
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(..=backup::MIN_REVISION_MAX))]
     min_revision: Option<u64>,
 }

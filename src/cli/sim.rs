@@ -23,7 +23,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Run simulated clusters under faults: the same code, with simulated time, network and disks
+/// Test simulated clusters under faults: the real code, with simulated time, network and disks
 #[derive(Args, Clone, Debug)]
 pub struct SimArgs {
     /// Run only this seed
@@ -32,67 +32,67 @@ pub struct SimArgs {
     /// Run new seeds for this long
     #[arg(long, default_value = "60s", value_parser = parse_positive_duration, conflicts_with = "seed")]
     pub duration: Duration,
-    /// Run this number of seeds, whatever the duration
+    /// Run this many seeds, regardless of --duration
     #[arg(long, conflicts_with = "seed")]
     pub seeds: Option<u64>,
-    /// First of consecutive seeds [default: random]
+    /// Run consecutive seeds, starting with this one [default: random]
     #[arg(long, conflicts_with = "seed")]
     pub from: Option<u64>,
-    /// Threads [default: the number of cores]
+    /// Number of threads [default: the number of cores]
     #[arg(long)]
     pub jobs: Option<usize>,
-    /// Kinds of faults that may happen [default: all]
+    /// Inject only these kinds of faults [default: all]
     #[arg(long, value_delimiter = ',', value_parser = Fault::named)]
     pub only: Vec<Fault>,
-    /// Kinds of faults that may not happen
+    /// Do not inject these kinds of faults
     #[arg(long, value_delimiter = ',', value_parser = Fault::named)]
     pub without: Vec<Fault>,
-    /// Kinds of faults that are planned and not carried out; the rest of the plan stays the same
+    /// Plan these kinds of faults but skip them, leaving the rest of the plan unchanged
     #[arg(long, value_delimiter = ',', value_parser = Fault::named)]
     pub mute: Vec<Fault>,
-    /// Of the faults planned for a seed, only these, by number, or "none"
+    /// Keep only these of the seed's planned faults, by number, or "none"
     #[arg(long, value_name = "NUMBERS", value_parser = parse_list::<u32>, requires = "seed")]
     pub keep_faults: Option<BTreeSet<u32>>,
-    /// Of the operations of clients, only these, as client.lane.number, or "none"
+    /// Keep only these client operations, as client.lane.number, or "none"
     #[arg(long, value_name = "OPERATIONS", value_parser = parse_list::<OpId>, requires = "seed")]
     pub keep_ops: Option<BTreeSet<OpId>>,
-    /// Rules that the nodes break: the simulator should notice (names: `synod lesson`)
+    /// Make the nodes break these rules, which the simulator should detect (`synod lesson` lists them)
     #[arg(long = "break", value_name = "RULES", value_delimiter = ',', value_parser = parse_rule)]
     pub broken: Vec<String>,
-    /// Checks that are ignored, to see the later effects of a broken rule (names: docs/invariants.md)
+    /// Ignore these checks to see the later effects of a broken rule (docs/invariants.md lists them)
     #[arg(long, value_name = "RULES", value_delimiter = ',', value_parser = parse_check)]
     pub overlook: Vec<String>,
-    /// Nodes of each cluster [default: random]
+    /// Nodes per cluster [default: random]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=9))]
     pub nodes: Option<u16>,
-    /// Another number gives messages other delays and losses
+    /// Vary message delays and losses for the same seed
     #[arg(long, default_value_t = 0)]
     pub luck: u32,
     /// Maximum number of clients
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     pub clients: Option<u16>,
-    /// Maximum number of operations that a client has in flight
+    /// Maximum operations in flight per client
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     pub lanes: Option<u16>,
-    /// Number of clients that watch a range of keys [default: random]
+    /// Number of clients that watch a key range [default: random]
     #[arg(long)]
     pub watchers: Option<u16>,
-    /// Number of clients that take turns at a lock [default: random]
+    /// Number of clients that compete for a lock [default: random]
     #[arg(long)]
     pub lockers: Option<u16>,
-    /// Whether clients are users whose rights change [default: random]
+    /// Whether clients authenticate as users whose rights change [default: random]
     #[arg(long)]
     pub users: Option<bool>,
-    /// Length of the leases of each cluster, 0s for none [default: random]
+    /// Read lease duration, or 0s for none [default: random]
     #[arg(long, value_name = "DURATION", value_parser = crate::units::parse_duration)]
     pub read_lease: Option<Duration>,
-    /// Length of the phase with faults in each run, in simulated time
+    /// Duration of each run's fault phase, in simulated time
     #[arg(long, default_value = "30s", value_parser = parse_positive_duration)]
     pub storm: Duration,
-    /// Lines of the transcript to print after a failure that is not shrunk
+    /// Transcript lines to print after a failure that is not shrunk
     #[arg(long, default_value_t = 200)]
     pub transcript: usize,
-    /// Print the transcript of a successful run, too
+    /// Also print the transcript of a successful run
     #[arg(long)]
     pub tell: bool,
     /// Do not shrink a failure
@@ -101,7 +101,7 @@ pub struct SimArgs {
     /// Maximum number of runs to shrink a failure
     #[arg(long, default_value_t = 1_000)]
     pub shrink_runs: u32,
-    /// Write a Mermaid diagram of the end of the smallest failing run into this file
+    /// Write a Mermaid diagram of the end of the smallest failing run to this file
     #[arg(long, value_name = "FILE")]
     pub mermaid: Option<PathBuf>,
 }

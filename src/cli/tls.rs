@@ -13,13 +13,13 @@ use std::sync::OnceLock;
 /// Flags for encrypted connections.
 #[derive(Args, Clone, Debug, Default)]
 pub struct TlsFlags {
-    /// Connect with TLS, to nodes whose certificates a CA in this file has signed (PEM)
+    /// Connect with TLS, trusting the CAs in this file (PEM)
     #[arg(long, global = true, env = "SYNOD_TLS_CA", value_name = "FILE")]
     tls_ca: Option<PathBuf>,
-    /// With --tls-ca: the certificate of the user (PEM)
+    /// User certificate (PEM); requires --tls-ca
     #[arg(long, global = true, env = "SYNOD_TLS_CERT", value_name = "FILE")]
     tls_cert: Option<PathBuf>,
-    /// With --tls-cert: its key (PEM)
+    /// Private key for --tls-cert (PEM)
     #[arg(long, global = true, env = "SYNOD_TLS_KEY", value_name = "FILE")]
     tls_key: Option<PathBuf>,
     /// The files, once they were read.

@@ -21,7 +21,7 @@ const NEW_FILE_MODE: u32 = 0o644;
 const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
 const LOCK_PAUSE: Duration = Duration::from_millis(10);
 
-/// Add, remove and list the users of a cluster
+/// Add, remove and list users
 #[derive(Args, Debug)]
 pub struct UserArgs {
     #[command(subcommand)]
@@ -30,15 +30,15 @@ pub struct UserArgs {
 
 #[derive(Debug, Subcommand)]
 enum UserCommand {
-    /// Add a user, and print the secret
+    /// Add a user and print the new secret
     #[command(after_help = RIGHTS_HELP)]
     Add {
-        /// Letters a to z, digits, and . _ @ -
+        /// User name: letters a to z, digits, and . _ @ -
         name: String,
         /// What the user may do; see below
         #[arg(value_name = "RIGHT")]
         rights: Vec<Grant>,
-        /// The user has a certificate (`synod certs user`) and needs no secret
+        /// Create no secret; the user authenticates with a certificate (`synod certs user`)
         #[arg(long)]
         no_secret: bool,
         #[command(flatten)]
@@ -46,12 +46,12 @@ enum UserCommand {
     },
     /// Remove a user
     Remove {
-        /// As in the file
+        /// User name
         name: String,
         #[command(flatten)]
         file: UsersFlag,
     },
-    /// Show the users and their rights
+    /// List the users and their rights
     List {
         #[command(flatten)]
         file: UsersFlag,
@@ -73,7 +73,7 @@ Rights:
   read, write   the same for all keys
   admin         everything, such as backups and the debug port
 
-The secret goes to standard output, and is stored nowhere. Programs take it from
+The secret is printed to standard output and is not stored. `synod` reads it from
 SYNOD_SECRET, or from the file that SYNOD_SECRET_FILE names.";
 
 /// Runs the command and returns the exit code.

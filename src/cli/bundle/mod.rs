@@ -20,10 +20,10 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-/// Write what all nodes did lately to a file for a bug report: without values and names of keys
+/// Save the nodes' recent activity for a bug report; keys and values are redacted
 ///
-/// The file has no values, and key-1, key-2, … instead of keys. It contains addresses of nodes and lines of their logs:
-/// read it before you pass it on. `synod trace` and `synod explain` read it with --from.
+/// Values are omitted, and keys are renamed to key-1, key-2, … The file contains node addresses and log lines, so read
+/// it before you share it. `synod trace` and `synod explain` read it with --from.
 #[derive(Args, Clone, Debug)]
 pub struct BundleArgs {
     /// The file to write; `-` is standard output

@@ -19,11 +19,10 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Find what makes the cluster slow or fragile, and what to change: exit 1 if something must be changed
+/// Diagnose performance and reliability problems; exits with 1 if something needs fixing
 ///
-/// With --data-dir it checks this machine before the first start: how long the disk takes to sync, its file system and
-/// free space, the limit of open files, and the clock. What it writes for that is gone at the end. Otherwise it examines
-/// all running nodes.
+/// With --data-dir, checks this machine before the first start: disk sync latency, file system, free space, open file
+/// limit and clock. Test files are removed afterwards. Without it, checks all running nodes.
 #[derive(Args, Clone, Debug)]
 pub struct DoctorArgs {
     /// Check this machine for a node with this data directory, which need not exist yet

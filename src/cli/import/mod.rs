@@ -33,27 +33,27 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use writer::Writer;
 
-/// Write an export of Synod, etcd or Consul to the cluster; keys that exist are replaced, others stay
+/// Import a Synod, etcd or Consul export; existing keys are overwritten, and others are kept
 #[derive(Args, Debug)]
 #[command(after_help = HELP)]
 pub struct ImportArgs {
-    /// The export; - reads standard input
+    /// The export file; `-` reads standard input
     #[arg(value_name = "FILE|-")]
     file: PathBuf,
-    /// Keep the keys that exist
+    /// Do not overwrite existing keys
     #[arg(long)]
     if_absent: bool,
-    /// Begin with this line (etcd, Consul: this key), to continue an import that ended early
+    /// Resume an interrupted import at this line (for etcd and Consul, at this key number)
     #[arg(long, value_name = "N", default_value_t = 1, hide_default_value = true, value_parser = clap::value_parser!(u64).range(1..))]
     from_line: u64,
 }
 
-const HELP: &str = r#"Each line is an object with a key, a value, and perhaps the milliseconds that the key has to live:
+const HELP: &str = r#"Each line is an object with a key, a value, and an optional TTL in milliseconds:
   {"key":"color","value":"blue"}
   {"key":"session/7","value":"ann","ttl_ms":60000}
   {"key_base64":"/wA=","value_base64":"AAEC"}
 
-Exports of etcd and Consul are recognised and decoded:
+etcd and Consul exports are detected automatically:
   etcdctl get '' --prefix -w json | synod import -
   consul kv export | synod import -"#;
 

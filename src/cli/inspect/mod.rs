@@ -31,15 +31,15 @@ const LEFTOVERS: [(&str, &str); 3] = [
     (".damaged", "set aside as damaged by an earlier start"),
 ];
 
-/// Print the contents of data files, data directories, backups or hex: exit 0 if they are intact, 6 if they are damaged
+/// Decode data files, data directories, backups or hex; exits with 6 if they are damaged
 #[derive(Args, Debug)]
 pub struct InspectArgs {
-    /// Files or pipes (backups, log segments, snapshots, IDENTITY), or data directories; `-`: such a file or hex on
-    /// standard input
+    /// Data directories, files or pipes (backups, log segments, snapshots, IDENTITY); `-` reads such a file, or hex,
+    /// from standard input
     #[arg(required_unless_present = "hex", value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// Bytes in hex: a frame, a record, a body, or the contents of a file. Spaces are ignored, and so is the rest of a
-    /// line after two of them
+    /// Decode a frame, record, body or file given in hex. Spaces are ignored, and two spaces start a comment that ends
+    /// with the line
     #[arg(long, value_name = "HEX", conflicts_with = "files")]
     hex: Option<String>,
 }

@@ -27,22 +27,22 @@ use std::time::Duration;
 /// After a signal, messages wait this long for the reader of standard error.
 const FLUSH_AFTER_SIGNAL: Duration = Duration::from_millis(500);
 
-/// Run a command while holding a lock: it runs once at a time in the whole cluster
+/// Run a command while holding a cluster-wide lock
 ///
-/// The command gets the fencing token as SYNOD_TOKEN. Its exit code is that of `synod lock`, or 128 + N after signal N.
-/// 1: another had the lock all the time, and the command did not run. 4: the lock was lost, and the command was ended.
-/// 126 and 127: the command cannot be run, or does not exist.
+/// The command receives the fencing token in SYNOD_TOKEN. `synod lock` exits with the command's exit code, or with 128
+/// + N after signal N. It exits with 1 if the lock stayed held by someone else and the command did not run, 4 if the
+/// lock was lost and the command was terminated, 126 if the command cannot be run, and 127 if it does not exist.
 ///
-/// Signals are forwarded to the command. After a signal or the loss of the lock, its descendants are ended, too.
+/// Signals are forwarded to the command. After a signal or the loss of the lock, its descendants are terminated too.
 #[derive(Args, Clone, Debug)]
 pub struct LockArgs {
-    /// Name of the lock. `synod get lock/NAME` shows who has it
+    /// Lock name. `synod get lock/NAME` shows the holder
     #[arg(value_name = "NAME")]
     name: OsString,
-    /// The lock ends this time after its last renewal, if this process or its machine dies
+    /// If this process or its machine dies, the lock expires this long after its last renewal
     #[arg(long, default_value = "10s", value_parser = parse_ttl)]
     ttl: Duration,
-    /// Longest time to wait for the lock; 0s: do not wait
+    /// How long to wait for the lock; 0s does not wait
     #[arg(long, default_value = "30s", value_parser = parse_duration)]
     wait: Duration,
     /// The command and its arguments

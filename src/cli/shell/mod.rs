@@ -51,15 +51,14 @@ Words are split as in other shells: put 'a key' \"a value\" # a comment
 A quoted value may span lines. `txn - <<END` reads the lines up to END.
 ";
 
-/// Type commands at a prompt; without a terminal, run the lines of standard input
+/// Start an interactive prompt; without a terminal, run commands from standard input
 ///
-/// A line is a command without `synod`, such as: put color blue. Without a terminal, the exit code is that of the last
-/// command that failed, or 0.
+/// Each line is a command without `synod`, such as: put color blue. Without a terminal, the exit code is that of the
+/// last command that failed, or 0.
 #[derive(Args, Clone, Debug)]
 #[command(mut_args(environment::clean))]
 pub struct ShellArgs {
-    /// Where to keep typed lines, or `off`; never those that begin with a blank [default:
-    /// ~/.local/state/synod/history]
+    /// History file, or `off`; lines that begin with a space are not saved [default: ~/.local/state/synod/history]
     #[arg(long, env = "SYNOD_HISTORY", value_name = "FILE|off")]
     pub history: Option<OsString>,
 }

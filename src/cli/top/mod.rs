@@ -22,16 +22,16 @@ use std::thread;
 use std::time::Duration;
 use table::Table;
 
-/// Show what the nodes do now: requests, times, queues, lag and free disk; `q` ends it
+/// Show live requests, latencies, queues, lag and free disk space; press `q` to quit
 ///
-/// The table renews itself on a terminal. In a pipe, with --once or with --output json it is printed once. Rates and
-/// mean times are those since the table before.
+/// On a terminal, the table refreshes continuously. In a pipe, with --once or with --output json, it is printed once.
+/// Rates and mean latencies cover the time since the previous refresh.
 #[derive(Args, Clone, Debug)]
 pub struct TopArgs {
-    /// Print one table and end
+    /// Print one table and exit
     #[arg(long)]
     pub once: bool,
-    /// Time between two tables, over which rates and times are measured
+    /// Refresh interval, over which rates and latencies are measured
     #[arg(long, value_name = "TIME", default_value = "1s", value_parser = parse_positive_duration)]
     pub interval: Duration,
 }

@@ -33,28 +33,28 @@ use std::time::Duration;
 /// Most events of a picture. No reader of Mermaid or SVG is helped by more.
 const PICTURE_EVENTS_MAX: usize = 400;
 
-/// Draw the messages between the nodes: those of the last write of KEY, or of the last seconds
+/// Draw the messages between nodes: for the last write of KEY, or for the last few seconds
 ///
-/// Times are in milliseconds since the first event. A message is listed when it was sent, a sync when it ended. If KEY was
-/// only read, its last read is shown.
+/// Times are in milliseconds since the first event. A message is listed at the time it was sent, and a sync at the time
+/// it finished. If KEY was only read, its last read is shown.
 #[derive(Args, Clone, Debug)]
 pub struct TraceArgs {
-    /// The key whose last write is followed
+    /// Trace the last write of this key
     #[arg(conflicts_with_all = ["last", "all"])]
     pub key: Option<OsString>,
-    /// Without KEY: how far back
+    /// Without KEY: how far back to look
     #[arg(long, value_name = "TIME", default_value = "2s", value_parser = parse_positive_duration)]
     pub last: Duration,
-    /// Without KEY: show heartbeats, too
+    /// Without KEY: include heartbeats
     #[arg(long)]
     pub all: bool,
-    /// Say of each kind of message what it means, and why it was safe to send
+    /// Explain what each kind of message means and why it was safe to send
     #[arg(long, conflicts_with_all = ["svg", "mermaid"])]
     pub why: bool,
-    /// Write a picture to this file; `-` is standard output
+    /// Write an SVG diagram to this file; `-` is standard output
     #[arg(long, value_name = "FILE", conflicts_with = "mermaid")]
     pub svg: Option<PathBuf>,
-    /// Print a sequence diagram for Mermaid, which GitHub and many editors draw
+    /// Print a Mermaid sequence diagram, which GitHub and many editors render
     #[arg(long)]
     pub mermaid: bool,
     #[command(flatten)]

@@ -24,98 +24,98 @@ pub enum DataCommand {
         /// At most 1 MiB; on the command line `-` reads standard input and `@FILE` a file
         #[arg(value_parser = word(), allow_hyphen_values = true)]
         value: Bytes,
-        /// Only if the key is absent; else the answer is no
+        /// Write only if the key is absent; otherwise exit with 1
         #[arg(long)]
         if_absent: bool,
-        /// Show what was there before
+        /// Print the previous value
         #[arg(long)]
         prev: bool,
-        /// Remove the key after this time, such as 30s, 5m or 7days; without it, the key stays
+        /// Expire the key after this time, such as 30s, 5m or 7days [default: never]
         #[arg(long, value_name = "TIME", value_parser = word())]
         ttl: Option<Bytes>,
     },
-    /// Show the value of KEY, or a line KEY<tab>VALUE for each
+    /// Print the value of KEY, or KEY<tab>VALUE lines for several keys
     Get {
         /// 1 to 1024 bytes
         #[arg(value_parser = word(), allow_hyphen_values = true)]
         key: Bytes,
-        /// Further keys; the answer is no if any key is absent
+        /// More keys; exit with 1 if any key is absent
         #[arg(value_name = "KEY", value_parser = word())]
         more: Vec<Bytes>,
-        /// Read what the node that answers has, however old; the answer says how old it may be
+        /// Read the node's local copy, however old, and report its maximum age
         #[arg(long)]
         stale: bool,
-        /// With --stale: wait until that node has applied this slot
+        /// With --stale: wait until the node has applied this slot
         #[arg(long, value_name = "SLOT", requires = "stale", value_parser = word())]
         at_least: Option<Bytes>,
     },
-    /// List keys in order, all as of one moment
+    /// List keys in order, from one consistent snapshot
     #[command(visible_alias = "ls")]
     List {
-        /// Only keys that begin with this
+        /// List only keys with this prefix
         #[arg(value_parser = word())]
         prefix: Option<Bytes>,
-        /// Begin with this key, or the next one
+        /// Start at this key (inclusive)
         #[arg(long, value_name = "KEY", value_parser = word(), allow_hyphen_values = true)]
         from: Option<Bytes>,
-        /// End before this key
+        /// Stop at this key (exclusive)
         #[arg(long, value_name = "KEY", value_parser = word(), allow_hyphen_values = true)]
         to: Option<Bytes>,
-        /// Show lines KEY<tab>VALUE
+        /// Print KEY<tab>VALUE lines
         #[arg(long)]
         values: bool,
-        /// Show at most N keys
+        /// Print at most N keys
         #[arg(long, value_name = "N", value_parser = word())]
         limit: Option<Bytes>,
-        /// Begin with the last key
+        /// List in descending order
         #[arg(long)]
         reverse: bool,
-        /// Show only the number of keys
+        /// Print only the number of keys
         #[arg(long, conflicts_with = "values")]
         count: bool,
     },
-    /// Remove keys
+    /// Delete keys
     #[command(group(ArgGroup::new("removed").required(true).args(["key", "prefix"])))]
     Del {
         /// 1 to 1024 bytes
         #[arg(value_parser = word(), allow_hyphen_values = true)]
         key: Option<Bytes>,
-        /// Further keys, removed together with the first; the answer is no if any key was absent
+        /// More keys, deleted atomically with the first; exit with 1 if any key was absent
         #[arg(value_name = "KEY", value_parser = word(), requires = "key")]
         more: Vec<Bytes>,
-        /// Show what was there before
+        /// Print the previous value
         #[arg(long, conflicts_with_all = ["more", "prefix"])]
         prev: bool,
-        /// Remove all keys that begin with this, 1,000 at a time
+        /// Delete all keys with this prefix, 1,000 at a time
         #[arg(long, value_name = "PREFIX", value_parser = word(), allow_hyphen_values = true)]
         prefix: Option<Bytes>,
-        /// With --prefix: do not ask
+        /// With --prefix: do not ask for confirmation
         #[arg(long, requires = "prefix")]
         yes: bool,
     },
-    /// Set KEY to NEW if it holds what is expected
+    /// Compare and swap: set KEY to NEW if it has the expected value or version
     #[command(group(ArgGroup::new("expected").required(true).args(["old", "version"])))]
     Cas {
         /// 1 to 1024 bytes
         #[arg(value_parser = word(), allow_hyphen_values = true)]
         key: Bytes,
-        /// Expect this value; `-` and `@FILE` as for NEW
+        /// Expected value; `-` and `@FILE` work as for NEW
         #[arg(long, value_name = "VALUE", value_parser = word(), allow_hyphen_values = true)]
         old: Option<Bytes>,
-        /// Expect this version: the revision of the key's last change
+        /// Expected version: the revision of the key's last change
         #[arg(long, value_name = "N", value_parser = word())]
         version: Option<Bytes>,
         /// At most 1 MiB; on the command line `-` reads standard input and `@FILE` a file
         #[arg(value_parser = word(), allow_hyphen_values = true)]
         new: Bytes,
-        /// Show what was there before
+        /// Print the previous value
         #[arg(long)]
         prev: bool,
-        /// Remove the key after this time, such as 30s, 5m or 7days; without it, the key stays
+        /// Expire the key after this time, such as 30s, 5m or 7days [default: never]
         #[arg(long, value_name = "TIME", value_parser = word())]
         ttl: Option<Bytes>,
     },
-    /// Add N to the whole number in KEY, and show the sum
+    /// Add N to the integer in KEY and print the result
     Incr {
         /// 1 to 1024 bytes; an absent key counts as 0
         #[arg(value_parser = word(), allow_hyphen_values = true)]
@@ -124,57 +124,57 @@ pub enum DataCommand {
         #[arg(value_name = "N", value_parser = word(), allow_hyphen_values = true, default_value = "1")]
         by: Bytes,
     },
-    /// Remove KEY after a time, or keep it
+    /// Set or remove the TTL of KEY
     Expire {
         /// 1 to 1024 bytes
         #[arg(value_parser = word(), allow_hyphen_values = true)]
         key: Bytes,
-        /// From now on, such as 30s, 5m or 7days; `never` keeps the key
+        /// The new TTL, such as 30s, 5m or 7days; `never` removes it
         #[arg(value_name = "TIME|never", value_parser = word())]
         ttl: Bytes,
     },
-    /// Show how long KEY has to live
+    /// Print the remaining TTL of KEY
     Ttl {
         /// 1 to 1024 bytes
         #[arg(value_parser = word(), allow_hyphen_values = true)]
         key: Bytes,
     },
-    /// Show each change of KEY, or of keys, as it happens
+    /// Stream the changes to a key or prefix
     #[command(group(ArgGroup::new("watched").required(true).args(["key", "prefix"])), after_help = WATCH_HELP)]
     Watch {
         /// 1 to 1024 bytes
         #[arg(value_parser = word(), allow_hyphen_values = true)]
         key: Option<Bytes>,
-        /// All keys that begin with this; '' for all keys
+        /// Watch all keys with this prefix; '' watches every key
         #[arg(long, value_name = "PREFIX", value_parser = word(), allow_hyphen_values = true)]
         prefix: Option<Bytes>,
-        /// Begin after this revision; without it, with the next change
+        /// Start after this revision instead of at the next change
         #[arg(long, value_name = "REV", value_parser = word())]
         from: Option<Bytes>,
-        /// First show the present keys
+        /// Print the current keys first
         #[arg(long, conflicts_with = "from")]
         initial: bool,
-        /// Run this for each change, in place of showing it
+        /// Run this command for each change instead of printing it
         #[arg(last = true, value_parser = word())]
         command: Vec<Bytes>,
     },
-    /// Run several commands as one, if conditions hold
+    /// Run a transaction: check conditions, then run several commands at one point in time
     #[command(after_help = TXN_HELP)]
     Txn {
-        /// The lines of the transaction; `-` reads standard input
+        /// File with the transaction; `-` reads standard input
         #[arg(value_name = "FILE|-", value_parser = word())]
         file: Bytes,
         /// The transaction, once its lines are read.
         #[arg(skip)]
         lines: TxnLines,
     },
-    /// Decide a write that ended as unknown: it was done, or never will be
+    /// Resolve an unknown write: either it took effect, or it never will
     Settle {
-        /// As the write printed it
+        /// The token that the write printed
         #[arg(value_parser = word())]
         token: Bytes,
     },
-    /// Use what this version adds, once all nodes run it; there is no way back
+    /// Enable the newest protocol version once all nodes support it; this cannot be undone
     FinishUpgrade,
 }
 
@@ -191,16 +191,16 @@ Each line is a condition or a command:
 
 A VALUE may be quoted as `list` prints it, or span lines within quotes. An unquoted @FILE is the content of that file.
 
-Exit code 1 says that the conditions did not hold. A command that fails prints `failed`, and undoes nothing.";
+Exit code 1 means that the conditions did not hold. A command that fails prints `failed`, and undoes nothing.";
 
 const WATCH_HELP: &str = "\
-A change is a line REVISION<tab>put<tab>KEY<tab>VALUE or REVISION<tab>del<tab>KEY.
+Each change is printed as REVISION<tab>put<tab>KEY<tab>VALUE or REVISION<tab>del<tab>KEY.
 
-COMMAND runs once for each change, one after the other. It finds in its environment:
+COMMAND runs once for each change, sequentially, with these environment variables:
   SYNOD_CHANGE             put or del
-  SYNOD_KEY, SYNOD_VALUE   the value is on standard input, too
-  SYNOD_REVISION           of the store, with this change
-If it fails, the watch ends with its exit code.";
+  SYNOD_KEY, SYNOD_VALUE   the value is also on standard input
+  SYNOD_REVISION           the revision of this change
+If COMMAND fails, the watch exits with its exit code.";
 
 /// A line of the debug port or of a script with one [`DataCommand`].
 #[derive(Debug, Parser)]

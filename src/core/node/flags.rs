@@ -42,42 +42,43 @@ const QUOTA_BYTES_MIN: u64 = 64 << 10;
 
 const EXIT_CODES: &str = "\
 Exit codes:
-  0    clean end: SIGTERM or SIGINT, leadership handed over, all synced
-  1    stopped while running: a failed write or sync, or state that must not go on; the log says which
-  2    usage: a flag, a combination of flags or a certificate is wrong
-  3    the data directory cannot be used: locked, damaged, of another node or cluster, of a newer format, not writable
-  4    an address cannot be listened on, or the system refused what the event loop needs
-  101  an invariant was broken (a bug): the node stopped rather than go on
-  130  a second SIGTERM or SIGINT: stopped at once
+  0    clean shutdown after SIGTERM or SIGINT: leadership was handed over and all data synced
+  1    runtime failure: a write or sync failed, or it was unsafe to continue; see the log
+  2    usage error: an invalid flag, combination of flags or certificate
+  3    unusable data directory: locked, damaged, not writable, in a newer format, or of another node or cluster
+  4    cannot listen on an address, or cannot set up the event loop
+  101  an invariant was violated (a bug)
+  130  immediate stop after a second SIGTERM or SIGINT
 
-Durations carry a unit (50ms, 5s, 10m); sizes are bytes or carry one (64KiB, 8MiB, 1GiB).
-Every flag can be given by its variable instead; the flag wins. An empty variable counts as unset.";
+Durations need a unit (50ms, 5s, 10m). Sizes are in bytes unless they have a unit (64KiB, 8MiB, 1GiB).
+Every flag has an environment variable; the flag takes precedence. An empty variable counts as unset.";
 
-/// One node of a Synod cluster.
+/// Run one node of a Synod cluster
 #[derive(Parser, Debug, Clone)]
-#[command(name = "synodd", version = VERSION.as_str(), about, after_help = EXIT_CODES, max_term_width = 120, mut_args(environment::clean))]
+#[command(name = "synodd", version = VERSION.as_str(), after_help = EXIT_CODES, max_term_width = 120, mut_args(environment::clean))]
 pub struct Flags {
-    /// This node's id, 1..=65535, one of those in --cluster
+    /// This node's id (1 to 65535); must be listed in --cluster
     #[arg(long, env = "SYNOD_ID", value_parser = clap::value_parser!(u16).range(1..))]
     pub id: u16,
 
-    /// All founding nodes: ID=HOST:PORT,ID=HOST:PORT,... (names are resolved at the first dial and after failed ones)
+    /// All founding nodes: ID=HOST:PORT,ID=HOST:PORT,... Host names are resolved for the first connection attempt and
+    /// after failed ones
     #[arg(long, env = "SYNOD_CLUSTER", value_name = "LIST")]
     pub cluster: ClusterList,
 
-    /// Directory of this node's log, snapshots and identity; created if it does not exist
+    /// Directory for this node's log, snapshots and identity; created if it does not exist
     #[arg(long, env = "SYNOD_DATA_DIR", value_name = "DIR")]
     pub data_dir: PathBuf,
 
-    /// Name of the cluster; nodes and clients with another name are refused
+    /// Cluster name; nodes and clients that expect a different name are refused
     #[arg(long, env = "SYNOD_CLUSTER_NAME", value_name = "NAME", default_value = "synod")]
     pub cluster_name: String,
 
-    /// Address to listen on for peers and clients [default: its own in --cluster]
+    /// Address to listen on for peers and clients [default: this node's address in --cluster]
     #[arg(long, env = "SYNOD_LISTEN", value_name = "HOST:PORT")]
     pub listen: Option<String>,
 
-    /// Address that peers and clients use to reach this node [default: its own in --cluster]
+    /// Address that peers and clients use to reach this node [default: its address in --cluster]
     #[arg(long, env = "SYNOD_ADVERTISE", value_name = "HOST:PORT")]
     pub advertise: Option<String>,
 
@@ -85,134 +86,133 @@ pub struct Flags {
     #[arg(long, env = "SYNOD_DEBUG_LISTEN", value_name = "HOST:PORT|off")]
     pub debug_listen: Option<String>,
 
-    /// Lets the debug port listen beyond loopback: anyone who can reach it can read, write and (with --allow-faults)
-    /// inject faults
+    /// Allow the debug port to listen on a non-loopback address. Without --users, anyone who can reach it can read,
+    /// write and (with --allow-faults) inject faults
     #[arg(long, env = "SYNOD_DEBUG_ALLOW_REMOTE", value_parser = BoolishValueParser::new())]
     pub debug_allow_remote: bool,
 
-    /// Another address for HTTP alone: /metrics, /livez and /readyz, which the debug port serves, too. They show no key
-    /// and no value
+    /// Extra address that serves only /metrics, /livez and /readyz, which expose no keys or values. The debug port
+    /// serves them too
     #[arg(long, env = "SYNOD_HTTP_LISTEN", value_name = "HOST:PORT")]
     pub http_listen: Option<String>,
 
-    /// An address for clients of Redis, such as redis-cli [default: none]
+    /// Address to listen on for Redis clients, such as redis-cli [default: none]
     #[arg(long, env = "SYNOD_REDIS_LISTEN", value_name = "HOST:PORT")]
     pub redis_listen: Option<String>,
 
-    /// Address that clients of Redis use to reach this node, for --sentinel-listen [default: --redis-listen; if that is
-    /// 0.0.0.0 or ::, with the host of --advertise]
+    /// Address that Redis clients use to reach this node, as reported by Sentinel ports [default: --redis-listen, with
+    /// 0.0.0.0 or :: replaced by the host of --advertise]
     #[arg(long, env = "SYNOD_REDIS_ADVERTISE", value_name = "HOST:PORT")]
     pub redis_advertise: Option<String>,
 
-    /// An address for clients that ask a Redis Sentinel for a node; the service is called like the cluster [default: none]
+    /// Address to listen on for Redis Sentinel clients; the service name is the cluster name [default: none]
     #[arg(long, env = "SYNOD_SENTINEL_LISTEN", value_name = "HOST:PORT")]
     pub sentinel_listen: Option<String>,
 
-    /// A host name by which HTTP requests may address this node, besides the hosts of --cluster and --advertise,
-    /// localhost and IP addresses; can be repeated
+    /// Extra host name to accept in HTTP requests; can be repeated. IP addresses, localhost and the hosts of --cluster
+    /// and --advertise are always accepted
     #[arg(long, env = "SYNOD_HTTP_HOST", value_name = "NAME", value_delimiter = ',')]
     pub http_host: Vec<String>,
 
-    /// This node's certificate (PEM). With it, --tls-key and --tls-ca, connections use TLS; changed files are taken while
-    /// the node runs
+    /// This node's certificate (PEM). Enables TLS together with --tls-key and --tls-ca; changed files are reloaded
+    /// automatically
     #[arg(long, env = "SYNOD_TLS_CERT", value_name = "FILE")]
     pub tls_cert: Option<PathBuf>,
 
-    /// The key to --tls-cert (PEM)
+    /// Private key for --tls-cert (PEM)
     #[arg(long, env = "SYNOD_TLS_KEY", value_name = "FILE")]
     pub tls_key: Option<PathBuf>,
 
-    /// The certificates of the CAs that this node trusts (PEM)
+    /// CA certificates that this node trusts (PEM)
     #[arg(long, env = "SYNOD_TLS_CA", value_name = "FILE")]
     pub tls_ca: Option<PathBuf>,
 
-    /// Who may connect: `require` TLS with the certificate of a node or a user, or `allow` plain connections as well,
-    /// while a cluster changes from one to the other; this protects nobody [default: require]
+    /// `require` TLS, or also `allow` plaintext connections while a cluster migrates; `allow` provides no protection
+    /// [default: require]
     #[arg(long, env = "SYNOD_TLS_MODE", value_name = "MODE")]
     pub tls_mode: Option<TlsMode>,
 
-    /// File with the users of this cluster and their rights, which `synod user` changes; needs --tls-mode require. A
-    /// changed file is taken within 10 s [default: everybody may do everything]
+    /// File of users and their rights, managed with `synod user`; needs --tls-mode require. Changes are reloaded within
+    /// 10 s [default: no authorization]
     #[arg(long, env = "SYNOD_USERS", value_name = "FILE")]
     pub users: Option<PathBuf>,
 
-    /// Time between two heartbeats of a leader
+    /// Interval between the leader's heartbeats
     #[arg(long, env = "SYNOD_HEARTBEAT", value_name = "DURATION", default_value = "50ms", value_parser = units::parse_positive_duration)]
     pub heartbeat: Duration,
 
-    /// Time without a heartbeat after which a node starts an election (random, from one to two times this value); at
-    /// least 3 heartbeats
+    /// Start an election after this long without a heartbeat, randomized between one and two times the value; at least
+    /// 3 heartbeats
     #[arg(long, env = "SYNOD_ELECTION_TIMEOUT", value_name = "DURATION", default_value = "300ms", value_parser = units::parse_positive_duration)]
     pub election_timeout: Duration,
 
-    /// A leader serves reads under a lease of this length instead of asking a quorum. The value is fixed when the
-    /// cluster is founded, and after a leader's end there is no new one before the lease is over; at least 3 heartbeats
-    /// [default: no leases]
+    /// Let the leader serve reads under a lease of this length instead of asking a quorum; at least 3 heartbeats. Fixed
+    /// when the cluster is founded. After a leader fails, the election waits for its lease to expire [default: no
+    /// leases]
     #[arg(long, env = "SYNOD_READ_LEASE", value_name = "DURATION", value_parser = units::parse_positive_duration)]
     pub read_lease: Option<Duration>,
 
-    /// By how many millionths (ppm) the clock of any node may run too fast or too slow; leases are safe only within
-    /// this bound
+    /// Maximum clock drift of any node, in parts per million; leases are safe only within this bound
     #[arg(long, env = "SYNOD_CLOCK_RATE_BOUND", value_name = "PPM", default_value_t = CLOCK_RATE_BOUND_PPM, value_parser = clap::value_parser!(u32).range(0..=300_000))]
     pub clock_rate_bound: u32,
 
-    /// Count the time without a leader towards TTLs, as far as a majority of the wall clocks shows it. With `false`, a
-    /// restart of all nodes extends every TTL by the downtime
+    /// Count time without a leader towards TTLs, as measured by a majority of the wall clocks. With `false`, restarting
+    /// all nodes extends every TTL by the downtime
     #[arg(long, env = "SYNOD_COUNT_DOWNTIME", value_name = "BOOL", default_value_t = true, action = clap::ArgAction::Set)]
     pub count_downtime: bool,
 
-    /// Deadline of a request that states none
+    /// Timeout for requests that do not specify one
     #[arg(long, env = "SYNOD_REQUEST_TIMEOUT", value_name = "DURATION", default_value = "5s", value_parser = units::parse_positive_duration)]
     pub request_timeout: Duration,
 
-    /// Most client connections; reduced if the system's limit of open files is lower
+    /// Maximum number of client connections; reduced if the open file limit is lower
     #[arg(long, env = "SYNOD_MAX_CONNECTIONS", value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub max_connections: u32,
 
-    /// Size of one segment of the write-ahead log, at most a quarter of --snapshot-bytes; one spare segment is
-    /// preallocated
+    /// Size of a write-ahead log segment, at most a quarter of --snapshot-bytes; one spare segment is preallocated
     #[arg(long, env = "SYNOD_SEGMENT_BYTES", value_name = "SIZE", default_value = "16MiB", value_parser = units::parse_size)]
     pub segment_bytes: u64,
 
-    /// A snapshot is taken when the log has grown by this size (or by a quarter of the last snapshot, if that is more);
-    /// the log before it is kept for a while
+    /// Take a snapshot when the log has grown by this size, or by a quarter of the last snapshot if that is larger; the
+    /// older log is kept for a while
     #[arg(long, env = "SYNOD_SNAPSHOT_BYTES", value_name = "SIZE", default_value = "64MiB", value_parser = units::parse_size)]
     pub snapshot_bytes: u64,
 
-    /// If fewer nodes than a majority have this much free disk space, writes are refused as `no_space` before they are
-    /// proposed; deletes continue down to a quarter of it, votes and reads below that
+    /// Refuse writes with `no_space` unless a majority of the nodes has this much free disk space. Deletes work down to
+    /// a quarter of it, and votes and reads below that
     #[arg(long, env = "SYNOD_DISK_RESERVE", value_name = "SIZE", default_value = "16MiB", value_parser = units::parse_size)]
     pub disk_reserve: u64,
 
-    /// Most bytes per second that the scrub reads: it repeatedly checks all synced files for damage; 0: off
+    /// Read rate limit of the scrub, which repeatedly checks all synced files for damage; 0 disables it
     #[arg(long, env = "SYNOD_SCRUB_BYTES_PER_SECOND", value_name = "SIZE", default_value = "1MiB", value_parser = units::parse_size)]
     pub scrub_bytes_per_second: u64,
 
-    /// Most memory for keys, values and kept replies; above it writes are refused as `no_space`, and deletes continue. The
-    /// lowest quota of all nodes counts [default: half of the memory that the buffers below and 64MiB leave]
+    /// Memory limit for keys, values and replies kept for retries. Above it, writes fail with `no_space` and deletes
+    /// still work. The lowest quota of all nodes applies [default: half of the memory left after the three limits below
+    /// and 64MiB]
     #[arg(long, env = "SYNOD_QUOTA", value_name = "SIZE", value_parser = units::parse_size)]
     pub quota: Option<u64>,
 
-    /// Most bytes of requests that wait to be proposed or relayed; above it clients get `busy`
-    /// [default: 64MiB, at most 1/8 of the memory]
+    /// Memory limit for requests waiting to be proposed or forwarded; above it, clients get `busy` [default: 64MiB, at
+    /// most 1/8 of the memory]
     #[arg(long, env = "SYNOD_QUEUE_BYTES", value_name = "SIZE", value_parser = units::parse_size)]
     pub queue_bytes: Option<u64>,
 
-    /// Most bytes that all connections buffer together, of input and output; above it clients are not read
+    /// Memory limit for the input and output buffers of all connections; above it, the node stops reading from clients
     /// [default: 256MiB, at most 1/8 of the memory]
     #[arg(long, env = "SYNOD_BUFFER_BYTES", value_name = "SIZE", value_parser = units::parse_size)]
     pub buffer_bytes: Option<u64>,
 
-    /// Recent log entries kept in memory for peers that catch up
-    /// [default: 64MiB, at most 1/8 of the memory]
+    /// Size of the cache of recent log entries, for peers that are catching up [default: 64MiB, at most 1/8 of the
+    /// memory]
     #[arg(long, env = "SYNOD_CACHE_BYTES", value_name = "SIZE", value_parser = units::parse_size)]
     pub cache_bytes: Option<u64>,
 
-    /// Allows the `fault` commands of the debug port
+    /// Enable the `fault` commands on the debug port
     #[arg(long, env = "SYNOD_ALLOW_FAULTS", value_parser = BoolishValueParser::new())]
     pub allow_faults: bool,
 
-    /// Makes the acceptor fail and restart at random: mtbf=DURATION,mttr=DURATION[,seed=N]
+    /// Make the acceptor fail and restart at random: mtbf=DURATION,mttr=DURATION[,seed=N]
     #[arg(long, env = "SYNOD_ACCEPTOR_FAILURES", value_name = "SPEC")]
     pub acceptor_failures: Option<AcceptorFailures>,
 
@@ -224,9 +224,9 @@ pub struct Flags {
 /// What a node with a certificate asks of its connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum TlsMode {
-    /// TLS, with a certificate.
+    /// Accept only TLS connections.
     Require,
-    /// TLS or none.
+    /// Accept TLS and plaintext connections.
     Allow,
 }
 

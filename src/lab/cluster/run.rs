@@ -19,15 +19,15 @@ const REDIS_FLAG: &str = "--redis-listen";
 /// Longest wait for log lines before the next check for Ctrl-C.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Runs a cluster on this machine until Ctrl-C.
+/// Run a local cluster until Ctrl-C
 #[derive(Args, Clone, Debug)]
 #[command(mut_args(environment::clean))]
 pub struct ClusterArgs {
-    /// How many nodes
+    /// Number of nodes
     #[arg(long, default_value_t = 3, env = "SYNOD_NODES", value_parser = clap::value_parser!(u16).range(1..=64))]
     pub nodes: u16,
 
-    /// Port of node 1; the others follow, debug ports are 100 higher, ports for clients of Redis 200
+    /// Port of node 1; the other nodes follow. Debug ports are 100 higher, and Redis ports 200 higher
     #[arg(long, default_value_t = 7001, env = "SYNOD_BASE_PORT", value_parser = clap::value_parser!(u16).range(1..=65_000))]
     pub base_port: u16,
 
@@ -35,36 +35,35 @@ pub struct ClusterArgs {
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
 
-    /// Encrypts all connections, and lets in only the user `admin`; makes certificates and a users file in the data
-    /// directory
+    /// Enable TLS and admit only the user `admin`; creates certificates and a users file in the data directory
     #[arg(long)]
     pub tls: bool,
 
-    /// Kills, stops, isolates and slows nodes under a workload for this time, checks the clients' results, and ends
+    /// Kill, pause, isolate and slow down nodes under load for this long, check the clients' results, and exit
     #[arg(long, value_name = "DURATION", value_parser = units::parse_positive_duration)]
     pub torture: Option<Duration>,
 
-    /// Runs a workload script, which may `kill` and `start` nodes of the cluster, and ends
+    /// Run a workload script, which may `kill` and `start` nodes, and exit
     #[arg(long, value_name = "FILE", conflicts_with = "torture")]
     pub run: Option<PathBuf>,
 
-    /// Seed of --torture or --run [default: random, and printed]
+    /// Seed for --torture or --run [default: random, and printed]
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
 
-    /// With --run: writes every operation, for `synod check`
+    /// With --run: record every operation for `synod check`
     #[arg(long, value_name = "FILE", requires = "run")]
     pub history: Option<PathBuf>,
 
-    /// With --run: checks that the clients' results are linearizable; exit 1 if not, 4 if undecided
+    /// With --run: check that the results are linearizable; exit with 1 if not, or 4 if undecided
     #[arg(long, requires = "run")]
     pub check: bool,
 
-    /// With --run: longest time for --check
+    /// With --run: time limit for --check
     #[arg(long, value_name = "TIME", requires = "run", default_value = "60s", value_parser = units::parse_positive_duration)]
     pub check_time: Duration,
 
-    /// Further flags of every node, after `--`
+    /// Extra flags for every node, after `--`
     #[arg(last = true, value_name = "SYNODD FLAGS")]
     pub flags: Vec<String>,
 }

@@ -29,30 +29,31 @@ const HEAD_BYTES: u64 = 1 << 20;
 /// With this many bad lines in it, the rest is not read.
 const HEAD_BAD_LINES_MAX: u64 = 100;
 
-/// Check that a history is linearizable (exit 0), or show why it is not (exit 1)
+/// Check that a history is linearizable (exit code 0), or show why it is not (exit code 1)
 ///
-/// Reads what `synod run --history` writes: JSON lines, or Jepsen's EDN. Exit 4: undecided within --max-time, or
-/// nothing to check: no operation was completed. Exit 6: the input is not a history; its bad lines are named.
+/// Reads the output of `synod run --history`: JSON Lines, or Jepsen's EDN. Exit code 4 means that the check was
+/// undecided within --max-time, or that no operation completed. Exit code 6 means that the input is not a history; the
+/// invalid lines are reported.
 ///
-/// Answers of Synod have a slot and a revision, so the store claims an order of all operations. The check replays it,
-/// and compares every answer and the order with real time. Without slots, it searches for an order.
+/// Synod's replies include a slot and a revision, which define an order of all operations. The check replays that
+/// order, verifies every reply, and compares the order with real time. Without slots, it searches for an order.
 #[derive(Args, Clone, Debug)]
 pub struct CheckArgs {
-    /// The history; - reads stdin
+    /// The history file; `-` reads standard input
     pub file: PathBuf,
     /// Give up after this time
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = humantime::parse_duration)]
     pub max_time: Duration,
-    /// How to check [default: replay if every answer has a slot, else search]
+    /// How to check [default: replay if every reply has a slot, otherwise search]
     #[arg(long, value_enum, value_name = "replay|search", hide_possible_values = true)]
     pub method: Option<Method>,
-    /// Draw the contradiction, if there is one, as a picture
+    /// Draw the violation, if there is one, as an SVG diagram
     #[arg(long, value_name = "FILE")]
     pub svg: Option<PathBuf>,
-    /// Do not check: write the history to stdout as EDN, for Jepsen's checkers
+    /// Instead of checking, print the history as EDN for Jepsen's checkers
     #[arg(long, conflicts_with_all = ["jsonl", "svg", "method"])]
     pub edn: bool,
-    /// Do not check: write the history to stdout as JSON lines
+    /// Instead of checking, print the history as JSON Lines
     #[arg(long, conflicts_with_all = ["edn", "svg", "method"])]
     pub jsonl: bool,
 }

@@ -8,9 +8,9 @@ use std::fmt;
 /// How a history is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Method {
-    /// Replays the operations in the order that the store claims.
+    /// Replay the operations in the order that the store reported.
     Replay,
-    /// Searches for an order that explains all results.
+    /// Search for an order that explains all results.
     Search,
 }
 
