@@ -535,9 +535,16 @@ fn an_unreachable_cluster_is_exit_code_5() {
     for words in [&["put", "k", "v"][..], &["status"], &["debug", "1", "status"]] {
         let output = synod(&endpoint, &[&["--timeout", "300ms"], words].concat());
         assert_eq!(code(&output), 5, "{words:?}: {}", text(&output.stderr));
+        if words[0] == "status" {
+            let table = text(&output.stdout);
+            assert!(
+                table.contains(&format!("{endpoint}  down: connection refused\n")),
+                "{table}"
+            );
+        }
         if words[0] == "put" {
             assert!(
-                text(&output.stderr).contains("nobody listens there"),
+                text(&output.stderr).contains("connection refused"),
                 "{}",
                 text(&output.stderr)
             );

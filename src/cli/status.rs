@@ -1,7 +1,8 @@
 //! `synod status`: asks every endpoint for its status at the same time, and prints one row for each.
 
 use super::{Global, Output, exit};
-use crate::console::print;
+use crate::client::Cause;
+use crate::console::{counted, print};
 use serde_json::{Value, json};
 use std::io;
 use std::time::Duration;
@@ -50,9 +51,16 @@ fn rows(endpoints: &[String], answers: &[Answer]) -> Vec<Vec<String>> {
     let mut rows = vec![COLUMNS.map(String::from).to_vec()];
     rows.extend(endpoints.iter().zip(answers).map(|(endpoint, answer)| match answer {
         Ok(status) => row(endpoint, status, furthest),
-        Err(error) => vec!["-".into(), endpoint.clone(), format!("no answer: {error}")],
+        Err(error) => vec!["-".into(), endpoint.clone(), failure_cell(error)],
     }));
     rows
+}
+
+fn failure_cell(error: &str) -> String {
+    match error.split_once(": ") {
+        Some((cause, reason)) if cause == Cause::NoEndpoint.name() => format!("down: {reason}"),
+        _ => format!("no answer: {error}"),
+    }
 }
 
 fn row(endpoint: &str, status: &Value, furthest: u64) -> Vec<String> {
@@ -129,7 +137,8 @@ pub(super) fn tls(answers: &[Answer]) -> Option<String> {
     } else if let Some(status) = without {
         format!("not safe yet: n{} has no certificate", cell(&status["id"]))
     } else if clients + links > 0 {
-        format!("not safe yet: {clients} clients and {links} links between nodes do without TLS")
+        let (clients, links) = (counted(clients, "client"), counted(links, "link"));
+        format!("not safe yet: {clients} and {links} between nodes do not use TLS")
     } else if let Some(ms) = last {
         let ago = humantime::format_duration(Duration::from_secs(ms / 1000));
         format!("safe if no other client will come: the last connection without TLS was {ago} ago")
@@ -200,15 +209,22 @@ mod tests {
         let mut faulty = status(2, 10);
         (faulty["voter"], faulty["voter_reason"]) = (json!(false), json!("its acceptor is failed"));
         faulty["faults"] = json!(["acceptor down"]);
-        let answers = [Ok(status(1, 12)), Ok(faulty), Err("no_endpoint".into())];
+        let answers = [
+            Ok(status(1, 12)),
+            Ok(faulty),
+            Err("no_endpoint: connection refused".into()),
+        ];
         let expected = "\
 id  address  role      leader  ballot  applied  lag  peers  note
 1   a:1      follower  1       3.1     12       0    1,3    -
 2   b:22     follower  1       3.1     10       2    1,3    does not vote: its acceptor is failed; faults: acceptor down
--   c:3      no answer: no_endpoint
+-   c:3      down: connection refused
 ";
         assert_eq!(table(&rows(&endpoints, &answers)), expected);
-        assert_eq!(as_json(&endpoints, &answers)["nodes"][2]["error"], "no_endpoint");
+        assert_eq!(
+            as_json(&endpoints, &answers)["nodes"][2]["error"],
+            "no_endpoint: connection refused"
+        );
     }
 
     #[test]

@@ -222,6 +222,9 @@ fn as_json(found: &Finding, ids: &[u16]) -> Value {
 impl Finding {
     fn words(&self, ids: &[u16]) -> String {
         match self {
+            Finding::Equal { slot } if ids.len() == 1 => {
+                format!("equal: only {} was checked, up to slot {slot}", Names(ids))
+            }
             Finding::Equal { slot } => format!("equal: {} agree up to slot {slot}", Names(ids)),
             Finding::NoCommonSlot if ids.is_empty() => "no node can be compared".into(),
             Finding::NoCommonSlot => format!("{}: there is no slot whose digest all of them have", Names(ids)),

@@ -47,8 +47,8 @@ fn sentence(entry: &Entry, now: SystemTime) -> String {
     }
     let ends = match entry.ttl_ms {
         Some(ttl_ms) => format!(
-            "it ends in {} if it is not renewed",
-            format_duration(Duration::from_millis(ttl_ms))
+            "it expires in {} unless it is renewed",
+            format_duration(Duration::from_secs(ttl_ms.div_ceil(1000)))
         ),
         None => "it never expires, so it is no lock of this command".into(),
     };
@@ -84,12 +84,12 @@ mod tests {
             (
                 "host=a,pid=7,since=2026-01-31T11:58:55Z,id=12-0",
                 Some(7_500),
-                "lock/job is held by host=a pid=7 for 1m5s; it ends in 7s500ms if it is not renewed",
+                "lock/job is held by host=a pid=7 for 1m5s; it expires in 8s unless it is renewed",
             ),
             (
                 "host=a,pid=7,id=12-0",
                 Some(7_000),
-                "lock/job is held by host=a pid=7; it ends in 7s if it is not renewed",
+                "lock/job is held by host=a pid=7; it expires in 7s unless it is renewed",
             ),
             (
                 "mine",

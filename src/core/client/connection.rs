@@ -55,7 +55,7 @@ impl Route {
 
     fn fail(&mut self, address: SocketAddr, error: &io::Error) {
         let why = match error.kind() {
-            io::ErrorKind::ConnectionRefused => "nobody listens there".to_string(),
+            io::ErrorKind::ConnectionRefused => "connection refused".to_string(),
             _ => error.to_string(),
         };
         self.failures.push(match self.is_one {
@@ -258,7 +258,7 @@ fn refuse_oneself(peer: SocketAddr, local: SocketAddr) -> io::Result<()> {
     if peer == local {
         return Err(io::Error::new(
             io::ErrorKind::ConnectionRefused,
-            "nobody listens there (the dial met itself)",
+            "connection refused (the socket connected to itself)",
         ));
     }
     Ok(())

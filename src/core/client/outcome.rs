@@ -144,13 +144,13 @@ impl Cause {
             Cause::Code(code) => code_words(code),
             Cause::NoEndpoint => "no endpoint could be reached",
             Cause::Protocol => "the nodes do not speak this protocol, belong to another cluster, or refuse this client",
-            Cause::ConnectionLost => "the connection was lost with the request on its way",
+            Cause::ConnectionLost => "the connection was lost while the request was in flight",
             Cause::Deadline => "no answer came before the deadline",
             Cause::TooManyOperations => "this client has too many operations open",
             Cause::Closed => "the client was closed",
             Cause::Compacted => "no node remembers all changes since that revision",
             Cause::Rejected(error) => error.words(),
-            Cause::LockLost => "another may have the lock",
+            Cause::LockLost => "another client may hold the lock",
             Cause::ClusterReplaced => "another cluster has replaced the one that was watched, as after a restore",
         }
     }
@@ -158,21 +158,21 @@ impl Cause {
 
 fn code_words(code: Code) -> &'static str {
     match code {
-        Code::NotLeader => "the node does not lead",
-        Code::NoLeader => "the cluster has no leader at present",
-        Code::NoQuorum => "the leader hears no majority",
-        Code::NotFounded => "the cluster waits to be founded",
+        Code::NotLeader => "the node is not the leader",
+        Code::NoLeader => "the cluster has no leader",
+        Code::NoQuorum => "the node cannot reach a majority",
+        Code::NotFounded => "the cluster has not been founded yet",
         Code::Busy => "the cluster is busy",
         Code::TooLarge => "the key or the value is over its limit",
-        Code::BadRequest => "the request makes no sense to the node",
+        Code::BadRequest => "the request is invalid",
         Code::SessionExpired => "the session has expired",
         Code::NumberForgotten => "the session has forgotten the request's number",
         Code::Expired => "the deadline passed before the cluster took the request up",
         Code::NoSpace => "the cluster is out of disk space or memory",
         Code::ShuttingDown => "the node is shutting down",
         Code::NotCaughtUp => "the node had not applied the slot in time",
-        Code::LeaderLost => "the leader was lost with the request proposed",
-        Code::DeadlinePassed => "the deadline passed with the request proposed",
+        Code::LeaderLost => "the leader was lost after the request was proposed",
+        Code::DeadlinePassed => "the deadline passed after the request was proposed",
         Code::Diverged => "the node's state differs from another node's",
         Code::NotSupported => "the cluster does not support this request yet",
         Code::TooLate => "the time for the write had passed, so it never ran",
@@ -250,7 +250,7 @@ mod tests {
         failure.tries = 3;
         assert_eq!(
             End::NotDone(failure).to_string(),
-            "not done: no_leader: the cluster has no leader at present (n2 at 127.0.0.1:7002); 3 attempts"
+            "not done: no_leader: the cluster has no leader (n2 at 127.0.0.1:7002); 3 attempts"
         );
     }
 

@@ -2,6 +2,7 @@
 
 pub use super::dial::{Stream, dial};
 
+use super::Cause;
 use super::machine::ClientMachine;
 use super::options::Options;
 use super::outcome::End;
@@ -69,7 +70,7 @@ impl Security {
         while answers.iter().any(Option::is_none) {
             pool.turn(None, &mut completions)?;
             for completion in completions.drain(..) {
-                answers[completion.client] = Some(status(completion.end));
+                answers[completion.client] = Some(status(&endpoints[completion.client], completion.end));
             }
         }
         Ok(answers.into_iter().flatten().collect())
@@ -101,12 +102,21 @@ impl Security {
     }
 }
 
-fn status(end: End) -> Result<Value, String> {
+fn status(endpoint: &str, end: End) -> Result<Value, String> {
     match end {
         End::Done(Served::Status(text)) => {
-            serde_json::from_str(&text).map_err(|error| format!("its status is no JSON: {error}"))
+            serde_json::from_str(&text).map_err(|error| format!("its status is not JSON: {error}"))
         }
         End::Done(_) => Err("it answered something else".into()),
+        End::NotDone(failure) if failure.cause == Cause::NoEndpoint => {
+            // The caller knows the endpoint, and only needs the reason.
+            let reason = failure.detail.strip_prefix(&format!("{endpoint}: "));
+            Err(format!(
+                "{}: {}",
+                failure.cause.name(),
+                reason.unwrap_or(&failure.detail)
+            ))
+        }
         End::NotDone(failure) | End::Unknown(failure) => Err(failure.to_string()),
     }
 }

@@ -430,7 +430,7 @@ impl fmt::Display for Note {
             Note::Paxos(note) => note.fmt(f),
             Note::Founded { cluster_id } => write!(f, "cluster founded, id={cluster_id:016x}"),
             Note::WaitsFor { nodes } => {
-                write!(f, "waits to be founded, for:")?;
+                write!(f, "not founded yet, waiting for")?;
                 nodes.iter().try_for_each(|node| write!(f, " {node}"))
             }
             Note::LostMemory { reason } => write!(f, "must not vote: {reason}"),
@@ -468,11 +468,11 @@ impl fmt::Display for Note {
                 } = found;
                 write!(
                     f,
-                    "{file} is damaged at offset {offset} ({kind}): {what}; it is written again from memory"
+                    "{file} is damaged at offset {offset} ({kind}): {what}; rewriting it from memory"
                 )
             }
             Note::DamageRepaired { file, offset } => write!(f, "repaired: the damage in {file} at offset {offset}"),
-            Note::SnapshotPutOff { bytes } => write!(f, "snapshot put off: no room for its {bytes} bytes"),
+            Note::SnapshotPutOff { bytes } => write!(f, "snapshot put off: no space for its {bytes} bytes"),
             Note::WaitsForMemory { words } => write!(f, "must not vote yet: {words}"),
         }
     }

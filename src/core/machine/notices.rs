@@ -114,7 +114,7 @@ fn needs_peers(what: &str, has: &[NodeId], needed: usize) -> String {
         names.join(" ")
     };
     format!(
-        "{what} {names}, needs {needed} peers whose own memory is whole: start them with their data directories; if these \
+        "{what} {names}, needs {needed} peers with intact data: start them with their data directories; if these \
          are gone, the data can only come from a backup"
     )
 }

@@ -68,7 +68,7 @@ impl Node {
         config.max_connections = room.clients;
         if room.clients < wanted {
             let cut = room.clients;
-            log::warn!("--max-connections {wanted} is cut to {cut}: the limit of open files allows no more");
+            log::warn!("--max-connections {wanted} is reduced to {cut} by the open file limit");
         }
         // The addresses come first: a node that cannot listen must not use up a start of its directory.
         let mut server = Server::new(&config, room.sockets).map_err(StartError::Server)?;

@@ -102,6 +102,8 @@ pub enum Note {
         reason: String,
         /// Time until the next campaign.
         backoff: Duration,
+        /// Whether the campaign ended in its pre-vote, before it had a ballot.
+        in_pre_vote: bool,
         /// Elections lost in a row.
         tries: u32,
     },
@@ -308,13 +310,14 @@ impl fmt::Display for Note {
                 ballot,
                 reason,
                 backoff,
+                in_pre_vote,
                 tries,
             } => {
-                write!(
-                    f,
-                    "election lost, ballot={ballot} tries={tries} backoff={}ms: {reason}",
-                    backoff.as_millis()
-                )
+                match in_pre_vote {
+                    true => write!(f, "pre-vote failed,")?,
+                    false => write!(f, "election lost, ballot={ballot}")?,
+                }
+                write!(f, " tries={tries} backoff={}ms: {reason}", backoff.as_millis())
             }
             Note::LeaderLost { leader, reason } => write!(f, "leader {leader} lost: {reason}"),
             Note::Grants { ballot, length } => {

@@ -337,6 +337,11 @@ pub(super) fn note(note: &Note) -> (String, bool) {
         },
         paxos::Note::Follows { ballot } => format!("follows {} with ballot {ballot}", ballot.node),
         paxos::Note::StepsDown { ballot, reason } => format!("steps down from ballot {ballot}: {reason}"),
+        paxos::Note::LostElection {
+            in_pre_vote: true,
+            reason,
+            ..
+        } => format!("loses the pre-vote: {reason}"),
         paxos::Note::LostElection { ballot, reason, .. } => {
             format!("loses the election with ballot {ballot}: {reason}")
         }

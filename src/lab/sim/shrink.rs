@@ -16,6 +16,7 @@ use super::plan::{Action, Plan};
 use super::report::{Report, Violation};
 use super::transcript::{RunSummary, Transcript};
 use super::{PANIC, attempt, narrate, prng::Prng};
+use crate::console::counted;
 use crate::time::Time;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -385,11 +386,11 @@ impl fmt::Display for Size<'_> {
         let clients: BTreeSet<u32> = ops.clone().map(|id| id.client).collect();
         write!(
             f,
-            "{} nodes, {} clients, {} faults, {} operations, {} events, {:.1} s simulated",
-            options.size(),
-            clients.len(),
-            summary.faults.len(),
-            ops.count(),
+            "{}, {}, {}, {}, {} events, {:.1} s simulated",
+            counted(options.size() as u64, "node"),
+            counted(clients.len() as u64, "client"),
+            counted(summary.faults.len() as u64, "fault"),
+            counted(ops.count() as u64, "operation"),
             summary.events,
             summary.until.since(Time::ZERO).as_secs_f64()
         )

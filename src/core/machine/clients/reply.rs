@@ -78,10 +78,7 @@ pub(super) fn no_place_for_session() -> Outcome {
 /// Refuses because the cluster is not founded yet, and names the nodes that it waits for.
 pub(in crate::machine) fn not_founded(waits_for: &[NodeId]) -> Outcome {
     let nodes: Vec<String> = waits_for.iter().map(NodeId::to_string).collect();
-    refuse(
-        Code::NotFounded,
-        format!("waits to be founded, for: {}", nodes.join(" ")),
-    )
+    refuse(Code::NotFounded, format!("waiting for {}", nodes.join(" ")))
 }
 
 /// A refusal by the state machine, as an outcome.

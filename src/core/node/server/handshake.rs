@@ -75,7 +75,7 @@ impl Server {
             }
             Input::Died { peer } => {
                 self.event_log.push(now, Event::PeerDied(*peer));
-                log::info!("{peer} is gone: its connection closed and nobody listens there");
+                log::info!("{peer} is gone: its connection closed and a new one was refused");
             }
             _ => {}
         }

@@ -186,7 +186,7 @@ impl Server {
             && let Some(address) = self.addresses.get(&peer)
             && self.log_limiter.allow_repeat("dial", peer, now)
         {
-            log::warn!("{peer} at {} is not reached: {why}; dialling on", address.text);
+            log::warn!("{peer} at {} is unreachable: {why}; retrying", address.text);
         }
     }
 

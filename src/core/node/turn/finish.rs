@@ -28,7 +28,7 @@ impl<F: Files> Turn<F> {
         if !self.snapshots.is_repairing() {
             return Ok(());
         }
-        log::info!("the end waits until damaged files are written again");
+        log::info!("delaying shutdown until the repair finishes");
         let until = env.now() + REPAIR_BEFORE_END;
         for _ in 0..REPAIR_TURNS_MAX {
             self.run(env)?;
@@ -48,7 +48,7 @@ impl<F: Files> Turn<F> {
             .map(|found| found.file.as_str())
             .collect();
         log::error!(
-            "{} is damaged, and was not written again before the end: {why}. Start this node only while a \
+            "{} is damaged, and was not repaired before shutdown: {why}. Start this node only while a \
              majority of the others is up: it recovers from them. A node without peers needs a backup (docs/operations.md, \"Damage\")",
             files.join(", ")
         );

@@ -336,12 +336,14 @@ impl Replica {
             Proposer::Candidate { phase1, .. } => phase1.ballot,
             _ => self.highest_seen,
         };
+        let in_pre_vote = matches!(self.proposer, Proposer::PreCandidate(_));
         self.proposer = Proposer::Follower;
         let backoff = self.election.back_off(now);
         out.note(Note::LostElection {
             ballot,
             reason,
             backoff,
+            in_pre_vote,
             tries: self.election.tries(),
         });
     }

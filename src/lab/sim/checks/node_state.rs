@@ -36,8 +36,8 @@ impl Checks {
         }
         if upto > self.chosen_upto {
             let text = format!(
-                "{node} takes all up to {upto} as chosen, it is so up to {}",
-                self.chosen_upto
+                "{node} considers slot {} chosen, but no majority accepted it",
+                self.chosen_upto.0 + 1
             );
             return fail("chosen-needs-quorum", text);
         }
