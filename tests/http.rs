@@ -91,7 +91,8 @@ fn promtool_is_content_with_the_metrics_and_the_documented_configuration() {
     };
     let config = directory.path().join("prometheus.yml");
     let checked = run(&["check", "config", config.to_str().unwrap()], "");
-    assert!(checked.contains("6 rules found"), "{checked}");
+    let rules = block("synod-rules.yml").matches("- alert: ").count();
+    assert!(checked.contains(&format!("{rules} rules found")), "{checked}");
     let cluster = start_cluster(1, &["--cluster-name", "a \"name\\\n"]);
     assert_eq!(run(&["check", "metrics"], &metrics(&cluster, 1)), "");
 }
