@@ -332,6 +332,30 @@ fn every_data_command_prints_json() {
 }
 
 #[test]
+fn json_passes_no_control_character_to_a_terminal() {
+    let node = start_node(1);
+    let dir = tempfile::tempdir().expect("a directory");
+    std::fs::write(dir.path().join("script"), "put '\u{9b}' 1\n").expect("written");
+    let output = |line: &str| {
+        let mut command = command(&node.endpoint, &["--output", "json"]);
+        command.args(line.split(' ')).current_dir(&dir).stdin(Stdio::null());
+        text(&command.output().expect("synod runs").stdout)
+    };
+    output("user add --users users alice read=\u{9b}");
+    output("run script --history history");
+    let history = std::fs::read_to_string(dir.path().join("history")).expect("a history");
+    for json in [
+        history,
+        output("user list --users users"),
+        output("backup b\u{9b}"),
+        output("restore b\u{9b} --data-dir d\u{9b}"),
+        output("doctor --data-dir d\u{9b}"),
+    ] {
+        assert!(json.contains("\\u009b") && !json.contains('\u{9b}'), "{json:?}");
+    }
+}
+
+#[test]
 fn values_are_read_from_files_and_json_marks_binary_ones() {
     let node = start_node(1);
     let mut child = command(&node.endpoint, &["put", "bytes", "-"])

@@ -18,6 +18,7 @@ use crate::kv::item::Summary;
 use crate::kv::{Expect, Op};
 use crate::paxos::Slot;
 use crate::storage::{Disk, Failure, File, Files, OpenError, backup};
+use crate::text::escape;
 use crate::wire::transfer::{CHUNK_BYTES, OFFSET_OF_NO_BYTE};
 use crate::wire::{Code, RequestOp, Served, Transfer};
 use bytes::Bytes;
@@ -190,7 +191,7 @@ fn words(output: Output, file: &Path, summary: &Summary, bytes: u64) -> String {
             let mut object = as_json(summary);
             object["file"] = json!(file.display().to_string());
             object["file_bytes"] = json!(bytes);
-            format!("{object}\n")
+            escape::json_line(object)
         }
         Output::Text => format!("{}: {} ({bytes} in the file)\n", file.display(), as_words(summary)),
     }

@@ -3,7 +3,7 @@
 use super::{Global, Output, exit};
 use crate::client::{Cause, ReadsFrom};
 use crate::console::{print, print_error, print_note, signals};
-use crate::text;
+use crate::text::{self, escape};
 use crate::units::{format_duration, parse_duration, parse_positive_duration, parse_size_in_memory};
 use crate::workload::check::{self, Verdict};
 use crate::workload::plan::Stop;
@@ -253,7 +253,7 @@ pub(super) fn run_program(
         false => report.summary.unmet(&expectations),
     };
     let figures = match global.output {
-        Output::Json => format!("{}\n", json(&report, seed, &unmet, verdict.as_ref())),
+        Output::Json => escape::json_line(json(&report, seed, &unmet, verdict.as_ref())),
         Output::Text => table(&report, flags),
     };
     // The exit code reports the run, which has written to the store, even if its figures cannot be printed.

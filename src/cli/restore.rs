@@ -10,6 +10,7 @@ use crate::kv::item::Summary;
 use crate::kv::{REVISION_GAP, TIMELINE_VERSION};
 use crate::storage::identity::IDENTITY_NAME;
 use crate::storage::{Disk, Failure, OpenError, backup};
+use crate::text::escape;
 use clap::Args;
 use serde_json::{Value, json};
 use std::fs::{self, File};
@@ -194,7 +195,7 @@ fn words(output: Output, summary: &Summary, directories: &[PathBuf]) -> String {
         Output::Json => {
             let mut object = as_json(summary);
             object["directories"] = json!(names);
-            format!("{object}\n")
+            escape::json_line(object)
         }
         Output::Text => {
             let mut words: String = names.iter().map(|name| format!("restored {name}\n")).collect();

@@ -3,6 +3,7 @@
 use super::{Global, Output, exit};
 use crate::client::Cause;
 use crate::console::{counted, print};
+use crate::text::escape;
 use serde_json::{Value, json};
 use std::io;
 use std::time::Duration;
@@ -26,7 +27,7 @@ pub fn run(global: &Global) -> io::Result<u8> {
     let timeout = STATUS_TIMEOUT.min(global.timeout);
     let answers = global.statuses(&global.endpoints, timeout)?;
     let text = match global.output {
-        Output::Json => format!("{}\n", as_json(&global.endpoints, &answers)),
+        Output::Json => escape::json_line(as_json(&global.endpoints, &answers)),
         Output::Text => {
             let lines = [upgrade(&answers), tls(&answers), users(&answers)];
             table(&rows(&global.endpoints, &answers)) + &lines.into_iter().flatten().collect::<String>()

@@ -6,7 +6,7 @@ use crate::console::{print, print_all, print_error, print_note, report};
 use crate::environment;
 use crate::node::file_replace::{Replacement, directory_of};
 use crate::node::users_file::{FILE_BYTES_MAX, check_mode};
-use crate::text::{self, TextError, TextFault};
+use crate::text::{self, TextError, TextFault, escape};
 use crate::wire::Secret;
 use clap::{Args, Subcommand};
 use serde_json::json;
@@ -236,7 +236,7 @@ fn unwritable(path: &Path, error: &io::Error) -> Failure {
 fn secret_line(output: Output, name: &str, secret: Option<&Secret>) -> String {
     let secret = secret.map(Secret::text);
     match output {
-        Output::Json => format!("{}\n", json!({ "name": name, "secret": secret })),
+        Output::Json => escape::json_line(json!({ "name": name, "secret": secret })),
         Output::Text => secret.map(|secret| format!("{secret}\n")).unwrap_or_default(),
     }
 }
@@ -268,7 +268,7 @@ fn list(output: Output, users: &Users) -> io::Result<()> {
             let users = users
                 .iter()
                 .map(|user| json!({ "name": user.name, "has_secret": user.secret.is_some(), "rights": rights(user) }));
-            format!("{}\n", json!({ "users": users.collect::<Vec<_>>() }))
+            escape::json_line(json!({ "users": users.collect::<Vec<_>>() }))
         }
         Output::Text => {
             let width = users.iter().map(|user| user.name.len()).max().unwrap_or(0);

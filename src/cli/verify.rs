@@ -9,6 +9,7 @@
 use super::{Global, Output, debug, exit};
 use crate::client::Security;
 use crate::console::{print, print_error};
+use crate::text::escape;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -79,7 +80,7 @@ pub fn run(global: &Global) -> io::Result<u8> {
     let ids: Vec<u16> = nodes.iter().map(|node| node.id).collect();
     print(
         match global.output {
-            Output::Json => format!("{}\n", as_json(&found, &ids)),
+            Output::Json => escape::json_line(as_json(&found, &ids)),
             Output::Text => format!("{}\n", found.words(&ids)),
         }
         .as_bytes(),

@@ -10,6 +10,7 @@ use super::observe::observe;
 use super::reports::{BUNDLE_VERSION, EVENTS};
 use super::{Global, Output, doctor, exit};
 use crate::console::{counted, print_error, report};
+use crate::text::escape;
 use crate::version::VERSION;
 use clap::Args;
 use redact::Names;
@@ -74,7 +75,7 @@ pub fn run(global: &Global, args: &BundleArgs) -> io::Result<u8> {
     if args.file != Path::new("-") {
         let file = args.file.display().to_string();
         let text = match global.output {
-            Output::Json => json!({ "file": file, "reports": count, "keys": names.len() }).to_string(),
+            Output::Json => escape::json(json!({ "file": file, "reports": count, "keys": names.len() })),
             Output::Text => {
                 let (reports, keys) = (counted(count, "report"), counted(names.len(), "key"));
                 format!("{file}: {reports}, and other names for {keys}")
@@ -87,7 +88,7 @@ pub fn run(global: &Global, args: &BundleArgs) -> io::Result<u8> {
 
 /// Only the owner can read the file.
 fn write(args: &BundleArgs, bundle: &Value) -> io::Result<()> {
-    let text = format!("{bundle}\n");
+    let text = escape::json_line(bundle);
     if args.file == Path::new("-") {
         return crate::console::print_all(text.as_bytes());
     }

@@ -12,6 +12,7 @@ mod network;
 use super::observe::{Observation, observe};
 use super::{Global, Output, exit};
 use crate::console::print;
+use crate::text::escape;
 use crate::units::round_duration;
 use clap::Args;
 use serde_json::{Value, json};
@@ -133,7 +134,7 @@ pub fn run(global: &Global, args: &DoctorArgs) -> io::Result<u8> {
         }
     };
     let text = match global.output {
-        Output::Json => format!("{}\n", as_json(&findings)),
+        Output::Json => escape::json_line(as_json(&findings)),
         Output::Text => findings.iter().map(lines).collect(),
     };
     print(text.as_bytes())?;

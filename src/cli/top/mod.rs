@@ -13,6 +13,7 @@ mod table;
 use super::observe::{Observation, observe};
 use super::{Global, Output, exit};
 use crate::console::print;
+use crate::text::escape;
 use crate::units::parse_positive_duration;
 use clap::Args;
 use screen::Screen;
@@ -67,7 +68,7 @@ fn print_once(global: &Global, interval: Duration) -> io::Result<u8> {
     }
     let table = Table::new(before.as_ref(), &now);
     let text = match global.output {
-        Output::Json => table.to_json().to_string(),
+        Output::Json => escape::json(table.to_json()),
         Output::Text => table.lines().join("\n"),
     };
     print(format!("{text}\n").as_bytes())?;

@@ -25,6 +25,7 @@ mod error;
 pub mod forms;
 
 use crate::kv::{Query, TIMELINE_VERSION};
+use crate::text::escape;
 pub use error::{LineError, Malformed, ReadError};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -204,7 +205,7 @@ impl Event {
     /// # Errors
     /// Those of `out`.
     pub fn write(&self, out: &mut impl Write) -> io::Result<()> {
-        writeln!(out, "{}", self.to_json(Some(self.time)))
+        out.write_all(escape::json_line(self.to_json(Some(self.time))).as_bytes())
     }
 
     /// The event as a JSON object, without `time` if it is `None`.
