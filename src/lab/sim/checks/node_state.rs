@@ -154,8 +154,6 @@ impl Checks {
             }
             let data_before = data_bytes(&self.reference);
             self.reference.apply_entry(slot, *stamp, content, &mut outcomes);
-            self.quota
-                .check(slot, entry, (data_before, data_bytes(&self.reference)))?;
             self.digests.push((self.reference.digest(), self.reference.content()));
             self.void_entries += u64::from(is_void && !content.commands().is_empty());
             if is_void && !outcomes.is_empty() {
@@ -193,6 +191,8 @@ impl Checks {
                 let text = format!("slot {slot} leaves keys and revision {found:?}, it should be {expected:?}");
                 return fail("expire-by-log-time", text);
             }
+            self.quota
+                .check(slot, entry, (data_before, data_bytes(&self.reference)))?;
         }
         Ok(())
     }
