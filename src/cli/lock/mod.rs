@@ -29,9 +29,9 @@ const FLUSH_AFTER_SIGNAL: Duration = Duration::from_millis(500);
 
 /// Run a command while holding a cluster-wide lock
 ///
-/// The command receives the fencing token in SYNOD_TOKEN. `synod lock` exits with the command's exit code, or with 128
-/// + N after signal N. It exits with 1 if the lock stayed held by someone else and the command did not run, 4 if the
-/// lock was lost and the command was terminated, 126 if the command cannot be run, and 127 if it does not exist.
+/// The command receives the fencing token in SYNOD_TOKEN. `synod lock` exits with the command's exit code, or with
+/// 128 + N after signal N. It exits with 1 if the lock stayed held by someone else and the command did not run, 4 if
+/// the lock was lost and the command was terminated, 126 if the command cannot be run, and 127 if it does not exist.
 ///
 /// Signals are forwarded to the command. After a signal or the loss of the lock, its descendants are terminated too.
 #[derive(Args, Clone, Debug)]
