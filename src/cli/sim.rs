@@ -340,7 +340,7 @@ impl SimArgs {
 }
 
 /// Groups of checks, by the short names that `--overlook` accepts as well.
-const CHECK_GROUPS: [(&str, &[&str]); 20] = [
+const CHECK_GROUPS: [(&str, &[&str]); 21] = [
     ("alarm", &["no-false-alarm"]),
     ("ballots", &["use-ballots-once"]),
     ("bounds", &["queues-are-bounded", "directory-is-bounded"]),
@@ -357,7 +357,8 @@ const CHECK_GROUPS: [(&str, &[&str]); 20] = [
     ("digest", &["same-log-same-state"]),
     ("digests", &["no-false-alarm"]),
     ("halt", &["halt-needs-cause"]),
-    ("log-time", &["log-time-never-falls", "log-time-stays-near-quorum"]),
+    ("log-time", &["log-time-never-falls", "no-early-expiry"]),
+    ("log-time-stays-near-quorum", &["no-early-expiry"]), // a check of version 0.2.0
     ("memory", &["recover-before-votes", "recover-from-the-whole"]),
     (
         "no-fall",
