@@ -61,7 +61,7 @@ pub const LESSONS: [Lesson; 26] = [
         look: "A node promises a ballot and loses power before the promise is on its disk. After the restart it \
                knows only an older ballot and would vote for it, but a new leader already relies on the promise.",
         shows: "promise-survives-restart",
-        seed: 15,
+        seed: 8,
         seeds: 300,
         nodes: 3,
         faults: &[Fault::PowerCutInOperation, Fault::PowerCut, Fault::SlowDisk],
@@ -79,10 +79,10 @@ pub const LESSONS: [Lesson; 26] = [
         look: "A node promises a ballot and restarts. Then it accepts an entry of an older leader, below its own \
                promise. The new leader relied on that promise.",
         shows: "never-accept-below-promise",
-        seed: 107,
+        seed: 15,
         seeds: 150,
         nodes: 3,
-        faults: &[Fault::Kill, Fault::CutOneWay, Fault::RestartAround],
+        faults: &[Fault::Duel, Fault::KillInOperation, Fault::CutOneWay, Fault::SlowDisk],
         read_lease: Duration::ZERO,
         watchers: 0,
         lockers: 0,
@@ -116,7 +116,7 @@ pub const LESSONS: [Lesson; 26] = [
         look: "Two nodes hold different entries for one slot, accepted at different ballots. The newer one may be \
                chosen already. The new leader proposes the older one, and the slot gets two values.",
         shows: "highest-ballot-wins",
-        seed: 9,
+        seed: 50,
         seeds: 300,
         nodes: 3,
         faults: &[Fault::Kill, Fault::CutOneWay, Fault::RestartAround],
@@ -170,7 +170,7 @@ pub const LESSONS: [Lesson; 26] = [
         look: "A follower still holds an entry that an older leader proposed in vain. The watermark of the new \
                leader passes that slot, and the follower takes the old entry for the chosen one.",
         shows: "chosen-needs-quorum",
-        seed: 7,
+        seed: 8,
         seeds: 300,
         nodes: 3,
         faults: &[Fault::CutOneWay, Fault::CutBothWays, Fault::Partition, Fault::Loss],
@@ -359,7 +359,7 @@ pub const LESSONS: [Lesson; 26] = [
                which it goes on. The key expires before that time is over, and another client has the lock while the \
                first one still works under it.",
         shows: "one-lock-holder",
-        seed: 1,
+        seed: 8,
         seeds: 100,
         nodes: 1,
         faults: &[],
@@ -377,7 +377,7 @@ pub const LESSONS: [Lesson; 26] = [
         look: "The nodes of a cluster are replaced by a newer build, one after the other. The first one to lead changes \
                the version. The older builds cannot apply the log any more.",
         shows: "upgrade-with-all",
-        seed: 45,
+        seed: 3,
         seeds: 100,
         nodes: 3,
         faults: &[Fault::OtherBuild],
@@ -414,7 +414,7 @@ pub const LESSONS: [Lesson; 26] = [
         look: "A node helps to choose an entry and then loses its directory. It promises a new leader that it has \
                accepted nothing, and another entry is chosen in the same slot.",
         shows: "one-chosen-entry-per-slot",
-        seed: 4,
+        seed: 30,
         seeds: 100,
         nodes: 3,
         faults: &[Fault::EmptyDirectory, Fault::CutOneWay, Fault::Kill, Fault::Loss],
