@@ -385,8 +385,10 @@ fn the_history_of_register_is_well_formed_and_linearizable(cluster: &mut TestClu
         } else {
             &[]
         };
+        let optional: Vec<&str> = more.iter().skip(place.len()).map(|name| name.as_str()).collect();
         assert!(
-            more.iter().take(2).eq(place) && more.get(2).is_none_or(|name| *name == "version"),
+            more.iter().take(place.len()).eq(place)
+                && matches!(optional[..], [] | ["version"] | ["protocol"] | ["version", "protocol"]),
             "{line}"
         );
         assert!(fields["key"].as_str().is_some_and(|key| key.len() == 16), "{line}");

@@ -282,6 +282,20 @@ fn entries() -> Vec<Entry> {
     entries
 }
 
+/// Whether `again` equals `bytes`, except where a number above [`COUNT_MAX`] was clamped.
+fn is_same_but_clamped(again: &[u8], bytes: &[u8]) -> bool {
+    if again.len() != bytes.len() {
+        return false;
+    }
+    let mut clamped = bytes.to_vec();
+    for (at, word) in again.windows(8).enumerate() {
+        if BigEndian::read_u64(word) == COUNT_MAX && BigEndian::read_u64(&bytes[at..]) > COUNT_MAX {
+            clamped[at..at + 8].copy_from_slice(word);
+        }
+    }
+    clamped == again
+}
+
 fn describe_entry(bytes: &[u8]) -> String {
     let crc = crc32fast::hash(bytes);
     let entry = match body::parse(Bytes::copy_from_slice(bytes), crc) {
@@ -297,7 +311,10 @@ fn describe_entry(bytes: &[u8]) -> String {
             let is_batch = entry.kind == EntryKind::Batch;
             let mut again = body::Batch::new(stamp, unix_ms, 0);
             commands.iter().for_each(|command| again.push(command));
-            assert!(!is_batch || again.seal().body == bytes, "{commands:?} say other bytes");
+            assert!(
+                !is_batch || is_same_but_clamped(&again.seal().body, bytes),
+                "{commands:?} say other bytes"
+            );
             format!("{:?} of {}", entry.kind, commands.len())
         }
         Err(error) => format!("{:?}: {error}", entry.kind),

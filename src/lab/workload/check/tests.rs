@@ -186,7 +186,7 @@ fn a_contradiction_is_found_among_many_operations_and_shown_alone() {
   process 2                          |-----|        get = "v249"  [2505 .. 2506]
 "#;
     assert_eq!(text, expected);
-    assert!(found.svg().contains("get = \"v249\""));
+    assert!(found.svg().contains("get = &quot;v249&quot;"));
 }
 
 #[test]
