@@ -1,7 +1,8 @@
 # All commands for developers. `make` alone prints this list.
 #
 #   make run-cluster [NODES=3] [PORT=7001] [TLS=1]   build, and run a cluster on this machine; Ctrl-C stops it
-#   make test                           all tests, one build profile
+#   make test                           the product from outside: simulator, model, fuzzers and real clusters
+#   make test-units                     the unit tests next to the code; compiles every crate once more
 #   make test-upgrade                   a cluster of each release is upgraded under load; compiles the releases first
 #   make test-reconnect [CONNECTIONS=10000]   clients that connect with TLS at once, while a follower restarts; an optimised build
 #   make test-promtool [PROMTOOL=promtool]   Prometheus' own tool checks /metrics, and the rules in docs/operations.md
@@ -67,7 +68,7 @@ REDIS_BENCHMARK ?= redis-benchmark
 CLIENTS = $(CURDIR)/target/clients
 
 .DEFAULT_GOAL := help
-.PHONY: help build install run-cluster run-workload bench bench-full bench-targets bench-plot bench-failover bench-memory bench-overload bench-scale bench-disk bench-scan bench-one-put bench-micro bench-limits torture test test-upgrade test-reconnect test-promtool test-prometheus test-page test-clients soak soak-memory sim lessons lessons-page model fuzz lint check-macos scripts clean-data clean bench-watch bench-expiry bench-tls bench-release bench-page bench-redis
+.PHONY: help build install run-cluster run-workload bench bench-full bench-targets bench-plot bench-failover bench-memory bench-overload bench-scale bench-disk bench-scan bench-one-put bench-micro bench-limits torture test test-units test-upgrade test-reconnect test-promtool test-prometheus test-page test-clients soak soak-memory sim lessons lessons-page model fuzz lint check-macos scripts clean-data clean bench-watch bench-expiry bench-tls bench-release bench-page bench-redis
 
 help:
 	@sed -n 's/^#   //p' Makefile
@@ -163,7 +164,12 @@ torture: build
 
 # Most tests wait for clusters of their own, so there are two for each core at a time.
 test:
-	RUST_TEST_THREADS=$${RUST_TEST_THREADS:-$$((2 * $$(getconf _NPROCESSORS_ONLN)))} $(CARGO) test --locked
+	RUST_TEST_THREADS=$${RUST_TEST_THREADS:-$$((2 * $$(getconf _NPROCESSORS_ONLN)))} $(CARGO) test --locked --test all
+
+# Compiling these takes two more minutes on 2 cores, which does not fit into the five minutes of `make test`.
+test-units:
+	$(CARGO) test --locked --lib
+	$(CARGO) test --locked --doc
 
 test-upgrade:
 	$(CARGO) test --locked --test upgrade -- --nocapture
