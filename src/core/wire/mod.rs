@@ -18,8 +18,8 @@ pub mod frame;
 pub mod hello;
 pub mod message;
 pub mod nodes;
-#[cfg(feature = "server")]
 mod progress;
+#[cfg(feature = "server")]
 pub mod record;
 pub mod request;
 pub mod secret;
