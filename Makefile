@@ -169,7 +169,7 @@ test:
 # Compiling these takes two more minutes on 2 cores, which does not fit into the five minutes of `make test`.
 test-units:
 	$(CARGO) test --locked --lib
-	$(CARGO) test --locked --doc
+	$(CARGO) test --locked -p synod --doc
 
 test-upgrade:
 	$(CARGO) test --locked --test upgrade -- --nocapture
