@@ -279,6 +279,20 @@ fn only_a_command_that_exits_by_itself_leaves_a_daemon_behind() {
 }
 
 #[test]
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+fn a_command_runs_if_synod_was_started_through_the_dynamic_loader() {
+    let maps = fs::read_to_string("/proc/self/maps").expect("the mappings of this process");
+    let mut files = maps.split_whitespace();
+    let loader = files.find(|file| file.contains("/ld-")).expect("a dynamic loader");
+    let scene = Scene::new();
+    for words in [LOCK, WATCH] {
+        let words = words.replacen("synod", &format!("{loader} {}", env!("CARGO_BIN_EXE_synod")), 1);
+        let status = Running::start(&mut scene.job(&words, "exit 9")).status();
+        assert_eq!(status.code(), Some(9), "{words}");
+    }
+}
+
+#[test]
 fn a_command_inherits_what_it_would_without_a_supervisor() {
     let scene = Scene::new();
     let status = |words: &str, script| Running::start(&mut scene.job(words, script)).status();

@@ -17,7 +17,7 @@ pub(super) const FLAG: &str = "--launch-job";
 
 /// What the supervisor starts for a command with these words.
 pub(super) fn command(words: Vec<OsString>) -> io::Result<Command> {
-    let mut command = Command::new(platform::own_program()?);
+    let mut command = platform::own_program()?;
     command.arg(FLAG).arg(process::id().to_string()).args(words);
     Ok(command)
 }

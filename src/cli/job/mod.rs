@@ -112,7 +112,7 @@ struct Job {
 impl Job {
     fn new(command: &Command) -> io::Result<Job> {
         let (channel, far_end) = Channel::pair()?;
-        let mut supervisor = Command::new(platform::own_program()?);
+        let mut supervisor = platform::own_program()?;
         supervisor.arg(supervisor::FLAG).stdin(far_end).process_group(0);
         // Where the system does not name a process's program, the supervisor finds it by `argv[0]`.
         if std::env::current_exe().is_ok() {

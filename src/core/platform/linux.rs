@@ -8,9 +8,12 @@ use rustix::process::{Pid, Signal, getpid, set_child_subreaper, set_parent_proce
 use rustix::time::{
     ClockId, Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime,
 };
+use std::ffi::OsStr;
 use std::num::NonZeroU64;
 use std::os::fd::{AsRawFd, OwnedFd};
-use std::path::{Path, PathBuf};
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 use std::{fs, io};
 
@@ -139,16 +142,18 @@ pub fn set_process_name(name: &str) -> io::Result<()> {
     fs::write("/proc/self/comm", name)
 }
 
-/// A path that starts the program of this process again, even after an upgrade has replaced its file.
-pub fn own_program() -> io::Result<PathBuf> {
-    let link = Path::new("/proc/self/exe");
-    match link.exists() {
-        true => Ok(link.into()),
-        false => std::env::args_os()
-            .next()
-            .map(PathBuf::from)
-            .ok_or_else(|| Errno::NOENT.into()),
-    }
+/// A command that starts the program of this process again, even after an upgrade has replaced its file.
+pub fn own_program() -> io::Result<Command> {
+    let mut arguments = std::env::args_os();
+    let Ok(line) = fs::read("/proc/self/cmdline") else {
+        return Ok(Command::new(arguments.next().ok_or(Errno::NOENT)?));
+    };
+    // After `ld.so PROGRAM`, the executable is the loader. Its arguments are in `cmdline`, but hidden from the program.
+    let words = line.strip_suffix(b"\0").unwrap_or(&line).split(|byte| *byte == 0);
+    let hidden = words.clone().count().saturating_sub(arguments.len());
+    let mut command = Command::new("/proc/self/exe");
+    command.args(words.skip(1).take(hidden).map(OsStr::from_bytes));
+    Ok(command)
 }
 
 /// The process with this id, which may be a zombie.

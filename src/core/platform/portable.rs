@@ -4,7 +4,8 @@ use super::Process;
 use mio::{Registry, Token};
 use rustix::process::{Pid, Signal};
 use rustix::time::ClockId;
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 use std::{fs, io};
 
@@ -59,7 +60,7 @@ pub fn is_off_network(_: &io::Error) -> bool {
 
 /// RAM, as the program `sysctl` reports it.
 pub(super) fn system_memory() -> Option<u64> {
-    let mut sysctl = std::process::Command::new("/usr/sbin/sysctl");
+    let mut sysctl = Command::new("/usr/sbin/sysctl");
     let output = sysctl.args(["-n", "hw.memsize"]).output().ok()?;
     std::str::from_utf8(&output.stdout).ok()?.trim().parse().ok()
 }
@@ -94,9 +95,9 @@ pub fn set_process_name(_name: &str) -> io::Result<()> {
     unsupported()
 }
 
-/// The path of this process's program. After an upgrade, it starts the new version.
-pub fn own_program() -> io::Result<PathBuf> {
-    std::env::current_exe()
+/// Uses the path of this process's program. After an upgrade, it starts the new version.
+pub fn own_program() -> io::Result<Command> {
+    std::env::current_exe().map(Command::new)
 }
 
 /// Unknown.
