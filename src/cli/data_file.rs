@@ -33,6 +33,9 @@ const CONTAINERS: [(usize, &[u8], &str, &str); 11] = [
     (0, b"-----BEGIN PGP MESSAGE", "encrypted with OpenPGP", "gpg -d FILE"),
 ];
 
+/// Offset and bytes of the magic number of a bbolt database, which an etcd snapshot is.
+const ETCD_MAGIC: (usize, &[u8]) = (16, b"\xed\xda\x0c\xed");
+
 const REENCODED: &str = "a backup that was converted to text, as by `>` in Windows PowerShell, and cannot be converted \
     back; take a new one with `synod backup FILE`";
 
@@ -44,17 +47,24 @@ const OTHER_FORMATS: [(usize, &[u8], &str); 6] = [
     (0, b"Salted__", "encrypted with `openssl enc`; decrypt it first"),
     (0, b"REDIS0", "a Redis dump (RDB), not a Synod backup"),
     (
-        16,
-        b"\xed\xda\x0c\xed",
+        ETCD_MAGIC.0,
+        ETCD_MAGIC.1,
         "an etcd snapshot, not a Synod backup; `synod import` reads the output of `etcdctl get --prefix '' -w json`",
     ),
 ];
 
 /// If a file with these first bytes is compressed, archived or encrypted: a description, and the command that unpacks.
 pub(super) fn container(head: &[u8]) -> Option<(&'static str, &'static str)> {
-    let has = |offset: usize, signature| head.get(offset..).is_some_and(|rest| rest.starts_with(signature));
-    let found = CONTAINERS.iter().find(|(at, signature, ..)| has(*at, signature));
+    let found = CONTAINERS.iter().find(|(at, signature, ..)| has(head, *at, signature));
     found.map(|(.., what, unpack)| (*what, *unpack))
+}
+
+pub(super) fn is_etcd_snapshot(head: &[u8]) -> bool {
+    has(head, ETCD_MAGIC.0, ETCD_MAGIC.1)
+}
+
+fn has(head: &[u8], offset: usize, signature: &[u8]) -> bool {
+    head.get(offset..).is_some_and(|rest| rest.starts_with(signature))
 }
 
 /// An open input whose first bytes were read.
@@ -113,19 +123,21 @@ impl DataFile {
     /// A message that names the format, if it is a known foreign one. `command`: the command line that reads a backup
     /// from standard input.
     pub(super) fn foreign_format(&self, command: &str) -> Option<String> {
-        let has = |offset: usize, signature| self.head.get(offset..).is_some_and(|rest| rest.starts_with(signature));
-        let name = &self.name;
+        let (name, head) = (&self.name, &self.head);
         if self.is_own() {
             return None; // a value in it may look like a signature
         }
-        if let Some((what, unpack)) = container(&self.head) {
+        if let Some((what, unpack)) = container(head) {
             return Some(format!("{name} is {what}; use `{unpack} | {command}`"));
         }
-        if let Some((.., what)) = OTHER_FORMATS.iter().find(|(at, signature, _)| has(*at, signature)) {
+        if let Some((.., what)) = OTHER_FORMATS
+            .iter()
+            .find(|(at, signature, _)| has(head, *at, signature))
+        {
             return Some(format!("{name} is {what}"));
         }
         // JSON in any encoding: skip a byte order mark, white space, and the zero bytes of UTF-16.
-        let mut text = self.head.iter().filter(|byte| byte.is_ascii_graphic());
+        let mut text = head.iter().filter(|byte| byte.is_ascii_graphic());
         let is_json = matches!(
             (text.next(), text.next()),
             (Some(b'{'), Some(b'"')) | (Some(b'['), Some(b'{'))

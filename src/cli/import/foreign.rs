@@ -1,9 +1,10 @@
 //! What other programs write: the entries of etcd and Consul, which are decoded, and files that are only named.
 
 use super::entry::{Entry, base64};
-use crate::cli::data_file::container;
+use crate::cli::data_file::{container, is_etcd_snapshot};
 use crate::console::counted;
 use crate::kv::Ttl;
+use crate::storage::snapshot::SNAPSHOT_MAGIC;
 use bytes::Bytes;
 use serde_json::{Map, Value};
 
@@ -98,7 +99,7 @@ pub(super) fn binary_file(head: &[u8]) -> Option<String> {
         return Some(format!("{what}: use `{unpack} | synod import -`"));
     }
     Some(match head {
-        _ if head.starts_with(b"SYNODSNP") => {
+        _ if head.starts_with(SNAPSHOT_MAGIC) => {
             "a backup, from which `synod restore` makes a new cluster; `synod export` writes what import reads".into()
         }
         [b'R', b'E', b'D', b'I', b'S', b'0'..=b'9', b'0'..=b'9', ..] => {
@@ -107,8 +108,7 @@ pub(super) fn binary_file(head: &[u8]) -> Option<String> {
         [b'*', b'0'..=b'9', b'\r', b'\n', b'$', ..] => {
             format!("a Redis append-only file; send it to a node's Redis port {FROM_REDIS}")
         }
-        // The magic number of a bbolt database.
-        _ if head.get(16..20) == Some(b"\xed\xda\x0c\xed") => {
+        _ if is_etcd_snapshot(head) => {
             format!("an etcd snapshot; import reads the output of {OF_ETCD}")
         }
         _ if head.starts_with(b"meta.json\0") => format!("a Consul snapshot; import reads the output of {OF_CONSUL}"),

@@ -317,8 +317,6 @@ fn clients(options: &Options, nodes: usize, prng: Prng) -> Vec<SimClient> {
         .collect()
 }
 
-impl World {}
-
 /// Gives each node a wall clock that is nearly right. Clock rates are exact unless a fault or leases need errors, so that
 /// most worlds check expiry to the millisecond.
 fn set_clock_errors(nodes: &mut [SimNode], nemesis: &Nemesis, prng: Prng) -> ClockErrors {

@@ -98,6 +98,16 @@ fn elect(cluster: &mut Cluster, wanted: NodeId) {
     cluster.holds = None;
 }
 
+fn is_vote(input: &Input) -> bool {
+    matches!(
+        input,
+        Input::Paxos {
+            message: Message::Accepted { .. },
+            ..
+        }
+    )
+}
+
 #[test]
 fn a_paused_node_that_remembers_a_later_clock_ends_no_key_early() {
     for version in [2, 3] {
@@ -164,15 +174,7 @@ fn a_leader_neither_reads_nor_stamps_until_it_has_applied_its_barrier() {
     let (mut cluster, first) = serving(&[3, 3, 3]);
     cluster.run(SOON);
     cluster.stop_node(first);
-    cluster.holds = Some(Box::new(|_, input| {
-        matches!(
-            input,
-            Input::Paxos {
-                message: Message::Accepted { .. },
-                ..
-            }
-        )
-    }));
+    cluster.holds = Some(Box::new(|_, input| is_vote(input)));
     let second = cluster.leader();
     let barrier = cluster.machine(second).replica().first_open();
     let requests = [
@@ -261,15 +263,7 @@ fn a_write_that_was_forwarded_to_an_earlier_ballot_is_refused() {
 #[test]
 fn a_read_waits_for_a_write_whose_votes_are_lost_while_heartbeats_succeed() {
     let (mut cluster, leader) = serving(&[3, 3, 3]);
-    cluster.holds = Some(Box::new(|_, input| {
-        matches!(
-            input,
-            Input::Paxos {
-                message: Message::Accepted { .. },
-                ..
-            }
-        )
-    }));
+    cluster.holds = Some(Box::new(|_, input| is_vote(input)));
     cluster.write(leader, put("k", "uncertain"));
     cluster.deliver();
     assert!(
@@ -290,15 +284,7 @@ fn a_read_waits_for_a_write_whose_votes_are_lost_while_heartbeats_succeed() {
 fn a_write_that_has_waited_long_in_the_queue_of_a_leader_is_refused() {
     let (mut cluster, first) = serving(&[3, 3, 3]);
     cluster.stop_node(first);
-    cluster.holds = Some(Box::new(|_, input| {
-        matches!(
-            input,
-            Input::Paxos {
-                message: Message::Accepted { .. },
-                ..
-            }
-        )
-    }));
+    cluster.holds = Some(Box::new(|_, input| is_vote(input)));
     let second = cluster.leader();
     cluster.deadline_ms = 5_000;
     let write = cluster.write(second, put("k", "uncertain"));
