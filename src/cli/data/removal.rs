@@ -15,7 +15,7 @@ use bytes::Bytes;
 use serde_json::json;
 use std::io::{self, BufRead, IsTerminal, Write};
 
-/// Most keys that the question shows.
+/// Number of keys that the confirmation prompt lists.
 const SAMPLES_MAX: u32 = 5;
 
 /// Removes all keys that begin with `prefix`. `yes`: without a question.

@@ -15,7 +15,7 @@ use std::os::fd::OwnedFd;
 
 /// Bytes that tell the kind of a binary file. The shortest entry is longer, so reading them delays none.
 const HEAD_BYTES: u64 = 20;
-/// Most entries that wait for the first value of an etcd export.
+/// Limit for the entries that are buffered until an etcd export shows a value.
 const HELD_MAX: usize = 10_000;
 
 type Reader = BufReader<Box<dyn Read>>;

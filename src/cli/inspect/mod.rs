@@ -22,7 +22,7 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-/// Most bytes of hex on standard input, which is read into memory.
+/// Size limit for hex on standard input, which is read into memory.
 const HEX_BYTES_MAX: u64 = 256 << 20;
 /// Suffixes of files that have no useful contents, with the reason.
 const LEFTOVERS: [(&str, &str); 3] = [

@@ -6,7 +6,7 @@ use crate::command::lexer::{Lexer, Origin, Token, WordError};
 use crate::text::stream::{Line, Lines};
 use std::io::{self, BufRead};
 
-/// Most bytes of a statement with its input: those of the largest transaction file.
+/// Size limit for a statement with its input; the same as for a transaction file.
 const BYTES_MAX: usize = 16 << 20;
 
 /// Where the lines come from.

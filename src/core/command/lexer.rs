@@ -10,8 +10,8 @@ use std::ffi::OsString;
 use std::fmt;
 use std::os::unix::ffi::OsStringExt;
 
-/// Most words of a statement: several times those of the largest transaction. Parsing takes much more memory for a word
-/// than its bytes, so the bound applies before that.
+/// Limit for the words in a statement, several times what the largest transaction needs. It is checked before parsing,
+/// which takes much more memory per word.
 pub const WORDS_MAX: usize = 1 << 16;
 
 /// Where the input comes from.
@@ -231,8 +231,7 @@ impl Lexer {
         Ok(())
     }
 
-    /// Continues a word with the bytes that mean nothing special anywhere, in one step: a node serves nobody while it
-    /// splits a long value.
+    /// Appends a run of ordinary bytes in one step, because splitting a long value blocks the event loop.
     fn take_plain(&mut self, rest: &mut &[u8]) {
         let Some(word) = &mut self.word else { return };
         let is_special = |byte: &u8| !byte.is_ascii_graphic() || matches!(byte, b'"' | b'\'' | b'\\' | b';');
@@ -269,7 +268,7 @@ impl Lexer {
                 self.quote = Some((*quote, self.error(WordFault::Quotes)));
             }
             b"\\" if rest.is_empty() => self.backslash = Some(self.error(WordFault::Quotes)),
-            // Blanks that nobody sees after a continuation would become a word, and the next line a command.
+            // Trailing whitespace after a backslash would become a word, and the next line a command.
             b"\\" if self.origin == Origin::Person && self.word.is_none() && rest.trim_ascii().is_empty() => {
                 return Err(self.error(WordFault::Quotes));
             }

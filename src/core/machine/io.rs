@@ -311,7 +311,7 @@ pub struct Settings {
     pub queue_bytes: usize,
     /// Free space on the disk below which this node accepts no new entries, bytes.
     pub disk_reserve: u64,
-    /// Most memory for the replicated state.
+    /// Memory limit for the replicated state.
     pub quota: Quota,
     /// Most bytes of applied entries in memory, for peers that catch up.
     pub cache_bytes: usize,

@@ -28,7 +28,7 @@ impl Timer {
     pub fn new(registry: &Registry, token: Token) -> io::Result<Timer> {
         let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
         let timer = timerfd_create(TimerfdClockId::Monotonic, flags)?;
-        // Edge-triggered: each expiry is a separate event, and nobody has to read the descriptor.
+        // Edge-triggered: each expiry is a separate event, so the descriptor need not be read.
         registry.register(&mut SourceFd(&timer.as_raw_fd()), token, Interest::READABLE)?;
         Ok(Timer(timer))
     }

@@ -1,4 +1,4 @@
-//! Log time: the clock that stamps entries, a new leader's barrier, and the no-ops that advance time while nobody writes.
+//! Log time: the clock that stamps entries, a new leader's barrier, and the no-ops that advance time in an idle cluster.
 //!
 //! Keys, sessions and client records expire by the stamps of entries, so that all nodes agree on when they do. This module
 //! decides what a leader may stamp, and when. Invariants:

@@ -46,7 +46,7 @@ const TURN_BYTES_MAX: usize = 8 << 20;
 /// Nor does it look at further changes for watches that are behind after this many. Watches with more news than that
 /// fall behind.
 const TURN_CHANGES_MAX: usize = 30_000;
-/// Most progress reports in a turn.
+/// Limit for the progress reports in one turn.
 const TURN_PROGRESS_MAX: usize = 2_000;
 
 /// All watches of a node.

@@ -135,7 +135,7 @@ impl Server {
     }
 
     /// Executes a line of a session that is in no link now, for the user with this identity. `connection`: the user's
-    /// connection, or `None` if another node or the page has judged the user. Returns the request to the machine that it
+    /// connection, or `None` if another node or the page has authorized it. Returns the request to the machine that it
     /// requires, and the number of events if it needs a trace.
     pub(super) fn run_line(
         &mut self,
