@@ -223,7 +223,7 @@ fn trace(measure: &Measure<'_>) {
         recorder.request(Time(request), id, black_box(&op));
         recorder.reply(Time(request + 5), id, black_box(&reply), "leader_lost");
     });
-    let text = include_str!("../src/core/trace/three_nodes.json");
+    let text = include_str!("../src/gateway/trace/three_nodes.json");
     let read = |text: &str| {
         let all: serde_json::Value = serde_json::from_str(text).expect("it is JSON");
         let reports = all["reports"].as_array().expect("it has reports").iter();

@@ -10,7 +10,7 @@ use synod::sim::narrate;
 /// One row of the register.
 struct Row {
     name: String,
-    /// Modules below `src/core`.
+    /// Modules below `src`.
     kept_in: Vec<String>,
     noticed_by: String,
 }
@@ -83,7 +83,15 @@ fn names_in(line: &str) -> Vec<&str> {
 /// The names in the store and in the simulator, each with a file that has it.
 fn names_in_code() -> BTreeMap<String, PathBuf> {
     let mut names = BTreeMap::new();
-    for path in sources(&["src/core", "src/lab/sim"]) {
+    for path in sources(&[
+        "src/paxos",
+        "src/proto",
+        "src/client",
+        "src/engine",
+        "src/gateway",
+        "src/node",
+        "src/lab/sim",
+    ]) {
         for line in read(&path).lines() {
             names.extend(names_in(line).into_iter().map(|name| (name.to_string(), path.clone())));
         }
@@ -116,7 +124,7 @@ fn every_invariant_of_the_register_is_named_where_it_is_kept() {
     for Row { name, kept_in, .. } in register() {
         assert!(!kept_in.is_empty(), "{name}: which module keeps it?");
         let is_named = |module: &String| {
-            let files = [format!("src/core/{module}.rs"), format!("src/core/{module}/mod.rs")];
+            let files = [".rs", "/mod.rs", "/lib.rs"].map(|end| format!("src/{module}{end}"));
             let mut files = files.iter().filter(|file| exists(file));
             files.any(|file| read(file).contains(&format!("`{name}`")))
         };

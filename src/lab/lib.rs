@@ -6,9 +6,6 @@
 
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))] // they panic when nobody reads: see `console`
 
-use synod_core::{access, certs, client, command, console, environment, kv, machine, node, paxos};
-use synod_core::{process, rules, storage, text, time, tls, units, wire};
-
 pub mod cluster;
 pub mod sim;
 pub mod workload;

@@ -12,7 +12,6 @@ use synod::kv::{Answer, Done, Op, SessionRef};
 use synod::machine::{Input, Machine, Note, RequestId, Settings};
 use synod::node::connections::Role;
 use synod::node::env::Environment;
-use synod::node::event_log::Event;
 use synod::node::input::TurnInput;
 use synod::node::recover;
 use synod::node::snapshots::transfer::Remote;
@@ -24,6 +23,7 @@ use synod::storage::{Files, Options, backup};
 use synod::time::{Boottime, Time};
 use synod::wire::message::ErrorCode;
 use synod::wire::{Frame, Outcome, Record, Reply, Request, RequestOp, Served, Transfer};
+use synod_engine::event::Event;
 
 /// Interval of attempts to connect two nodes.
 const DIAL_EVERY: Duration = Duration::from_millis(20);

@@ -10,7 +10,7 @@ use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::{env, fs};
-use synod_core::platform;
+use synod_platform as platform;
 
 const LOCK: &str = "synod lock job --";
 const WATCH: &str = "synod watch key --initial --";

@@ -2,7 +2,7 @@
 
 use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT};
 use std::sync::Arc;
-use synod_core::platform::is_signal_ignored;
+use synod_platform::is_signal_ignored;
 
 /// Lets children start with the default action for all signals that tests send.
 ///

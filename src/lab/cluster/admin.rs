@@ -4,12 +4,12 @@
 //!
 //! Not here: the certificates (`local`), other users (`synod user`).
 
-use crate::access::{Grant, SecretHash, User, edit};
-use crate::wire::Secret;
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use synod_gateway::access::{Grant, SecretHash, User, edit};
+use synod_proto::wire::Secret;
 
 const NAME: &str = "admin";
 
@@ -51,8 +51,8 @@ fn write(path: &Path, mode: u32, text: &str) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::access::{Identity, Right, Users};
     use std::os::unix::fs::PermissionsExt;
+    use synod_gateway::access::{Identity, Right, Users};
 
     #[test]
     fn the_admin_stays_the_same_and_has_two_ways_in() {

@@ -1,21 +1,20 @@
 //! Runs nodes as child processes, each with its own data directory. A node ends when its launcher does.
 
-use crate::certs::{CertsError, Folder, Holder};
-use crate::client::Security;
-use crate::paxos::NodeId;
-use crate::tls::Files;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeMap;
-use std::fmt;
 use std::io::{self, Read};
-use std::iter;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Child, ChildStderr, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant, SystemTime};
+use std::{fmt, iter};
+use synod_client::Security;
+use synod_client::tls::Files;
+use synod_node::certs::{CertsError, Folder, Holder};
+use synod_paxos::NodeId;
 
 /// A node's debug port is its client port plus this number.
 const DEBUG_PORT_OFFSET: u16 = 100;

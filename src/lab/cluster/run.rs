@@ -3,14 +3,13 @@
 use super::admin::UserFiles;
 use super::local::{ClusterError, LocalCluster, Options, REDIS_ADDRESS};
 use super::torture;
-use crate::console;
-use crate::environment;
-use crate::units;
 use clap::Args;
 use std::io::{self, IsTerminal, Read};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use synod_node::{console, environment};
+use synod_proto::units;
 
 /// Time for the nodes to connect, found the cluster and elect a leader.
 pub const LEADER_TIMEOUT: Duration = Duration::from_secs(20);

@@ -10,13 +10,13 @@ use super::network::Host;
 use super::report::Violation;
 use super::sockets::Out;
 use super::world::World;
-use crate::machine::Identity;
-use crate::node::connections::Channel;
-use crate::paxos::NodeId;
-use crate::wire::message::ErrorCode;
-use crate::wire::{Frame, Hello, HelloKind, frame};
 use bytes::Bytes;
 use fastrand::Rng;
+use synod_engine::connections::Channel;
+use synod_engine::machine::Identity;
+use synod_paxos::NodeId;
+use synod_proto::wire::message::ErrorCode;
+use synod_proto::wire::{Frame, Hello, HelloKind, frame};
 
 /// The name of another cluster.
 const OTHER_CLUSTER: &str = "another";

@@ -41,11 +41,6 @@ pub use watches::WatchPosition;
 
 use super::narrate;
 use super::report::{Counts, Violation};
-use crate::kv::state::State;
-use crate::kv::{Done, EntryContent, Stamp};
-use crate::paxos::{Ballot, Entry, Incarnation, NodeId, Slot, Start};
-use crate::time::Time;
-use crate::wire::{Record, body};
 use elections::Elections;
 use expected::Expected;
 use log_growth::LogGrowth;
@@ -55,6 +50,11 @@ use reads::{Acknowledged, AskedPositions, Followed};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
+use synod_engine::kv::state::State;
+use synod_paxos::time::Time;
+use synod_paxos::{Ballot, Entry, Incarnation, NodeId, Slot, Start};
+use synod_proto::kv::{Done, EntryContent, Stamp};
+use synod_proto::wire::{Record, body};
 use time::TimeCheck;
 use upgrades::Builds;
 

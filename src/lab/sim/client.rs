@@ -9,16 +9,16 @@
 use super::operations::{self, Pages};
 use super::options::OpId;
 use super::prng::{Prng, Stream};
-use crate::client::machine::{ClientMachine, Effect, Input};
-use crate::client::{End, Options, ReadsFrom, WriteId};
-use crate::kv::{Answer, Expect, Op};
-use crate::paxos::Slot;
-use crate::time::Time;
-use crate::wire::{RequestOp, Served};
 use bytes::Bytes;
 use fastrand::Rng;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use synod_client::machine::{ClientMachine, Effect, Input};
+use synod_client::{End, Options, ReadsFrom, WriteId};
+use synod_paxos::Slot;
+use synod_paxos::time::Time;
+use synod_proto::kv::{Answer, Expect, Op};
+use synod_proto::wire::{RequestOp, Served};
 
 /// Bits of a token that hold the lane.
 const LANE_BITS: u32 = 8;

@@ -4,20 +4,18 @@ use super::checks::name_of;
 use super::client::{Newer, UnknownWrite};
 use super::env::{self, Arrival};
 use super::faults::Fault;
-use super::narrate;
 use super::network::Host;
 use super::queue::Event;
 use super::report::{Counts, Violation};
-use super::users;
 use super::world::World;
-use crate::client::End as OperationEnd;
-use crate::client::machine::{Effect, Input as ClientInput};
-use crate::client::{Cause, WriteId};
-use crate::kv::{Answer, KeyChanges, Op, Writer};
-use crate::wire::{Code, Frame, Hello, Request, RequestOp, Served, frame};
+use super::{narrate, users};
 use crate::workload::plan::Ended;
 use crate::workload::record::RecordError;
 use bytes::Bytes;
+use synod_client::machine::{Effect, Input as ClientInput};
+use synod_client::{Cause, End as OperationEnd, WriteId};
+use synod_proto::kv::{Answer, KeyChanges, Op, Writer};
+use synod_proto::wire::{Code, Frame, Hello, Request, RequestOp, Served, frame};
 
 /// Number of sent writes that are kept for late copies.
 const SENT_WRITES_MAX: usize = 64;

@@ -1,8 +1,8 @@
 //! A node's monotonic clock: it has its own origin and rate, and may jump forward, as after a suspended machine wakes
 //! up. Also the true date, from which wall clocks differ.
 
-use crate::time::Time;
 use std::time::Duration;
+use synod_paxos::time::Time;
 
 const MILLION: u64 = 1_000_000;
 

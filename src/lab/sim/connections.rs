@@ -4,22 +4,21 @@
 //! connection which the other side does not know gets a reset. In all other cases the pings of the nodes time out.
 
 use super::env::{self, Arrival};
-use super::narrate;
 use super::network::Host;
 use super::queue::Event;
 use super::report::Violation;
 use super::sockets::certificate;
 use super::transcript::Transit;
-use super::users;
 use super::world::World;
-use crate::client::machine::Input as ClientInput;
-use crate::node::connections::{Channel, DialFailure};
-use crate::paxos::NodeId;
-use crate::time::Time;
-use crate::tls::Who;
-use crate::wire::frame::FrameType;
+use super::{narrate, users};
 use bytes::Bytes;
 use std::time::Duration;
+use synod_client::machine::Input as ClientInput;
+use synod_engine::connections::{Channel, DialFailure};
+use synod_paxos::NodeId;
+use synod_paxos::time::Time;
+use synod_proto::name::Who;
+use synod_proto::wire::frame::FrameType;
 
 /// Interval between retransmissions while the link is cut, of the frames that must not be lost.
 const RETRANSMIT_EVERY: Duration = Duration::from_millis(200);

@@ -10,16 +10,16 @@ use super::network::Host;
 use super::node::{FlippedBit, SimNode, StopCause};
 use super::queue::Event;
 use super::world::World;
-use crate::paxos::Start;
-use crate::storage::Files;
-use crate::storage::segment::segment_of;
-use crate::storage::sim::SimDisk;
-use crate::storage::snapshot::snapshot_of;
-use crate::storage::unit::{UNIT_HEADER_BYTES, UnitHeader};
-use crate::time::Time;
 use fastrand::Rng;
 use std::fmt;
 use std::time::Duration;
+use synod_engine::storage::Files;
+use synod_engine::storage::segment::segment_of;
+use synod_engine::storage::sim::SimDisk;
+use synod_engine::storage::snapshot::snapshot_of;
+use synod_engine::storage::unit::{UNIT_HEADER_BYTES, UnitHeader};
+use synod_paxos::Start;
+use synod_paxos::time::Time;
 
 /// Offset of the first unit in a segment.
 const UNITS_BEGIN: usize = 4096;
@@ -206,9 +206,9 @@ fn last_unit(segment: u32, contents: &[u8]) -> usize {
 mod tests {
     use super::super::clock::Clock;
     use super::*;
-    use crate::machine::Settings;
-    use crate::paxos::NodeId;
-    use crate::storage::scrub::Pace;
+    use synod_engine::machine::Settings;
+    use synod_engine::storage::scrub::Pace;
+    use synod_paxos::NodeId;
 
     fn node() -> SimNode {
         let clock = Clock::new(Time::ZERO, Time::ZERO, 0);

@@ -5,8 +5,7 @@
 //! by its duration. Connections follow the node's own protocol ([`Sockets`]). [`Checks`] compares every claim with what
 //! the disk holds at that moment.
 
-use super::checks::KnownQuotas;
-use super::checks::{Checks, ExpectedReply};
+use super::checks::{Checks, ExpectedReply, KnownQuotas};
 use super::clock::{Clock, true_unix_ms};
 use super::narrate;
 use super::network::Host;
@@ -15,22 +14,6 @@ use super::report::{Counts, Violation};
 use super::sockets::{Out, Sockets};
 use super::transcript::{LineKind, Transcript};
 use super::users::{self, UsersVersion};
-use crate::access::Denied;
-use crate::kv::Range;
-use crate::machine::Quota;
-use crate::machine::{DamageFinding, Input, Machine, Note, RequestId};
-use crate::node::connections::{Channel, DialFailure, Role};
-use crate::node::env::Environment;
-use crate::node::event_log::Event;
-use crate::node::input::TurnInput;
-use crate::paxos::{self, Message, NodeId};
-use crate::storage::sim::SimDisk;
-use crate::time::{Boottime, Time};
-use crate::wire::frame::{self, FRAME_BYTES_MAX, FrameType};
-use crate::wire::hello::{FEATURE_ANSWERS, FEATURE_LEASES, FEATURES, PROTOCOL_VERSION_MAX};
-use crate::wire::message::ErrorCode;
-use crate::wire::request::QUOTA_DETAIL;
-use crate::wire::{Code, Frame, Outcome, Record, Reply, Request, RequestOp, Served, Transfer};
 use bytes::{Bytes, BytesMut};
 use fastrand::Rng;
 use std::cell::{Cell, RefCell};
@@ -38,6 +21,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::rc::Rc;
 use std::time::Duration;
+use synod_engine::connections::{Channel, DialFailure, Role};
+use synod_engine::env::Environment;
+use synod_engine::event::Event;
+use synod_engine::input::TurnInput;
+use synod_engine::machine::{DamageFinding, Input, Machine, Note, Quota, RequestId};
+use synod_engine::storage::sim::SimDisk;
+use synod_gateway::access::Denied;
+use synod_paxos::time::{Boottime, Time};
+use synod_paxos::{self as paxos, Message, NodeId};
+use synod_proto::kv::Range;
+use synod_proto::wire::frame::{self, FRAME_BYTES_MAX, FrameType};
+use synod_proto::wire::hello::{FEATURE_ANSWERS, FEATURE_LEASES, FEATURES, PROTOCOL_VERSION_MAX};
+use synod_proto::wire::message::ErrorCode;
+use synod_proto::wire::request::QUOTA_DETAIL;
+use synod_proto::wire::{Code, Frame, Outcome, Record, Reply, Request, RequestOp, Served, Transfer};
 
 /// What arrives at a node.
 #[derive(Clone, Debug)]

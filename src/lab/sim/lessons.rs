@@ -18,8 +18,8 @@ use super::options::Options;
 use super::report::Violation;
 use super::shrink::{Budget, SmallestRun, shrink};
 use super::{Transcript, attempt};
-use crate::rules::Rules;
 use std::time::Duration;
+use synod_paxos::rules::Rules;
 
 /// A rule, the consequences of breaking it, and the world that shows them.
 #[derive(Clone, Copy, Debug)]

@@ -9,14 +9,14 @@ use super::network::Conditions;
 use super::prng::Stream;
 use super::report::Violation;
 use super::world::World;
-use crate::client::End as OperationEnd;
-use crate::machine::Input;
-use crate::paxos::{Role, Slot};
-use crate::time::Time;
 use crate::workload::check::{Verdict, check};
 use crate::workload::record::Recorder;
 use fastrand::Rng;
 use std::time::Duration;
+use synod_client::End as OperationEnd;
+use synod_engine::machine::Input;
+use synod_paxos::time::Time;
+use synod_paxos::{Role, Slot};
 
 /// Longest time of a request after faults have ended, and a third of the time until all nodes have applied the same
 /// log.

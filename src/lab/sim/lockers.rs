@@ -12,16 +12,16 @@ use super::prng::{Prng, Stream};
 use super::queue::Event;
 use super::report::Violation;
 use super::world::World;
-use crate::client::End;
-use crate::client::lock::claim::{Claim, Step};
-use crate::client::lock::hold::Hold;
-use crate::client::lock::key_of;
-use crate::client::machine::Input as ClientInput;
-use crate::time::Time;
-use crate::wire::RequestOp;
 use fastrand::Rng;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use synod_client::End;
+use synod_client::lock::claim::{Claim, Step};
+use synod_client::lock::hold::Hold;
+use synod_client::lock::key_of;
+use synod_client::machine::Input as ClientInput;
+use synod_paxos::time::Time;
+use synod_proto::wire::RequestOp;
 
 /// One world in this number has lockers.
 const WORLDS_WITH_LOCKERS: u8 = 4;

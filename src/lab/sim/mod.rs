@@ -1,8 +1,8 @@
 //! The simulator: whole clusters in one thread, with simulated time, network, disks and clients, all drawn from one
 //! seed.
 //!
-//! It runs the real code of a node: the [`Turn`](crate::node::turn::Turn), the machine, the log and its recovery over a
-//! [`SimDisk`](crate::storage::sim::SimDisk), and the client's state machine. Only sockets, files and clocks are
+//! It runs the real code of a node: the [`Turn`](synod_engine::turn::Turn), the machine, the log and its recovery over a
+//! [`SimDisk`](synod_engine::storage::sim::SimDisk), and the client's state machine. Only sockets, files and clocks are
 //! replaced. TigerBeetle's VOPR and FoundationDB's simulation are the models. Invariants:
 //! * *A seed is a run.* No clock, thread or address order influences a run. The digest over all events is the same in
 //!   every run and every build.

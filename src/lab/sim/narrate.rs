@@ -3,13 +3,13 @@
 //! Frames that change nothing have no text: handshakes, rosters, heartbeat replies. Long values are cut.
 
 use super::network::Host;
-use crate::client::End as OperationEnd;
-use crate::kv::{Action, Answer, Command, Done, Expect, Op, Previous, Query, Txn, Versioned};
-use crate::machine::Note;
-use crate::paxos::message::{AcceptedEntry, Promise};
-use crate::paxos::{self, Ballot, Entry, EntryKind, Message, Slot};
-use crate::wire::{Frame, Outcome, Record, RequestOp, Served, body};
 use std::fmt;
+use synod_client::End as OperationEnd;
+use synod_engine::machine::Note;
+use synod_paxos::message::{AcceptedEntry, Promise};
+use synod_paxos::{self as paxos, Ballot, Entry, EntryKind, Message, Slot};
+use synod_proto::kv::{Action, Answer, Command, Done, Expect, Op, Previous, Query, Txn, Versioned};
+use synod_proto::wire::{Frame, Outcome, Record, RequestOp, Served, body};
 
 /// First word of the text of a heartbeat.
 pub(super) const HEARTBEAT: &str = "HEARTBEAT";

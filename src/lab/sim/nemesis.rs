@@ -11,16 +11,15 @@ use super::prng::{Prng, Stream};
 use super::queue::{Event, FaultEnd};
 use super::report::Violation;
 use super::world::{World, clock_off_by};
-use crate::kv::Op;
-use crate::machine::Input;
-use crate::machine::Quota;
-use crate::paxos::Role;
-use crate::storage::sim::{Fault as DiskFault, Op as DiskOp};
-use crate::time::Time;
-use crate::wire::RequestOp;
 use bytes::Bytes;
 use fastrand::Rng;
 use std::time::Duration;
+use synod_engine::machine::{Input, Quota};
+use synod_engine::storage::sim::{Fault as DiskFault, Op as DiskOp};
+use synod_paxos::Role;
+use synod_paxos::time::Time;
+use synod_proto::kv::Op;
+use synod_proto::wire::RequestOp;
 
 /// Normal duration of a sync, microseconds.
 const SYNC_US: (u64, u64) = (50, 300);

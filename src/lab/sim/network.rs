@@ -10,12 +10,12 @@
 use super::faults::{Fault, FaultSet};
 use super::prng::{Prng, Stream};
 use super::report::Counts;
-use crate::paxos::NodeId;
-use crate::time::Time;
-use crate::wire::FrameType;
 use fastrand::Rng;
 use std::fmt;
 use std::time::Duration;
+use synod_paxos::NodeId;
+use synod_paxos::time::Time;
+use synod_proto::wire::FrameType;
 
 /// A node or a client, as an end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

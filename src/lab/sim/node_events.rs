@@ -9,10 +9,10 @@ use super::queue::Event;
 use super::report::Violation;
 use super::sockets::Out;
 use super::world::World;
-use crate::machine::Machine;
-use crate::paxos::Role;
-use crate::time::Time;
 use std::time::Duration;
+use synod_engine::machine::Machine;
+use synod_paxos::Role;
+use synod_paxos::time::Time;
 
 /// A leader without replies from a quorum must step down within this time. It is many times the election timeout,
 /// because the node's clock and disk may be slow.

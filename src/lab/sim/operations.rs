@@ -7,11 +7,11 @@
 use super::client::Newer;
 use super::clock::FIRST_UNIX_MS;
 use super::options::OpId;
-use crate::kv::{Action, Condition, Op, Page, Query, Range, RangeContent, Test, Ttl, Txn};
-use crate::paxos::Slot;
-use crate::wire::RequestOp;
 use bytes::Bytes;
 use fastrand::Rng;
+use synod_paxos::Slot;
+use synod_proto::kv::{Action, Condition, Op, Page, Query, Range, RangeContent, Test, Ttl, Txn};
+use synod_proto::wire::RequestOp;
 
 /// Number of keys that transactions write to.
 const KEYS: u64 = 12;

@@ -2,12 +2,12 @@
 
 use super::faults::FaultSet;
 use super::prng::{Prng, Stream};
-use crate::rules::Rules;
-use crate::units::format_duration;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
+use synod_paxos::rules::Rules;
+use synod_proto::units::format_duration;
 
 /// Default duration of the faults.
 pub const FAULT_DURATION: Duration = Duration::from_secs(30);

@@ -6,8 +6,8 @@
 use super::faults::{Fault, FaultSet};
 use super::options::Options;
 use super::prng::{Prng, Stream};
-use crate::time::Time;
 use std::time::Duration;
+use synod_paxos::time::Time;
 
 /// Longest time before the first fault, microseconds.
 const FIRST_US: u64 = 2_000_000;

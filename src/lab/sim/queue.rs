@@ -1,9 +1,9 @@
 //! The queue of future events, ordered by time. Events of the same time keep the order in which they were added.
 
-use crate::time::Time;
 use bytes::Bytes;
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
+use synod_paxos::time::Time;
 
 /// Something that happens at one moment.
 #[derive(Clone, Debug)]

@@ -14,10 +14,10 @@ use super::prng::Prng;
 use super::report::Violation;
 use super::transcript::Transcript;
 use super::world::World;
-use crate::machine::{Machine, Status};
-use crate::paxos::{NodeId, Role};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use synod_engine::machine::{Machine, Status};
+use synod_paxos::{NodeId, Role};
 
 /// Longer than any scenario.
 const NO_END: Duration = Duration::from_secs(86_400);

@@ -16,11 +16,11 @@ use super::plan::{Action, Plan};
 use super::report::{Report, Violation};
 use super::transcript::{RunSummary, Transcript};
 use super::{PANIC, attempt, narrate, prng::Prng};
-use crate::console::counted;
-use crate::time::Time;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
+use synod_node::console::counted;
+use synod_paxos::time::Time;
 
 /// Limits of the search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

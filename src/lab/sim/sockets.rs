@@ -7,21 +7,21 @@
 //! Connections need certificates, as with `--tls-mode require`, but there is no cryptography: whoever opens a connection
 //! shows a [`Channel`].
 
-use crate::machine::{Identity, Input};
-use crate::node::connections::{
-    Action, Channel, ConnectionId, Connections, DialFailure, Refusal, Role, Security, State, error_follows,
-};
-use crate::node::input::TurnInput;
-use crate::paxos::NodeId;
-use crate::time::Time;
-use crate::tls::{Name, Who};
-use crate::wire::hello::PROTOCOL_VERSION_MAX;
-use crate::wire::message::ErrorCode;
-use crate::wire::{Frame, Hello, frame};
 use bytes::{Bytes, BytesMut};
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use synod_engine::connections::{
+    Action, Channel, ConnectionId, Connections, DialFailure, Refusal, Role, Security, State, error_follows,
+};
+use synod_engine::input::TurnInput;
+use synod_engine::machine::{Identity, Input};
+use synod_paxos::NodeId;
+use synod_paxos::time::Time;
+use synod_proto::name::{Name, Who};
+use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
+use synod_proto::wire::message::ErrorCode;
+use synod_proto::wire::{Frame, Hello, frame};
 
 /// Output of a node.
 #[derive(Clone, Debug)]

@@ -8,11 +8,11 @@
 
 use super::network::Host;
 use super::options::OpId;
-use crate::time::Time;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::rc::Rc;
+use synod_paxos::time::Time;
 
 /// The transcript of one run. Clones share it.
 #[derive(Clone, Debug, Default)]

@@ -11,14 +11,14 @@ use super::queue::Event;
 use super::report::Violation;
 use super::sockets::certificate;
 use super::world::World;
-use crate::access::{Denied, Identity, Right, Users};
-use crate::kv::{Op, Query, Range};
-use crate::node::connections::Channel;
-use crate::node::rights;
-use crate::tls::{Name, Who};
-use crate::wire::RequestOp;
 use fastrand::Rng;
 use std::rc::Rc;
+use synod_engine::connections::Channel;
+use synod_gateway::access::{Denied, Identity, Right, Users};
+use synod_node::rights;
+use synod_proto::kv::{Op, Query, Range};
+use synod_proto::name::{Name, Who};
+use synod_proto::wire::RequestOp;
 
 /// One world in this number has users.
 const WORLDS_WITH_USERS: u8 = 4;

@@ -12,15 +12,15 @@ use super::prng::{Prng, Stream};
 use super::queue::Event;
 use super::report::Violation;
 use super::world::World;
-use crate::client::End;
-use crate::client::machine::Input as ClientInput;
-use crate::kv::{Range as KeyRange, RangeContent};
-use crate::machine::PROGRESS_EVERY;
-use crate::wire::{Frame, Outcome, Reply, Request, RequestOp, Served};
 use fastrand::Rng;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
+use synod_client::End;
+use synod_client::machine::Input as ClientInput;
+use synod_engine::machine::PROGRESS_EVERY;
+use synod_proto::kv::{Range as KeyRange, RangeContent};
+use synod_proto::wire::{Frame, Outcome, Reply, Request, RequestOp, Served};
 
 /// Most watching clients of a run.
 const WATCHERS_MAX: usize = 2;
@@ -274,7 +274,7 @@ fn range(rng: &mut Rng) -> KeyRange {
 mod tests {
     use super::*;
     use crate::sim::{FaultSet, Transcript};
-    use crate::time::Time;
+    use synod_paxos::time::Time;
 
     /// Makes the node of a watch fail, and checks that the watch is up to date again within the promised time.
     fn leaves_node_after(fail: fn(&mut World, usize)) {
@@ -295,7 +295,7 @@ mod tests {
                 (watcher.is_restless, watcher.position.range) = (false, KeyRange::default());
             }
             let node_of_watch = |world: &World| {
-                let serves = |machine: &crate::machine::Machine| machine.watched().next().is_some();
+                let serves = |machine: &synod_engine::machine::Machine| machine.watched().next().is_some();
                 world.nodes.iter().position(|node| node.machine().is_some_and(serves))
             };
             let check = |ran: Result<(), Violation>| ran.unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));

@@ -3,13 +3,13 @@
 //! Each conversation has its own thread, because a node may be paused or gone, and the event loop of the clients must
 //! not block.
 
-use crate::client::Security;
-use crate::client::probe::Stream;
-use crate::paxos::NodeId;
 use std::io::{self, BufRead, BufReader, Write};
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread;
 use std::time::Duration;
+use synod_client::Security;
+use synod_client::probe::Stream;
+use synod_paxos::NodeId;
 
 /// Timeout for each step of a conversation.
 const STEP_TIMEOUT: Duration = Duration::from_secs(2);

@@ -24,12 +24,13 @@
 mod error;
 pub mod forms;
 
-use crate::kv::{Query, TIMELINE_VERSION};
-use crate::text::escape;
 pub use error::{LineError, Malformed, ReadError};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, Write};
+use synod_engine::kv::TIMELINE_VERSION;
+use synod_gateway::text::escape;
+use synod_proto::kv::Query;
 
 /// The function of an operation (`f`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -7,14 +7,14 @@
 
 use super::runner::Settings;
 use super::summary::rounded;
-use crate::client::{Options, Security};
-use crate::process;
-use crate::time::Time;
 use serde_json::{Map, Value, json};
 use std::fmt::Write;
 use std::io;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
+use synod_client::{Options, Security};
+use synod_paxos::time::Time;
+use synod_platform::process;
 
 /// Timeout for a node's status.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(500);

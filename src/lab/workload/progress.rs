@@ -1,9 +1,9 @@
 //! The progress line of a run, which is shown only on a terminal.
 
 use super::summary::Summary;
-use crate::time::Time;
 use std::io::{self, Write};
 use std::time::Duration;
+use synod_paxos::time::Time;
 
 /// Time between two updates of the line.
 const PERIOD: Duration = Duration::from_millis(500);

@@ -5,14 +5,14 @@
 
 use super::history::{Event, EventKind, Function, History, HistoryBuilder, LineError, Place, forms, value_of};
 use super::plan::Ended;
-use crate::kv::{Action, ActionAnswer, Answer, Condition, Done, Expect, Op, Query, Test, Ttl, Txn, TxnAnswer};
-use crate::time::Time;
-use crate::wire::{RequestOp, Served};
 use bytes::Bytes;
 use serde_json::{Value, json};
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
+use synod_paxos::time::Time;
+use synod_proto::kv::{Action, ActionAnswer, Answer, Condition, Done, Expect, Op, Query, Test, Ttl, Txn, TxnAnswer};
+use synod_proto::wire::{RequestOp, Served};
 
 /// Writes a history to a file, keeps it in memory for the checker, or both.
 #[derive(Debug)]
@@ -321,11 +321,11 @@ fn place_of(served: &Served) -> Option<Place> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::parse_line;
-    use crate::kv::query::Entry;
-    use crate::kv::{Done, Page, Previous, Versioned};
-    use crate::paxos::Slot;
     use crate::workload::check::edn;
+    use synod_gateway::command::parse_line;
+    use synod_paxos::Slot;
+    use synod_proto::kv::query::Entry;
+    use synod_proto::kv::{Done, Page, Previous, Versioned};
 
     fn op(line: &str) -> RequestOp {
         parse_line(line).and_then(|command| command.into_request_op()).unwrap()

@@ -13,17 +13,16 @@ use super::progress::Progress;
 use super::record::{RecordError, Recorder};
 use super::script::Program;
 use super::summary::Summary;
-use crate::client::pool::{Completion, Pool};
-use crate::client::{ClientMachine, End, Options, Security};
-use crate::kv::KeyChanges;
-use crate::paxos::NodeId;
-use crate::time::Time;
-use crate::wire::Served;
-use std::fmt;
-use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use std::{fmt, io};
+use synod_client::pool::{Completion, Pool};
+use synod_client::{ClientMachine, End, Options, Security};
+use synod_paxos::NodeId;
+use synod_paxos::time::Time;
+use synod_proto::kv::KeyChanges;
+use synod_proto::wire::Served;
 
 /// Interval of the periodic work: Ctrl-C, the progress line, the nodes' processes.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -1,9 +1,9 @@
 //! The figures of a run for each second: number of operations and latencies.
 
-use crate::time::Time;
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 use std::time::Duration;
+use synod_paxos::time::Time;
 
 /// Precision of latencies, in significant digits.
 const LATENCY_FIGURES: u8 = 3;

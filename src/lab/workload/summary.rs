@@ -4,12 +4,12 @@ use super::plan::{Ended, Kind};
 use super::script::Position;
 use super::script::expect::{Metric, RunExpectation};
 use super::series::Series;
-use crate::command::render;
-use crate::time::Time;
 use hdrhistogram::Histogram;
 use serde_json::{Map, Value, json};
 use std::fmt::Write;
 use std::time::Duration;
+use synod_gateway::command::render;
+use synod_paxos::time::Time;
 
 /// Precision of latencies, in significant digits.
 const LATENCY_FIGURES: u8 = 3;
@@ -404,11 +404,11 @@ fn format_us(micros: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::{Answer, Done};
-    use crate::paxos::Slot;
-    use crate::wire::Served;
     use crate::workload::script;
     use std::collections::BTreeMap;
+    use synod_paxos::Slot;
+    use synod_proto::kv::{Answer, Done};
+    use synod_proto::wire::Served;
 
     fn done(answer: Answer) -> Ended {
         Ended::Done(Served::Done(Done {

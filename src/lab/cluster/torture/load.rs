@@ -7,7 +7,6 @@
 //!
 //! Not here: fault injection ([`super`]), and the checker ([`crate::workload::check`]).
 
-use crate::client::Options;
 use crate::cluster::LocalCluster;
 use crate::workload::check::{self, Verdict};
 use crate::workload::history::{self, End, Function, History};
@@ -23,6 +22,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
+use synod_client::Options;
 
 /// The workload of each round. Both streams together have 16 clients with two operations in flight each.
 const SCRIPT: &str = "\

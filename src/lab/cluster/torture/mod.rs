@@ -18,7 +18,6 @@ pub use load::ClientResults;
 pub use report::{GAP_MAX, Report};
 
 use super::local::{ClusterError, LocalCluster, Options};
-use crate::console;
 use load::{Load, now};
 use nemesis::Nemesis;
 use std::fs::{self, File};
@@ -26,6 +25,7 @@ use std::io::{BufWriter, Write};
 use std::path::PathBuf;
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
+use synod_node::console;
 
 /// Longest wait for log lines in one iteration of the driver's loop.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);

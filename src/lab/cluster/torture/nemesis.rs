@@ -11,15 +11,15 @@ use super::availability::{Availability, Component};
 use super::schedule::{Fault, FaultKind};
 use crate::cluster::LocalCluster;
 use crate::cluster::local::ClusterError;
-use crate::command::FaultCommand;
-use crate::command::fault::Direction;
-use crate::console;
-use crate::paxos::NodeId;
 use rustix::process::Signal;
 use std::collections::BTreeMap;
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
+use synod_gateway::command::FaultCommand;
+use synod_gateway::command::fault::Direction;
+use synod_node::console;
+use synod_paxos::NodeId;
 
 /// Longest delay of a message or a sync. It is well below an election timeout, so that it does not cause elections.
 const DELAY_MAX_MS: u64 = 50;

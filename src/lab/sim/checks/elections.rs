@@ -12,13 +12,13 @@
 //! Not here: whether ballots are used once, and which entries are chosen ([`super`]).
 
 use super::CheckResult;
-use crate::paxos::message::Promise;
-use crate::paxos::{Ballot, Entry, Message, NodeId, Note, Slot};
 use crate::sim::report::Violation;
-use crate::time::Time;
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::time::Duration;
+use synod_paxos::message::Promise;
+use synod_paxos::time::Time;
+use synod_paxos::{Ballot, Entry, Message, NodeId, Note, Slot};
 
 /// A node follows a leader for this time after its last heartbeat reply.
 const FOLLOWED_WITHIN: Duration = Duration::from_millis(100);
@@ -237,9 +237,9 @@ impl Elections {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::paxos::message::AcceptedEntry;
-    use crate::paxos::{EntryKind, Incarnation, LogTime, Voter};
     use bytes::Bytes;
+    use synod_paxos::message::AcceptedEntry;
+    use synod_paxos::{EntryKind, Incarnation, LogTime, Voter};
 
     fn ballot(round: u64, node: u16) -> Ballot {
         let node = NodeId(node);

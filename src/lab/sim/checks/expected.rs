@@ -9,11 +9,11 @@
 mod actions;
 mod queries;
 
-use crate::kv::{Answer, Done, EntryContent, Expect, Op, Previous, Stamp, Versioned};
-use crate::paxos::{Ballot, LogTime, Slot};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use synod_paxos::{Ballot, LogTime, Slot};
+use synod_proto::kv::{Answer, Done, EntryContent, Expect, Op, Previous, Stamp, Versioned};
 
 /// One value of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,9 +5,9 @@
 //! slots that it applies much later. Everything that it writes until a snapshot covers those slots must stay in the
 //! log.
 
-use crate::paxos::Slot;
-use crate::wire::Record;
 use std::collections::{BTreeMap, VecDeque};
+use synod_paxos::Slot;
+use synod_proto::wire::Record;
 
 /// The log growth of one node. Moments are measured in bytes written by then, over all starts.
 #[derive(Debug, Default)]

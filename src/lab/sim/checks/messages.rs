@@ -1,10 +1,10 @@
 //! Checks of messages and notes: each claim must be proven by the sender's disk.
 
 use super::{CheckResult, Checks, fail};
-use crate::machine::Note;
-use crate::paxos::message::RecoverAnswer;
-use crate::paxos::{self, Ballot, Entry, Message, NodeId, Slot};
-use crate::time::Time;
+use synod_engine::machine::Note;
+use synod_paxos::message::RecoverAnswer;
+use synod_paxos::time::Time;
+use synod_paxos::{self as paxos, Ballot, Entry, Message, NodeId, Slot};
 
 impl Checks {
     /// A node sends a message to a peer. `is_synced`: everything in its log is durable.

@@ -5,11 +5,11 @@ use super::super::node::SimNode;
 use super::quota::data_bytes;
 use super::replies::check_runs_once;
 use super::{CheckResult, Checks, SlotState, fail};
-use crate::kv::Applied;
-use crate::machine::Machine;
-use crate::node::snapshots::SnapshotInfo;
-use crate::paxos::{NodeId, Role, Slot};
-use crate::storage::{DAMAGED_SUFFIX, Files};
+use synod_engine::machine::Machine;
+use synod_engine::snapshots::SnapshotInfo;
+use synod_engine::storage::{DAMAGED_SUFFIX, Files};
+use synod_paxos::{NodeId, Role, Slot};
+use synod_proto::kv::Applied;
 
 impl Checks {
     /// Checks a node after its turn.

@@ -6,11 +6,11 @@
 
 use super::replies::name_of as name_of_write;
 use super::{CheckResult, Checks, fail};
-use crate::client::lock;
-use crate::kv::{Action, Command, Op};
-use crate::paxos::Slot;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
+use synod_client::lock;
+use synod_paxos::Slot;
+use synod_proto::kv::{Action, Command, Op};
 
 /// Fills values up to their length. The name of the operation comes before it.
 pub(in crate::sim) const PADDING: u8 = b'+';

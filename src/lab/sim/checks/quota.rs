@@ -1,10 +1,10 @@
 //! `data-fits-quota`: no chosen entry makes the data grow beyond the quota that its leader had to apply.
 
 use super::{CheckResult, fail};
-use crate::kv::State;
-use crate::machine::Quota;
-use crate::paxos::{Entry, NodeId, Slot};
 use std::collections::BTreeMap;
+use synod_engine::kv::State;
+use synod_engine::machine::Quota;
+use synod_paxos::{Entry, NodeId, Slot};
 
 /// The quotas that one process was started with or was sent.
 #[derive(Debug)]

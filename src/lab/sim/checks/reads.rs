@@ -4,10 +4,10 @@
 //! read that arrives at any node must include that slot. Clients can compare only operations on the same key, so this
 //! finds stale reads that the history does not show.
 
-use crate::paxos::message::ReadPositionId;
-use crate::paxos::{Ballot, Message, NodeId, Slot};
-use crate::time::Time;
 use std::collections::BTreeMap;
+use synod_paxos::message::ReadPositionId;
+use synod_paxos::time::Time;
+use synod_paxos::{Ballot, Message, NodeId, Slot};
 
 /// The highest slot in any reply "done", and since when. Times and slots both increase.
 #[derive(Debug, Default)]

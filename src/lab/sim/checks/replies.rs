@@ -2,14 +2,14 @@
 //! everything acknowledged before.
 
 use super::{CheckResult, Checks, FirstResults, fail};
-use crate::kv::{Answer, Applied, Command, Done, Writer};
-use crate::paxos::{NodeId, Slot};
 use crate::sim::narrate;
 use crate::sim::report::Violation;
-use crate::time::Time;
-use crate::wire::{Code, Outcome, Request, RequestOp, Served};
 use std::collections::btree_map::Entry;
 use std::time::Duration;
+use synod_paxos::time::Time;
+use synod_paxos::{NodeId, Slot};
+use synod_proto::kv::{Answer, Applied, Command, Done, Writer};
+use synod_proto::wire::{Code, Outcome, Request, RequestOp, Served};
 
 /// The request that a reply belongs to, as far as its check needs it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,8 +1,8 @@
 //! Tests of two records of the checker: which nodes have lost their durable state, and how large a directory may be.
 
 use super::*;
-use crate::node::snapshots::SnapshotInfo;
-use crate::paxos::LogTime;
+use synod_engine::snapshots::SnapshotInfo;
+use synod_paxos::LogTime;
 
 const NODE: NodeId = NodeId(2);
 

@@ -11,15 +11,16 @@
 use super::expected::Expected;
 use super::replies::name_of;
 use super::{CheckResult, fail};
-use crate::kv::{Answer, Command, Done, EntryContent, Op, Stamp, State};
-use crate::machine::Settings;
-use crate::paxos::{Ballot, Entry, LogTime, NodeId, Slot};
 use crate::sim::clock::{WALL_CLOCK_ERROR_MS, true_unix_ms};
-use crate::time::Time;
-use crate::wire::{Request, RequestOp};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use synod_engine::kv::State;
+use synod_engine::machine::Settings;
+use synod_paxos::time::Time;
+use synod_paxos::{Ballot, Entry, LogTime, NodeId, Slot};
+use synod_proto::kv::{Answer, Command, Done, EntryContent, Op, Stamp};
+use synod_proto::wire::{Request, RequestOp};
 
 const MILLION: u32 = 1_000_000;
 /// Stamps are whole milliseconds.

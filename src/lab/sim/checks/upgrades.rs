@@ -1,12 +1,12 @@
 //! Checks the change to another version of the protocol: every member must know the new one.
 
 use super::{CheckResult, Checks};
-use crate::kv::EntryContent;
-use crate::paxos::{Ballot, Entry, EntryKind, NodeId, Slot};
-use crate::time::Time;
-use crate::wire::body;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use synod_paxos::time::Time;
+use synod_paxos::{Ballot, Entry, EntryKind, NodeId, Slot};
+use synod_proto::kv::EntryContent;
+use synod_proto::wire::body;
 
 /// A leader notices within this time that a member is gone or has another build: a connection without a sign of life is
 /// closed after three seconds by the leader's clock, which may be slow.

@@ -3,8 +3,8 @@
 
 use super::expected::Expected;
 use super::{CheckResult, Checks, fail};
-use crate::kv::{KeyChange, KeyChanges, Range, RangeContent};
-use crate::paxos::NodeId;
+use synod_paxos::NodeId;
+use synod_proto::kv::{KeyChange, KeyChanges, Range, RangeContent};
 
 /// The position of a receiver of changes.
 #[derive(Clone, Debug)]

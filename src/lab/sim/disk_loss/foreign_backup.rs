@@ -8,14 +8,15 @@ use super::super::network::Host;
 use super::super::node::StopCause;
 use super::super::queue::{Event, FaultEnd};
 use super::super::world::World;
-use crate::kv::{Command, Op, SessionRef, State};
-use crate::paxos::{LogTime, Slot};
-use crate::storage::sim::SimDisk;
-use crate::storage::snapshot::{Header, SnapshotWriter, publish, snapshot_name};
-use crate::storage::{Files, OpenError, backup};
-use crate::time::Time;
 use bytes::Bytes;
 use fastrand::Rng;
+use synod_engine::kv::State;
+use synod_engine::storage::sim::SimDisk;
+use synod_engine::storage::snapshot::{Header, SnapshotWriter, publish, snapshot_name};
+use synod_engine::storage::{Files, OpenError, backup};
+use synod_paxos::time::Time;
+use synod_paxos::{LogTime, Slot};
+use synod_proto::kv::{Command, Op, SessionRef};
 
 /// Longest distance between the end of the backup and the end of the cluster's log, slots.
 const SLOTS_BEYOND_MAX: u64 = 64;

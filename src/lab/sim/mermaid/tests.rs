@@ -1,6 +1,6 @@
 use super::*;
 use crate::sim::{Options, Transcript, attempt};
-use crate::time::Time;
+use synod_paxos::time::Time;
 
 /// Errors in a diagram: undeclared participants, and characters that end a text.
 fn faults_of(diagram: &str) -> Vec<String> {

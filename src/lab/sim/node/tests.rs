@@ -4,11 +4,11 @@ use super::super::checks::Checks;
 use super::super::report::Counts;
 use super::super::transcript::Transcript;
 use super::*;
-use crate::machine::{DamageFinding, Note};
-use crate::node::env::Environment;
-use crate::node::event_log::Event;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
+use synod_engine::env::Environment;
+use synod_engine::event::Event;
+use synod_engine::machine::{DamageFinding, Note};
 
 /// A cluster of one, with a scrub that pauses for a millisecond.
 fn started() -> SimNode {

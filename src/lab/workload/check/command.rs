@@ -1,10 +1,7 @@
 //! `synod check`: checks a history for linearizability, or converts it to another format.
 
-use super::edn;
 use super::verdict::{Method, Verdict};
-use super::{check_by, timeline};
-use crate::console::{print, print_error};
-use crate::text::{self, escape};
+use super::{check_by, edn, timeline};
 use crate::workload::history::{History, ReadError};
 use clap::Args;
 use serde_json::{Value, json};
@@ -12,6 +9,8 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use synod_gateway::text::{self, escape};
+use synod_node::console::{print, print_error};
 
 /// Exit code: linearizable, or converted.
 const LINEARIZABLE: u8 = 0;

@@ -52,7 +52,7 @@ pub fn to_edn(input: impl BufRead, mut out: impl Write) -> Result<(), ReadError>
 /// Those of [`to_edn`].
 pub fn to_jsonl(input: impl BufRead, mut out: impl Write) -> Result<(), ReadError> {
     convert(input, |event, time| {
-        writeln!(out, "{}", crate::text::escape::json(event.to_json(time)))
+        writeln!(out, "{}", synod_gateway::text::escape::json(event.to_json(time)))
     })
 }
 

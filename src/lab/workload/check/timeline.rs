@@ -1,10 +1,10 @@
 //! Draws a contradiction as text or SVG: one row for each operation, with time from left to right, not to scale.
 
 use super::verdict::Violation;
-use crate::text::escape;
 use crate::workload::history::{End, Function, Operation};
 use serde_json::Value;
 use std::fmt::{self, Write};
+use synod_gateway::text::escape;
 
 /// Rows shown. Further operations are only counted.
 const ROWS_MAX: usize = 40;

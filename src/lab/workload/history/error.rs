@@ -1,7 +1,6 @@
 //! Why a file is not a history.
 
-use std::fmt;
-use std::io;
+use std::{fmt, io};
 
 /// A [`Malformed`] lists this many bad lines. Further ones are only counted.
 pub(super) const BAD_LINES_NAMED_MAX: usize = 20;

@@ -12,17 +12,17 @@
 //! {"start":"a","after":7}   {"revision":9,"changes":[{"revision":8,"key":"a","value":"2"},{"revision":9,"key":"b"}]}
 //! ```
 //!
-//! A `version` is left out where the answer shows none, and the `value` of a key that was removed. Not here: what actions do ([`crate::kv::txn`]).
+//! A `version` is left out where the answer shows none, and the `value` of a key that was removed. Not here: what actions do ([`synod_proto::kv::txn`]).
 
 use super::value_of;
-use crate::kv::query::Entry;
-use crate::kv::{
-    Action, ActionAnswer, ActionError, Condition, KeyChange, KeyChanges, Page, Query, Range, RangeContent, Test, Ttl,
-    Txn, TxnAnswer, Versioned,
-};
 use base64::Engine;
 use bytes::Bytes;
 use serde_json::{Map, Value, json};
+use synod_proto::kv::query::Entry;
+use synod_proto::kv::{
+    Action, ActionAnswer, ActionError, Condition, KeyChange, KeyChanges, Page, Query, Range, RangeContent, Test, Ttl,
+    Txn, TxnAnswer, Versioned,
+};
 
 /// The version of a value whose version the history does not contain. Real versions begin at 1.
 pub const NO_VERSION: u64 = 0;

@@ -1,11 +1,11 @@
 //! The actions of a plan, and the reasons for which it ends early.
 
 use super::super::script::Position;
-use crate::command::{DataCommand, FaultCommand};
-use crate::paxos::NodeId;
-use crate::time::Time;
-use crate::wire::RequestOp;
 use std::fmt;
+use synod_gateway::command::{DataCommand, FaultCommand};
+use synod_paxos::NodeId;
+use synod_paxos::time::Time;
+use synod_proto::wire::RequestOp;
 
 /// The command under which an operation is counted. A `put --if-absent` counts as a put, and a `cas` that expects an
 /// absent key as a cas.

@@ -27,12 +27,12 @@ pub use worker::{Datum, Ended};
 use super::generator::{KeySpace, Values, seeded};
 use super::script::expect::Expectation;
 use super::script::program::{CommandTemplate, MAIN, Program, Step};
-use crate::command::DataCommand;
-use crate::time::Time;
-use crate::wire::RequestOp;
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
+use synod_gateway::command::DataCommand;
+use synod_paxos::time::Time;
+use synod_proto::wire::RequestOp;
 use timers::Timers;
 use worker::{Flow, Frame, Generators, Loop, Worker};
 

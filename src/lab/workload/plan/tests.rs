@@ -1,13 +1,13 @@
 //! Runs scripts against an in-memory map and a simulated clock.
 
 use super::*;
-use crate::kv::{Answer, Done, Expect, KeyChange, KeyChanges, Op, Previous, Versioned};
-use crate::paxos::Slot;
-use crate::time::Time;
-use crate::wire::{RequestOp, Served};
 use crate::workload::script;
 use bytes::Bytes;
 use std::collections::BTreeMap;
+use synod_paxos::Slot;
+use synod_paxos::time::Time;
+use synod_proto::kv::{Answer, Done, Expect, KeyChange, KeyChanges, Op, Previous, Versioned};
+use synod_proto::wire::{RequestOp, Served};
 
 /// A store without faults. Every reply takes one millisecond by default.
 struct World {

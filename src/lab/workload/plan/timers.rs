@@ -4,9 +4,9 @@
 //! them. So timers that arrive in ascending order go to a queue, and only the others to a heap. A worker that sleeps
 //! for long at the end of the queue sends all later timers to the heap, which is only slower.
 
-use crate::time::Time;
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
+use synod_paxos::time::Time;
 
 /// Places that wait for a moment, each with its due time.
 #[derive(Debug, Default)]

@@ -1,15 +1,15 @@
 //! A worker: its variables, its position in the script, and the substitution of names.
 
 use super::action::Stop;
-use crate::command::{DataCommand, Form, Part as Role, Reply, render};
-use crate::time::Time;
-use crate::wire::Served;
 use crate::workload::generator::{KeySpace, Values};
 use crate::workload::script::expect::Expectation;
 use crate::workload::script::program::{CommandTemplate, Expression, Group, Program};
 use crate::workload::script::template::{Part, Template};
 use bytes::Bytes;
 use std::str::FromStr;
+use synod_gateway::command::{DataCommand, Form, Part as Role, Reply, render};
+use synod_paxos::time::Time;
+use synod_proto::wire::Served;
 
 /// Place of the expected value among the arguments of a `cas`: after the key and the new value.
 const OLD: usize = 2;

@@ -2,9 +2,9 @@
 
 use super::error::{Position, ScriptError, ScriptErrorKind};
 use super::lexer::Word;
-use crate::paxos::NodeId;
-use crate::units::parse_duration;
 use std::time::Duration;
+use synod_paxos::NodeId;
+use synod_proto::units::parse_duration;
 
 /// The error for a statement with invalid arguments.
 pub(super) fn usage(at: Position, usage: &'static str) -> ScriptError {

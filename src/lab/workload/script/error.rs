@@ -1,9 +1,9 @@
 //! Errors in scripts, with their positions.
 
-use crate::command::ParseError;
-use crate::command::lexer::WordFault;
-use crate::units::UnitError;
 use std::fmt;
+use synod_gateway::command::ParseError;
+use synod_gateway::command::lexer::WordFault;
+use synod_proto::units::UnitError;
 
 /// A position in a script. A column is one character.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

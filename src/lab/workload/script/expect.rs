@@ -3,10 +3,10 @@
 use super::error::{Position, ScriptError, ScriptErrorKind};
 use super::lexer::Word;
 use super::template::Template;
-use crate::client::Cause;
-use crate::units::parse_duration;
-use crate::wire::Code;
 use std::fmt;
+use synod_client::Cause;
+use synod_proto::units::parse_duration;
+use synod_proto::wire::Code;
 
 /// Commands with separate figures.
 pub const OPERATION_NAMES: [&str; 10] = [

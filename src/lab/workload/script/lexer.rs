@@ -3,7 +3,7 @@
 //! Quotes group words, but do not prevent the substitution of `$name` (`$$` is a dollar).
 
 use super::error::{Position, ScriptError, ScriptErrorKind};
-use crate::command::lexer::{self, WordError};
+use synod_gateway::command::lexer::{self, WordError};
 
 /// A word of a script.
 #[derive(Clone, Debug, PartialEq, Eq)]

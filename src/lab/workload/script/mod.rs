@@ -1,7 +1,7 @@
 //! The language of workload scripts.
 //!
 //! There is one statement on a line, and `#` begins a comment. Lines are split into words as in a shell. Data commands
-//! are those of the debug port and the command line ([`crate::command`]). The script itself is a client that executes
+//! are those of the debug port and the command line ([`synod_gateway::command`]). The script itself is a client that executes
 //! its lines in order. The blocks `client` and `clients` start further clients, which run concurrently.
 //!
 //! ```text

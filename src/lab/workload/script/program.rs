@@ -6,19 +6,19 @@
 use super::error::{Position, ScriptError, ScriptErrorKind};
 use super::expect::{Expectation, RunExpectation};
 use super::template::Template;
-use crate::command::{DataCommand, FaultCommand};
-use crate::paxos::NodeId;
 use crate::workload::generator::{KeySpec, ValueSpec};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
+use synod_gateway::command::{DataCommand, FaultCommand};
+use synod_paxos::NodeId;
 
 /// Most clients in one declaration. Each has its own connections.
 pub const CLIENTS_MAX: u64 = 65_536;
 /// Most workers in a script: the sum of clients times pipeline.
 pub const WORKERS_MAX: u64 = 1_048_576;
 /// Most operations in flight of one client, which is the limit of a session.
-pub const PIPELINE_MAX: u64 = crate::kv::session::IN_FLIGHT_MAX;
+pub const PIPELINE_MAX: u64 = synod_engine::kv::session::IN_FLIGHT_MAX;
 /// The group of the main body.
 pub const MAIN: usize = 0;
 /// Variables that every command sets: the value found in the key, its version, and the revision of the store.

@@ -1,10 +1,10 @@
 //! What transactions do.
 
 use super::{Expected, Item};
-use crate::kv::{Action, ActionAnswer, ActionError, Condition, Test, Ttl, Txn, TxnAnswer};
-use crate::paxos::LogTime;
 use bytes::Bytes;
 use std::collections::BTreeMap;
+use synod_paxos::LogTime;
+use synod_proto::kv::{Action, ActionAnswer, ActionError, Condition, Test, Ttl, Txn, TxnAnswer};
 
 /// Hundredths: the simulated clients add nothing finer.
 const SCALE: i64 = 100;

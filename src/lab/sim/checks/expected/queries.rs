@@ -1,12 +1,12 @@
 //! What reads must show.
 
 use super::{Expected, Item};
-use crate::kv::query::Entry;
-use crate::kv::{Answer, Done, Page, Query, Range, RangeContent, Versioned};
-use crate::paxos::{LogTime, Slot};
-use crate::wire::RequestOp;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
+use synod_paxos::{LogTime, Slot};
+use synod_proto::kv::query::Entry;
+use synod_proto::kv::{Answer, Done, Page, Query, Range, RangeContent, Versioned};
+use synod_proto::wire::RequestOp;
 
 /// The keys of one slot.
 type Keys<'a> = BTreeMap<&'a Bytes, &'a Item>;

@@ -1,9 +1,10 @@
 //! The model that a replay compares answers with: what one key holds, and what each action does to it.
 
 use super::steps::{Shown, Step};
-use crate::kv::command::VALUE_BYTES_MAX;
-use crate::kv::{Action, ActionAnswer, ActionError, Condition, Test, Ttl, decimal};
 use bytes::Bytes;
+use synod_engine::kv::decimal;
+use synod_proto::kv::command::VALUE_BYTES_MAX;
+use synod_proto::kv::{Action, ActionAnswer, ActionError, Condition, Test, Ttl};
 
 /// How much earlier than its TTL a key may expire before version 3 of the protocol, when nodes restart or the leader
 /// changes.

@@ -24,12 +24,12 @@ mod tests;
 mod watches;
 mod worlds;
 
-use crate::kv::Condition;
 use crate::workload::history::{End, Function, History, Operation, Place, forms};
 use bytes::Bytes;
 use cell::Moment;
 use std::collections::BTreeMap;
 use steps::{Deed, Step};
+use synod_proto::kv::Condition;
 use worlds::{Attempt, KeyState};
 
 /// Number of operations between two checks of the clock.

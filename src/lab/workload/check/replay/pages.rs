@@ -1,12 +1,12 @@
 //! What a page of a range shows of each key, also of those that it leaves out.
 
 use super::steps::{Shown, Step};
-use crate::kv::query::Entry;
-use crate::kv::{Page, Query, Range, RangeContent};
 use crate::workload::history::forms::NO_VERSION;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
+use synod_proto::kv::query::Entry;
+use synod_proto::kv::{Page, Query, Range, RangeContent};
 
 /// What a page claims.
 #[derive(Debug, Default)]

@@ -4,13 +4,12 @@
 //! can have written the value, it certainly ran, at this revision, and on all of its keys. This is how a transaction
 //! that ran only in part is found.
 
-use super::pages;
 use super::steps::{Deed, Shown, Step};
-use super::{Contradiction, Ordered};
-use crate::kv::{Action, Query, RangeContent};
+use super::{Contradiction, Ordered, pages};
 use crate::workload::history::{End, Function, History, Place, forms};
 use bytes::Bytes;
 use std::collections::BTreeMap;
+use synod_proto::kv::{Action, Query, RangeContent};
 
 /// An operation with an unknown outcome, and what it may have done.
 type Attempted = (usize, Vec<Vec<Step>>);

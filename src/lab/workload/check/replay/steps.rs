@@ -1,11 +1,11 @@
 //! What an operation of a history did and saw, as steps on single keys.
 
-use crate::kv::{Action, ActionAnswer, Condition, Test, Ttl, Txn};
 use crate::workload::check::model::canonical;
 use crate::workload::history::forms::{self, NO_VERSION};
 use crate::workload::history::{End, Function, Operation, Place};
 use bytes::Bytes;
 use serde_json::Value;
+use synod_proto::kv::{Action, ActionAnswer, Condition, Test, Ttl, Txn};
 
 /// The first byte of a key or value that is neither text nor base64. No text in UTF-8 contains it.
 const OTHER_JSON: u8 = 0xff;

@@ -2,18 +2,19 @@
 
 use super::super::{Method, Verdict, check_by};
 use super::*;
-use crate::kv::{
-    Action, Answer, Applied, Command, Done, EntryContent, Expect, KeyChange, KeyChanges, Op, Query, Range,
-    RangeContent, State, Test, Ttl, Txn, Writer,
-};
-use crate::paxos::LogTime;
-use crate::time::Time;
-use crate::wire::{RequestOp, Served};
 use crate::workload::history;
 use crate::workload::plan::Ended;
 use crate::workload::record::Recorder;
 use serde_json::{Value, json};
 use std::time::Duration;
+use synod_engine::kv::State;
+use synod_paxos::LogTime;
+use synod_paxos::time::Time;
+use synod_proto::kv::{
+    Action, Answer, Applied, Command, Done, EntryContent, Expect, KeyChange, KeyChanges, Op, Query, Range,
+    RangeContent, Test, Ttl, Txn, Writer,
+};
+use synod_proto::wire::{RequestOp, Served};
 
 const MILLI: u64 = 1_000_000;
 

@@ -5,10 +5,10 @@
 
 use super::steps::{Deed, Shown, Step, has_changed};
 use super::{Contradiction, Ordered};
-use crate::kv::{Action, KeyChange, KeyChanges, Query, Range, RangeContent, Ttl};
 use crate::workload::history::{End, Function, History, Operation, Place, forms};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
+use synod_proto::kv::{Action, KeyChange, KeyChanges, Query, Range, RangeContent, Ttl};
 
 /// The list of one watch.
 struct Reported {
@@ -71,7 +71,7 @@ fn check(reported: &Reported, order: &[Ordered]) -> Result<(), String> {
     for KeyChange { revision, key, .. } in &reported.list.changes {
         let is_next = *revision >= last && *revision > after && *revision <= upto;
         if !is_next || !reported.range.contains(key) || !listed.insert((*revision, key)) {
-            let key = crate::command::render::quote(key);
+            let key = synod_gateway::command::render::quote(key);
             return Err(format!(
                 "a watch after revision {after} reports {key} at revision {revision} out of its turn"
             ));
@@ -89,7 +89,7 @@ fn check(reported: &Reported, order: &[Ordered]) -> Result<(), String> {
             *is_certain && reported.range.contains(key) && !listed.contains(&(revision, *key))
         };
         if let Some((key, _)) = keys.iter().find(|(key, is_certain)| is_left_out(&(*key, **is_certain))) {
-            let key = crate::command::render::quote(key);
+            let key = synod_gateway::command::render::quote(key);
             return Err(format!(
                 "a watch after revision {after} leaves out the change of {key} at revision {revision}"
             ));
@@ -100,7 +100,7 @@ fn check(reported: &Reported, order: &[Ordered]) -> Result<(), String> {
             .iter()
             .filter(|change| change.revision == revision);
         if let Some(KeyChange { key, .. }) = of_revision.find(|change| !keys.contains_key(&change.key)) {
-            let key = crate::command::render::quote(key);
+            let key = synod_gateway::command::render::quote(key);
             return Err(format!(
                 "a watch reports a change of {key} at revision {revision}, which changed other keys"
             ));

@@ -217,8 +217,11 @@ impl KeyState {
             (_, 2..) => "one of several values".to_owned(),
             (None, _) => "nothing".to_owned(),
             (Some(cell), _) => match cell.version {
-                Some(version) => format!("{} of version {version}", crate::command::render::quote(&cell.value)),
-                None => crate::command::render::quote(&cell.value),
+                Some(version) => format!(
+                    "{} of version {version}",
+                    synod_gateway::command::render::quote(&cell.value)
+                ),
+                None => synod_gateway::command::render::quote(&cell.value),
             },
         };
         (text, writers)

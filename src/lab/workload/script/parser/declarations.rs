@@ -5,11 +5,11 @@ use super::super::error::{Position, ScriptError, ScriptErrorKind};
 use super::super::lexer::Word;
 use super::super::program::{CLIENTS_MAX, Group, PIPELINE_MAX, Step};
 use super::{Kind, NUMBER_MAX, Name, Parser};
-use crate::command::ParseError;
-use crate::command::lexer::WordFault;
-use crate::kv::command::VALUE_BYTES_MAX;
-use crate::units::parse_size;
 use crate::workload::generator::{Distribution, KEYS_MAX, KeySpec, THETA_DEFAULT, ValueSpec};
+use synod_gateway::command::ParseError;
+use synod_gateway::command::lexer::WordFault;
+use synod_proto::kv::command::VALUE_BYTES_MAX;
+use synod_proto::units::parse_size;
 
 /// Number of clients that load keys.
 const LOAD_CLIENTS: usize = 16;

@@ -9,11 +9,11 @@ use super::expect;
 use super::lexer::{Word, statements};
 use super::program::{Barrier, CommandTemplate, Expression, Group, MAIN, Operator, Program, RESULT_VARIABLES, Step};
 use super::template::{Part, Template, is_name, substitute};
-use crate::command::{DATA_VERBS, DataCommand, FaultCommand, ParseError, TxnLines};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
+use synod_gateway::command::{DATA_VERBS, DataCommand, FaultCommand, ParseError, TxnLines};
 
 /// Bound for rounds of a loop and operations per second, larger than any practical number.
 const NUMBER_MAX: u64 = 1 << 53;

@@ -1,0 +1,366 @@
+//! The blocking client, for programs and one-shot commands: one call, one answer. It has no threads, except for looking
+//! up host names.
+//!
+//! `keys`: transactions, times to live and counters. `ranges`: pages, scans, counting and deleting. `watch`:
+//! changes as they happen. `lock`: one holder at a time.
+//!
+#![doc = include_str!("../example.md")]
+
+use crate::machine::ClientMachine;
+use crate::options::{CLOSE_TIMEOUT, Options};
+use crate::outcome::{Cause, End, Failure};
+use crate::pool::Pool;
+use crate::security::Security;
+use crate::write_id::WriteId;
+use bytes::Bytes;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use std::{fmt, io, process};
+use synod_paxos::NodeId;
+use synod_paxos::time::Time;
+use synod_proto::kv::{Answer, Done, Expect, Op, Versioned};
+use synod_proto::wire::{RequestOp, Served};
+
+mod keys;
+mod lock;
+mod ranges;
+mod watch;
+
+pub use keys::TxnDone;
+pub use lock::{Held, Lock, LockOptions};
+pub use ranges::{Entries, Updates};
+pub use watch::Watch;
+
+pub use crate::tasks::scan::Update;
+pub use crate::tasks::sorted::Snapshot;
+
+/// Longest wait between two looks at the flag that interrupts an operation.
+const INTERRUPT_WAIT_MAX: Duration = Duration::from_millis(100);
+
+/// Why an operation has no answer.
+#[derive(Debug)]
+pub enum Error {
+    /// The operation was certainly not done.
+    NotDone(Failure),
+    /// The operation may have taken effect, may still do so, or never will. [`Client::unknown_write`] names it for
+    /// [`Client::settle`], and so does the text of the error.
+    Unknown(Failure),
+    /// An error of the operating system in this process. The outcome of an operation that was open is unknown.
+    Io(io::Error),
+}
+
+/// The result of a `cas`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Cas {
+    /// It matched. The key has a new version.
+    Swapped {
+        /// The new version, for the next `cas`.
+        version: u64,
+    },
+    /// It did not match. This is the present value.
+    Mismatch(Option<Versioned>),
+}
+
+/// What became of a write whose outcome was unknown.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Settled {
+    /// It was done, with this answer.
+    Done(Done),
+    /// It has not run, and never will.
+    Never,
+}
+
+/// One client of a cluster, which runs one operation at a time.
+#[derive(Debug)]
+pub struct Client {
+    pool: Pool,
+    endpoints: Vec<String>,
+    options: Options,
+    security: Security,
+    /// The process that the connections belong to.
+    process: u32,
+    token: u64,
+    /// Ends a running operation.
+    interrupt: Option<Arc<AtomicBool>>,
+}
+
+impl Error {
+    /// Whether the same operation can safely be called again, and may have another outcome.
+    pub fn is_retryable(&self) -> bool {
+        match self {
+            Error::NotDone(failure) => End::NotDone(failure.clone()).is_retryable(),
+            Error::Unknown(_) | Error::Io(_) => false,
+        }
+    }
+
+    /// Whether the operation may have taken effect.
+    pub fn is_maybe_done(&self) -> bool {
+        !matches!(self, Error::NotDone(_))
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Error::NotDone(failure) => End::NotDone(failure.clone()).fmt(f),
+            Error::Unknown(failure) => End::Unknown(failure.clone()).fmt(f),
+            Error::Io(error) => write!(f, "unknown: the operating system failed: {error}"),
+        }
+    }
+}
+
+impl std::error::Error for Error {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        match self {
+            Error::Io(error) => Some(error),
+            Error::NotDone(_) | Error::Unknown(_) => None,
+        }
+    }
+}
+
+impl Client {
+    /// A client of the cluster whose nodes answer at `endpoints`, each `host:port`. It connects at the first operation.
+    ///
+    /// # Errors
+    /// There is no endpoint, or the system cannot create a poll.
+    pub fn connect<E: AsRef<str>>(endpoints: &[E], options: Options) -> io::Result<Client> {
+        Client::connect_with(endpoints, options, Security::default())
+    }
+
+    /// As [`Client::connect`], with protected connections.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn connect_with<E: AsRef<str>>(endpoints: &[E], options: Options, security: Security) -> io::Result<Client> {
+        if endpoints.is_empty() {
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, "no endpoint is named"));
+        }
+        let endpoints: Vec<String> = endpoints.iter().map(|endpoint| endpoint.as_ref().to_string()).collect();
+        let options = with_own_ids(options)?;
+        Ok(Client {
+            pool: pool(ClientMachine::new(endpoints.clone(), options.clone()), &security)?,
+            endpoints,
+            options,
+            security,
+            process: process::id(),
+            token: 0,
+            interrupt: None,
+        })
+    }
+
+    /// Sets `key` to `value` and returns the key's new version.
+    ///
+    /// # Errors
+    /// [`Error`] says whether it may have been done.
+    pub fn put(&mut self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Result<u64, Error> {
+        let op = Op::Put {
+            key: key.into(),
+            value: value.into(),
+            if_absent: false,
+            want_previous: false,
+        };
+        Ok(self.write(op)?.revision)
+    }
+
+    /// Sets `key` to `value` if it is absent. Returns whether it was absent.
+    ///
+    /// # Errors
+    /// [`Error`] says whether it may have been done.
+    pub fn put_if_absent(&mut self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Result<bool, Error> {
+        let op = Op::Put {
+            key: key.into(),
+            value: value.into(),
+            if_absent: true,
+            want_previous: false,
+        };
+        Ok(matches!(self.write(op)?.answer, Answer::Written { .. }))
+    }
+
+    /// The value of `key`. It is never older than the newest write that was acknowledged before the call.
+    ///
+    /// # Errors
+    /// [`Error::NotDone`]; reads are never unknown.
+    pub fn get(&mut self, key: impl Into<Bytes>) -> Result<Option<Versioned>, Error> {
+        match self.call(RequestOp::Get { key: key.into() })? {
+            Served::Done(Done {
+                answer: Answer::Found(found),
+                ..
+            }) => Ok(Some(found)),
+            _ => Ok(None),
+        }
+    }
+
+    /// Removes `key`. Returns whether it existed.
+    ///
+    /// # Errors
+    /// [`Error`] says whether it may have been done.
+    pub fn del(&mut self, key: impl Into<Bytes>) -> Result<bool, Error> {
+        let op = Op::Del {
+            key: key.into(),
+            want_previous: false,
+        };
+        Ok(matches!(self.write(op)?.answer, Answer::Written { .. }))
+    }
+
+    /// Sets `key` to `new` if the present value is as expected.
+    ///
+    /// # Errors
+    /// [`Error`] says whether it may have been done.
+    pub fn cas(&mut self, key: impl Into<Bytes>, expect: Expect, new: impl Into<Bytes>) -> Result<Cas, Error> {
+        let op = Op::Cas {
+            key: key.into(),
+            expect,
+            value: new.into(),
+            want_previous: false,
+        };
+        let done = self.write(op)?;
+        Ok(match done.answer {
+            Answer::CasFailed { current } => Cas::Mismatch(current),
+            _ => Cas::Swapped { version: done.revision },
+        })
+    }
+
+    /// Runs any operation, with the timeout of the options.
+    ///
+    /// # Errors
+    /// [`Error`] says whether it may have been done.
+    pub fn call(&mut self, op: RequestOp) -> Result<Served, Error> {
+        let end = self.run(op);
+        self.result(end)
+    }
+
+    /// Runs any operation to its end.
+    ///
+    /// # Errors
+    /// An error of the operating system in this process.
+    pub fn run(&mut self, op: RequestOp) -> io::Result<End> {
+        self.run_to_end(|pool, now, token, timeout| pool.submit(now, 0, token, op, timeout))
+    }
+
+    /// Lets a signal handler or another thread end a running operation. When `flag` is set, the operation ends within a
+    /// tenth of a second with an error of the kind [`io::ErrorKind::Interrupted`]. The outcome of a write is unknown then.
+    /// The client can be used again once the flag is cleared.
+    pub fn interrupt_by(&mut self, flag: Arc<AtomicBool>) {
+        self.interrupt = Some(flag);
+    }
+
+    /// Whether the flag of [`Client::interrupt_by`] is set.
+    pub fn is_interrupted(&self) -> bool {
+        let flag = self.interrupt.as_ref();
+        flag.is_some_and(|flag| flag.load(Ordering::SeqCst))
+    }
+
+    /// The last operation, if it was a write whose outcome is unknown and can be decided with [`Client::settle`].
+    pub fn unknown_write(&self) -> Option<WriteId> {
+        self.pool.unknown_write(0, self.token)
+    }
+
+    fn run_to_end(&mut self, begin: impl FnOnce(&mut Pool, Time, u64, Duration)) -> io::Result<End> {
+        if self.process != process::id() {
+            self.start_again()?;
+        }
+        let mut completions = Vec::with_capacity(1);
+        // Handles everything that happened to the connections since the last call, such as their end, before the
+        // operation begins.
+        let now = self.pool.now();
+        self.pool.turn(Some(now), &mut completions)?;
+        self.token += 1;
+        let now = self.pool.now();
+        begin(&mut self.pool, now, self.token, self.options.timeout);
+        loop {
+            let until = self.interrupt.as_ref().map(|_| self.pool.now() + INTERRUPT_WAIT_MAX);
+            self.pool.turn(until, &mut completions)?;
+            if let Some(completion) = completions.pop() {
+                return Ok(completion.end);
+            }
+            if self.is_interrupted() {
+                self.start_again()?;
+                return Err(io::ErrorKind::Interrupted.into());
+            }
+        }
+    }
+
+    /// Takes new connections and new numbers of writes. After a fork, the present ones still belong to the parent process.
+    /// After an interruption, they would repeat an operation that nobody waits for.
+    fn start_again(&mut self) -> io::Result<()> {
+        self.options = with_own_ids(self.options.clone())?;
+        let machine = ClientMachine::new(self.endpoints.clone(), self.options.clone());
+        self.pool = pool(machine, &self.security)?;
+        self.process = process::id();
+        Ok(())
+    }
+
+    #[cfg(test)]
+    pub(super) fn pretend_to_be_forked(&mut self) {
+        self.process = 0;
+    }
+
+    fn result(&self, end: io::Result<End>) -> Result<Served, Error> {
+        match end.map_err(Error::Io)? {
+            End::Done(served) => Ok(served),
+            End::NotDone(failure) => Err(Error::NotDone(failure)),
+            End::Unknown(mut failure) => {
+                if let Some(write) = self.unknown_write() {
+                    let separator = if failure.detail.is_empty() { "" } else { "; " };
+                    failure.detail += &format!("{separator}write {write}");
+                }
+                Err(Error::Unknown(failure))
+            }
+        }
+    }
+
+    /// The nodes that the client has met, with the addresses of their debug ports.
+    pub fn nodes(&self) -> Vec<(NodeId, String)> {
+        self.pool.nodes(0)
+    }
+
+    /// Closes the session, so that the cluster can forget it, and the connections.
+    ///
+    /// # Errors
+    /// An error of the operating system in this process.
+    pub fn close(mut self) -> io::Result<()> {
+        if self.process != process::id() {
+            return Ok(()); // the session and the connections belong to the parent process
+        }
+        self.pool.close(CLOSE_TIMEOUT, &mut Vec::new())
+    }
+
+    fn write(&mut self, op: Op) -> Result<Done, Error> {
+        match self.call(RequestOp::Write(op))? {
+            Served::Done(done) => Ok(done),
+            _ => Err(Error::Unknown(protocol_error())),
+        }
+    }
+}
+
+/// A program may use the same options for several clients. Their writes must not have the same names: the cluster would
+/// take one for a repeat of another, and not run it.
+fn with_own_ids(mut options: Options) -> io::Result<Options> {
+    let random = Options::random()?;
+    options.seed ^= random.seed;
+    options.session_id ^= random.session_id;
+    Ok(options)
+}
+
+fn pool(machine: ClientMachine, security: &Security) -> io::Result<Pool> {
+    let mut pool = Pool::with_security(security.clone())?;
+    pool.add(machine);
+    Ok(pool)
+}
+
+/// A node that answers a write with the answer to another request does not speak the protocol. The effect of the write is
+/// unknown.
+fn protocol_error() -> Failure {
+    Failure::new(Cause::Protocol, "the answer to another kind of request")
+}
+
+impl Drop for Client {
+    fn drop(&mut self) {
+        // In a fork, the connections belong to the parent process.
+        if !self.pool.is_closed() && self.process == process::id() {
+            // A session that is not closed expires, so failures do not matter.
+            let _ = self.pool.close(CLOSE_TIMEOUT, &mut Vec::new());
+        }
+    }
+}

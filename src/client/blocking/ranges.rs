@@ -1,0 +1,149 @@
+//! Ranges of keys: pages, consistent scans, counting, and deleting.
+
+use super::{Client, Error};
+
+use crate::tasks::count::Count;
+use crate::tasks::removal::Removal;
+use crate::tasks::scan::{Scan, Update};
+use crate::tasks::sorted::{Snapshot, SortedScan};
+use crate::tasks::{Task, page_of};
+use std::vec;
+use synod_proto::kv::query::Entry;
+use synod_proto::kv::{Query, Range};
+use synod_proto::wire::RequestOp;
+
+/// The entries of a range, fetched page by page: [`Client::entries`].
+#[derive(Debug)]
+pub struct Entries<'a> {
+    client: &'a mut Client,
+    /// The next page; `None`: there is none, or the last one failed.
+    next: Option<Query>,
+    page: vec::IntoIter<Entry>,
+}
+
+/// The steps of a scan that keeps nothing: [`Client::updates`].
+#[derive(Debug)]
+pub struct Updates<'a> {
+    client: &'a mut Client,
+    scan: Scan,
+    has_failed: bool,
+}
+
+impl Client {
+    /// The entries of a range in order, fetched page by page as the iterator advances. Each page is a read of its own: it
+    /// shows every write that was acknowledged before it, and later pages may show later writes. [`Client::scan`] returns
+    /// all entries as of one moment.
+    pub fn entries(&mut self, range: Range) -> Entries<'_> {
+        Entries {
+            client: self,
+            next: Some(Query::Range(range)),
+            page: Vec::new().into_iter(),
+        }
+    }
+
+    /// All entries of a range as of one revision, whatever its size. They are in memory together; [`Client::updates`]
+    /// needs memory for one page only.
+    ///
+    /// # Errors
+    /// [`Error::NotDone`]; reads are never unknown.
+    pub fn scan(&mut self, range: Range) -> Result<Snapshot, Error> {
+        let mut scan = SortedScan::new(range);
+        self.run_task(&mut scan)?;
+        Ok(scan
+            .into_snapshot()
+            .expect("a task without a next operation is complete"))
+    }
+
+    /// The same scan as a stream, for a caller that can correct what it has received, such as one that fills a table. After
+    /// the last step, the caller has all entries as of [`Updates::revision`]. A limit bounds the entries that are read, and
+    /// corrections may remove some of these.
+    pub fn updates(&mut self, range: Range) -> Updates<'_> {
+        Updates {
+            client: self,
+            scan: Scan::new(range),
+            has_failed: false,
+        }
+    }
+
+    /// The number of keys in a range, exact at one moment.
+    ///
+    /// # Errors
+    /// [`Error::NotDone`]; reads are never unknown.
+    pub fn count(&mut self, range: Range) -> Result<u64, Error> {
+        let mut count = Count::new(range);
+        self.run_task(&mut count)?;
+        let (keys, _) = count.into_count().expect("a task without a next operation is complete");
+        Ok(keys)
+    }
+
+    /// Deletes the keys of a range in transactions of 1,000 keys, and returns how many there were. The range does not
+    /// disappear at once, and keys that others create meanwhile may remain.
+    ///
+    /// # Errors
+    /// [`Error`] says whether the last transaction may have been done. Earlier ones were. To know their number, run a
+    /// [`Removal`] with [`Client::run_task`].
+    pub fn del_range(&mut self, range: Range) -> Result<u64, Error> {
+        let mut removal = Removal::new(range);
+        self.run_task(&mut removal)?;
+        Ok(removal.removed())
+    }
+
+    /// Runs a task to its end, each operation with the timeout of the options.
+    ///
+    /// # Errors
+    /// [`Error`] says whether the last operation may have been done. The task can go on from there.
+    pub fn run_task(&mut self, task: &mut impl Task) -> Result<(), Error> {
+        while let Some(op) = task.next_op() {
+            let is_write = op.write().is_some();
+            let served = self.call(op)?;
+            task.receive(served).map_err(|failure| match is_write {
+                true => Error::Unknown(failure),
+                false => Error::NotDone(failure),
+            })?;
+        }
+        Ok(())
+    }
+}
+
+impl Iterator for Entries<'_> {
+    type Item = Result<Entry, Error>;
+
+    fn next(&mut self) -> Option<Result<Entry, Error>> {
+        loop {
+            if let Some(entry) = self.page.next() {
+                return Some(Ok(entry));
+            }
+            let query = self.next.take()?;
+            let served = self.client.call(RequestOp::Query(query.clone()));
+            match served.and_then(|served| page_of(served).map_err(Error::NotDone)) {
+                Ok((_, page)) => {
+                    self.next = query.after(&page);
+                    self.page = page.entries.into_iter();
+                }
+                Err(error) => return Some(Err(error)),
+            }
+        }
+    }
+}
+
+impl Updates<'_> {
+    /// The revision at which the received entries, with all corrections, are exact. `None`: the stream has not ended.
+    pub fn revision(&self) -> Option<u64> {
+        self.scan.revision()
+    }
+}
+
+impl Iterator for Updates<'_> {
+    type Item = Result<Update, Error>;
+
+    fn next(&mut self) -> Option<Result<Update, Error>> {
+        if self.has_failed {
+            return None;
+        }
+        let op = self.scan.next_op()?;
+        let served = self.client.call(op);
+        let update = served.and_then(|served| self.scan.receive(served).map_err(Error::NotDone));
+        self.has_failed = update.is_err();
+        Some(update)
+    }
+}

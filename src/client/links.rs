@@ -1,0 +1,714 @@
+//! The endpoints of a cluster: their connections, and the place of the leader.
+//!
+//! New attempts go to one endpoint, the current one. After a leader hint, the client dials the hinted node as well, and
+//! switches after the handshake. So a wrong hint costs nothing. Reads that any node may serve go to another endpoint,
+//! the reader, which is drawn at random and replaced when it fails. While the reader has no connection, they go to the
+//! current endpoint. After a failure, the next endpoint is tried at once, and the failed one is dialled again after a
+//! wait with full jitter.
+//!
+//! A client belongs to the first cluster that gives it an answer which needs a majority ([`Links::bind`]). A
+//! HELLO is not enough: a single node with the directory of another cluster could draw clients away from the majority
+//! that serves.
+
+use super::backoff::full_jitter;
+use super::cluster_clock::ClusterClock;
+use super::io::Effect;
+use super::keepalive::Keepalive;
+use super::options::{FAULT_RETRY, LEARNED_MAX, LINK_IDLE_MAX, Options, ReadsFrom, TLS_TIMEOUT};
+use fastrand::Rng;
+use synod_paxos::NodeId;
+use synod_paxos::time::Time;
+use synod_proto::wire::hello::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
+use synod_proto::wire::message::ErrorCode;
+use synod_proto::wire::{Frame, Hello, HelloKind};
+
+/// The state of the connection to an endpoint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Link {
+    /// There is no connection.
+    Down,
+    /// Being dialled. The handshake must end by this time.
+    Dialling(Time),
+    /// Connected; waits for the HELLO of the node. The same time limit applies.
+    Greeting(Time),
+    /// The handshake has ended.
+    Up,
+}
+
+/// An address at which a node answers.
+#[derive(Clone, Debug)]
+pub(super) struct Endpoint {
+    pub(super) address: String,
+    /// The node that answered last, and the address of its debug port.
+    pub(super) node: Option<(NodeId, String)>,
+    /// The cluster id in its last HELLO; 0: not founded at that time, or no HELLO yet.
+    cluster_id: u64,
+    /// The highest version of the protocol in its last HELLO.
+    version_max: u16,
+    link: Link,
+    /// During a handshake with TLS: when another endpoint is tried as well.
+    slow_at: Option<Time>,
+    /// The address came from a leader hint, not from the configuration.
+    learned: bool,
+    /// Failed dials and connections since the last success.
+    failures: u32,
+    /// The endpoint is not dialled before this time.
+    retry_at: Time,
+    /// The last failure with a description, and whether another attempt is useless.
+    failure: Option<(String, bool)>,
+    /// When the last frame was received.
+    pub(super) heard: Time,
+    /// When a frame was last sent or received.
+    used: Time,
+    /// Attempts without an answer.
+    in_flight: usize,
+    /// The node could not serve the last request. Other endpoints are dialled before this one is asked again, even if
+    /// it is connected.
+    has_refused: bool,
+    /// The node has served a request on this connection.
+    has_served: bool,
+    /// Set from the time a watch is sent until no attempt is left on the connection.
+    keepalive: Option<Keepalive>,
+    /// Set if the node that answered last belongs to another cluster than this client.
+    foreign: Option<Foreign>,
+}
+
+/// What a node of another cluster says about this client's cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Foreign {
+    /// This client's cluster has not served since the node appeared, and may have been replaced.
+    Successor,
+    /// It has served since. The node is in the wrong place, or the address is wrong.
+    Stray,
+}
+
+/// Why a connection ended.
+#[derive(Clone, Debug)]
+pub(super) struct Trouble {
+    pub(super) detail: String,
+    /// Another attempt is useless for now: wrong version, wrong cluster, or invalid bytes.
+    pub(super) lasting: bool,
+    /// The node belongs to another cluster than the one that this client is bound to.
+    is_foreign: bool,
+}
+
+/// All endpoints of one client. There is at least one.
+#[derive(Debug)]
+pub(super) struct Links {
+    endpoints: Vec<Endpoint>,
+    /// The endpoint for new attempts.
+    current: usize,
+    /// The endpoint for reads that any node may serve.
+    reader: usize,
+    /// The hinted leader, while it is being dialled.
+    hinted: Option<usize>,
+    /// The cluster that this client belongs to. Nodes of other clusters are refused. 0: none has answered yet.
+    cluster_id: u64,
+    /// Whether the only endpoint is the node of this process.
+    is_within_node: bool,
+    is_tls: bool,
+    /// The cluster's version and log time, by the last HELLO of a node.
+    clock: ClusterClock,
+    /// Since when no endpoint was reached, if a dial has failed.
+    unreachable_since: Option<Time>,
+    rng: Rng,
+}
+
+impl Trouble {
+    pub(super) fn passing(detail: impl Into<String>) -> Trouble {
+        Trouble {
+            detail: detail.into(),
+            lasting: false,
+            is_foreign: false,
+        }
+    }
+
+    pub(super) fn lasting(detail: impl Into<String>) -> Trouble {
+        Trouble {
+            detail: detail.into(),
+            lasting: true,
+            is_foreign: false,
+        }
+    }
+
+    /// The meaning of an ERROR frame for a new connection.
+    fn said(code: ErrorCode, detail: &str) -> Trouble {
+        let lasting = !matches!(
+            code,
+            ErrorCode::TooSlow
+                | ErrorCode::TooManyConnections
+                | ErrorCode::SlowReader
+                | ErrorCode::ShuttingDown
+                | ErrorCode::Replaced
+        );
+        let detail = match code {
+            ErrorCode::NotAllowed if !detail.is_empty() => detail.to_owned(),
+            _ => format!("the node said {code}: {detail}"),
+        };
+        Trouble {
+            lasting,
+            ..Trouble::passing(detail)
+        }
+    }
+}
+
+impl Endpoint {
+    fn new(address: String, learned: bool) -> Endpoint {
+        Endpoint {
+            address,
+            node: None,
+            cluster_id: 0,
+            version_max: 1,
+            link: Link::Down,
+            slow_at: None,
+            learned,
+            failures: 0,
+            retry_at: Time::ZERO,
+            failure: None,
+            heard: Time::ZERO,
+            used: Time::ZERO,
+            in_flight: 0,
+            has_refused: false,
+            has_served: false,
+            keepalive: None,
+            foreign: None,
+        }
+    }
+
+    fn may_dial(&self, now: Time) -> bool {
+        self.link == Link::Down && self.retry_at <= now
+    }
+}
+
+impl Links {
+    /// Endpoints in the order in which they are tried, from a random one on.
+    pub(super) fn new(addresses: Vec<String>, seed: u64) -> Links {
+        assert!(!addresses.is_empty(), "a client has at least one endpoint");
+        let mut rng = Rng::with_seed(seed);
+        let current = rng.usize(0..addresses.len());
+        Links {
+            endpoints: addresses
+                .into_iter()
+                .map(|address| Endpoint::new(address, false))
+                .collect(),
+            current,
+            reader: current,
+            hinted: None,
+            cluster_id: 0,
+            is_within_node: false,
+            is_tls: false,
+            clock: ClusterClock::default(),
+            unreachable_since: None,
+            rng,
+        }
+    }
+
+    /// Makes the only endpoint the node of this process. It needs no handshake, and any cluster id will do.
+    pub(super) fn connect_within_node(&mut self) {
+        let node = &mut self.endpoints[0];
+        (node.link, node.cluster_id, node.version_max) = (Link::Up, 1, PROTOCOL_VERSION_MAX);
+        self.is_within_node = true;
+    }
+
+    /// Handshakes may take [`TLS_TIMEOUT`] longer.
+    pub(super) fn allow_for_tls(&mut self) {
+        self.is_tls = true;
+    }
+
+    /// The cluster's version and log time.
+    pub(super) fn clock(&mut self) -> &mut ClusterClock {
+        &mut self.clock
+    }
+
+    pub(super) fn version_in_force(&self) -> u16 {
+        self.clock.version()
+    }
+
+    /// The highest version of the protocol that a connected endpoint knows.
+    pub(super) fn version_of(&self, endpoint: usize) -> u16 {
+        self.endpoints[endpoint].version_max
+    }
+
+    /// The cluster of a connected endpoint; 0: not founded at the time of its HELLO, or the node of this process.
+    pub(super) fn cluster_of(&self, endpoint: usize) -> u64 {
+        if self.is_within_node {
+            0
+        } else {
+            self.endpoints[endpoint].cluster_id
+        }
+    }
+
+    /// The cluster that this client belongs to; 0: none has answered yet.
+    pub(super) fn cluster_id(&self) -> u64 {
+        self.cluster_id
+    }
+
+    /// A description of a node whose cluster may have replaced this client's.
+    pub(super) fn successor(&self) -> Option<String> {
+        let is_successor = |endpoint: &&Endpoint| endpoint.foreign == Some(Foreign::Successor);
+        let address = &self.endpoints.iter().find(is_successor)?.address;
+        Some(format!("{address} is not a node of cluster {:016x}", self.cluster_id))
+    }
+
+    /// Accepts only nodes of this cluster from now on.
+    pub(super) fn require_cluster(&mut self, cluster_id: u64) {
+        self.cluster_id = cluster_id;
+    }
+
+    pub(super) fn get(&self, endpoint: usize) -> &Endpoint {
+        &self.endpoints[endpoint]
+    }
+
+    pub(super) fn all(&self) -> &[Endpoint] {
+        &self.endpoints
+    }
+
+    pub(super) fn rng(&mut self) -> &mut Rng {
+        &mut self.rng
+    }
+
+    /// The endpoint for an attempt, if it is connected.
+    pub(super) fn up(&self) -> Option<usize> {
+        (self.endpoints[self.current].link == Link::Up).then_some(self.current)
+    }
+
+    /// The endpoint for a read that any node may serve. Dials the reader if it has no connection.
+    pub(super) fn up_for_reads(&mut self, now: Time, options: &Options, effects: &mut Vec<Effect>) -> Option<usize> {
+        if options.reads_from == ReadsFrom::Leader {
+            return self.up();
+        }
+        let reader = self.reader;
+        self.dial(reader, now, options, effects);
+        self.is_up(reader).then_some(reader).or_else(|| self.up())
+    }
+
+    pub(super) fn is_up(&self, endpoint: usize) -> bool {
+        self.endpoints[endpoint].link == Link::Up
+    }
+
+    /// Whether `endpoint` is connected or being dialled.
+    pub(super) fn is_open(&self, endpoint: usize) -> bool {
+        self.endpoints[endpoint].link != Link::Down
+    }
+
+    /// Makes sure that an endpoint is connected or being dialled: the current one, or the next that may be dialled.
+    pub(super) fn ensure(&mut self, now: Time, options: &Options, effects: &mut Vec<Effect>) {
+        if self.is_open(self.current) {
+            return;
+        }
+        let count = self.endpoints.len();
+        let next = (0..count).map(|step| (self.current + step) % count);
+        // A connected endpoint, such as a hinted leader, is better than a new dial. But it must not be one that could
+        // not serve, since a node that is cut off from its peers stays that way.
+        let chosen = next
+            .clone()
+            .find(|endpoint| self.is_open(*endpoint) && !self.endpoints[*endpoint].has_refused)
+            .or_else(|| next.clone().find(|endpoint| self.endpoints[*endpoint].may_dial(now)))
+            .or_else(|| next.clone().find(|endpoint| self.is_open(*endpoint)));
+        if let Some(chosen) = chosen {
+            self.current = chosen;
+            self.dial(chosen, now, options, effects);
+        }
+    }
+
+    fn dial(&mut self, endpoint: usize, now: Time, options: &Options, effects: &mut Vec<Effect>) {
+        if self.endpoints[endpoint].may_dial(now) {
+            self.endpoints[endpoint].link = Link::Dialling(now + options.connect_timeout);
+            effects.push(Effect::Connect { endpoint });
+        }
+    }
+
+    /// The dial succeeded: sends HELLO.
+    pub(super) fn connected(&mut self, endpoint: usize, options: &Options, effects: &mut Vec<Effect>) {
+        let Link::Dialling(until) = self.endpoints[endpoint].link else {
+            return; // an event of a connection that was closed meanwhile
+        };
+        let found = &mut self.endpoints[endpoint];
+        if self.is_tls {
+            found.slow_at = Some(until);
+            found.link = Link::Greeting(until + TLS_TIMEOUT);
+        } else {
+            found.link = Link::Greeting(until);
+        }
+        let hello = Hello::of_client(options.cluster_name.clone(), self.cluster_id);
+        effects.push(Effect::Send {
+            endpoint,
+            request_id: 0,
+            frame: Frame::Hello(hello),
+        });
+    }
+
+    /// Handles the HELLO of a node: the connection is open, or has a fault.
+    pub(super) fn greeted(&mut self, endpoint: usize, hello: &Hello, now: Time) -> Result<(), Trouble> {
+        if !matches!(self.endpoints[endpoint].link, Link::Greeting(_)) {
+            return Err(Trouble::lasting("a second HELLO"));
+        }
+        let HelloKind::Node(node) = &hello.kind else {
+            return Err(Trouble::lasting("a client answered, not a node"));
+        };
+        if hello.version_min > PROTOCOL_VERSION_MAX || hello.version_max < PROTOCOL_VERSION_MIN {
+            return Err(Trouble::lasting(format!(
+                "the node speaks protocol versions {} to {}, this client {PROTOCOL_VERSION_MIN} to {PROTOCOL_VERSION_MAX}",
+                hello.version_min, hello.version_max
+            )));
+        }
+        // An operation with attempts in two clusters would have a meaningless outcome.
+        if self.cluster_id != 0 && hello.cluster_id != 0 && hello.cluster_id != self.cluster_id {
+            return Err(self.foreign(hello.cluster_id));
+        }
+        self.clock.learn(node.version, node.log_time, now);
+        let found = &mut self.endpoints[endpoint];
+        found.version_max = hello.version_max;
+        found.node = Some((node.node, node.debug.clone()));
+        found.cluster_id = if node.founded { hello.cluster_id } else { 0 };
+        found.link = Link::Up;
+        found.failures = 0;
+        found.failure = None;
+        found.foreign = None;
+        found.heard = now;
+        found.used = now;
+        self.unreachable_since = None;
+        let was_slow = found.slow_at.take().is_none() && self.is_tls;
+        if was_slow {
+            found.has_refused = false;
+        }
+        let is_hinted = self.hinted == Some(endpoint);
+        if is_hinted {
+            self.hinted = None;
+        }
+        if is_hinted || (was_slow && !self.is_up(self.current)) {
+            self.current = endpoint;
+        }
+        Ok(())
+    }
+
+    /// Binds the client to the cluster of an endpoint whose answer needed a majority. Returns the endpoints whose
+    /// connections must be closed before the answer is used, with the reasons.
+    ///
+    /// The answer may open a session, which exists in this cluster only. So no attempt of its writes may reach another
+    /// cluster. If the cluster was founded after the endpoint's HELLO, the endpoint itself is returned, since its next
+    /// HELLO names the cluster.
+    pub(super) fn bind(&mut self, endpoint: usize) -> Vec<(usize, Trouble)> {
+        let cluster_id = self.endpoints[endpoint].cluster_id;
+        if cluster_id == 0 {
+            return vec![(
+                endpoint,
+                Trouble::passing("the cluster was founded after the handshake"),
+            )];
+        }
+        if self.cluster_id == cluster_id {
+            return Vec::new();
+        }
+        self.cluster_id = cluster_id;
+        let is_foreign = |other: &usize| {
+            let other = &self.endpoints[*other];
+            other.link == Link::Up && other.cluster_id != 0 && other.cluster_id != cluster_id
+        };
+        let foreign = (0..self.endpoints.len()).filter(is_foreign);
+        foreign
+            .map(|other| (other, self.foreign(self.endpoints[other].cluster_id)))
+            .collect()
+    }
+
+    fn foreign(&self, cluster_id: u64) -> Trouble {
+        let own = self.cluster_id;
+        Trouble {
+            is_foreign: true,
+            ..Trouble::lasting(format!(
+                "the node belongs to cluster {cluster_id:016x}, the others to {own:016x}"
+            ))
+        }
+    }
+
+    /// The connection or the dial of `endpoint` has ended.
+    pub(super) fn down(&mut self, endpoint: usize, trouble: Trouble, now: Time, options: &Options) {
+        if self.is_within_node {
+            // Only the attempts are lost. Nothing would answer a new dial.
+            self.endpoints[endpoint].in_flight = 0;
+            return;
+        }
+        let tries = self.endpoints[endpoint].failures;
+        let wait = if trouble.lasting {
+            FAULT_RETRY
+        } else {
+            full_jitter(&mut self.rng, options.backoff_base, options.backoff_max, tries)
+        };
+        let lost = &mut self.endpoints[endpoint];
+        lost.link = Link::Down;
+        lost.slow_at = None;
+        lost.failures = tries.saturating_add(1);
+        lost.failure = Some((trouble.detail, trouble.lasting));
+        lost.retry_at = now + wait;
+        lost.in_flight = 0;
+        lost.has_refused = false;
+        lost.has_served = false;
+        lost.keepalive = None;
+        if trouble.is_foreign {
+            lost.foreign.get_or_insert(Foreign::Successor);
+        }
+        if self.hinted == Some(endpoint) {
+            self.hinted = None;
+        }
+        self.leave(endpoint);
+        if self.endpoints.iter().all(|endpoint| endpoint.link != Link::Up) {
+            self.unreachable_since.get_or_insert(now);
+        }
+    }
+
+    /// The endpoint is connected, but cannot serve at present.
+    pub(super) fn cannot_serve(&mut self, endpoint: usize) {
+        self.endpoints[endpoint].has_refused = true;
+        self.leave(endpoint);
+    }
+
+    /// The endpoint has served a request.
+    pub(super) fn served(&mut self, endpoint: usize) {
+        self.endpoints[endpoint].has_refused = false;
+        self.endpoints[endpoint].has_served = true;
+        let foreign = self.endpoints.iter_mut().filter_map(|other| other.foreign.as_mut());
+        foreign.for_each(|foreign| *foreign = Foreign::Stray);
+    }
+
+    /// The meaning of an ERROR frame from this endpoint.
+    pub(super) fn said(&self, endpoint: usize, code: ErrorCode, detail: &str) -> Trouble {
+        let trouble = Trouble::said(code, detail);
+        // The node has changed its mind, for example because the certificates are new. The next dial shows this client's
+        // new one.
+        let was_allowed = code == ErrorCode::NotAllowed && self.endpoints[endpoint].has_served;
+        Trouble {
+            lasting: trouble.lasting && !was_allowed,
+            is_foreign: code == ErrorCode::WrongCluster && self.cluster_id != 0,
+            ..trouble
+        }
+    }
+
+    /// Stops using this endpoint. New attempts go to the hinted leader or else to the next endpoint, and reads to the
+    /// next.
+    fn leave(&mut self, endpoint: usize) {
+        let next = (endpoint + 1) % self.endpoints.len();
+        if self.reader == endpoint {
+            // This also happens if the reader was dialled in vain, since no other is dialled during a dial.
+            self.reader = next;
+        }
+        if self.current == endpoint {
+            self.current = self.hinted.take().unwrap_or(next);
+        }
+    }
+
+    /// Follows a leader hint. Returns true if attempts can now go to another endpoint than the one that sent the hint.
+    pub(super) fn follow(
+        &mut self,
+        from: usize,
+        leader: (NodeId, &str),
+        now: Time,
+        options: &Options,
+        effects: &mut Vec<Effect>,
+    ) -> bool {
+        if options.follow_leader
+            && let Some(endpoint) = self.endpoint_of(from, leader)
+            && endpoint != self.current
+            // The refusal of that node is newer than the hint. Otherwise two nodes could send a client back and forth
+            // for ever.
+            && !self.endpoints[endpoint].has_refused
+        {
+            if self.is_up(endpoint) {
+                self.current = endpoint;
+            } else if self.endpoints[endpoint].may_dial(now) {
+                self.hinted = Some(endpoint);
+                self.dial(endpoint, now, options, effects);
+            }
+        }
+        self.current != from || self.hinted.is_some()
+    }
+
+    /// The endpoint of a leader: the one whose HELLO had its id and the same cluster, or else the one with the
+    /// advertised address.
+    fn endpoint_of(&mut self, from: usize, (node, address): (NodeId, &str)) -> Option<usize> {
+        let cluster_id = self.endpoints[from].cluster_id;
+        let by_id = |endpoint: &Endpoint| {
+            endpoint.cluster_id == cluster_id && endpoint.node.as_ref().is_some_and(|(id, _)| *id == node)
+        };
+        match self.endpoints.iter().position(by_id) {
+            Some(endpoint) => Some(endpoint),
+            None => self.at_address(address),
+        }
+    }
+
+    /// The endpoint with an advertised address. It is added if it is unknown and there is space.
+    fn at_address(&mut self, address: &str) -> Option<usize> {
+        if address.is_empty() {
+            return None;
+        }
+        let known = self.endpoints.iter().position(|endpoint| endpoint.address == address);
+        if known.is_some() {
+            return known;
+        }
+        if self.endpoints.iter().filter(|endpoint| endpoint.learned).count() >= LEARNED_MAX {
+            return None; // the current endpoint forwards requests, so this costs only time
+        }
+        self.endpoints.push(Endpoint::new(address.into(), true));
+        Some(self.endpoints.len() - 1)
+    }
+
+    /// A frame was received.
+    pub(super) fn heard(&mut self, endpoint: usize, now: Time) {
+        self.endpoints[endpoint].heard = now;
+        self.endpoints[endpoint].used = now;
+        self.keep_alive(endpoint, now);
+    }
+
+    /// A watch is sent to this endpoint.
+    pub(super) fn start_keepalive(&mut self, endpoint: usize, now: Time) {
+        if !self.is_within_node {
+            self.endpoints[endpoint].keepalive.get_or_insert(Keepalive::Quiet(now));
+        }
+    }
+
+    /// Something has arrived, so the connection works.
+    pub(super) fn keep_alive(&mut self, endpoint: usize, now: Time) {
+        if let Some(keepalive) = &mut self.endpoints[endpoint].keepalive {
+            *keepalive = Keepalive::Quiet(now);
+        }
+    }
+
+    /// A PING was sent.
+    pub(super) fn pinged(&mut self, endpoint: usize, now: Time, options: &Options) {
+        self.endpoints[endpoint].keepalive = Some(Keepalive::pinged(now, options.attempt_timeout));
+    }
+
+    /// The connections that need a PING, or have not answered one in time.
+    pub(super) fn keepalives_due(&self, now: Time) -> Vec<(usize, Keepalive)> {
+        let all = self.endpoints.iter().enumerate();
+        let kept = all.filter_map(|(place, endpoint)| Some((place, endpoint.keepalive?)));
+        kept.filter(|(_, keepalive)| keepalive.deadline() <= now).collect()
+    }
+
+    /// An attempt was sent.
+    pub(super) fn sent(&mut self, endpoint: usize, now: Time) {
+        self.endpoints[endpoint].used = now;
+        self.endpoints[endpoint].in_flight += 1;
+    }
+
+    /// An attempt has ended.
+    pub(super) fn answered(&mut self, endpoint: usize) {
+        let endpoint = &mut self.endpoints[endpoint];
+        endpoint.in_flight = endpoint.in_flight.saturating_sub(1);
+        if endpoint.in_flight == 0 {
+            endpoint.keepalive = None;
+        }
+    }
+
+    /// Lets other endpoints be tried beside a TLS handshake that takes long. It may still succeed: a busy node serves one
+    /// client after the other, and a client that begins again waits again.
+    pub(super) fn pass_over_slow(&mut self, now: Time) {
+        for endpoint in 0..self.endpoints.len() {
+            if self.endpoints[endpoint]
+                .slow_at
+                .take_if(|slow_at| *slow_at <= now)
+                .is_some()
+            {
+                self.cannot_serve(endpoint);
+            }
+        }
+    }
+
+    /// Endpoints whose dial or handshake takes too long.
+    pub(super) fn overdue(&self, now: Time) -> Vec<usize> {
+        let late = |endpoint: &Endpoint| matches!(endpoint.link, Link::Dialling(until) | Link::Greeting(until) if until <= now);
+        (0..self.endpoints.len())
+            .filter(|endpoint| late(&self.endpoints[*endpoint]))
+            .collect()
+    }
+
+    /// When a dial, handshake or keepalive is due or, if an operation waits for a connection, when the next dial is allowed.
+    pub(super) fn deadline(&self, wanted: bool) -> Option<Time> {
+        let dials = self.endpoints.iter().filter_map(|endpoint| match endpoint.link {
+            Link::Dialling(until) | Link::Greeting(until) => Some(until),
+            Link::Down | Link::Up => None,
+        });
+        let slow = self.endpoints.iter().filter_map(|endpoint| endpoint.slow_at);
+        let next = (wanted && !self.is_open(self.current))
+            .then(|| self.endpoints.iter().map(|endpoint| endpoint.retry_at).min())
+            .flatten();
+        let keepalives = self.endpoints.iter().filter_map(|endpoint| endpoint.keepalive);
+        let keepalives = keepalives.map(Keepalive::deadline);
+        dials.chain(slow).chain(next).chain(keepalives).min()
+    }
+
+    /// Closes unused connections, except for the current one.
+    pub(super) fn tidy(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        for (place, endpoint) in self.endpoints.iter_mut().enumerate() {
+            let spare = place != self.current && self.hinted != Some(place) && endpoint.in_flight == 0;
+            if spare && endpoint.link == Link::Up && now.since(endpoint.used) >= LINK_IDLE_MAX {
+                endpoint.link = Link::Down;
+                effects.push(Effect::Close { endpoint: place });
+            }
+        }
+    }
+
+    /// Closes a connection that was not used lately. The next attempt begins with a new handshake.
+    pub(super) fn close_idle(&mut self, place: usize, now: Time, effects: &mut Vec<Effect>) {
+        let endpoint = &mut self.endpoints[place];
+        let is_idle = endpoint.in_flight == 0 && now.since(endpoint.used) >= LINK_IDLE_MAX;
+        if endpoint.link == Link::Up && is_idle && !self.is_within_node {
+            endpoint.link = Link::Down;
+            effects.push(Effect::Close { endpoint: place });
+        }
+    }
+
+    /// Closes all connections.
+    pub(super) fn close(&mut self, effects: &mut Vec<Effect>) {
+        for (place, endpoint) in self.endpoints.iter_mut().enumerate() {
+            if endpoint.link != Link::Down {
+                endpoint.link = Link::Down;
+                endpoint.slow_at = None;
+                endpoint.keepalive = None;
+                effects.push(Effect::Close { endpoint: place });
+            }
+        }
+    }
+
+    /// Since when no endpoint was reached, if every endpoint has failed.
+    pub(super) fn unreachable_since(&self) -> Option<Time> {
+        let all_failed = self
+            .endpoints
+            .iter()
+            .all(|endpoint| endpoint.failures > 0 && endpoint.link != Link::Up);
+        self.unreachable_since.filter(|_| all_failed)
+    }
+
+    /// Called when operations begin to wait. Earlier failures do not count against them.
+    pub(super) fn forget_unreachable(&mut self) {
+        self.unreachable_since = None;
+    }
+
+    /// Why there is no connection, for each endpoint; and whether waiting is useless for all of them.
+    pub(super) fn trouble(&self) -> Option<Trouble> {
+        if self.endpoints.iter().any(|endpoint| endpoint.link == Link::Up) {
+            return None;
+        }
+        let failures: Vec<_> = self
+            .endpoints
+            .iter()
+            .filter_map(|endpoint| endpoint.failure.as_ref().map(|failure| (&endpoint.address, failure)))
+            .collect();
+        let mut reasons: Vec<(&str, Vec<&str>)> = Vec::new();
+        for (address, (detail, _)) in &failures {
+            match reasons.iter_mut().find(|(known, _)| known == detail) {
+                Some((_, addresses)) => addresses.push(address),
+                None => reasons.push((detail, vec![address])),
+            }
+        }
+        let words = reasons
+            .iter()
+            .map(|(detail, addresses)| format!("{}: {detail}", addresses.join(", ")));
+        let words: Vec<String> = words.collect();
+        let down = self.endpoints.iter().all(|endpoint| endpoint.link == Link::Down);
+        Some(Trouble {
+            lasting: down
+                && failures.len() == self.endpoints.len()
+                && failures.iter().all(|(_, (_, lasting))| *lasting),
+            ..Trouble::passing(words.join("; "))
+        })
+    }
+}

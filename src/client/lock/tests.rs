@@ -1,0 +1,439 @@
+//! Claims and holds against the real state machine, with clocks at different rates, pauses, and messages that are slow or
+//! lost.
+
+use super::claim::{Claim, Step};
+use super::hold::Hold;
+use super::key_of;
+use crate::outcome::{Cause, End, Failure};
+use bytes::Bytes;
+use fastrand::Rng;
+use std::mem;
+use std::time::Duration;
+use synod_engine::kv::testing::{ClientLog, del, put};
+use synod_paxos::time::Time;
+use synod_proto::kv::KeyChange;
+use synod_proto::wire::{RequestOp, Served};
+
+const TTL: Duration = Duration::from_secs(10);
+/// One step of the world, in milliseconds of real time.
+const STEP_MS: u64 = 20;
+/// A client waits this long for an answer.
+const TIMEOUT_MS: u64 = 3_000;
+/// A request may take effect this long after it was sent.
+const VALID_MS: u64 = 20_000;
+
+fn key() -> Bytes {
+    key_of("job")
+}
+
+fn no_answer() -> End {
+    End::Unknown(Failure::new(Cause::Deadline, ""))
+}
+
+/// A request on its way to the cluster.
+struct Message {
+    from: usize,
+    /// Names the request among those of its sender.
+    number: u64,
+    op: RequestOp,
+    /// Real times.
+    arrives_at: u64,
+    valid_until: u64,
+}
+
+/// The request that a process waits for.
+struct Pending {
+    number: u64,
+    /// By the clock of the process.
+    sent: Time,
+    /// The answer, and the real time of its arrival.
+    answer: Option<(u64, Served)>,
+    gives_up_at: u64,
+}
+
+/// A process that wants the lock again and again.
+struct Process {
+    /// Its clock counts this many nanoseconds in a millisecond.
+    rate: u64,
+    claim: Claim,
+    hold: Option<Hold>,
+    pending: Option<Pending>,
+    requests: u64,
+    /// Real time at which it has done its work.
+    done_at: u64,
+    /// It is suspended until this real time.
+    sleeps_until: u64,
+}
+
+struct World {
+    rng: Rng,
+    now_ms: u64,
+    log: ClientLog,
+    /// Log time, and what it counts in a millisecond.
+    log_ns: u64,
+    log_rate: u64,
+    /// There is no leader until this real time.
+    leaderless_until: u64,
+    /// What log time may still gain on real time.
+    gain_ms: u64,
+    messages: Vec<Message>,
+    processes: Vec<Process>,
+    /// The tokens of all holders, in order.
+    tokens: Vec<u64>,
+}
+
+/// The rate of a clock that is wrong by up to three percent.
+fn rate(rng: &mut Rng) -> u64 {
+    rng.u64(970_000..=1_030_000)
+}
+
+/// Most messages take some milliseconds, and a few take seconds.
+fn delay(rng: &mut Rng) -> u64 {
+    match rng.u8(0..20) {
+        0 => rng.u64(0..15_000),
+        _ => rng.u64(0..60),
+    }
+}
+
+impl Process {
+    fn new(rng: &mut Rng) -> Process {
+        Process {
+            rate: rate(rng),
+            claim: Claim::new(key(), "test", rng.u64(..), TTL),
+            hold: None,
+            pending: None,
+            requests: 0,
+            done_at: 0,
+            sleeps_until: 0,
+        }
+    }
+
+    fn time(&self, now_ms: u64) -> Time {
+        Time(now_ms * self.rate)
+    }
+}
+
+impl World {
+    fn new(seed: u64) -> World {
+        let mut rng = Rng::with_seed(seed);
+        World {
+            now_ms: 0,
+            log: ClientLog::new(),
+            log_ns: 1_000_000_000,
+            log_rate: rate(&mut rng),
+            leaderless_until: 0,
+            gain_ms: 300,
+            messages: Vec::new(),
+            processes: (0..4).map(|_| Process::new(&mut rng)).collect(),
+            tokens: vec![0],
+            rng,
+        }
+    }
+
+    fn run(&mut self, seconds: u64) {
+        while self.now_ms < seconds * 1_000 {
+            self.now_ms += STEP_MS;
+            self.step_cluster();
+            self.check();
+            for index in 0..self.processes.len() {
+                if self.processes[index].sleeps_until <= self.now_ms {
+                    self.step_process(index);
+                }
+            }
+            self.check();
+        }
+    }
+
+    /// `one-lock-holder`: the key belongs to whoever counts the lock as held.
+    fn check(&self) {
+        for process in &self.processes {
+            let now = process.time(self.now_ms);
+            if let Some(hold) = process.hold.as_ref().filter(|hold| !hold.time_left(now).is_zero()) {
+                let found = self.log.state.get(&key()).map(|found| (found.value, found.created));
+                assert_eq!(
+                    found,
+                    Some((hold.value().clone(), hold.token())),
+                    "at {} ms",
+                    self.now_ms
+                );
+            }
+        }
+    }
+
+    /// Log time stands still without a leader, and may gain an election timeout on real time.
+    fn step_cluster(&mut self) {
+        if self.rng.u32(0..1_000) == 0 {
+            self.leaderless_until = self.now_ms + self.rng.u64(100..8_000);
+        }
+        if self.leaderless_until > self.now_ms {
+            return;
+        }
+        if self.rng.u32(0..500) == 0 {
+            let gain_ms = self.rng.u64(0..=self.gain_ms);
+            self.gain_ms -= gain_ms;
+            self.log_ns += gain_ms * 1_000_000;
+        }
+        self.log_ns += STEP_MS * self.log_rate;
+        self.log.now.0 = self.log_ns / 1_000_000;
+        self.change(|log| _ = log.entry(&[])); // removes the key if that is due
+        let (arrived, later) = mem::take(&mut self.messages)
+            .into_iter()
+            .partition(|message| message.arrives_at <= self.now_ms);
+        self.messages = later;
+        let arrived: Vec<Message> = arrived;
+        arrived.into_iter().for_each(|message| self.apply(message));
+    }
+
+    fn apply(&mut self, message: Message) {
+        let RequestOp::Write(op) = message.op else {
+            panic!("a lock sends no {}", message.op.name());
+        };
+        if message.valid_until < self.now_ms {
+            return;
+        }
+        let mut done = None;
+        self.change(|log| done = Some(log.write(op)));
+        let arrives_at = self.now_ms + delay(&mut self.rng);
+        let is_lost = self.rng.u8(0..20) == 0;
+        let pending = self.processes[message.from].pending.as_mut();
+        if let Some(pending) = pending.filter(|pending| pending.number == message.number && !is_lost) {
+            pending.answer = done.map(|done| (arrives_at, Served::Done(done)));
+        }
+    }
+
+    /// Changes the state, and tells the processes if the key has gone. Some of them miss it.
+    fn change(&mut self, change: impl FnOnce(&mut ClientLog)) {
+        let was_there = self.log.state.get(&key()).is_some();
+        change(&mut self.log);
+        if !was_there || self.log.state.get(&key()).is_some() {
+            return;
+        }
+        let change = KeyChange {
+            revision: self.log.state.revision(),
+            key: key(),
+            value: None,
+        };
+        for process in &mut self.processes {
+            match self.rng.u8(0..10) {
+                0 => {}
+                1 => process.claim.on_watch_ended(process.time(self.now_ms)),
+                _ => process.claim.on_change(&change),
+            }
+        }
+    }
+
+    fn send(&mut self, from: usize, op: RequestOp) {
+        let process = &mut self.processes[from];
+        process.requests += 1;
+        process.pending = Some(Pending {
+            number: process.requests,
+            sent: process.time(self.now_ms),
+            answer: None,
+            gives_up_at: self.now_ms + TIMEOUT_MS,
+        });
+        if self.rng.u8(0..20) > 0 {
+            self.messages.push(Message {
+                from,
+                number: process.requests,
+                op,
+                arrives_at: self.now_ms + delay(&mut self.rng),
+                valid_until: self.now_ms + VALID_MS,
+            });
+        }
+    }
+
+    fn step_process(&mut self, index: usize) {
+        if self.rng.u32(0..3_000) == 0 {
+            self.processes[index].sleeps_until = self.now_ms + self.rng.u64(0..20_000);
+            return;
+        }
+        let now = self.processes[index].time(self.now_ms);
+        if let Some(pending) = self.processes[index].pending.take() {
+            let answer = pending.answer.as_ref().filter(|(at, _)| *at <= self.now_ms);
+            let end = match answer {
+                Some((_, served)) => End::Done(served.clone()),
+                None if pending.gives_up_at <= self.now_ms => no_answer(),
+                None => {
+                    self.processes[index].pending = Some(pending);
+                    return;
+                }
+            };
+            self.receive(index, pending.sent, now, end);
+        }
+        match self.processes[index].hold.is_some() {
+            true => self.work(index, now),
+            false => self.claim(index, now),
+        }
+    }
+
+    fn claim(&mut self, index: usize, now: Time) {
+        match self.processes[index].claim.next(now) {
+            Step::Run(op) => self.send(index, op),
+            Step::Wait { .. } => {}
+            Step::Done(hold) => {
+                assert!(Some(&hold.token()) > self.tokens.last(), "{:?}", self.tokens);
+                self.tokens.push(hold.token());
+                self.processes[index].done_at = self.now_ms + self.rng.u64(0..30_000);
+                self.processes[index].hold = Some(hold);
+            }
+        }
+    }
+
+    fn work(&mut self, index: usize, now: Time) {
+        let process = &mut self.processes[index];
+        let Some(hold) = &mut process.hold else { return };
+        // Half of them try to renew the lock until they know that it has gone.
+        let is_lost = match index % 2 {
+            0 => hold.must_end_within(now).is_some(),
+            _ => hold.is_gone(),
+        };
+        if !is_lost && process.done_at > self.now_ms {
+            if hold.renew_at() <= now {
+                let renewal = hold.renewal();
+                self.send(index, renewal);
+            }
+            return;
+        }
+        let release = hold.release();
+        self.begin_again(index);
+        // Some die without a release.
+        if self.rng.u8(0..4) > 0 {
+            self.send(index, release);
+            self.processes[index].pending = None;
+        }
+    }
+
+    fn receive(&mut self, index: usize, sent: Time, now: Time, end: End) {
+        let process = &mut self.processes[index];
+        match &mut process.hold {
+            Some(hold) => hold.on_renewal(sent, now, end),
+            None => {
+                if process.claim.receive(sent, now, end).is_err() {
+                    self.begin_again(index);
+                }
+            }
+        }
+    }
+
+    /// The process ends, and another one takes its place.
+    fn begin_again(&mut self, index: usize) {
+        self.processes[index].hold = None;
+        self.processes[index].claim = Claim::new(key(), "test", self.rng.u64(..), TTL);
+    }
+}
+
+#[test]
+fn a_lock_has_one_holder_whatever_clocks_and_messages_do() {
+    let mut holders = 0;
+    for seed in 0..30 {
+        let mut world = World::new(seed);
+        world.run(300);
+        assert!(world.tokens.len() > 5, "seed {seed}: the lock is free again and again");
+        holders += world.tokens.len();
+    }
+    assert!(holders > 450, "{holders}");
+}
+
+/// A claim to the lock, and the answers of a cluster without delay.
+struct Script {
+    log: ClientLog,
+    claim: Claim,
+    now: Time,
+}
+
+impl Script {
+    fn new() -> Script {
+        Script {
+            log: ClientLog::new(),
+            claim: Claim::new(key(), "host=a,pid=7", 1, TTL),
+            now: Time::from_millis(1_000),
+        }
+    }
+
+    fn run(&mut self, op: RequestOp) -> End {
+        match op {
+            RequestOp::Write(op) => End::Done(Served::Done(self.log.write(op))),
+            op => panic!("a lock sends no {}", op.name()),
+        }
+    }
+
+    /// Runs the next operation of the claim. Its answer arrives, or not.
+    fn step(&mut self, is_answered: bool) {
+        let Step::Run(op) = self.claim.next(self.now) else {
+            panic!("an operation is expected: {:?}", self.claim);
+        };
+        let end = self.run(op);
+        let end = if is_answered { end } else { no_answer() };
+        self.claim.receive(self.now, self.now, end).expect("it goes on");
+    }
+
+    fn hold(&mut self) -> Hold {
+        match self.claim.next(self.now) {
+            Step::Done(hold) => hold,
+            step => panic!("not held: {step:?}"),
+        }
+    }
+}
+
+#[test]
+fn a_creation_without_an_answer_is_found_by_its_value() {
+    let mut script = Script::new();
+    script.log.write(put("lock/job", "other"));
+    script.step(true);
+    assert!(matches!(
+        script.claim.next(script.now),
+        Step::Wait { after: Some(1), .. }
+    ));
+    script.log.write(del("lock/job"));
+    script.claim.on_change(&KeyChange {
+        revision: 2,
+        key: key(),
+        value: None,
+    });
+    script.step(false);
+    script.now = script.now + TTL;
+    script.step(true); // finds its own value
+    script.step(true); // renews it
+    let hold = script.hold();
+    assert_eq!(
+        (hold.token(), &hold.value()[..]),
+        (3, &b"host=a,pid=7,id=0000000000000001-1"[..])
+    );
+    assert_eq!(hold.until(), script.now + TTL * 9 / 10);
+}
+
+#[test]
+fn a_claim_ends_if_the_cluster_never_answered() {
+    let mut claim = Script::new().claim;
+    let now = Time::ZERO;
+    assert_eq!(claim.receive(now, now, no_answer()), Err(no_answer()));
+}
+
+#[test]
+fn work_is_told_to_end_in_time_and_the_lock_of_another_stays() {
+    let (mut script, at) = (Script::new(), |ms: u64| Time::from_millis(1_000 + ms));
+    script.step(true);
+    let mut hold = script.hold();
+    assert_eq!(hold.renew_at().since(at(0)).as_millis(), 3_333);
+    hold.on_renewal(at(3_400), at(6_400), no_answer());
+    assert_eq!(hold.must_end_within(at(6_900)), None);
+    assert_eq!(hold.must_end_within(at(7_100)), Some(Duration::from_millis(1_900)));
+    let renewed = script.run(hold.renewal());
+    hold.on_renewal(at(7_200), at(7_300), renewed);
+    assert_eq!(
+        hold.must_end_within(at(9_500)),
+        Some(Duration::ZERO),
+        "the end is final"
+    );
+    assert!(hold.loss().to_string().contains("no answer came"), "{}", hold.loss());
+
+    let mut hold = script.hold();
+    script.log.write(del("lock/job"));
+    script.log.write(put("lock/job", "other"));
+    let renewed = script.run(hold.renewal());
+    hold.on_renewal(at(3_400), at(3_500), renewed);
+    assert!(hold.is_gone() && hold.time_left(at(3_500)).is_zero());
+    assert_eq!(hold.must_end_within(at(3_500)), Some(Duration::from_secs(2)));
+    script.run(hold.release());
+    assert_eq!(script.log.state.get(b"lock/job").expect("it stays").value, "other");
+}

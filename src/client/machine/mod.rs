@@ -1,0 +1,493 @@
+//! The client as a pure state machine: one session with a cluster. Inputs in, effects out.
+//!
+//! The caller passes each event to [`ClientMachine::step`], with the time, and carries out the effects in order and at
+//! once. At [`ClientMachine::deadline`] it passes [`Input::Deadline`]. After [`Effect::Close`] of an endpoint, it must
+//! not pass any event of that connection.
+//!
+//! In a cluster of version 2, each write names the log time until which it may run, and needs nothing else. In one of
+//! version 1, the first write opens a session through the log; the OPEN is repeated with one id until it is answered.
+//! Invariants:
+//! * `operation-keeps-session`: An operation keeps the session and number of its first attempt, unless the cluster said
+//!   that it has not run and never will.
+//! * `operation-ends-once`: It ends once, and as not done only if every attempt was answered or never sent
+//!   (`operation`).
+//! * `low-mark-below-open-operations`: The low mark of a request is never above the number of an open operation.
+//! * `write-stays-in-cluster`: A write whose outcome is in doubt is never sent to another cluster.
+//! * `watch-stays-in-cluster`: A watch never resumes in another cluster, whose revisions name other changes.
+//!
+//! `sending`: attempts, and what must be true before one. `replies`: what follows from the answers.
+//! `watches`: what only watches need. `within_node`: the client inside a node.
+//!
+//! Not here: sockets and clocks (`pool`), the choice of an endpoint (`links`), the names of writes (`writes`), and what
+//! operations wait for (`operations`).
+
+mod replies;
+mod sending;
+mod watches;
+mod within_node;
+
+pub use crate::io::{Effect, Input};
+#[doc(hidden)]
+pub use within_node::FirstAttempt;
+
+use crate::backoff::{RetryBudget, full_jitter};
+use crate::links::{Links, Trouble};
+use crate::operation::{Operation, Purpose, Wait};
+use crate::operations::Operations;
+use crate::options::{CLOSE_TIMEOUT, OPERATIONS_MAX, Options};
+use crate::outcome::{Cause, End, Failure};
+use crate::write_id::WriteId;
+use crate::writes::{WriteName, Writes};
+use std::time::Duration;
+use synod_paxos::NodeId;
+use synod_paxos::time::Time;
+use synod_proto::kv::Op;
+use synod_proto::wire::{Code, Frame, RequestOp};
+use watches::end_watch;
+
+/// Low bits of a request id, which count the attempts of one operation.
+const TRY_BITS: u32 = 8;
+
+/// One client of a cluster.
+#[derive(Debug)]
+pub struct ClientMachine {
+    options: Options,
+    links: Links,
+    budget: RetryBudget,
+    writes: Writes,
+    /// Operations by serial. A request id consists of the serial and, in its low bits, the number of the attempt.
+    operations: Operations,
+    closing: Option<Time>,
+    closed: bool,
+}
+
+impl ClientMachine {
+    /// A client of the cluster whose nodes answer at `endpoints`. At least one is needed.
+    pub fn new(endpoints: Vec<String>, options: Options) -> ClientMachine {
+        ClientMachine {
+            links: Links::new(endpoints, options.seed),
+            budget: RetryBudget::new(options.retry_burst, options.retry_rate),
+            writes: Writes::new(options.session_id),
+            operations: Operations::default(),
+            closing: None,
+            closed: false,
+            options,
+        }
+    }
+
+    /// A client that accepts only nodes of this cluster.
+    #[must_use]
+    pub fn of_cluster(mut self, cluster_id: u64) -> ClientMachine {
+        self.links.require_cluster(cluster_id);
+        self
+    }
+
+    /// The cluster that this client belongs to; 0: none has answered yet.
+    pub(super) fn cluster_id(&self) -> u64 {
+        self.links.cluster_id()
+    }
+
+    /// The write of an operation that ended as unknown, if it can be decided with [`Input::Settle`]. Only the last ones
+    /// are kept.
+    pub fn unknown_write(&self, token: u64) -> Option<WriteId> {
+        self.writes.unknown(token)
+    }
+
+    /// The address of an endpoint in an effect.
+    pub fn address(&self, endpoint: usize) -> &str {
+        &self.links.get(endpoint).address
+    }
+
+    /// Gives each handshake the time that TLS may take.
+    pub(super) fn allow_for_tls(&mut self) {
+        self.links.allow_for_tls();
+    }
+
+    /// The name of the cluster in the options; empty matches any.
+    pub(super) fn cluster_name(&self) -> &str {
+        &self.options.cluster_name
+    }
+
+    /// The version of the protocol in force, as far as the client knows.
+    pub fn protocol_version(&self) -> u16 {
+        self.links.version_in_force()
+    }
+
+    /// The nodes that the client has met, with the addresses of their debug ports (empty if off).
+    pub fn nodes(&self) -> impl Iterator<Item = (NodeId, &str)> {
+        let met = self.links.all().iter().filter_map(|endpoint| endpoint.node.as_ref());
+        met.map(|(node, debug)| (*node, debug.as_str()))
+    }
+
+    /// Number of operations of the caller that have not ended.
+    pub fn open_operations(&self) -> usize {
+        self.operations.callers()
+    }
+
+    /// When [`Input::Deadline`] must be passed to the machine. `None`: only another input can change anything.
+    pub fn deadline(&self) -> Option<Time> {
+        let unreachable = self
+            .options
+            .give_up_unreachable
+            .zip(self.links.unreachable_since())
+            .filter(|_| self.operations.callers() > 0)
+            .map(|(grace, since)| since + grace);
+        let closing = self.closing.filter(|_| !self.closed);
+        let links = self.links.deadline(!self.operations.is_empty());
+        [self.operations.wake(), links, unreachable, closing]
+            .into_iter()
+            .flatten()
+            .min()
+    }
+
+    /// Handles one input and appends the effects. Never blocks or fails. The same seed and inputs give the same
+    /// effects.
+    pub fn step(&mut self, now: Time, input: Input, effects: &mut Vec<Effect>) {
+        match input {
+            Input::Submit { token, op, deadline } => match self.refusal(&op) {
+                None => self.begin(now, Operation::new(Purpose::Caller(token), op, now, deadline)),
+                Some(failure) => refuse(token, failure, effects),
+            },
+            Input::Settle { token, write, deadline } => match self.refusal_now() {
+                None => self.begin(now, Operation::settle(token, write, now, deadline)),
+                Some(failure) => refuse(token, failure, effects),
+            },
+            Input::Unwatch { token } => self.unwatch(token, effects),
+            Input::Connected { endpoint } => self.links.connected(endpoint, &self.options, effects),
+            Input::Refused { endpoint, detail } | Input::Lost { endpoint, detail } => {
+                self.on_down(now, endpoint, Trouble::passing(detail));
+            }
+            Input::Garbled { endpoint, detail } => {
+                self.drop_link(now, endpoint, Trouble::lasting(detail), effects);
+            }
+            Input::Frame {
+                endpoint,
+                request_id,
+                frame,
+            } => self.on_frame(now, endpoint, request_id, frame, effects),
+            Input::Deadline => self.on_deadline(now, effects),
+            Input::Close { deadline } => self.closing = Some(deadline),
+        }
+        self.proceed(now, effects);
+    }
+
+    /// Begins an operation of the caller.
+    fn begin(&mut self, now: Time, operation: Operation) {
+        if self.operations.callers() == 0 {
+            self.links.forget_unreachable();
+        }
+        self.operations.push(operation);
+        self.writes.leave_idle_session(now);
+    }
+
+    /// Why an operation is refused without an attempt.
+    fn refusal(&self, op: &RequestOp) -> Option<Failure> {
+        if let Some(failure) = self.refusal_now() {
+            return Some(failure);
+        }
+        let own = match op {
+            RequestOp::Write(Op::Open | Op::Close) => "sessions are opened and closed by the client itself",
+            RequestOp::Write(Op::Settle) | RequestOp::WriteOnce { .. } => "writes are named by the client itself",
+            RequestOp::Unwatch { .. } => "watches are ended by the client itself",
+            _ => {
+                let (code, words) = op.check().err()?;
+                return Some(Failure::new(Cause::Code(code), words));
+            }
+        };
+        Some(Failure::new(Cause::Code(Code::BadRequest), own))
+    }
+
+    /// Why any operation is refused at present.
+    fn refusal_now(&self) -> Option<Failure> {
+        if self.closing.is_some() {
+            return Some(Failure::new(Cause::Closed, ""));
+        }
+        let is_full = self.operations.callers() >= OPERATIONS_MAX;
+        is_full.then(|| Failure::new(Cause::TooManyOperations, ""))
+    }
+
+    fn on_frame(&mut self, now: Time, endpoint: usize, request_id: u64, frame: Frame, effects: &mut Vec<Effect>) {
+        if !self.links.is_open(endpoint) {
+            return; // an earlier effect has closed this connection
+        }
+        self.links.heard(endpoint, now);
+        match frame {
+            Frame::Hello(hello) => {
+                if let Err(trouble) = self.links.greeted(endpoint, &hello, now) {
+                    self.drop_link(now, endpoint, trouble, effects);
+                }
+            }
+            Frame::Error { code, detail } => {
+                let trouble = self.links.said(endpoint, code, &detail);
+                self.drop_link(now, endpoint, trouble, effects);
+            }
+            Frame::Reply(reply) if self.links.is_up(endpoint) => {
+                self.on_reply(now, endpoint, request_id, reply, effects);
+            }
+            Frame::Ping { nonce } => effects.push(Effect::Send {
+                endpoint,
+                request_id,
+                frame: Frame::Pong { nonce },
+            }),
+            Frame::Pong { .. } => {}
+            Frame::Reply(_)
+            | Frame::Request(_)
+            | Frame::Paxos(_)
+            | Frame::Roster { .. }
+            | Frame::Progress(_)
+            | Frame::Transfer(_)
+            | Frame::Forward { .. }
+            | Frame::ForwardReply(_)
+            | Frame::Debug { .. }
+            | Frame::DebugReply { .. } => {
+                let detail = format!("a node does not send {} to a client, or not now", frame.name());
+                self.drop_link(now, endpoint, Trouble::lasting(detail), effects);
+            }
+        }
+    }
+
+    /// Schedules the next attempt after a backoff. The deadline of the operation may come first.
+    fn retry(&mut self, now: Time, serial: u64, at_least: Duration) {
+        let Some(operation) = self.operations.get_mut(serial) else {
+            return;
+        };
+        operation.unserved_since.get_or_insert(now);
+        let (base, max) = (self.options.backoff_base, self.options.backoff_max);
+        let jitter = full_jitter(self.links.rng(), base, max, operation.tries.saturating_sub(1));
+        let until = now + jitter.max(at_least) + self.budget.spend(now);
+        self.operations.back_off(serial, until);
+    }
+
+    /// Closes an open connection.
+    fn drop_link(&mut self, now: Time, endpoint: usize, trouble: Trouble, effects: &mut Vec<Effect>) {
+        effects.push(Effect::Close { endpoint });
+        self.on_down(now, endpoint, trouble);
+    }
+
+    /// Handles the end of a connection: its attempts are lost and will be repeated elsewhere.
+    fn on_down(&mut self, now: Time, endpoint: usize, trouble: Trouble) {
+        if !self.links.is_open(endpoint) {
+            return;
+        }
+        let detail = format!("{}: {}", self.links.get(endpoint).address, trouble.detail);
+        self.links.down(endpoint, trouble, now, &self.options);
+        let is_there = |operation: &Operation| operation.attempt().is_some_and(|attempt| attempt.endpoint == endpoint);
+        for serial in self.operations.find(is_there) {
+            if let Some(operation) = self.operations.get_mut(serial) {
+                operation.lose_attempt(Failure::new(Cause::ConnectionLost, detail.clone()));
+                self.retry(now, serial, Duration::ZERO);
+            }
+        }
+    }
+
+    fn on_deadline(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        self.links.pass_over_slow(now);
+        for endpoint in self.links.overdue(now) {
+            self.drop_link(
+                now,
+                endpoint,
+                Trouble::passing("no answer to the dial in time"),
+                effects,
+            );
+        }
+        self.check_keepalives(now, effects);
+        if self.operations.wake().is_some_and(|wake| wake <= now) {
+            for serial in self.operations.late(now) {
+                self.give_up(serial, effects);
+            }
+            self.time_out_attempts(now, effects);
+            self.operations.end_backoffs(now);
+            self.operations.set_wake();
+        }
+        if self.closing.is_some_and(|deadline| deadline <= now) {
+            self.give_up_callers(effects);
+        }
+    }
+
+    /// Ends attempts that have waited too long. If the endpoint has sent nothing since, its connection is closed.
+    fn time_out_attempts(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        for (serial, attempt) in self.operations.timed_out(now) {
+            let Some(operation) = self.operations.get_mut(serial) else {
+                continue;
+            };
+            if operation.attempt() != Some(&attempt) {
+                continue; // lost with its connection just now
+            }
+            let waited = now.since(attempt.sent);
+            let detail = format!("no answer for {} ms", waited.as_millis());
+            let heard = self.links.get(attempt.endpoint).heard;
+            // The time of a watch begins with its last reply.
+            let is_silent = heard < attempt.sent || operation.is_watch() && heard == attempt.sent;
+            if is_silent && waited >= self.options.attempt_timeout {
+                self.drop_link(now, attempt.endpoint, Trouble::passing(detail), effects);
+                continue;
+            }
+            operation.lose_attempt(Failure::new(Cause::Deadline, detail));
+            self.links.answered(attempt.endpoint);
+            if operation.is_watch() {
+                effects.push(end_watch(&attempt));
+            }
+            if is_silent || operation.is_watch() {
+                self.links.cannot_serve(attempt.endpoint);
+            }
+            self.retry(now, serial, Duration::ZERO);
+        }
+    }
+
+    /// Ends an operation without an answer. Its attempts determine the outcome.
+    fn give_up(&mut self, serial: u64, effects: &mut Vec<Effect>) {
+        let otherwise = self.reason(serial);
+        let Some(operation) = self.operations.get(serial) else {
+            return;
+        };
+        if operation.is_watch()
+            && let Some(attempt) = operation.attempt()
+        {
+            effects.push(end_watch(attempt));
+        }
+        let end = operation.give_up(otherwise);
+        if operation.purpose == Purpose::Open
+            && !matches!(end.failure(), Some(failure) if failure.cause == Cause::Deadline)
+        {
+            // The session was refused for good. The operations that wait for it were never sent, so they end, too.
+            let waiting = self.operations.find(|operation| operation.wait == Wait::Session);
+            waiting.into_iter().for_each(|waiting| self.give_up(waiting, effects));
+        }
+        self.finish(serial, end, effects);
+    }
+
+    /// Why an operation without any failure of its own was not done.
+    fn reason(&self, serial: u64) -> Failure {
+        let waits_for_session = self
+            .operations
+            .get(serial)
+            .is_some_and(|operation| operation.wait == Wait::Session);
+        if waits_for_session
+            && let Some(open) = self.writes.opening()
+            && let Some(failure) = self.operations.get(open).and_then(Operation::failure)
+            && failure.cause != Cause::ConnectionLost
+        {
+            let words = "while its session was to be opened".to_string();
+            let detail = match failure.detail.as_str() {
+                "" => words,
+                detail => format!("{detail}; {words}"),
+            };
+            return Failure::new(failure.cause, detail);
+        }
+        match self.links.trouble() {
+            Some(trouble) if trouble.lasting => Failure::new(Cause::Protocol, trouble.detail),
+            Some(trouble) if !trouble.detail.is_empty() => Failure::new(Cause::NoEndpoint, trouble.detail),
+            Some(_) | None => Operation::out_of_time(),
+        }
+    }
+
+    /// Ends all operations of the caller without another attempt.
+    #[doc(hidden)]
+    pub fn give_up_callers(&mut self, effects: &mut Vec<Effect>) {
+        for serial in self.operations.find(Operation::is_caller) {
+            self.give_up(serial, effects);
+        }
+    }
+
+    /// Removes an operation and reports its outcome.
+    fn finish(&mut self, serial: u64, end: End, effects: &mut Vec<Effect>) {
+        let Some(operation) = self.operations.remove(serial) else {
+            return;
+        };
+        if let Some(attempt) = operation.attempt() {
+            self.links.answered(attempt.endpoint);
+        }
+        let unknown = match (operation.purpose, &end) {
+            (Purpose::Caller(token), End::Unknown(_)) => Some(token),
+            _ => None,
+        };
+        if let Some(name) = &operation.name {
+            self.writes.end(name, unknown);
+        }
+        match operation.purpose {
+            Purpose::Caller(token) => effects.push(Effect::Finished { token, end }),
+            Purpose::Open => self.writes.on_open_failed(),
+            Purpose::Close => self.writes.on_session_closed(),
+        }
+    }
+
+    /// Continues after any input: opens the session, connects an endpoint, and sends operations.
+    fn proceed(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        self.end_replaced_watches(now, effects);
+        self.give_up_unreachable(now, effects);
+        self.send_ready(now, effects);
+        if let Some(deadline) = self.operations.session_deadline() {
+            self.open_session(now, deadline);
+            self.send_ready(now, effects);
+        }
+        if self.closing.is_some() && self.operations.callers() == 0 {
+            self.close_session(now, effects);
+            self.send_ready(now, effects);
+        }
+        if !self.operations.is_empty() {
+            self.links.ensure(now, &self.options, effects);
+            // The chosen endpoint may be connected already. Then no later event would send these operations.
+            self.send_ready(now, effects);
+        }
+        self.links.tidy(now, effects);
+    }
+
+    fn give_up_unreachable(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        let grace_over = self
+            .options
+            .give_up_unreachable
+            .zip(self.links.unreachable_since())
+            .is_some_and(|(grace, since)| now >= since + grace);
+        if self.operations.callers() > 0 && (grace_over || self.links.trouble().is_some_and(|trouble| trouble.lasting))
+        {
+            self.give_up_callers(effects);
+        }
+    }
+
+    /// Opens the session that operations wait for. OPEN has the latest of their deadlines.
+    fn open_session(&mut self, now: Time, deadline: Time) {
+        if let Some(open) = self.writes.opening() {
+            if let Some(open) = self.operations.get_mut(open) {
+                open.deadline = open.deadline.max(deadline);
+            }
+        } else if self.writes.session().is_none() {
+            let open = Operation::new(Purpose::Open, RequestOp::Write(Op::Open), now, deadline);
+            let serial = self.operations.push(open);
+            let name = self.writes.open_session(serial);
+            self.name(serial, name);
+        }
+    }
+
+    fn name(&mut self, serial: u64, name: WriteName) {
+        if let Some(operation) = self.operations.get_mut(serial) {
+            operation.name = Some(name);
+        }
+    }
+
+    /// Ends cleanly: sends CLOSE if the session is open and an endpoint is connected, then closes the connections.
+    fn close_session(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        let is_close = |operation: &Operation| operation.purpose == Purpose::Close;
+        if self.closed || !self.operations.find(is_close).is_empty() {
+            return;
+        }
+        let deadline = self.closing.unwrap_or(now).min(now + CLOSE_TIMEOUT);
+        if let Some(session) = self.writes.session()
+            && self.links.up().is_some()
+            && deadline > now
+        {
+            let close = Operation::new(Purpose::Close, RequestOp::Write(Op::Close), now, deadline);
+            let serial = self.operations.push(close);
+            self.name(serial, WriteName::in_session(session, 0));
+            return;
+        }
+        self.operations.clear();
+        self.links.close(effects);
+        self.closed = true;
+        effects.push(Effect::Closed);
+    }
+}
+
+fn refuse(token: u64, failure: Failure, effects: &mut Vec<Effect>) {
+    let end = End::NotDone(failure);
+    effects.push(Effect::Finished { token, end });
+}

@@ -1,0 +1,225 @@
+//! What follows from the reply to an attempt: the end of the operation, or another attempt.
+
+use super::{ClientMachine, Effect, TRY_BITS};
+use crate::links::Trouble;
+use crate::operation::{Operation, Purpose};
+use crate::outcome::{Cause, End, Failure};
+use crate::writes::WriteName;
+use std::time::Duration;
+use synod_paxos::Slot;
+use synod_paxos::time::Time;
+use synod_proto::kv::{Answer, Done};
+use synod_proto::wire::{Code, Outcome, Reply, Served};
+
+/// Attempts that may follow a leader hint without backoff.
+const HINTED_TRIES_MAX: u32 = 3;
+
+/// The refusal of one attempt by a node.
+struct Refusal {
+    endpoint: usize,
+    code: Code,
+    retry_after: Duration,
+    /// Whether attempts can go to another endpoint, thanks to a leader hint.
+    other_way: bool,
+}
+
+impl ClientMachine {
+    /// Handles the reply to one attempt.
+    pub(super) fn on_reply(
+        &mut self,
+        now: Time,
+        endpoint: usize,
+        request_id: u64,
+        reply: Reply,
+        effects: &mut Vec<Effect>,
+    ) {
+        if self.binds(&reply.outcome) {
+            for (other, trouble) in self.links.bind(endpoint) {
+                self.drop_link(now, other, trouble, effects);
+            }
+            if !self.links.is_up(endpoint) {
+                return;
+            }
+        }
+        let other_way = match &reply.leader {
+            Some((node, address)) => {
+                let leader = (*node, &**address);
+                self.links.follow(endpoint, leader, now, &self.options, effects)
+            }
+            None => false,
+        };
+        let serial = request_id >> TRY_BITS;
+        let Some(operation) = self.operations.get_mut(serial) else {
+            return; // its deadline has passed, or another attempt was answered
+        };
+        let is_awaited = operation
+            .attempt()
+            .is_some_and(|attempt| (attempt.endpoint, attempt.request_id) == (endpoint, request_id));
+        let is_watch = operation.is_watch();
+        match reply.outcome {
+            // A watch goes on from its own position with each attempt, so replies to earlier ones do not count.
+            Outcome::Done(Served::Changes(_) | Served::Compacted { .. }) if is_watch && !is_awaited => {}
+            Outcome::Done(Served::Changes(changes)) if is_watch => {
+                self.links.served(endpoint);
+                let Purpose::Caller(token) = operation.purpose else {
+                    return;
+                };
+                let changes = operation.take_changes(now, changes);
+                let end = End::Done(Served::Changes(changes));
+                effects.push(Effect::Finished { token, end });
+            }
+            Outcome::Done(Served::Compacted { after })
+                if is_watch && operation.passed_over + 1 < self.links.all().len() =>
+            {
+                // Each node remembers other changes: those since its own start.
+                operation.passed_over += 1;
+                operation.compacted = Some(after);
+                operation.refuse_attempt(Failure::new(Cause::Compacted, ""));
+                self.links.answered(endpoint);
+                self.links.cannot_serve(endpoint);
+                self.retry(now, serial, Duration::ZERO);
+            }
+            // A result belongs to the operation, whichever attempt it answers.
+            Outcome::Done(served) => {
+                self.links.served(endpoint);
+                self.on_done(now, serial, served, effects);
+            }
+            // Any other outcome belongs to its attempt. An attempt that is no longer awaited was counted as lost.
+            Outcome::NotDone { .. } | Outcome::Unknown { .. } if !is_awaited => {}
+            Outcome::NotDone {
+                code,
+                retry_after_ms,
+                detail,
+            } => {
+                self.links.answered(endpoint);
+                operation.refuse_attempt(Failure::new(Cause::Code(code), detail));
+                let refusal = Refusal {
+                    endpoint,
+                    code,
+                    retry_after: Duration::from_millis(retry_after_ms.into()),
+                    other_way,
+                };
+                self.on_refused(now, serial, refusal, effects);
+            }
+            Outcome::Unknown { code } => {
+                self.links.answered(endpoint);
+                operation.lose_attempt(Failure::new(Cause::Code(code), ""));
+                self.retry(now, serial, Duration::ZERO);
+            }
+        }
+    }
+
+    /// Whether an answer may be used only if it comes from this client's cluster, and makes it that if there is none yet.
+    /// Only a majority can answer from the log, or let a node know the age of its state.
+    fn binds(&self, outcome: &Outcome) -> bool {
+        let is_bound = self.links.cluster_id() != 0;
+        match outcome {
+            Outcome::Done(Served::Done(_)) => true,
+            Outcome::Done(Served::Changes(list)) => is_bound || list.age_ms != u32::MAX,
+            Outcome::Done(Served::Compacted { .. }) => is_bound,
+            _ => false,
+        }
+    }
+
+    fn on_done(&mut self, now: Time, serial: u64, served: Served, effects: &mut Vec<Effect>) {
+        let Some(operation) = self.operations.get(serial) else {
+            return;
+        };
+        // A write may be settled in place of another attempt.
+        let is_never = matches!(&served, Served::Done(done) if done.answer == Answer::Never);
+        let end = match is_never && !operation.is_settle() {
+            true => operation.never(),
+            false => End::Done(served),
+        };
+        if operation.purpose == Purpose::Open
+            && let End::Done(Served::Done(done)) = &end
+            && let Answer::Opened { opened } = done.answer
+        {
+            self.writes.on_session_opened(opened, now);
+            self.operations.on_session_opened();
+        }
+        self.finish(serial, end, effects);
+    }
+
+    fn on_refused(&mut self, now: Time, serial: u64, refusal: Refusal, effects: &mut Vec<Effect>) {
+        let Some(&Operation { tries, name, .. }) = self.operations.get(serial) else {
+            return;
+        };
+        let code = refusal.code;
+        if let Some(name) = name {
+            if name.valid_until.is_some() && matches!(code, Code::TooLate | Code::TooEarly | Code::NumberReused) {
+                return self.on_refused_name(now, serial, name, &refusal, effects);
+            }
+            if code == Code::SessionExpired {
+                self.writes.on_session_expired(name.session);
+            }
+        }
+        // A code of a later version says only that this node did nothing.
+        let elsewhere = matches!(
+            code,
+            Code::NotLeader
+                | Code::NoLeader
+                | Code::NoQuorum
+                | Code::NotFounded
+                | Code::ShuttingDown
+                | Code::Diverged
+                | Code::Other
+        );
+        if elsewhere {
+            self.links.cannot_serve(refusal.endpoint);
+        }
+        if !code.is_retryable() {
+            self.give_up(serial, effects);
+        } else if code == Code::NotLeader && refusal.other_way && tries <= HINTED_TRIES_MAX {
+            self.operations.make_ready(serial);
+        } else {
+            self.retry(now, serial, refusal.retry_after);
+        }
+    }
+
+    /// The cluster refused the name of a write of version 2.
+    fn on_refused_name(
+        &mut self,
+        now: Time,
+        serial: u64,
+        name: WriteName,
+        refusal: &Refusal,
+        effects: &mut Vec<Effect>,
+    ) {
+        let Some(operation) = self.operations.get_mut(serial) else {
+            return;
+        };
+        match refusal.code {
+            Code::NumberReused => {
+                if name.session == self.writes.client() {
+                    self.writes.change_id();
+                }
+                self.give_up(serial, effects);
+            }
+            Code::TooLate if operation.is_settle() => self.finish(serial, never(), effects),
+            // The node's reading of log time may catch up before the deadline.
+            Code::TooEarly if operation.is_settle() || operation.is_in_doubt() => {
+                self.retry(now, serial, refusal.retry_after);
+            }
+            // The write has not run and never will. This client's reading of log time is wrong, and the next HELLO has a
+            // new one.
+            _ => {
+                operation.forget_name();
+                self.links.clock().doubt();
+                self.writes.end(&name, None);
+                self.retry(now, serial, refusal.retry_after);
+                let trouble = Trouble::passing("a new reading of log time is needed");
+                self.drop_link(now, refusal.endpoint, trouble, effects);
+            }
+        }
+    }
+}
+
+/// The answer of a `settle` that came too late to have one, which proves that the write never ran and never will.
+fn never() -> End {
+    End::Done(Served::Done(Done {
+        slot: Slot::ZERO,
+        revision: 0,
+        answer: Answer::Never,
+    }))
+}

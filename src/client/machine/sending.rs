@@ -1,0 +1,163 @@
+//! Attempts: to which endpoint an operation goes, and under which name.
+
+use super::{ClientMachine, Effect, TRY_BITS};
+use crate::links::Links;
+use crate::operation::{Attempt, Operation, Wait};
+use crate::outcome::{Cause, End, Failure};
+use crate::writes::{WriteName, Writes};
+use std::time::Duration;
+use synod_paxos::time::Time;
+use synod_proto::wire::{Code, Frame, Request, Served};
+
+/// Whether an operation can be sent to a connected endpoint.
+pub(super) enum Readiness {
+    Ready,
+    /// Too many writes are outstanding.
+    Later,
+    NeedsSession,
+    /// This endpoint cannot serve it.
+    Unfit(Failure),
+}
+
+impl ClientMachine {
+    /// Sends queued operations if an endpoint is connected.
+    pub(super) fn send_ready(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        for _ in 0..self.operations.ready() {
+            let Some(serial) = self.operations.next_ready() else {
+                return;
+            };
+            let Some(operation) = self.operations.get_mut(serial) else {
+                continue;
+            };
+            let up = match operation.is_for_any_node() {
+                true => self.links.up_for_reads(now, &self.options, effects),
+                false => self.links.up(),
+            };
+            let Some(endpoint) = up else {
+                self.operations.make_ready(serial);
+                continue;
+            };
+            match prepare(now, operation, endpoint, &mut self.links, &mut self.writes) {
+                Readiness::Ready => self.send(now, serial, endpoint, effects),
+                Readiness::Later => self.operations.make_ready(serial),
+                Readiness::NeedsSession => self.operations.await_session(serial),
+                Readiness::Unfit(failure) => self.pass_over(now, serial, endpoint, failure, effects),
+            }
+        }
+    }
+
+    /// A connected endpoint cannot serve this operation. Others are tried, but none twice unless the outcome is in doubt.
+    fn pass_over(&mut self, now: Time, serial: u64, endpoint: usize, failure: Failure, effects: &mut Vec<Effect>) {
+        let Some(operation) = self.operations.get_mut(serial) else {
+            return;
+        };
+        operation.refuse_attempt(failure);
+        operation.passed_over += 1;
+        // The node may run a newer build by now. A connection that carries nothing shows no end of its process.
+        self.links.close_idle(endpoint, now, effects);
+        if operation.passed_over >= self.links.all().len() && !operation.is_in_doubt() {
+            return match operation.compacted {
+                Some(after) => self.finish(serial, End::Done(Served::Compacted { after }), effects),
+                None => self.give_up(serial, effects),
+            };
+        }
+        self.links.cannot_serve(endpoint);
+        self.retry(now, serial, Duration::ZERO);
+    }
+
+    fn send(&mut self, now: Time, serial: u64, endpoint: usize, effects: &mut Vec<Effect>) {
+        let operation = self
+            .operations
+            .get_mut(serial)
+            .expect("taken from the queue, still there");
+        let timeout = self.options.attempt_timeout;
+        let (attempt, request) = begin_attempt(now, (serial, operation), endpoint, timeout, &mut self.writes);
+        if operation.is_watch() {
+            self.links.start_keepalive(endpoint, now);
+        }
+        effects.push(Effect::Send {
+            endpoint,
+            request_id: attempt.request_id,
+            frame: Frame::Request(request),
+        });
+        self.operations.wake_at(attempt.until);
+        self.links.sent(endpoint, now);
+    }
+}
+
+/// Begins the next attempt of an operation that is ready. `timeout`: that of a first attempt.
+pub(super) fn begin_attempt(
+    now: Time,
+    (serial, operation): (u64, &mut Operation),
+    endpoint: usize,
+    timeout: Duration,
+    writes: &mut Writes,
+) -> (Attempt, Request) {
+    let low = operation.name.map_or(0, |name| writes.low(&name));
+    let until = operation.attempt_until(now, timeout);
+    operation.tries += 1;
+    operation.attempts += 1;
+    let attempt = Attempt {
+        request_id: (serial << TRY_BITS) | (operation.attempts & ((1 << TRY_BITS) - 1)),
+        endpoint,
+        sent: now,
+        until,
+    };
+    operation.wait = Wait::Answer(attempt);
+    if operation.name.is_some() {
+        writes.on_sent(now);
+    }
+    (attempt, operation.request(now, low))
+}
+
+/// Checks whether an operation can go to this endpoint. A write gets its name now and not earlier, because a number that
+/// was never sent would hold back the low mark.
+pub(super) fn prepare(
+    now: Time,
+    operation: &mut Operation,
+    endpoint: usize,
+    links: &mut Links,
+    writes: &mut Writes,
+) -> Readiness {
+    let needs = operation.op.version();
+    if links.version_of(endpoint) < needs {
+        // It would close the connection if it got a request that it does not know.
+        let address = &links.get(endpoint).address;
+        let detail = format!("{address} runs an older build, which does not know this request");
+        return Readiness::Unfit(Failure::new(Cause::Code(Code::NotSupported), detail));
+    }
+    if !operation.needs_number() {
+        return Readiness::Ready;
+    }
+    if operation.name.is_none() {
+        let clock = links.clock();
+        operation.name = if needs > 1 || clock.version() > 1 {
+            writes.name(clock.valid_until(now, operation.deadline))
+        } else if writes.session().is_some() {
+            writes.name_in_session()
+        } else {
+            return Readiness::NeedsSession;
+        };
+    }
+    let is_bound = operation.is_in_doubt() || operation.is_settle();
+    match &mut operation.name {
+        None => Readiness::Later,
+        Some(name) if name.valid_until.is_none() => Readiness::Ready, // its session belongs to one cluster
+        Some(name) => check_cluster(name, is_bound, endpoint, links),
+    }
+}
+
+/// A write of version 2 that may have reached a cluster goes to no other one (`write-stays-in-cluster`).
+fn check_cluster(name: &mut WriteName, is_bound: bool, endpoint: usize, links: &Links) -> Readiness {
+    let cluster = match links.cluster_of(endpoint) {
+        0 => name.cluster, // the node does not know its cluster yet
+        cluster => cluster,
+    };
+    if is_bound && name.cluster != 0 && name.cluster != cluster {
+        let (id, address) = (name.cluster, &links.get(endpoint).address);
+        let detail = format!("the write belongs to cluster {id:016x}, {address} to {cluster:016x}");
+        return Readiness::Unfit(Failure::new(Cause::Protocol, detail));
+    }
+    name.cluster = cluster;
+    Readiness::Ready
+}

@@ -1,0 +1,94 @@
+//! A client inside the node that answers it, for the debug port and the Redis port.
+
+use super::ClientMachine;
+use super::sending::{Readiness, begin_attempt, prepare};
+use crate::operation::{Operation, Purpose};
+use crate::options::Options;
+use synod_paxos::LogTime;
+use synod_paxos::time::Time;
+use synod_proto::kv::SessionRef;
+use synod_proto::wire::{Request, RequestOp};
+
+/// The node itself.
+const ENDPOINT: usize = 0;
+
+/// An operation during its first attempt. Nearly all end with it, and never need the queues and timers of the client.
+/// The client must get no input until [`ClientMachine::end_first`] or [`ClientMachine::take_over`].
+#[derive(Debug)]
+pub struct FirstAttempt {
+    serial: u64,
+    operation: Operation,
+    /// The id of its request.
+    pub request_id: u64,
+    /// When the client must take over, if there is no reply.
+    pub deadline: Time,
+}
+
+#[doc(hidden)]
+impl ClientMachine {
+    /// A client inside the node that answers it. Its one connection is always open, and it dials no leader: the node
+    /// forwards requests.
+    pub fn within_node(options: Options) -> ClientMachine {
+        let options = Options {
+            follow_leader: false,
+            ..options
+        };
+        let mut client = ClientMachine::new(vec!["this node".into()], options);
+        client.links.connect_within_node();
+        client
+    }
+
+    /// Sets what the node of this process knows of the cluster, in place of a HELLO.
+    pub fn set_cluster_clock(&mut self, version: u16, log_time: LogTime, now: Time) {
+        self.links.clock().set(version, log_time, now);
+    }
+
+    /// Begins an operation with the same request as [`Input::Submit`](super::Input::Submit) would send.
+    ///
+    /// # Errors
+    /// The operation, if it cannot be sent at once or has more than one reply. It must be submitted then.
+    pub fn begin_first(
+        &mut self,
+        now: Time,
+        token: u64,
+        op: RequestOp,
+        deadline: Time,
+    ) -> Result<(FirstAttempt, Request), RequestOp> {
+        if !self.operations.is_empty() || matches!(op, RequestOp::Watch { .. }) || self.refusal(&op).is_some() {
+            return Err(op);
+        }
+        self.writes.leave_idle_session(now);
+        let mut operation = Operation::new(Purpose::Caller(token), op, now, deadline);
+        let Readiness::Ready = prepare(now, &mut operation, ENDPOINT, &mut self.links, &mut self.writes) else {
+            return Err(operation.op);
+        };
+        let (serial, timeout) = (self.operations.next_serial(), self.options.attempt_timeout);
+        let (attempt, request) = begin_attempt(now, (serial, &mut operation), ENDPOINT, timeout, &mut self.writes);
+        let first = FirstAttempt {
+            serial,
+            operation,
+            request_id: attempt.request_id,
+            deadline: attempt.until.min(deadline),
+        };
+        Ok((first, request))
+    }
+
+    /// The first attempt was carried out, which ends its operation.
+    pub fn end_first(&mut self, first: &FirstAttempt) {
+        if let Some(name) = &first.operation.name {
+            self.writes.end(name, None);
+        }
+    }
+
+    /// Continues as if the operation had been submitted: its attempt is awaited.
+    pub fn take_over(&mut self, now: Time, first: FirstAttempt) {
+        self.operations.insert(first.serial, first.operation);
+        self.operations.wake_at(first.deadline);
+        self.links.sent(ENDPOINT, now);
+    }
+
+    /// The session, if one is open.
+    pub fn session(&self) -> Option<SessionRef> {
+        self.writes.session()
+    }
+}

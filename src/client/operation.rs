@@ -1,0 +1,353 @@
+//! One operation, and how its attempts determine its outcome.
+//!
+//! At most one attempt is awaited at a time. An attempt is lost if its connection ended, its time ran out, or the node
+//! itself did not know the outcome. After that, a refusal of another attempt can no longer make the operation
+//! "certainly not done". Reads have no effect, so a lost read leaves nothing uncertain.
+
+use super::outcome::{Cause, End, Failure};
+use super::write_id::WriteId;
+use super::writes::WriteName;
+use std::time::Duration;
+use synod_paxos::time::Time;
+use synod_proto::kv::{KeyChanges, Op};
+use synod_proto::wire::{Request, RequestOp};
+
+/// A write in doubt is settled in the last quarter of its time.
+const SETTLED_PART: u32 = 4;
+/// How many times the timeout of an attempt doubles.
+const ATTEMPT_DOUBLINGS_MAX: u32 = 3;
+
+/// A watch goes on at another node after this time without a reply, even if its node answers PING. Nodes report progress
+/// more than twice as often. This is how a watch leaves a cut-off node of version 0.2.0, which does not end it.
+const WATCH_SILENCE_MAX: Duration = Duration::from_secs(25);
+
+/// The purpose of an operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// An operation of the caller, with the caller's token.
+    Caller(u64),
+    /// Opens the session.
+    Open,
+    /// Closes the session.
+    Close,
+}
+
+/// What an operation waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Wait {
+    /// The opening of its session.
+    Session,
+    /// A connection or a free number. It is in the queue of operations to send.
+    Queue,
+    /// The end of its backoff.
+    Backoff(Time),
+    /// The answer to its attempt.
+    Answer(Attempt),
+}
+
+/// One attempt of an operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Attempt {
+    /// The id in the frame's header.
+    pub(super) request_id: u64,
+    /// The receiver.
+    pub(super) endpoint: usize,
+    /// The time of sending.
+    pub(super) sent: Time,
+    /// The attempt times out at this time.
+    pub(super) until: Time,
+}
+
+/// An operation from its submission to its end.
+#[derive(Debug)]
+pub(super) struct Operation {
+    pub(super) purpose: Purpose,
+    pub(super) op: RequestOp,
+    pub(super) deadline: Time,
+    pub(super) wait: Wait,
+    /// Of a write: set with the first attempt, and never changed while an attempt may have an effect
+    /// (`operation-keeps-session`).
+    pub(super) name: Option<WriteName>,
+    /// From this time on, a write whose outcome is in doubt is settled instead of repeated.
+    settle_at: Time,
+    /// Number of attempts, of a watch: since the last reply.
+    pub(super) tries: u32,
+    /// Number of all attempts. It tells their replies apart.
+    pub(super) attempts: u64,
+    /// How many times a connected endpoint was not asked because it could not serve this operation.
+    pub(super) passed_over: usize,
+    /// Of a watch: a node has forgotten the changes from its position up to this revision. `None` after any progress.
+    pub(super) compacted: Option<u64>,
+    /// Since when it has waited for a node that serves it. `None`: it is a watch, and one does.
+    pub(super) unserved_since: Option<Time>,
+    /// Whether an attempt that may have reached a log was lost. Never reset.
+    fate_open: bool,
+    /// The last failure.
+    failure: Option<Failure>,
+}
+
+impl Operation {
+    pub(super) fn new(purpose: Purpose, op: RequestOp, now: Time, deadline: Time) -> Operation {
+        Operation {
+            purpose,
+            op,
+            deadline,
+            wait: Wait::Queue,
+            name: None,
+            settle_at: deadline - deadline.since(now) / SETTLED_PART,
+            tries: 0,
+            attempts: 0,
+            passed_over: 0,
+            compacted: None,
+            unserved_since: Some(now),
+            fate_open: false,
+            failure: None,
+        }
+    }
+
+    /// Decides an earlier write whose outcome is unknown.
+    pub(super) fn settle(token: u64, write: WriteId, now: Time, deadline: Time) -> Operation {
+        let op = RequestOp::Write(Op::Settle);
+        Operation {
+            name: Some(write.into()),
+            ..Operation::new(Purpose::Caller(token), op, now, deadline)
+        }
+    }
+
+    /// Whether it is one of the caller's.
+    pub(super) fn is_caller(&self) -> bool {
+        matches!(self.purpose, Purpose::Caller(_))
+    }
+
+    /// Whether it decides an earlier write.
+    pub(super) fn is_settle(&self) -> bool {
+        self.op == RequestOp::Write(Op::Settle)
+    }
+
+    /// Whether it has many replies.
+    pub(super) fn is_watch(&self) -> bool {
+        matches!(self.op, RequestOp::Watch { .. })
+    }
+
+    /// Whether it goes through the log.
+    pub(super) fn is_write(&self) -> bool {
+        matches!(self.op, RequestOp::Write(_) | RequestOp::FinishUpgrade)
+    }
+
+    /// Whether any node may serve it, with the same result everywhere.
+    pub(super) fn is_for_any_node(&self) -> bool {
+        matches!(
+            self.op,
+            RequestOp::Get { .. } | RequestOp::Query(_) | RequestOp::Watch { .. }
+        )
+    }
+
+    /// A watch goes on: takes the changes that it has not reported yet. Its next attempt will begin after them.
+    pub(super) fn take_changes(&mut self, now: Time, mut changes: KeyChanges) -> KeyChanges {
+        if let RequestOp::Watch { after, .. } = &mut self.op {
+            changes.changes.retain(|change| change.revision > *after);
+            changes.revision = changes.revision.max(*after);
+            self.compacted = self.compacted.filter(|_| changes.revision == *after);
+            *after = changes.revision;
+        }
+        (self.tries, self.failure, self.unserved_since) = (0, None, None);
+        // A node that is cut off replies without the missing changes, as often as it is asked.
+        if self.compacted.is_none() {
+            self.passed_over = 0;
+        }
+        if let Wait::Answer(attempt) = &mut self.wait {
+            (attempt.sent, attempt.until) = (now, now + WATCH_SILENCE_MAX);
+        }
+        changes
+    }
+
+    /// Whether it needs a session and a number in it.
+    pub(super) fn needs_number(&self) -> bool {
+        matches!(&self.op, RequestOp::Write(op) if !matches!(op, Op::Open | Op::Close))
+    }
+
+    /// The attempt that is awaited.
+    pub(super) fn attempt(&self) -> Option<&Attempt> {
+        match &self.wait {
+            Wait::Answer(attempt) => Some(attempt),
+            Wait::Session | Wait::Queue | Wait::Backoff(_) => None,
+        }
+    }
+
+    /// The request of an attempt sent at `now`.
+    pub(super) fn request(&self, now: Time, low: u64) -> Request {
+        let (session, number) = self.name.map(|name| (name.session, name.number)).unwrap_or_default();
+        Request {
+            deadline_ms: self.deadline_ms(now),
+            session,
+            number,
+            low: if number == 0 { 0 } else { low },
+            op: self.request_op(now),
+        }
+    }
+
+    /// The operation as a request names it. A write in doubt is settled when the time is nearly over: that also succeeds
+    /// where the write itself would be refused, and the outcome is certain in any case.
+    fn request_op(&self, now: Time) -> RequestOp {
+        match (&self.op, self.name.and_then(|name| name.valid_until)) {
+            (RequestOp::Write(op), Some(valid_until)) => RequestOp::WriteOnce {
+                valid_until,
+                op: if self.fate_open && now >= self.settle_at {
+                    Op::Settle
+                } else {
+                    op.clone()
+                },
+            },
+            (op, _) => op.clone(),
+        }
+    }
+
+    /// When an attempt that is sent at `now` times out. Each attempt waits for twice as long as the one before, and `first`
+    /// is the wait of the first. But a write in doubt leaves time to settle it, perhaps at another node.
+    pub(super) fn attempt_until(&self, now: Time, first: Duration) -> Time {
+        let until = now + first * (1 << self.tries.min(ATTEMPT_DOUBLINGS_MAX));
+        let can_be_settled = self.fate_open && self.name.is_some_and(|name| name.valid_until.is_some());
+        match can_be_settled {
+            true if now < self.settle_at => until.min(self.settle_at),
+            true => now + first,
+            false => until,
+        }
+    }
+
+    /// The write has never run and never will: it may be tried again under another name.
+    pub(super) fn forget_name(&mut self) {
+        (self.name, self.fate_open) = (None, false);
+    }
+
+    /// Whether an attempt that may have had an effect was lost.
+    pub(super) fn is_in_doubt(&self) -> bool {
+        self.fate_open
+    }
+
+    /// The time limit for the cluster. It is a little shorter than the client's. So a reply that nothing was done
+    /// arrives before the client has to report an unknown outcome.
+    fn deadline_ms(&self, now: Time) -> u32 {
+        let left = self.deadline.since(now).as_millis();
+        let margin = (left / 10).min(100);
+        u32::try_from(left - margin).unwrap_or(u32::MAX).max(1)
+    }
+
+    /// Ends an attempt whose effect is unknown.
+    pub(super) fn lose_attempt(&mut self, failure: Failure) {
+        self.fate_open |= self.is_write();
+        self.refuse_attempt(failure);
+    }
+
+    /// Ends an attempt that had no effect. Earlier attempts may have had one.
+    pub(super) fn refuse_attempt(&mut self, failure: Failure) {
+        self.wait = Wait::Queue;
+        self.failure = Some(failure);
+    }
+
+    /// The outcome without any further answer. `otherwise`: the reason, if there was no failure yet.
+    pub(super) fn give_up(&self, otherwise: Failure) -> End {
+        let in_flight = self.is_write() && self.attempt().is_some();
+        let mut failure = match &self.failure {
+            // The reply of a node is the best explanation. But if an attempt is under way, the reason is the time
+            // limit, and a lost connection is explained by the later failures.
+            Some(failure) if !in_flight && failure.cause != Cause::ConnectionLost => failure.clone(),
+            Some(earlier) if otherwise.detail.is_empty() => Failure {
+                detail: format!("before that: {}", earlier.cause.name()),
+                ..otherwise
+            },
+            Some(_) | None => otherwise,
+        };
+        failure.tries = self.tries;
+        if self.fate_open || in_flight {
+            End::Unknown(failure)
+        } else {
+            End::NotDone(failure)
+        }
+    }
+
+    /// The outcome of a write that has not run and never will.
+    pub(super) fn never(&self) -> End {
+        let failure = self.failure.clone().unwrap_or_else(Operation::out_of_time);
+        End::NotDone(Failure {
+            tries: self.tries,
+            ..failure
+        })
+    }
+
+    /// The last failure. For an OPEN, it explains why the session is not open yet.
+    pub(super) fn failure(&self) -> Option<&Failure> {
+        self.failure.as_ref()
+    }
+
+    /// The reason if the time ran out without any failure.
+    pub(super) fn out_of_time() -> Failure {
+        Failure::new(Cause::Deadline, "")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use bytes::Bytes;
+    use synod_proto::wire::Code;
+
+    fn write() -> Operation {
+        let op = Op::Del {
+            key: Bytes::from_static(b"k"),
+            want_previous: false,
+        };
+        Operation::new(
+            Purpose::Caller(1),
+            RequestOp::Write(op),
+            Time::ZERO,
+            Time::from_millis(1000),
+        )
+    }
+
+    fn read() -> Operation {
+        let op = RequestOp::Get {
+            key: Bytes::from_static(b"k"),
+        };
+        Operation::new(Purpose::Caller(1), op, Time::ZERO, Time::from_millis(1000))
+    }
+
+    fn code(code: Code) -> Failure {
+        Failure::new(Cause::Code(code), "")
+    }
+
+    #[test]
+    fn a_refusal_speaks_for_its_own_attempt_alone() {
+        let mut refused = write();
+        refused.refuse_attempt(code(Code::Busy));
+        assert_eq!(
+            refused.give_up(Operation::out_of_time()),
+            End::NotDone(code(Code::Busy))
+        );
+
+        let mut lost = write();
+        lost.lose_attempt(Failure::new(Cause::ConnectionLost, ""));
+        lost.refuse_attempt(code(Code::SessionExpired));
+        assert_eq!(
+            lost.give_up(Operation::out_of_time()),
+            End::Unknown(code(Code::SessionExpired))
+        );
+    }
+
+    #[test]
+    fn a_read_leaves_nothing_open() {
+        let mut lost = read();
+        lost.lose_attempt(code(Code::LeaderLost));
+        assert_eq!(
+            lost.give_up(Operation::out_of_time()),
+            End::NotDone(code(Code::LeaderLost))
+        );
+    }
+
+    #[test]
+    fn the_cluster_is_told_a_little_less_time_than_is_left() {
+        let operation = write();
+        assert_eq!(operation.request(Time::ZERO, 1).deadline_ms, 900);
+        assert_eq!(operation.request(Time::from_millis(990), 1).deadline_ms, 9);
+        assert_eq!(operation.request(Time::from_millis(2000), 1).deadline_ms, 1);
+    }
+}

@@ -1,0 +1,134 @@
+//! Every timeout and bound of the client, in one table.
+
+use std::str::FromStr;
+use std::time::Duration;
+use std::{fmt, io};
+use synod_proto::kv::command::IDLE_EXPIRY_MS;
+
+/// The addresses of a local cluster. The tools use them by default.
+pub const ENDPOINTS_DEFAULT: &str = "127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003";
+
+/// A session that was idle for this time may have expired. The next write opens a new one, because the old one might
+/// refuse it.
+///
+/// This is well below the ten minutes of log time after which a session expires, since log time may run a little fast.
+pub const SESSION_IDLE_MAX: Duration = Duration::from_millis(IDLE_EXPIRY_MS / 5 * 4);
+/// Time before a node is dialled again after a wrong version, a wrong cluster or invalid bytes.
+pub const FAULT_RETRY: Duration = Duration::from_secs(5);
+/// Time for a handshake with TLS, after [`Options::connect_timeout`]. A node that restarts gets the handshakes of all its
+/// clients at once.
+pub const TLS_TIMEOUT: Duration = Duration::from_secs(5);
+/// An unused connection is closed after this time, unless it is the current one.
+pub const LINK_IDLE_MAX: Duration = Duration::from_secs(1);
+/// Longest wait for the answer to CLOSE.
+pub const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// A connection with a watch is sent a PING after this time without input.
+pub(super) const PING_AFTER: Duration = Duration::from_secs(2);
+/// It is closed if nothing arrives within this time after the PING, or within [`Options::attempt_timeout`] if that is
+/// longer.
+pub(super) const PONG_TIMEOUT: Duration = Duration::from_millis(1500);
+/// A watch ends if no node has served it for this time, and another cluster has appeared at one of the endpoints.
+pub(super) const REPLACED_AFTER: Duration = Duration::from_secs(10);
+/// Most addresses that are learned from leader hints, in addition to the configured ones.
+pub const LEARNED_MAX: usize = 16;
+/// Most open operations of one machine. Further ones are refused as not done.
+pub const OPERATIONS_MAX: usize = 4096;
+
+/// The node that serves linearizable reads. Each read shows every write that was acknowledged before.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ReadsFrom {
+    /// The node that also gets the writes: the leader, once it is known.
+    #[default]
+    Leader,
+    /// A random node for each client, which spreads the reads of many clients over all nodes. A node that does not lead
+    /// asks the leader for a read index and answers from its own state. If the node fails, the client takes the next
+    /// one.
+    Any,
+}
+
+/// The behaviour of a client. `protocol.md` has a table of the defaults.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// Time limit of operations for which the caller gives none.
+    pub timeout: Duration,
+    /// Time limit of a dial and its handshake.
+    pub connect_timeout: Duration,
+    /// Time limit of the first attempt. Each later attempt has twice the limit of the previous one, up to eight times
+    /// the first.
+    pub attempt_timeout: Duration,
+    /// First step of the backoff between attempts, and between dials.
+    pub backoff_base: Duration,
+    /// Longest backoff.
+    pub backoff_max: Duration,
+    /// Retries that may follow each other without a pause.
+    pub retry_burst: u32,
+    /// Retries per second after the burst.
+    pub retry_rate: u32,
+    /// Operations end as not done when no endpoint was reached for this time. `None`: they end at their deadlines.
+    pub give_up_unreachable: Option<Duration>,
+    /// Whether to follow leader hints in replies.
+    pub follow_leader: bool,
+    /// The node for linearizable reads.
+    pub reads_from: ReadsFrom,
+    /// Name of the cluster; empty matches any.
+    pub cluster_name: String,
+    /// Seed of the jitter and of the first endpoint. No two clients may have the same.
+    pub seed: u64,
+    /// Random id of the client and of its first session. Later sessions get the following ids. No two client machines may
+    /// have the same; [`blocking::Client`](super::blocking::Client) makes sure of that itself.
+    pub session_id: u128,
+}
+
+impl Options {
+    /// The defaults, with a random seed and session id from the caller.
+    pub fn new(seed: u64, session_id: u128) -> Options {
+        Options {
+            timeout: Duration::from_secs(5),
+            connect_timeout: Duration::from_secs(1),
+            attempt_timeout: Duration::from_secs(1),
+            backoff_base: Duration::from_millis(10),
+            backoff_max: Duration::from_millis(500),
+            retry_burst: 512,
+            retry_rate: 100,
+            give_up_unreachable: None,
+            follow_leader: true,
+            reads_from: ReadsFrom::Leader,
+            cluster_name: String::new(),
+            seed,
+            session_id,
+        }
+    }
+
+    /// The defaults, with a random seed and session id from the system.
+    ///
+    /// # Errors
+    /// The system has no random numbers.
+    pub fn random() -> io::Result<Options> {
+        let no_randomness = |error| io::Error::other(format!("the system gives no randomness: {error}"));
+        let mut session_id = [0; 16];
+        getrandom::fill(&mut session_id).map_err(no_randomness)?;
+        let seed = getrandom::u64().map_err(no_randomness)?;
+        Ok(Options::new(seed, u128::from_be_bytes(session_id)))
+    }
+}
+
+impl fmt::Display for ReadsFrom {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            ReadsFrom::Leader => "leader",
+            ReadsFrom::Any => "any",
+        })
+    }
+}
+
+impl FromStr for ReadsFrom {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<ReadsFrom, String> {
+        match text {
+            "leader" => Ok(ReadsFrom::Leader),
+            "any" => Ok(ReadsFrom::Any),
+            _ => Err("reads are from leader, or from any".into()),
+        }
+    }
+}

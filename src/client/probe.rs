@@ -1,0 +1,122 @@
+//! Identity and status of a node at an address: one handshake, or one STATUS.
+
+pub use super::dial::{Stream, dial};
+
+use super::Cause;
+use super::machine::ClientMachine;
+use super::options::Options;
+use super::outcome::End;
+use super::pool::Pool;
+use super::security::Security;
+use super::source::Source;
+use serde_json::Value;
+use std::io::{self, BufRead, BufReader, Write};
+use std::time::Duration;
+use synod_proto::wire::hello::NodeHello;
+use synod_proto::wire::{RequestOp, Served};
+
+/// A node that refuses connections for this time is down.
+const REFUSED_GRACE: Duration = Duration::from_millis(100);
+
+/// Asks every endpoint for its own status, all at once. Returns the answers in the order of the endpoints; without an
+/// answer within `timeout`, the reason.
+///
+/// # Errors
+/// An error of the operating system in this process.
+pub fn statuses(endpoints: &[String], options: &Options, timeout: Duration) -> io::Result<Vec<Result<Value, String>>> {
+    Security::default().statuses(endpoints, options, timeout)
+}
+
+/// The HELLO of the node at `address`. `timeout` applies to each step.
+///
+/// # Errors
+/// Nobody answers there (the error of the socket), or the answer is not that of a node (`InvalidData`).
+pub fn hello(address: &str, timeout: Duration) -> io::Result<NodeHello> {
+    Security::default().hello(address, timeout)
+}
+
+/// Sends one line to a debug port and returns the whole reply. `timeout` applies to each step.
+///
+/// # Errors
+/// The error of the socket.
+pub fn ask_debug(address: &str, line: &str, timeout: Duration) -> io::Result<String> {
+    Security::default().ask_debug(address, line, timeout)
+}
+
+impl Security {
+    /// As [`statuses`], with this protection.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn statuses(
+        &self,
+        endpoints: &[String],
+        options: &Options,
+        timeout: Duration,
+    ) -> io::Result<Vec<Result<Value, String>>> {
+        let mut pool = Pool::with_security(self.clone())?;
+        for (seed, endpoint) in (0..).zip(endpoints) {
+            let options = Options {
+                follow_leader: false,
+                give_up_unreachable: Some(REFUSED_GRACE),
+                seed,
+                ..options.clone()
+            };
+            let client = pool.add(ClientMachine::new(vec![endpoint.clone()], options));
+            pool.submit(pool.now(), client, 0, RequestOp::Status, timeout);
+        }
+        let mut answers: Vec<Option<Result<Value, String>>> = vec![None; endpoints.len()];
+        let mut completions = Vec::new();
+        while answers.iter().any(Option::is_none) {
+            pool.turn(None, &mut completions)?;
+            for completion in completions.drain(..) {
+                answers[completion.client] = Some(status(&endpoints[completion.client], completion.end));
+            }
+        }
+        Ok(answers.into_iter().flatten().collect())
+    }
+
+    /// As [`hello`], with this protection.
+    ///
+    /// # Errors
+    /// As there, and why one side does not accept the other.
+    pub fn hello(&self, address: &str, timeout: Duration) -> io::Result<NodeHello> {
+        Ok(Source::connect_with(address, timeout, self)?.into_node())
+    }
+
+    /// As [`ask_debug`], with this protection.
+    ///
+    /// # Errors
+    /// As there, and why one side does not accept the other.
+    pub fn ask_debug(&self, address: &str, line: &str, timeout: Duration) -> io::Result<String> {
+        let mut stream = Stream::dial_debug(address, timeout, self)?;
+        writeln!(stream, "{line}")?;
+        let (mut stream, mut reply) = (BufReader::new(stream), String::new());
+        loop {
+            let begin = reply.len();
+            let is_end = stream.read_line(&mut reply)? == 0;
+            if is_end || matches!(reply[begin..].split_whitespace().next(), Some("OK" | "ERR")) {
+                return Ok(reply);
+            }
+        }
+    }
+}
+
+fn status(endpoint: &str, end: End) -> Result<Value, String> {
+    match end {
+        End::Done(Served::Status(text)) => {
+            serde_json::from_str(&text).map_err(|error| format!("its status is not JSON: {error}"))
+        }
+        End::Done(_) => Err("it answered something else".into()),
+        End::NotDone(failure) if failure.cause == Cause::NoEndpoint => {
+            // The caller knows the endpoint, and only needs the reason.
+            let reason = failure.detail.strip_prefix(&format!("{endpoint}: "));
+            Err(format!(
+                "{}: {}",
+                failure.cause.name(),
+                reason.unwrap_or(&failure.detail)
+            ))
+        }
+        End::NotDone(failure) | End::Unknown(failure) => Err(failure.to_string()),
+    }
+}

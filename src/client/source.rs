@@ -1,0 +1,139 @@
+//! A connection to a node, to fetch the pieces of a snapshot in order.
+//!
+//! It blocks, and is meant for tools. Not here: the choice of pieces, and their use (`cli::backup`).
+
+use super::dial::Stream;
+use super::security::Security;
+use bytes::BytesMut;
+use std::io::{self, Read, Write};
+use std::time::Duration;
+use synod_paxos::Slot;
+use synod_proto::wire::frame::{self, FRAME_BYTES_MAX, HELLO_BYTES_MAX};
+use synod_proto::wire::hello::NodeHello;
+use synod_proto::wire::message::ErrorCode;
+use synod_proto::wire::{Frame, Hello, HelloKind, Transfer};
+
+/// Bytes that are read at once.
+const READ_BYTES: usize = 64 << 10;
+
+/// A connection to a node after the handshake.
+#[derive(Debug)]
+pub struct Source {
+    stream: Stream,
+    inbox: BytesMut,
+    scratch: Vec<u8>,
+    node: NodeHello,
+}
+
+impl Source {
+    /// Connects to the node at `address` and sends HELLO. `timeout` applies to each step.
+    ///
+    /// # Errors
+    /// Nobody answers there (the error of the socket), or the answer is not that of a node (`InvalidData`).
+    pub fn connect(address: &str, timeout: Duration) -> io::Result<Source> {
+        Source::connect_with(address, timeout, &Security::default())
+    }
+
+    /// As [`Source::connect`], with this protection.
+    ///
+    /// # Errors
+    /// As there, and why one side does not accept the other.
+    pub fn connect_with(address: &str, timeout: Duration, security: &Security) -> io::Result<Source> {
+        let mut stream = Stream::dial(address, timeout, security)?;
+        let hello = security.identify(Frame::Hello(Hello::of_client(String::new(), 0)));
+        stream.write_all(&frame::encode_to_bytes(&hello, 0))?;
+        let (mut inbox, mut scratch) = (BytesMut::new(), vec![0; READ_BYTES]);
+        let node = loop {
+            if let Some(frame) = next(&mut inbox, HELLO_BYTES_MAX)? {
+                match frame {
+                    Frame::Hello(Hello {
+                        kind: HelloKind::Node(node),
+                        ..
+                    }) => break *node,
+                    frame => return Err(unexpected(&frame)),
+                }
+            }
+            match stream.read(&mut scratch)? {
+                0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+                count => inbox.extend_from_slice(&scratch[..count]),
+            }
+        };
+        Ok(Source {
+            stream,
+            inbox,
+            scratch,
+            node,
+        })
+    }
+
+    /// The HELLO of the node.
+    pub fn into_node(self) -> NodeHello {
+        self.node
+    }
+
+    /// Requests a piece of a snapshot.
+    ///
+    /// # Errors
+    /// The error of the socket.
+    pub fn ask(&mut self, slot: Slot, offset: u64, length: u32) -> io::Result<()> {
+        let ask = Frame::Transfer(Transfer::Ask { slot, offset, length });
+        self.stream.write_all(&frame::encode_to_bytes(&ask, 0))
+    }
+
+    /// The next message about snapshots; `None` if none comes within `wait`.
+    ///
+    /// # Errors
+    /// The error of the socket, or invalid bytes (`InvalidData`). The connection must not be used after one.
+    pub fn receive(&mut self, wait: Duration) -> io::Result<Option<Transfer>> {
+        self.stream.set_read_timeout(wait)?;
+        loop {
+            match next(&mut self.inbox, FRAME_BYTES_MAX)? {
+                Some(Frame::Transfer(transfer)) => return Ok(Some(transfer)),
+                Some(Frame::Ping { nonce }) => {
+                    let pong = frame::encode_to_bytes(&Frame::Pong { nonce }, 0);
+                    self.stream.write_all(&pong)?;
+                }
+                Some(Frame::Pong { .. }) => {}
+                Some(frame) => return Err(unexpected(&frame)),
+                None => match self.stream.read(&mut self.scratch) {
+                    Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
+                    Ok(count) => self.inbox.extend_from_slice(&self.scratch[..count]),
+                    Err(error) if is_timeout(&error) => return Ok(None),
+                    Err(error) => return Err(error),
+                },
+            }
+        }
+    }
+}
+
+fn is_timeout(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut)
+}
+
+/// The next whole frame.
+fn next(inbox: &mut BytesMut, limit: usize) -> io::Result<Option<Frame>> {
+    match frame::next_frame(inbox, limit).map_err(|error| garbled(&error.to_string()))? {
+        None => Ok(None),
+        Some((header, body)) => frame::decode(header, body)
+            .map(Some)
+            .map_err(|error| garbled(&error.to_string())),
+    }
+}
+
+fn unexpected(frame: &Frame) -> io::Error {
+    match frame {
+        Frame::Error {
+            code: ErrorCode::NotAllowed,
+            detail,
+        } => io::Error::new(io::ErrorKind::PermissionDenied, detail.as_str()),
+        Frame::Error { code, detail } => garbled(&format!("it said {code}: {detail}")),
+        frame => garbled(&format!("it said {}", frame.name())),
+    }
+}
+
+fn garbled(why: &str) -> io::Error {
+    io::Error::new(
+        io::ErrorKind::InvalidData,
+        format!("not a node of this protocol: {why}"),
+    )
+}

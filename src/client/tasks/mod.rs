@@ -1,0 +1,43 @@
+//! Tasks: reads and deletes of whole ranges, each a sequence of operations that follow from earlier answers.
+//!
+//! A task has no I/O. It returns its next operation and receives the answer, so the blocking client, a node's debug port
+//! and a load generator can run the same tasks.
+//!
+//! * [`scan`]: a range of any size at one revision, page by page, with corrections. [`sorted`]: the same in one list.
+//! * [`count`]: the number of keys in a range. [`removal`]: deletes a range.
+
+pub mod count;
+pub mod removal;
+pub mod scan;
+pub mod sorted;
+
+use super::outcome::{Cause, Failure};
+use synod_proto::kv::{Answer, Done, Page};
+use synod_proto::wire::{RequestOp, Served};
+
+#[cfg(test)]
+mod tests;
+
+/// A sequence of operations that follow from earlier answers.
+pub trait Task {
+    /// The next operation; `None`: the task is complete. It stays the same until [`Task::receive`].
+    fn next_op(&self) -> Option<RequestOp>;
+
+    /// Handles the answer to the last operation.
+    ///
+    /// # Errors
+    /// The task cannot go on. A write in this answer may have taken effect.
+    fn receive(&mut self, served: Served) -> Result<(), Failure>;
+}
+
+/// The page in the answer to a query, and the revision of its read.
+pub(super) fn page_of(served: Served) -> Result<(u64, Page), Failure> {
+    match served {
+        Served::Done(Done {
+            revision,
+            answer: Answer::Page(page),
+            ..
+        }) => Ok((revision, *page)),
+        _ => Err(Failure::new(Cause::Protocol, "another answer than a page to a query")),
+    }
+}

@@ -1,0 +1,147 @@
+//! A node for tests of the clients with sockets: real connections and the real state machine, but no agreement.
+
+use super::store;
+use crate::dial::Stream;
+use crate::tls::Credentials;
+use bytes::BytesMut;
+use std::io::{Read, Write};
+use std::net::TcpListener;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+use synod_engine::kv::State;
+use synod_paxos::LogTime;
+use synod_proto::wire::frame::{self, FRAME_BYTES_MAX};
+use synod_proto::wire::{Frame, Outcome, Reply, RequestOp, Served};
+
+/// Log time stands still.
+const NOW: LogTime = LogTime(1);
+
+/// The behaviour of the node.
+#[derive(Debug, Default)]
+pub(crate) struct Conduct {
+    /// The node applies the request with this number (from 1, over all connections), but closes the connection instead
+    /// of answering.
+    pub(crate) cut_at: AtomicU64,
+    /// The node applies requests and answers nothing.
+    pub(crate) is_silent: AtomicBool,
+    /// The node ends each watch as compacted after its first changes.
+    pub(crate) is_forgetful: AtomicBool,
+    /// The node reads no request.
+    pub(crate) is_deaf: AtomicBool,
+    requests: AtomicU64,
+    stop: AtomicBool,
+}
+
+/// A node on threads of its own. Dropping it ends the node.
+pub(crate) struct FakeNode {
+    pub(crate) address: String,
+    pub(crate) state: Arc<Mutex<State>>,
+    pub(crate) conduct: Arc<Conduct>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl FakeNode {
+    /// Nodes that share a state look like one cluster.
+    pub(crate) fn start(node: u16, state: Arc<Mutex<State>>) -> FakeNode {
+        FakeNode::start_with(node, state, None)
+    }
+
+    /// A node that speaks TLS only.
+    pub(crate) fn start_with(node: u16, state: Arc<Mutex<State>>, credentials: Option<Credentials>) -> FakeNode {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let address = listener.local_addr().expect("bound").to_string();
+        let conduct = Arc::new(Conduct::default());
+        let (shared, rules) = (state.clone(), conduct.clone());
+        let thread = thread::spawn(move || {
+            listener.set_nonblocking(true).expect("a socket option");
+            let mut served = Vec::new();
+            while !rules.stop.load(Ordering::SeqCst) {
+                match listener.accept() {
+                    Ok((stream, _)) => {
+                        stream.set_nonblocking(false).expect("a socket option");
+                        let wait = Some(Duration::from_millis(20));
+                        stream.set_read_timeout(wait).expect("a socket option");
+                        stream.set_nodelay(true).expect("a socket option");
+                        let stream = Stream::accept(stream, credentials.as_ref());
+                        let (state, rules) = (shared.clone(), rules.clone());
+                        served.push(thread::spawn(move || serve(stream, node, &state, &rules)));
+                    }
+                    Err(_) => thread::sleep(Duration::from_millis(1)),
+                }
+            }
+            served
+                .into_iter()
+                .for_each(|thread| thread.join().expect("a serving thread"));
+        });
+        FakeNode {
+            address,
+            state,
+            conduct,
+            thread: Some(thread),
+        }
+    }
+}
+
+impl Drop for FakeNode {
+    fn drop(&mut self) {
+        self.conduct.stop.store(true, Ordering::SeqCst);
+        if let Some(thread) = self.thread.take() {
+            thread.join().expect("the accepting thread");
+        }
+    }
+}
+
+fn serve(mut stream: Stream, node: u16, state: &Mutex<State>, conduct: &Conduct) {
+    let (mut inbox, mut scratch) = (BytesMut::new(), [0; 65_536]);
+    while !conduct.stop.load(Ordering::SeqCst) {
+        let read = stream.read(&mut scratch);
+        let _ = stream.flush(); // a handshake writes after reads
+        match read {
+            Ok(0) => return,
+            Ok(count) => inbox.extend_from_slice(&scratch[..count]),
+            Err(error) if Stream::is_refusal(&error) => return,
+            Err(_) => continue,
+        }
+        let mut out = Vec::new();
+        while let Some((header, body)) = frame::next_frame(&mut inbox, FRAME_BYTES_MAX).expect("a client's frame") {
+            match frame::decode(header, body).expect("a client's body") {
+                Frame::Hello(_) => {
+                    let version = state.lock().expect("no thread panicked").version();
+                    frame::encode(&Frame::Hello(store::hello(node, version, NOW)), 0, &mut out);
+                }
+                Frame::Request(_) if conduct.is_deaf.load(Ordering::SeqCst) => {}
+                Frame::Request(request) => {
+                    let number = conduct.requests.fetch_add(1, Ordering::SeqCst) + 1;
+                    if let RequestOp::Watch { range, after } = &request.op {
+                        let state = state.lock().expect("no thread panicked");
+                        let forgotten = conduct.is_forgetful.load(Ordering::SeqCst);
+                        let forgotten = forgotten.then_some(Outcome::Done(Served::Compacted { after: 7 }));
+                        for outcome in [Some(store::changes(&state, range, *after)), forgotten]
+                            .into_iter()
+                            .flatten()
+                        {
+                            let reply = Reply { outcome, leader: None };
+                            frame::encode(&Frame::Reply(reply), header.request_id, &mut out);
+                        }
+                        continue;
+                    }
+                    let outcome = store::answer(request, &mut state.lock().expect("no thread panicked"), NOW);
+                    if number == conduct.cut_at.load(Ordering::SeqCst) {
+                        return;
+                    }
+                    if conduct.is_silent.load(Ordering::SeqCst) {
+                        continue;
+                    }
+                    let reply = Reply { outcome, leader: None };
+                    frame::encode(&Frame::Reply(reply), header.request_id, &mut out);
+                }
+                frame => panic!("a client sent {}", frame.name()),
+            }
+        }
+        if stream.write_all(&out).is_err() {
+            return;
+        }
+    }
+}

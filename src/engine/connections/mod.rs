@@ -1,0 +1,429 @@
+//! The protocol of connections as a state machine: roles, HELLO, dialling peers, and deadlines.
+//!
+//! This module knows no sockets and reads no clock. The node's server runs it over TCP, the simulator over a simulated
+//! network. The owner of the sockets keeps a [`State`] beside each connection, reports events to [`Connections`], and
+//! carries out the [`Action`]s that it gets back.
+//!
+//! ```text
+//! accept ──▶ Fresh ──HELLO──▶ Client
+//!                        └──▶ From(peer)
+//! dial ──▶ Dialling(peer) ──connected──▶ Greeting(peer) ──HELLO──▶ To(peer)
+//!                └──▶ Securing(peer) ──TLS──▶┘
+//! ```
+//!
+//! After the handshake a frame costs no action: [`Role::next_frame`] checks its type, and [`Role::peer_input`] or the
+//! caller makes it an [`Input`]. Bytes reach this point through the transport of a connection and the frames of `wire`;
+//! another transport (TLS) or another protocol for clients has its place beside those two, and ends in the same inputs.
+//!
+//! Invariants:
+//! * `node-shows-its-certificate`: With TLS required, only the certificate of a node makes a node (`security`).
+//! * `hello-before-messages`: Only HELLO is permitted before the handshake, and none after it ([`Role::next_frame`]).
+//! * The records of a peer hold a connection until it closes: [`Connections::closed`] takes its [`State`], so it runs
+//!   once.
+//! * The first frame that an accepted connection gets is this node's HELLO, also when the connection is refused.
+//!
+//! Not here: whether a node belongs to this cluster ([`Identity::check_hello`]), addresses
+//! ([`address`](synod_node::address)), limits of memory and time for unfinished frames and unread output (`server`).
+
+mod peer;
+mod security;
+mod state;
+
+pub use peer::{DialFailure, Peer};
+pub use security::{Channel, Security};
+pub use state::{Role, State};
+
+use crate::machine::{Identity, Input};
+use bytes::Bytes;
+use state::Overdue;
+use std::collections::{BTreeMap, BTreeSet};
+use synod_paxos::NodeId;
+use synod_paxos::time::Time;
+use synod_proto::wire::frame::FrameType;
+use synod_proto::wire::message::ErrorCode;
+use synod_proto::wire::{Frame, Hello, HelloKind, frame};
+
+/// Offset of the type in a frame.
+const TYPE_AT: usize = 8;
+
+/// Names one connection of a node. The owner of the sockets assigns it, in ascending order, and never twice.
+pub type ConnectionId = u64;
+
+/// What the owner of the sockets must do.
+#[derive(Debug)]
+pub enum Action {
+    /// Hand this input to the machine.
+    Deliver(Input),
+    /// Send this frame.
+    Write(ConnectionId, Frame),
+    /// Send the refusal, then close the connection.
+    Refuse(ConnectionId, Refusal),
+    /// Close the connection now, for this reason.
+    Close(ConnectionId, &'static str),
+}
+
+/// The last bytes of a connection.
+#[derive(Debug)]
+pub struct Refusal {
+    /// This node's HELLO, unless the other side has it.
+    pub hello: Option<Hello>,
+    /// The code of the ERROR.
+    pub code: ErrorCode,
+    /// Its text.
+    pub detail: String,
+    /// The node at the other end, if its HELLO named one.
+    pub peer: Option<NodeId>,
+}
+
+/// The connections of one node.
+#[derive(Debug)]
+pub struct Connections {
+    security: Security,
+    clients_max: usize,
+    clients: usize,
+    /// Accepted connections without a HELLO.
+    fresh: BTreeSet<ConnectionId>,
+    peers: BTreeMap<NodeId, Peer>,
+    /// The node is shutting down and takes no more clients.
+    is_ending: bool,
+    rng: fastrand::Rng,
+}
+
+impl Connections {
+    /// No connections yet; all `peers` are due to be dialled. At most `clients_max` clients are served.
+    pub fn new(peers: impl IntoIterator<Item = NodeId>, clients_max: usize, now: Time, seed: u64) -> Connections {
+        Connections {
+            security: Security::Off,
+            clients_max,
+            clients: 0,
+            fresh: BTreeSet::new(),
+            peers: peers.into_iter().map(|peer| (peer, Peer::new(peer, now))).collect(),
+            is_ending: false,
+            rng: fastrand::Rng::with_seed(seed),
+        }
+    }
+
+    /// What connections must show from now on.
+    pub fn demand(&mut self, security: Security) {
+        self.security = security;
+    }
+
+    /// Adds a peer, which is due to be dialled.
+    pub fn add_peer(&mut self, peer: NodeId, now: Time) {
+        self.peers.insert(peer, Peer::new(peer, now));
+    }
+
+    /// All peers.
+    pub fn peers(&self) -> &BTreeMap<NodeId, Peer> {
+        &self.peers
+    }
+
+    /// How many clients are connected, after their handshakes.
+    pub fn clients(&self) -> usize {
+        self.clients
+    }
+
+    /// Accepted connections without a HELLO, oldest first.
+    pub fn fresh(&self) -> &BTreeSet<ConnectionId> {
+        &self.fresh
+    }
+
+    /// From now on, new clients are refused: the node is shutting down.
+    pub fn refuse_clients(&mut self) {
+        self.is_ending = true;
+    }
+
+    /// A connection was accepted.
+    pub fn accepted(&mut self, now: Time, id: ConnectionId) -> State {
+        self.fresh.insert(id);
+        State::new(Role::Fresh, now)
+    }
+
+    /// When the next dial is due.
+    pub fn dials_at(&self) -> Option<Time> {
+        self.peers.values().filter_map(Peer::dial_at).min()
+    }
+
+    /// The peers to dial now. Each dial is reported by [`Connections::dialled`] or [`Connections::dial_failed`].
+    pub fn due_dials(&self, now: Time) -> Vec<NodeId> {
+        let is_due = |peer: &&Peer| peer.dial_at().is_some_and(|at| at <= now);
+        self.peers.values().filter(is_due).map(|peer| peer.node).collect()
+    }
+
+    /// The address of a peer that could not be dialled became known: its dial need not wait.
+    pub fn hurry_dial(&mut self, now: Time, peer: NodeId) {
+        if let Some(peer) = self.peers.get_mut(&peer) {
+            peer.hurry(now);
+        }
+    }
+
+    /// A dial to a peer began.
+    pub fn dialled(&mut self, now: Time, id: ConnectionId, peer: NodeId) -> State {
+        if let Some(peer) = self.peers.get_mut(&peer) {
+            peer.dialled(id);
+        }
+        State::new(Role::Dialling(peer), now)
+    }
+
+    /// A dial failed. A peer whose process has ended is reported to the machine.
+    pub fn dial_failed(&mut self, now: Time, peer: NodeId, failure: DialFailure) -> Option<Input> {
+        let has_died = self.peers.get_mut(&peer)?.dial_failed(now, failure, &mut self.rng);
+        has_died.then_some(Input::Died { peer })
+    }
+
+    /// A dialled connection was established, and its TLS handshake begins.
+    pub fn securing(&mut self, now: Time, state: &mut State) {
+        if let Role::Dialling(peer) = state.role {
+            state.become_role(Role::Securing(peer), now);
+        }
+    }
+
+    /// A dialled connection was established, with TLS if it uses TLS: this node's HELLO is its first frame.
+    pub fn connected(&mut self, now: Time, state: &mut State, identity: &Identity) -> Option<Frame> {
+        let (Role::Dialling(peer) | Role::Securing(peer)) = state.role else {
+            return None;
+        };
+        state.become_role(Role::Greeting(peer), now);
+        Some(Frame::Hello(identity.hello_to(Some(peer))))
+    }
+
+    /// A HELLO arrived; its version was checked when it was decoded. `is_refused`: an ERROR follows it
+    /// ([`error_follows`]). A node that refuses a connection sends both at once.
+    pub fn on_hello(
+        &mut self,
+        now: Time,
+        (id, state): (ConnectionId, &mut State),
+        (hello, is_refused): (Hello, bool),
+        identity: &Identity,
+        actions: &mut Vec<Action>,
+    ) {
+        match (state.role, &hello.kind) {
+            (Role::Fresh, HelloKind::Client { .. }) => {
+                actions.push(self.greet_client(now, (id, state), &hello, identity))
+            }
+            (Role::Fresh, HelloKind::Node(node)) => {
+                let from = node.node;
+                self.greet_peer(now, (id, state), (from, hello), identity, actions);
+            }
+            (Role::Greeting(peer), _) => {
+                let features = hello.features & identity.hello_to(None).features;
+                let refused = check_reply(peer, &hello, identity);
+                let refused = refused.and_then(|()| self.security.check(&hello.kind, &state.channel));
+                if let Err((code, detail)) = refused {
+                    actions.push(Action::Refuse(id, Refusal::of(Some(peer), code, detail)));
+                    // This node must learn of another cluster at the addresses of its peers, because its own data
+                    // directory may be in the wrong place. A node that dials in proves nothing of this kind.
+                    if code == ErrorCode::WrongCluster {
+                        let (from, dialled) = (peer, false);
+                        actions.push(Action::Deliver(Input::Hello { from, hello, dialled }));
+                    }
+                    return;
+                }
+                actions.push(Action::Deliver(Input::Hello {
+                    from: peer,
+                    hello,
+                    dialled: false,
+                }));
+                // The ERROR closes the connection, but the machine needs what the HELLO reports.
+                if !is_refused {
+                    self.came_up(now, state, peer, features);
+                    actions.push(Action::Deliver(Input::LinkUp { peer }));
+                }
+            }
+            // `Role::next_frame` permits HELLO in no other role.
+            _ => {}
+        }
+    }
+
+    fn greet_client(
+        &mut self,
+        now: Time,
+        (id, state): (ConnectionId, &mut State),
+        hello: &Hello,
+        identity: &Identity,
+    ) -> Action {
+        let own = identity.hello_to(None);
+        let checked = self.security.check(&hello.kind, &state.channel);
+        if let Err((code, detail)) = checked.and_then(|()| self.check_client(hello, &own)) {
+            let hello = Some(own);
+            return Action::Refuse(
+                id,
+                Refusal {
+                    hello,
+                    ..Refusal::of(None, code, detail)
+                },
+            );
+        }
+        self.fresh.remove(&id);
+        self.clients += 1;
+        state.become_role(Role::Client, now);
+        Action::Write(id, Frame::Hello(own))
+    }
+
+    fn check_client(&self, hello: &Hello, own: &Hello) -> Result<(), (ErrorCode, String)> {
+        let (name, own_name) = (&hello.cluster_name, &own.cluster_name);
+        let (id, own_id) = (hello.cluster_id, own.cluster_id);
+        if !name.is_empty() && name != own_name {
+            let detail = format!("this is cluster {own_name:?}, not {name:?}");
+            Err((ErrorCode::WrongCluster, detail))
+        } else if id != 0 && own_id != 0 && id != own_id {
+            let detail = format!("this is cluster {own_id:016x}, not {id:016x}");
+            Err((ErrorCode::WrongCluster, detail))
+        } else if self.clients >= self.clients_max {
+            let detail = format!("{} connections are the limit", self.clients_max);
+            Err((ErrorCode::TooManyConnections, detail))
+        } else if self.is_ending {
+            Err((ErrorCode::ShuttingDown, "this node is shutting down".to_string()))
+        } else {
+            Ok(())
+        }
+    }
+
+    fn greet_peer(
+        &mut self,
+        now: Time,
+        (id, state): (ConnectionId, &mut State),
+        (from, hello): (NodeId, Hello),
+        identity: &Identity,
+        actions: &mut Vec<Action>,
+    ) {
+        if let Err((code, detail)) = self.security.check(&hello.kind, &state.channel) {
+            let refusal = Refusal {
+                hello: Some(identity.hello_to(None)),
+                ..Refusal::of(Some(from), code, detail)
+            };
+            return actions.push(Action::Refuse(id, refusal));
+        }
+        // Made before the machine takes the peer's HELLO: it reports what was remembered of the peer until now. A node
+        // that lost its durable state learns it from this, also when it is refused.
+        let own = identity.hello_to(Some(from));
+        if let Err((code, detail)) = identity.check_hello(&hello) {
+            let refusal = Refusal {
+                hello: Some(own),
+                ..Refusal::of(Some(from), code, detail)
+            };
+            return actions.push(Action::Refuse(id, refusal));
+        }
+        self.fresh.remove(&id);
+        state.become_role(Role::From(from), now);
+        let features = hello.features & own.features;
+        actions.push(Action::Write(id, Frame::Hello(own)));
+        actions.push(Action::Deliver(Input::Hello {
+            from,
+            hello,
+            dialled: true,
+        }));
+        let older = self.peers.get_mut(&from).and_then(|peer| peer.accepted(id, features));
+        actions.extend(older.map(|older| {
+            let detail = "a newer connection of the same node".to_string();
+            Action::Refuse(older, Refusal::of(Some(from), ErrorCode::Replaced, detail))
+        }));
+    }
+
+    fn came_up(&mut self, now: Time, state: &mut State, peer: NodeId, features: u64) {
+        state.become_role(Role::To(peer), now);
+        if let Some(peer) = self.peers.get_mut(&peer) {
+            peer.came_up(now, features);
+        }
+    }
+
+    /// The deadline of a connection has passed ([`State::deadline`]). `received_at`: when bytes last arrived on it.
+    pub fn on_deadline(
+        &mut self,
+        now: Time,
+        (id, state): (ConnectionId, &mut State),
+        received_at: Time,
+        identity: &Identity,
+    ) -> Option<Action> {
+        match state.overdue(now, received_at)? {
+            Overdue::Hello => {
+                let refusal = Refusal {
+                    hello: Some(identity.hello_to(None)),
+                    ..Refusal::of(None, ErrorCode::TooSlow, "no HELLO in time".to_string())
+                };
+                Some(Action::Refuse(id, refusal))
+            }
+            Overdue::Dial if matches!(state.role, Role::Securing(_)) => {
+                Some(Action::Close(id, "the TLS handshake took too long"))
+            }
+            Overdue::Dial => Some(Action::Close(id, "no answer to the dial")),
+            Overdue::HalfOpen => Some(Action::Close(id, "pings unanswered: half open")),
+            Overdue::Ping => state
+                .begin_ping(now)
+                .then(|| Action::Write(id, Frame::Ping { nonce: now.0 })),
+        }
+    }
+
+    /// A connection closed, or was refused and only its last bytes are left to send. `failure` matters for a dial whose
+    /// handshake was not completed. Returns the input for the machine, if there is one.
+    pub fn closed(&mut self, now: Time, id: ConnectionId, state: State, failure: DialFailure) -> Option<Input> {
+        match state.role {
+            Role::Fresh => {
+                self.fresh.remove(&id);
+                None
+            }
+            Role::Client => {
+                self.clients -= 1;
+                None
+            }
+            Role::From(peer) => {
+                let peer = self.peers.get_mut(&peer)?;
+                // Unless a newer connection has replaced it.
+                if peer.incoming == Some(id) {
+                    peer.incoming_closed(now);
+                }
+                None
+            }
+            Role::To(peer) => {
+                self.peers.get_mut(&peer)?.outgoing_closed(now, &mut self.rng);
+                Some(Input::LinkDown { peer })
+            }
+            Role::Dialling(peer) | Role::Securing(peer) | Role::Greeting(peer) => self.dial_failed(now, peer, failure),
+        }
+    }
+}
+
+impl Refusal {
+    /// On a connection whose other side has this node's HELLO.
+    pub fn of(peer: Option<NodeId>, code: ErrorCode, detail: String) -> Refusal {
+        Refusal {
+            hello: None,
+            code,
+            detail,
+            peer,
+        }
+    }
+
+    /// The frames in one piece: a node that receives the HELLO must see that an ERROR follows.
+    pub fn encode(self) -> Bytes {
+        let Refusal {
+            hello, code, detail, ..
+        } = self;
+        let mut bytes = Vec::new();
+        if let Some(hello) = hello {
+            frame::encode(&Frame::Hello(hello), 0, &mut bytes);
+        }
+        frame::encode(&Frame::Error { code, detail }, 0, &mut bytes);
+        bytes.into()
+    }
+}
+
+/// Whether the bytes after a HELLO begin with an ERROR: the other side refuses the connection.
+pub fn error_follows(input: &[u8]) -> bool {
+    input.get(TYPE_AT) == Some(&FrameType::Error.byte())
+}
+
+/// Whether the HELLO that answers this node's own is that of `peer`, and passes.
+fn check_reply(peer: NodeId, hello: &Hello, identity: &Identity) -> Result<(), (ErrorCode, String)> {
+    match &hello.kind {
+        HelloKind::Client { .. } => Err((ErrorCode::NotAllowed, "a client answers as a node".to_string())),
+        HelloKind::Node(node) if node.node != peer => {
+            let detail = format!("{} answers at the address of {peer}", node.node);
+            Err((ErrorCode::UnknownNode, detail))
+        }
+        HelloKind::Node(_) => identity.check_hello(hello),
+    }
+}
+
+#[cfg(test)]
+mod tests;

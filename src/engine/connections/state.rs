@@ -1,0 +1,326 @@
+//! The protocol's state of one connection: its role, which frames that role permits, and its deadlines.
+
+use super::security::Channel;
+use crate::input::TurnInput;
+use crate::limits::{DIAL_HELLO_TIMEOUT, DIAL_TIMEOUT, HELLO_TIMEOUT, PING_EVERY, PING_TIMEOUT, TLS_TIMEOUT};
+use crate::machine::Input;
+use crate::snapshots::transfer::Remote;
+use bytes::{Bytes, BytesMut};
+use synod_paxos::NodeId;
+use synod_paxos::time::Time;
+use synod_proto::name::Name;
+use synod_proto::wire::Frame;
+use synod_proto::wire::frame::{self, FRAME_BYTES_MAX, FrameType, HELLO_BYTES_MAX, Header};
+use synod_proto::wire::message::ErrorCode;
+
+/// What a connection is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// Accepted; its HELLO has not arrived.
+    Fresh,
+    /// Accepted from a client.
+    Client,
+    /// Accepted from a peer, which sends its frames here and receives short answers to them.
+    From(NodeId),
+    /// Dialled to a peer; not connected yet.
+    Dialling(NodeId),
+    /// Dialled to a peer and connected; the TLS handshake is not complete.
+    Securing(NodeId),
+    /// Dialled to a peer; this node's HELLO was sent, and the peer's has not arrived.
+    Greeting(NodeId),
+    /// Dialled to a peer, after the handshake: this node sends its frames here and receives short answers to them.
+    To(NodeId),
+}
+
+/// The protocol's state of one connection. The owner of the socket keeps it beside the socket, and hands it to
+/// [`Connections`](super::Connections) with every event.
+#[derive(Debug)]
+pub struct State {
+    pub(super) role: Role,
+    pub(super) channel: Channel,
+    /// When the connection took this role.
+    since: Time,
+    next_ping: Time,
+    /// When the first unanswered ping was sent.
+    pinged: Option<Time>,
+}
+
+/// What a missed deadline requires.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Overdue {
+    /// No HELLO arrived on an accepted connection.
+    Hello,
+    /// A dial was not connected, or its HELLO was not answered.
+    Dial,
+    /// The link is due for a ping.
+    Ping,
+    /// A ping was not answered, and nothing else arrived.
+    HalfOpen,
+}
+
+impl Role {
+    /// The peer at the other end, if it is one.
+    pub fn peer(self) -> Option<NodeId> {
+        match self {
+            Role::From(peer) | Role::Dialling(peer) | Role::Securing(peer) | Role::Greeting(peer) | Role::To(peer) => {
+                Some(peer)
+            }
+            Role::Fresh | Role::Client => None,
+        }
+    }
+
+    /// Takes the next whole frame out of what the other side has sent. `None`: it is not complete.
+    ///
+    /// # Errors
+    /// The code and the reason to refuse the connection: the bytes are no frame, or this role does not permit it.
+    pub fn next_frame(self, input: &mut BytesMut) -> Result<Option<(Header, Bytes)>, (ErrorCode, String)> {
+        let bytes_max = match self {
+            Role::Fresh => HELLO_BYTES_MAX,
+            _ => FRAME_BYTES_MAX,
+        };
+        match frame::next_frame(input, bytes_max) {
+            Ok(Some((header, _))) if !self.may_send(header.frame_type) => {
+                let detail = format!("{:?} may not be sent here now", header.frame_type);
+                Err((ErrorCode::NotAllowed, detail))
+            }
+            Ok(next) => Ok(next),
+            Err(error) => Err((error.code(), error.to_string())),
+        }
+    }
+
+    /// Whether the other side of a connection in this role may send such a frame now.
+    fn may_send(self, frame: FrameType) -> bool {
+        let always = matches!(frame, FrameType::Ping | FrameType::Pong | FrameType::Error);
+        match self {
+            Role::Fresh => frame == FrameType::Hello,
+            Role::Client => always || matches!(frame, FrameType::Request | FrameType::SnapshotAsk),
+            // The dialler asks, the acceptor answers; the HELLO was first.
+            Role::From(_) => frame.allowed_from_node() && !matches!(frame, FrameType::Hello | FrameType::DebugReply),
+            Role::Greeting(_) => matches!(frame, FrameType::Hello | FrameType::Error),
+            Role::To(_) => always || frame.is_short_answer() || frame == FrameType::DebugReply,
+            Role::Dialling(_) | Role::Securing(_) => false,
+        }
+    }
+
+    /// The input that a frame of a peer becomes. `None`: a node does not take such a frame from a peer.
+    pub fn peer_input(self, request_id: u64, frame: Frame) -> Option<TurnInput> {
+        let relay = request_id;
+        let input = match (self, frame) {
+            (Role::From(from), Frame::Paxos(message)) => Input::Paxos { from, message },
+            (Role::To(from), Frame::Paxos(message)) => Input::Answer { from, message },
+            (Role::From(from), Frame::Roster { founded, roster }) => Input::Roster { from, founded, roster },
+            (Role::From(from), Frame::Progress(progress)) => Input::Progress { from, progress },
+            (Role::From(from), Frame::Transfer(transfer)) => {
+                let from = Remote::Peer(from);
+                return Some(TurnInput::Transfer { from, transfer });
+            }
+            (Role::From(from), Frame::Forward { request, heartbeat, .. }) => Input::Forward {
+                from,
+                relay,
+                request,
+                heartbeat,
+            },
+            (Role::From(from), Frame::ForwardReply(reply)) => Input::ForwardReply { from, relay, reply },
+            _ => return None,
+        };
+        Some(input.into())
+    }
+}
+
+impl State {
+    /// A connection that takes this role now.
+    pub fn new(role: Role, now: Time) -> State {
+        State {
+            role,
+            channel: Channel::Plain,
+            since: now,
+            next_ping: now + PING_EVERY,
+            pinged: None,
+        }
+    }
+
+    /// What the connection is for.
+    pub fn role(&self) -> Role {
+        self.role
+    }
+
+    /// The node has kept the connection waiting: its deadline starts again.
+    pub fn restart(&mut self, now: Time) {
+        self.since = now;
+    }
+
+    /// How the connection is protected.
+    pub fn channel(&self) -> &Channel {
+        &self.channel
+    }
+
+    /// The TLS handshake is complete. `name`: the other side has this certificate.
+    pub fn secured(&mut self, name: Option<Name>) {
+        self.channel = Channel::Tls(name);
+    }
+
+    /// Takes another role, whose deadlines start now.
+    pub(super) fn become_role(&mut self, role: Role, now: Time) {
+        *self = State {
+            channel: std::mem::take(&mut self.channel),
+            ..State::new(role, now)
+        };
+    }
+
+    /// When [`Connections::on_deadline`](super::Connections::on_deadline) is due.
+    pub fn deadline(&self) -> Option<Time> {
+        match self.role {
+            Role::Fresh => Some(self.since + HELLO_TIMEOUT),
+            Role::Dialling(_) => Some(self.since + DIAL_TIMEOUT),
+            Role::Securing(_) => Some(self.since + TLS_TIMEOUT),
+            Role::Greeting(_) => Some(self.since + DIAL_HELLO_TIMEOUT),
+            Role::From(_) | Role::To(_) => Some(self.next_ping),
+            Role::Client => None,
+        }
+    }
+
+    /// What is overdue. `received_at`: when bytes last arrived on the connection; any byte counts as a sign of life.
+    pub(super) fn overdue(&self, now: Time, received_at: Time) -> Option<Overdue> {
+        if self.deadline().is_none_or(|deadline| deadline > now) {
+            return None;
+        }
+        let is_silent = |since: Time| now.since(since.max(received_at)) >= PING_TIMEOUT;
+        match self.role {
+            Role::Fresh => Some(Overdue::Hello),
+            Role::Dialling(_) | Role::Securing(_) | Role::Greeting(_) => Some(Overdue::Dial),
+            Role::From(_) | Role::To(_) if self.pinged.is_some_and(is_silent) => Some(Overdue::HalfOpen),
+            Role::From(_) | Role::To(_) => Some(Overdue::Ping),
+            Role::Client => None,
+        }
+    }
+
+    /// Sets the time of the next ping. Returns whether to send one now: there is never more than one unanswered.
+    pub(super) fn begin_ping(&mut self, now: Time) -> bool {
+        self.next_ping = now + PING_EVERY;
+        let is_first = self.pinged.is_none();
+        self.pinged.get_or_insert(now);
+        is_first
+    }
+
+    /// A PONG arrived.
+    pub fn on_pong(&mut self) {
+        self.pinged = None;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_role_permits_its_own_frames() {
+        let peer = NodeId(2);
+        // role, permitted, refused
+        let table: [(Role, &[FrameType], &[FrameType]); 6] = [
+            (
+                Role::Fresh,
+                &[FrameType::Hello],
+                &[FrameType::Request, FrameType::Ping, FrameType::Accept],
+            ),
+            (
+                Role::Client,
+                &[
+                    FrameType::Request,
+                    FrameType::SnapshotAsk,
+                    FrameType::Ping,
+                    FrameType::Error,
+                ],
+                &[
+                    FrameType::Hello,
+                    FrameType::Accept,
+                    FrameType::Forward,
+                    FrameType::Reply,
+                    FrameType::Debug,
+                    FrameType::Roster,
+                    FrameType::SnapshotChunk,
+                ],
+            ),
+            (
+                Role::From(peer),
+                &[
+                    FrameType::Accept,
+                    FrameType::Forward,
+                    FrameType::Roster,
+                    FrameType::Ping,
+                    FrameType::Debug,
+                ],
+                &[
+                    FrameType::Hello,
+                    FrameType::Request,
+                    FrameType::Reply,
+                    FrameType::DebugReply,
+                ],
+            ),
+            (
+                Role::Dialling(peer),
+                &[],
+                &[FrameType::Hello, FrameType::Error, FrameType::Ping],
+            ),
+            (
+                Role::Greeting(peer),
+                &[FrameType::Hello, FrameType::Error],
+                &[FrameType::Accept, FrameType::Pong],
+            ),
+            (
+                Role::To(peer),
+                &[
+                    FrameType::Pong,
+                    FrameType::Ping,
+                    FrameType::Accepted,
+                    FrameType::HeartbeatAck,
+                    FrameType::DebugReply,
+                ],
+                &[
+                    FrameType::Accept,
+                    FrameType::Hello,
+                    FrameType::Promise,
+                    FrameType::Heartbeat,
+                    FrameType::Debug,
+                ],
+            ),
+        ];
+        for (role, permitted, refused) in table {
+            assert!(permitted.iter().all(|frame| role.may_send(*frame)), "{role:?}");
+            assert!(!refused.iter().any(|frame| role.may_send(*frame)), "{role:?}");
+        }
+    }
+
+    #[test]
+    fn each_role_has_its_deadline() {
+        let peer = NodeId(2);
+        // role, deadline in ms, what is overdue then
+        for (role, ms, overdue) in [
+            (Role::Fresh, 5000, Overdue::Hello),
+            (Role::Dialling(peer), 1000, Overdue::Dial),
+            (Role::Securing(peer), 5000, Overdue::Dial),
+            (Role::Greeting(peer), 2000, Overdue::Dial),
+            (Role::From(peer), 1000, Overdue::Ping),
+            (Role::To(peer), 1000, Overdue::Ping),
+        ] {
+            let state = State::new(role, Time::ZERO);
+            assert_eq!(state.deadline(), Some(Time::from_millis(ms)), "{role:?}");
+            assert_eq!(state.overdue(Time::from_millis(ms - 1), Time::ZERO), None);
+            assert_eq!(state.overdue(Time::from_millis(ms), Time::ZERO), Some(overdue));
+        }
+        assert_eq!(State::new(Role::Client, Time::ZERO).deadline(), None);
+    }
+
+    #[test]
+    fn an_unanswered_ping_shows_a_half_open_link_unless_something_else_arrives() {
+        let ms = Time::from_millis;
+        let mut state = State::new(Role::To(NodeId(2)), Time::ZERO);
+        for at in [1000, 2000, 3000] {
+            assert_eq!(state.overdue(ms(at), Time::ZERO), Some(Overdue::Ping));
+            assert_eq!(state.begin_ping(ms(at)), at == 1000, "one at a time");
+        }
+        assert_eq!(state.overdue(ms(4000), Time::ZERO), Some(Overdue::HalfOpen));
+        assert_eq!(state.overdue(ms(4000), ms(1001)), Some(Overdue::Ping));
+        state.on_pong();
+        assert_eq!(state.overdue(ms(4000), Time::ZERO), Some(Overdue::Ping));
+    }
+}

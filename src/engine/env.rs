@@ -1,0 +1,103 @@
+//! The interface between a turn and everything outside it except files: sockets, clocks and observers.
+//!
+//! The node's implementation is `Server` (`synod_node::server`); the simulator has its own. Files have an interface of their
+//! own ([`storage::files`](crate::storage)). Given the two, a turn is a function of its inputs.
+
+use super::input::TurnInput;
+use crate::damage::DamageLog;
+use crate::event::Event;
+use crate::machine::{Machine, RequestId};
+use crate::scrub::ScrubView;
+use crate::snapshots::SnapshotView;
+use crate::snapshots::transfer::FetchView;
+use std::io;
+use std::time::Duration;
+use synod_paxos::time::{Boottime, Time};
+use synod_paxos::{NodeId, Slot};
+use synod_proto::wire::message::ErrorCode;
+use synod_proto::wire::{Frame, Record, Reply, Transfer};
+
+/// The state of a node's files, beside the log's content.
+#[derive(Clone, Debug, Default)]
+pub struct StorageStatus {
+    /// Snapshots of this node's state.
+    pub snapshots: SnapshotView,
+    /// The snapshot that is fetched from a peer.
+    pub fetch: Option<FetchView>,
+    /// The progress of the scrub.
+    pub scrub: ScrubView,
+    /// Damage that is not repaired, with counts.
+    pub damage: DamageLog,
+}
+
+/// Sockets, clocks and observers, as a turn uses them.
+pub trait Environment {
+    /// The monotonic clock.
+    fn now(&mut self) -> Time;
+
+    /// The clock of the whole computer that also runs while it is suspended. Leases are measured with it.
+    fn boottime(&mut self) -> Boottime;
+
+    /// Unix time in milliseconds.
+    fn unix_ms(&mut self) -> u64;
+
+    /// Waits until something arrives, at most for `wait` (`None`: without a limit; zero: not at all), and appends all
+    /// inputs, in order of arrival on each connection. `machine` is in the state after the last turn: handshakes and
+    /// the debug port read it.
+    ///
+    /// # Errors
+    /// The system's poll failed, and the loop cannot continue.
+    fn gather(&mut self, machine: &Machine, wait: Option<Duration>, inputs: &mut Vec<TurnInput>) -> io::Result<()>;
+
+    /// Whether [`Environment::gather`] has left the requests of clients unread, so that answers can leave first. Then
+    /// [`Environment::gather_more`] must follow in this turn, and reads them.
+    fn has_postponed_clients(&self) -> bool {
+        false
+    }
+
+    /// Appends the inputs that arrived since this turn's [`Environment::gather`], without waiting.
+    ///
+    /// # Errors
+    /// As for [`Environment::gather`].
+    fn gather_more(&mut self, machine: &Machine, inputs: &mut Vec<TurnInput>) -> io::Result<()>;
+
+    /// Queues a frame for a peer. Without a link to the peer, the frame is dropped.
+    fn send(&mut self, to: NodeId, request_id: u64, frame: Frame);
+
+    /// Queues the reply to a client's request. If the connection is closed, the reply is dropped.
+    fn reply(&mut self, id: RequestId, reply: Reply);
+
+    /// Whether the connection of a client takes further changes that it watches. If not, the next turn begins once it
+    /// does.
+    fn has_room(&mut self, connection: u64) -> bool;
+
+    /// Queues one of the replies to a watch. If the connection is closed, the reply is dropped.
+    fn reply_to_watch(&mut self, id: RequestId, reply: Reply, expired: &[u64]);
+
+    /// Queues the offer or a chunk of a snapshot for a client. If the connection is closed, it is dropped.
+    fn hand(&mut self, connection: u64, transfer: Transfer);
+
+    /// Closes the links with a peer, and sends the reason on those that the peer opened.
+    fn refuse(&mut self, peer: NodeId, code: ErrorCode, detail: &str);
+
+    /// Writes queued output, as far as the sockets accept it.
+    fn flush(&mut self);
+
+    /// Called before each append and sync of `records`. An injected slow disk spends its delay here.
+    fn before_sync(&mut self, records: &[Record]);
+
+    /// Reports the duration of one slice of writing a snapshot, or of freeing space for one.
+    fn sliced(&mut self, took: Duration);
+
+    /// Takes the state of this node's files, at the beginning of each turn, for `status` and the debug port.
+    fn report_storage(&mut self, _: StorageStatus) {}
+
+    /// Reports how far the log is chosen and applied, after each step of the machine.
+    fn progress(&mut self, _at: Time, _chosen: Slot, _applied: Slot) {}
+
+    /// The request of a client leaves for the leader, under the number `relay`.
+    fn forwarded(&mut self, _id: RequestId, _to: NodeId, _relay: u64) {}
+
+    /// Records an event for the log and the debug port.
+    fn event(&mut self, at: Time, what: Event);
+}

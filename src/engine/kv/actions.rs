@@ -1,0 +1,591 @@
+//! What the actions of a transaction do to the map.
+//!
+//! The actions run against the store and the changes of the actions before them. The store itself changes only at the
+//! end (`Store::commit_all`), after the client's record has reserved space for the answer.
+
+use super::command::{VALUE_BYTES_MAX, Versioned};
+use super::decimal;
+use super::expiry::Expiry;
+use super::store::Store;
+use super::stored::Stored;
+use super::txn::{ANSWER_BYTES_MAX, Action, ActionAnswer, ActionError, Condition, Test, Ttl, Txn, TxnAnswer};
+use bytes::Bytes;
+use std::borrow::Cow;
+use std::collections::btree_map::{BTreeMap, Entry};
+use synod_paxos::ids::LogTime;
+
+/// Upper bound on the encoded size of an action's answer without the value of a `get`.
+const ANSWER_HEAD_BYTES: usize = 64;
+
+/// Actions whose keys are prefetched at once.
+const PREFETCHED_ACTIONS: usize = 64;
+
+/// The time at which an entry is applied.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Clock {
+    /// Log time.
+    pub log_time: LogTime,
+    /// Unix time in milliseconds, as the entry states it.
+    pub unix_ms: u64,
+}
+
+/// The changes of a transaction: the new value of each key, or `None` if it is removed.
+pub(super) type Changes<'a> = BTreeMap<&'a [u8], Option<NewValue<'a>>>;
+
+/// A value that a transaction sets.
+#[derive(Debug)]
+pub(super) struct NewValue<'a> {
+    pub(super) value: Cow<'a, [u8]>,
+    pub(super) expiry: Option<Expiry>,
+    /// An earlier action removed the key, so it counts as created now, also if the store has it.
+    pub(super) is_new: bool,
+}
+
+/// A key as an action finds it.
+struct Current<'r> {
+    value: &'r [u8],
+    expiry: Option<Expiry>,
+}
+
+/// A transaction that runs.
+struct Run<'s, 'a> {
+    store: &'s Store,
+    clock: Clock,
+    changes: Changes<'a>,
+    /// The number of the present action.
+    index: usize,
+    /// Bytes that are left for values in the answer.
+    bytes_left: usize,
+}
+
+impl Store {
+    /// Decides a transaction: its answer and its changes.
+    pub(super) fn decide_txn<'a, B: AsRef<[u8]>>(&self, txn: &'a Txn<B>, clock: Clock) -> (TxnAnswer, Changes<'a>) {
+        let held = txn.conditions.iter().all(|condition| self.holds(condition));
+        let actions = if held { &txn.then } else { &txn.otherwise };
+        let mut run = Run {
+            store: self,
+            clock,
+            changes: Changes::new(),
+            index: 0,
+            bytes_left: ANSWER_BYTES_MAX - actions.len() * ANSWER_HEAD_BYTES,
+        };
+        let mut answers = Vec::with_capacity(actions.len());
+        for together in actions.chunks(PREFETCHED_ACTIONS) {
+            if together.len() > 1 {
+                self.prefetch_keys(together.iter().map(|action| action.key().as_ref()));
+            }
+            for action in together {
+                run.index = answers.len();
+                answers.push(run.action(action).unwrap_or_else(ActionAnswer::Failed));
+            }
+        }
+        (TxnAnswer { held, answers }, run.changes)
+    }
+
+    fn holds<B: AsRef<[u8]>>(&self, condition: &Condition<B>) -> bool {
+        let current = self.get(condition.key.as_ref());
+        match &condition.test {
+            Test::Absent => current.is_none(),
+            Test::Exists => current.is_some(),
+            Test::Value(value) => current.is_some_and(|current| *current.value() == *value.as_ref()),
+            Test::Version(version) => current.is_some_and(|current| current.version() == *version),
+        }
+    }
+}
+
+impl<'a> Run<'_, 'a> {
+    fn action<B: AsRef<[u8]>>(&mut self, action: &'a Action<B>) -> Result<ActionAnswer, ActionError> {
+        let key = action.key().as_ref();
+        match action {
+            Action::Get { .. } => self.get(key),
+            Action::Put { value, ttl, .. } => {
+                match self.expiry(key, *ttl) {
+                    Ok(expiry) => self.set(key, Cow::Borrowed(value.as_ref()), expiry),
+                    Err(Past) => self.remove(key),
+                }
+                Ok(ActionAnswer::Done)
+            }
+            Action::Del { .. } => Ok(match self.current(key) {
+                Some(_) => {
+                    self.remove(key);
+                    ActionAnswer::Done
+                }
+                None => ActionAnswer::Absent,
+            }),
+            Action::Expire { ttl, .. } => Ok(self.expire(key, *ttl)),
+            Action::Add { by, .. } => self.add(key, *by),
+            Action::AddDecimal { by, .. } => {
+                let sum = decimal::add(self.value_or(key, b"0"), by.as_ref())?;
+                let answer = ActionAnswer::Decimal(Bytes::copy_from_slice(sum.as_bytes()));
+                self.rewrite(key, sum.into_bytes())?;
+                Ok(answer)
+            }
+            Action::Append { suffix, .. } => {
+                let value = [self.value_or(key, b""), suffix.as_ref()].concat();
+                self.rewrite(key, value)
+            }
+            Action::SetRange { offset, part, .. } => self.set_range(key, *offset as usize, part.as_ref()),
+        }
+    }
+
+    fn get(&mut self, key: &[u8]) -> Result<ActionAnswer, ActionError> {
+        let Some(current) = self.current(key) else {
+            return Ok(ActionAnswer::Absent);
+        };
+        let now = self.clock.log_time.0;
+        let ttl_ms = current.expiry.map(|expiry| expiry.time().0.saturating_sub(now));
+        let left = self.bytes_left.checked_sub(current.value.len());
+        let bytes_left = left.ok_or(ActionError::TooLarge)?;
+        let value = self.versioned(key).ok_or(ActionError::TooLarge)?;
+        self.bytes_left = bytes_left;
+        Ok(ActionAnswer::Found { value, ttl_ms })
+    }
+
+    /// The value of `key` with its revisions.
+    fn versioned(&self, key: &[u8]) -> Option<Versioned> {
+        let stored = self.store.get(key);
+        let Some(changed) = self.changes.get(key) else {
+            return stored.map(Stored::to_versioned);
+        };
+        let changed = changed.as_ref()?;
+        let version = self.store.revision() + 1;
+        let kept = stored.filter(|_| !changed.is_new);
+        Some(Versioned {
+            value: Bytes::copy_from_slice(&changed.value),
+            created: kept.map_or(version, Stored::created),
+            version,
+        })
+    }
+
+    fn expire(&mut self, key: &'a [u8], ttl: Ttl) -> ActionAnswer {
+        let Some(current) = self.current(key) else {
+            return ActionAnswer::Absent;
+        };
+        match self.expiry(key, ttl) {
+            Ok(expiry) => {
+                let value = current.value.to_vec();
+                self.set(key, Cow::Owned(value), expiry);
+            }
+            Err(Past) => self.remove(key),
+        }
+        ActionAnswer::Done
+    }
+
+    fn add(&mut self, key: &'a [u8], by: i64) -> Result<ActionAnswer, ActionError> {
+        let number = whole_number(self.value_or(key, b"0")).ok_or(ActionError::NotANumber)?;
+        let sum = number.checked_add(by).ok_or(ActionError::Overflow)?;
+        self.rewrite(key, sum.to_string().into_bytes())?;
+        Ok(ActionAnswer::Number(sum))
+    }
+
+    fn set_range(&mut self, key: &'a [u8], offset: usize, part: &[u8]) -> Result<ActionAnswer, ActionError> {
+        let before = self.value_or(key, b"");
+        if part.is_empty() {
+            return Ok(ActionAnswer::Length(before.len() as u64));
+        }
+        let end = offset + part.len();
+        if end > VALUE_BYTES_MAX {
+            return Err(ActionError::TooLarge);
+        }
+        let mut value = before.to_vec();
+        value.resize(value.len().max(end), 0);
+        value[offset..end].copy_from_slice(part);
+        self.rewrite(key, value)
+    }
+
+    /// Sets the value of a key that may exist, whose time to live stays. Answers with the new length.
+    fn rewrite(&mut self, key: &'a [u8], value: Vec<u8>) -> Result<ActionAnswer, ActionError> {
+        if value.len() > VALUE_BYTES_MAX {
+            return Err(ActionError::TooLarge);
+        }
+        let length = value.len() as u64;
+        self.set(key, Cow::Owned(value), self.kept(key));
+        Ok(ActionAnswer::Length(length))
+    }
+
+    /// The key as the actions so far have left it.
+    fn current(&self, key: &[u8]) -> Option<Current<'_>> {
+        match self.changes.get(key) {
+            Some(changed) => changed.as_ref().map(|new| Current {
+                value: &new.value,
+                expiry: new.expiry,
+            }),
+            None => self.store.get(key).map(|stored| Current {
+                value: stored.value(),
+                expiry: stored.expiry(),
+            }),
+        }
+    }
+
+    fn value_or<'r>(&'r self, key: &[u8], otherwise: &'r [u8]) -> &'r [u8] {
+        self.current(key).map_or(otherwise, |current| current.value)
+    }
+
+    fn set(&mut self, key: &'a [u8], value: Cow<'a, [u8]>, expiry: Option<Expiry>) {
+        let new = |is_new| Some(NewValue { value, expiry, is_new });
+        match self.changes.entry(key) {
+            Entry::Vacant(unchanged) => {
+                unchanged.insert(new(false));
+            }
+            Entry::Occupied(mut changed) => {
+                let is_new = changed.get().as_ref().is_none_or(|before| before.is_new);
+                changed.insert(new(is_new));
+            }
+        }
+    }
+
+    fn remove(&mut self, key: &'a [u8]) {
+        self.changes.insert(key, None);
+    }
+
+    /// When a key expires that this action changes.
+    fn expiry(&self, key: &[u8], ttl: Ttl) -> Result<Option<Expiry>, Past> {
+        let after = |ms: u64| {
+            let time = self.clock.log_time.0.saturating_add(ms);
+            Some(Expiry::new(LogTime(time), self.index))
+        };
+        match ttl {
+            Ttl::Never => Ok(None),
+            Ttl::Keep => Ok(self.kept(key)),
+            Ttl::After(ms) => Ok(after(ms)),
+            Ttl::At(unix_ms) if unix_ms <= self.clock.unix_ms => Err(Past),
+            Ttl::At(unix_ms) => Ok(after(unix_ms - self.clock.unix_ms)),
+        }
+    }
+
+    /// The present expiry of the key, with the number of this action (`expire-in-order`).
+    fn kept(&self, key: &[u8]) -> Option<Expiry> {
+        let before = self.current(key)?.expiry?;
+        Some(Expiry::new(before.time(), self.index))
+    }
+}
+
+/// The key would expire in the past, so it is removed.
+struct Past;
+
+/// A number as this store writes it: without a plus, spaces or leading zeros.
+fn whole_number(text: &[u8]) -> Option<i64> {
+    let text = std::str::from_utf8(text).ok()?;
+    let number: i64 = text.parse().ok()?;
+    (number.to_string() == text).then_some(number)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kv::command::Answer;
+    use crate::kv::testing::{ClientLog, UNIX_MS, put, versioned};
+    use crate::kv::{Expect, Op};
+
+    fn bytes(text: &str) -> Bytes {
+        Bytes::copy_from_slice(text.as_bytes())
+    }
+
+    fn set(key: &str, value: &str, ttl: Ttl) -> Action {
+        Action::Put {
+            key: bytes(key),
+            value: bytes(value),
+            ttl,
+        }
+    }
+
+    fn get(key: &str) -> Action {
+        Action::Get { key: bytes(key) }
+    }
+
+    fn del(key: &str) -> Action {
+        Action::Del { key: bytes(key) }
+    }
+
+    fn expire(key: &str, ttl: Ttl) -> Action {
+        Action::Expire { key: bytes(key), ttl }
+    }
+
+    fn add(key: &str, by: i64) -> Action {
+        Action::Add { key: bytes(key), by }
+    }
+
+    fn append(key: &str, suffix: &str) -> Action {
+        Action::Append {
+            key: bytes(key),
+            suffix: bytes(suffix),
+        }
+    }
+
+    fn set_range(key: &str, offset: u32, part: &str) -> Action {
+        Action::SetRange {
+            key: bytes(key),
+            offset,
+            part: bytes(part),
+        }
+    }
+
+    fn add_decimal(key: &str, by: &str) -> Action {
+        Action::AddDecimal {
+            key: bytes(key),
+            by: bytes(by),
+        }
+    }
+
+    fn found(value: &str, created: u64, version: u64, ttl_ms: Option<u64>) -> ActionAnswer {
+        let value = versioned(value, created, version);
+        ActionAnswer::Found { value, ttl_ms }
+    }
+
+    impl ClientLog {
+        /// Runs these actions without a condition.
+        fn run(&mut self, actions: Vec<Action>) -> Vec<ActionAnswer> {
+            self.txn(vec![], actions, vec![]).1
+        }
+
+        fn txn(
+            &mut self,
+            conditions: Vec<Condition>,
+            then: Vec<Action>,
+            otherwise: Vec<Action>,
+        ) -> (bool, Vec<ActionAnswer>) {
+            let done = self.write(Op::Txn(Box::new(Txn {
+                conditions,
+                then,
+                otherwise,
+            })));
+            match done.answer {
+                Answer::Txn(answer) => (answer.held, answer.answers),
+                other => panic!("{other:?}"),
+            }
+        }
+
+        fn value(&self, key: &str) -> Option<String> {
+            let found = self.state.get(key.as_bytes())?;
+            Some(String::from_utf8_lossy(&found.value).into_owned())
+        }
+    }
+
+    #[test]
+    fn actions_run_in_order_with_one_revision_and_see_each_other() {
+        let mut log = ClientLog::new();
+        log.write(put("old", "1"));
+        let answers = log.run(vec![
+            get("new"),
+            set("new", "a", Ttl::Never),
+            get("new"),
+            append("new", "b"),
+            add("old", 41),
+            get("old"),
+            del("new"),
+            del("new"),
+            get("new"),
+            set("new", "c", Ttl::Never),
+        ]);
+        let (done, absent) = (ActionAnswer::Done, ActionAnswer::Absent);
+        let expected = [
+            absent.clone(),
+            done.clone(),
+            found("a", 2, 2, None),
+            ActionAnswer::Length(2),
+            ActionAnswer::Number(42),
+            found("42", 1, 2, None),
+            done.clone(),
+            absent.clone(),
+            absent,
+            done,
+        ];
+        assert_eq!(answers, expected);
+        assert_eq!(log.state.revision(), 2);
+        assert_eq!(log.state.get(b"new"), Some(versioned("c", 2, 2)));
+        assert_eq!(log.state.get(b"old"), Some(versioned("42", 1, 2)));
+        log.run(vec![get("old"), del("nothing")]);
+        assert_eq!(log.state.revision(), 2, "nothing changed");
+    }
+
+    #[test]
+    fn the_other_list_runs_if_one_condition_does_not_hold() {
+        let mut log = ClientLog::new();
+        log.write(put("k", "v"));
+        let condition = |key: &str, test| Condition { key: bytes(key), test };
+        let table = [
+            (vec![], true),
+            (vec![condition("k", Test::Exists), condition("x", Test::Absent)], true),
+            (vec![condition("k", Test::Exists), condition("x", Test::Exists)], false),
+            (vec![condition("k", Test::Absent)], false),
+            (vec![condition("k", Test::Value(bytes("v")))], true),
+            (vec![condition("k", Test::Value(bytes("w")))], false),
+            (vec![condition("x", Test::Value(bytes("")))], false),
+            (vec![condition("k", Test::Version(1))], true),
+            (vec![condition("k", Test::Version(2))], false),
+            (vec![condition("x", Test::Version(0))], false),
+        ];
+        for (conditions, held) in table {
+            let answer = log.txn(conditions.clone(), vec![get("x")], vec![get("k")]);
+            let expected = if held {
+                ActionAnswer::Absent
+            } else {
+                found("v", 1, 1, None)
+            };
+            assert_eq!(answer, (held, vec![expected]), "{conditions:?}");
+        }
+    }
+
+    #[test]
+    fn an_action_that_fails_undoes_nothing() {
+        let mut log = ClientLog::new();
+        log.run(vec![
+            set("word", "abc", Ttl::Never),
+            set("padded", "007", Ttl::Never),
+            set("most", &i64::MAX.to_string(), Ttl::Never),
+        ]);
+        let failed = ActionAnswer::Failed;
+        let answers = log.run(vec![
+            add("word", 1),
+            add("padded", 1),
+            add("most", 1),
+            add_decimal("word", "1"),
+            add_decimal("most", "x"),
+            set_range("word", VALUE_BYTES_MAX as u32, "d"),
+            add("new", -2),
+            add_decimal("new", "0.5"),
+        ]);
+        let expected = [
+            failed(ActionError::NotANumber),
+            failed(ActionError::NotANumber),
+            failed(ActionError::Overflow),
+            failed(ActionError::NotADecimal),
+            failed(ActionError::NotADecimal),
+            failed(ActionError::TooLarge),
+            ActionAnswer::Number(-2),
+            ActionAnswer::Decimal(bytes("-1.5")),
+        ];
+        assert_eq!(answers, expected);
+        assert_eq!(log.value("word").as_deref(), Some("abc"));
+        assert_eq!(log.value("new").as_deref(), Some("-1.5"));
+    }
+
+    #[test]
+    fn a_part_of_a_value_is_overwritten_and_a_gap_filled_with_zeros() {
+        let mut log = ClientLog::new();
+        let answers = log.run(vec![
+            set_range("k", 0, ""),
+            set_range("k", 2, "cd"),
+            set_range("k", 1, "b"),
+            set_range("k", 3, "DE"),
+        ]);
+        assert_eq!(answers, [0, 4, 4, 5].map(ActionAnswer::Length));
+        assert_eq!(log.value("k").as_deref(), Some("\0bcDE"));
+    }
+
+    #[test]
+    fn an_answer_has_a_bound_and_a_value_beyond_it_is_left_out() {
+        let mut log = ClientLog::new();
+        let large = "v".repeat(VALUE_BYTES_MAX - 1_000);
+        log.write(put("a", &large));
+        let answers = log.run(vec![get("a"), get("a"), get("a"), get("none")]);
+        let is_found = |answer: &ActionAnswer| matches!(answer, ActionAnswer::Found { .. });
+        assert!(is_found(&answers[0]));
+        let sizes: usize = answers
+            .iter()
+            .filter_map(ActionAnswer::carried)
+            .map(|value| value.value.len())
+            .sum();
+        assert!(sizes <= ANSWER_BYTES_MAX);
+        assert_eq!(
+            answers[2..],
+            [ActionAnswer::Failed(ActionError::TooLarge), ActionAnswer::Absent]
+        );
+    }
+
+    #[test]
+    fn each_write_says_what_becomes_of_the_time_to_live() {
+        // write, remaining time to live of `k`, which had 1000 ms
+        let cas = Op::Cas {
+            key: bytes("k"),
+            expect: Expect::Value(bytes("1")),
+            value: bytes("2"),
+            want_previous: false,
+        };
+        let one = |action| Op::Txn(Box::new(Txn::of(action)));
+        let table = [
+            (put("k", "2"), None),
+            (cas, None),
+            (one(set("k", "2", Ttl::Never)), None),
+            (one(set("k", "2", Ttl::Keep)), Some(900)),
+            (one(set("k", "2", Ttl::After(50))), Some(50)),
+            (one(set("k", "2", Ttl::At(UNIX_MS + 70))), Some(70)),
+            (one(add("k", 1)), Some(900)),
+            (one(add_decimal("k", "1")), Some(900)),
+            (one(append("k", "1")), Some(900)),
+            (one(set_range("k", 0, "1")), Some(900)),
+            (one(expire("k", Ttl::After(30))), Some(30)),
+            (one(expire("k", Ttl::Never)), None),
+        ];
+        for (op, ttl_ms) in table {
+            let mut log = ClientLog::new();
+            log.run(vec![set("k", "1", Ttl::After(1_000))]);
+            log.now.0 += 100;
+            log.write(op.clone());
+            let stored = log.state.store().get(b"k").expect("it is there");
+            assert_eq!(stored.ttl_ms(log.now), ttl_ms, "{op:?}");
+            assert_eq!((stored.created(), stored.version()), (1, 2), "{op:?}");
+            assert_eq!(log.state.expiring_keys(), usize::from(ttl_ms.is_some()), "{op:?}");
+        }
+    }
+
+    #[test]
+    fn a_key_that_would_expire_in_the_past_is_removed() {
+        for action in [expire("k", Ttl::At(UNIX_MS)), set("k", "2", Ttl::At(1))] {
+            let mut log = ClientLog::new();
+            log.write(put("k", "1"));
+            assert_eq!(
+                log.run(vec![action, get("k")]),
+                [ActionAnswer::Done, ActionAnswer::Absent]
+            );
+            assert_eq!((log.state.keys(), log.state.revision()), (0, 2));
+        }
+        let mut log = ClientLog::new();
+        assert_eq!(log.run(vec![expire("none", Ttl::After(5))]), [ActionAnswer::Absent]);
+    }
+
+    #[test]
+    fn keys_expire_by_log_time_each_with_a_revision() {
+        let mut log = ClientLog::new();
+        log.run(vec![
+            set("b", "1", Ttl::After(100)),
+            set("a", "1", Ttl::After(100)),
+            set("c", "1", Ttl::After(101)),
+            set("d", "1", Ttl::Never),
+        ]);
+        log.now.0 += 99;
+        log.entry(&[]);
+        assert_eq!((log.state.keys(), log.state.next_expiry()), (4, Some(LogTime(1_100))));
+        log.now.0 += 1;
+        log.entry(&[]);
+        assert_eq!((log.state.keys(), log.state.revision()), (2, 3));
+        log.now.0 += 1_000;
+        log.write(put("c", "2"));
+        assert_eq!(
+            log.state.get(b"c"),
+            Some(versioned("2", 5, 5)),
+            "it was removed before the write"
+        );
+        assert_eq!(
+            (log.state.keys(), log.state.expiring_keys(), log.state.next_expiry()),
+            (2, 0, None)
+        );
+    }
+
+    #[test]
+    fn one_entry_removes_a_bounded_number_of_keys() {
+        let mut log = ClientLog::new();
+        for hundred in 0..12 {
+            let actions = (0..100).map(|one| set(&format!("{hundred}-{one}"), "v", Ttl::After(10)));
+            log.run(actions.collect());
+        }
+        log.now.0 += 10;
+        let left = [(); 4].map(|()| {
+            log.entry(&[]);
+            log.state.keys()
+        });
+        assert_eq!(left, [700, 200, 0, 0]);
+        assert_eq!(log.state.expired_keys(), 1_200);
+    }
+}

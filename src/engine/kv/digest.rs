@@ -1,0 +1,425 @@
+//! The digest that replicas compare at equal slots. It covers every applied entry and its effects. So two nodes that
+//! differ in either have different digests from then on.
+//!
+//! The digest is a 64-bit mix and not a cryptographic hash: it detects bugs and memory errors, not attacks. Each word
+//! goes through `state = xorshift((state ^ word) * odd)`, which is a bijection of the state. So a difference never
+//! disappears as long as the later words are equal.
+//!
+//! A second digest covers only the content, whatever its history. It is a sum of one number for each key, session and
+//! kept reply ([`of_key`], [`of_session`], [`of_reply`]). Every change updates it, and it does not depend on the order
+//! of reading.
+
+use super::command::{
+    Answer, Applied, Command, Done, Expect, Op, Previous, Refusal, SessionRef, Stamp, ValueRef, Versioned, Writer,
+};
+use super::expiry::Expiry;
+use super::item::{ClientHead, SessionHead, Summary};
+use super::timeline::TIMELINE_VERSION;
+use super::txn::{Action, ActionAnswer, Condition, Test, Ttl, Txn, TxnAnswer};
+use synod_paxos::Ballot;
+use synod_paxos::ids::LogTime;
+
+/// A running digest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Digest(u64);
+
+impl Default for Digest {
+    fn default() -> Digest {
+        // Any number except zero, which words of zero would not change. These are the first bits of the fraction of pi.
+        Digest(0x243f_6a88_85a3_08d3)
+    }
+}
+
+impl Digest {
+    /// Continues from a value.
+    pub fn resume(value: u64) -> Digest {
+        Digest(value)
+    }
+
+    /// The present value.
+    pub fn value(self) -> u64 {
+        self.0
+    }
+
+    /// Adds one word.
+    pub fn word(&mut self, word: u64) {
+        // 2^64 divided by the golden ratio, made odd: the usual multiplier of Fibonacci hashing.
+        let mixed = (self.0 ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        // The multiplication carries only upwards; the shift brings the high bits down again.
+        self.0 = mixed ^ (mixed >> 32);
+    }
+
+    /// Adds a byte string with its length, so that two strings in a row cannot be read as others. Eight bytes form a
+    /// word, and the last word is filled with zeros.
+    pub fn bytes(&mut self, bytes: &[u8]) {
+        self.word(bytes.len() as u64);
+        let (chunks, rest) = bytes.as_chunks();
+        for chunk in chunks {
+            self.word(u64::from_be_bytes(*chunk));
+        }
+        let mut last = [0; 8];
+        last[..rest.len()].copy_from_slice(rest);
+        self.word(u64::from_be_bytes(last));
+    }
+
+    /// Adds the end of a session that expired or was evicted.
+    pub fn gone(&mut self, session: SessionRef) {
+        self.word(u64::MAX);
+        self.session(session);
+    }
+
+    /// Adds the end of the record of a client.
+    pub fn client_gone(&mut self, id: u128) {
+        self.word(u64::MAX - 1);
+        self.id(id);
+    }
+
+    /// Adds the expiry of a key.
+    pub fn key_expired(&mut self, key: &[u8]) {
+        self.word(u64::MAX - 2);
+        self.bytes(key);
+    }
+
+    /// Adds a change of the version in force.
+    pub fn version(&mut self, version: u16) {
+        self.word(u64::MAX - 3);
+        self.word(version.into());
+    }
+
+    /// Adds an entry that is void.
+    pub fn void(&mut self) {
+        self.word(u64::MAX - 5);
+    }
+
+    /// Adds the stamp of an entry.
+    pub fn stamp(&mut self, stamp: Stamp) {
+        self.word(stamp.time.0);
+        if stamp.ballot != Ballot::ZERO {
+            self.ballot(stamp.ballot);
+            self.word(stamp.latest_unix_ms);
+        }
+    }
+
+    fn ballot(&mut self, ballot: Ballot) {
+        self.word(ballot.round);
+        self.word(ballot.node.0.into());
+    }
+
+    fn id(&mut self, id: u128) {
+        self.word((id >> 64) as u64);
+        self.word(id as u64);
+    }
+
+    fn session(&mut self, session: SessionRef) {
+        self.id(session.id);
+        self.word(session.opened.0);
+    }
+
+    /// Adds a command.
+    pub fn command<B: AsRef<[u8]>>(&mut self, command: &Command<B>) {
+        match command.writer {
+            Writer::Session(session) => self.session(session),
+            Writer::Client { id, valid_until } => {
+                self.word(u64::MAX - 4);
+                self.id(id);
+                self.word(valid_until.0);
+            }
+        }
+        self.word(command.number);
+        self.word(command.low);
+        self.op(&command.op);
+    }
+
+    /// Adds the effects of a command. A value in an answer counts with its revisions only, since the command that wrote
+    /// it added its bytes.
+    pub fn applied(&mut self, applied: &Applied) {
+        let done = match applied {
+            Applied::Done(done) => done,
+            Applied::Refused(Refusal::SessionExpired) => return self.word(1),
+            Applied::Refused(Refusal::NumberForgotten) => return self.word(2),
+            Applied::Refused(Refusal::Busy) => return self.word(3),
+            Applied::Refused(Refusal::NumberReused) => return self.word(4),
+            Applied::Refused(Refusal::TooLate) => return self.word(5),
+        };
+        self.done(done);
+    }
+
+    fn done(&mut self, done: &Done) {
+        self.word(match &done.answer {
+            Answer::Opened { .. } => 10,
+            Answer::Closed => 11,
+            Answer::Written {
+                previous: Previous::NotAsked,
+            } => 12,
+            Answer::Written {
+                previous: Previous::Absent,
+            } => 13,
+            Answer::Written {
+                previous: Previous::Was(_),
+            } => 14,
+            Answer::Exists { .. } => 15,
+            Answer::NotFound => 16,
+            Answer::CasFailed { current: None } => 17,
+            Answer::CasFailed { current: Some(_) } => 18,
+            Answer::Found(_) => 19,
+            Answer::Txn(_) => 20,
+            Answer::Page(_) => 21, // only reads have this answer
+            Answer::Never => 22,
+            Answer::Version(_) => 23,
+        });
+        self.word(done.slot.0);
+        self.word(done.revision);
+        if let Some(Versioned { created, version, .. }) = done.answer.carried() {
+            self.word(*created);
+            self.word(*version);
+        }
+        if let Answer::Txn(answer) = &done.answer {
+            self.txn_answer(answer);
+        }
+    }
+
+    fn txn_answer(&mut self, answer: &TxnAnswer) {
+        self.word(u64::from(answer.held) << 32 | answer.answers.len() as u64);
+        for answer in &answer.answers {
+            match answer {
+                ActionAnswer::Done => self.word(1),
+                ActionAnswer::Absent => self.word(2),
+                ActionAnswer::Found { value, ttl_ms } => {
+                    self.word(3);
+                    self.word(value.created);
+                    self.word(value.version);
+                    self.word(ttl_ms.map_or(u64::MAX, |ms| ms));
+                }
+                ActionAnswer::Number(number) => {
+                    self.word(4);
+                    self.word(number.cast_unsigned());
+                }
+                ActionAnswer::Decimal(text) => {
+                    self.word(5);
+                    self.bytes(text);
+                }
+                ActionAnswer::Length(length) => {
+                    self.word(6);
+                    self.word(*length);
+                }
+                ActionAnswer::Failed(error) => self.word(16 + *error as u64),
+            }
+        }
+    }
+
+    fn txn<B: AsRef<[u8]>>(&mut self, txn: &Txn<B>) {
+        for length in [txn.conditions.len(), txn.then.len(), txn.otherwise.len()] {
+            self.word(length as u64);
+        }
+        for Condition { key, test } in &txn.conditions {
+            self.bytes(key.as_ref());
+            match test {
+                Test::Absent => self.word(1),
+                Test::Exists => self.word(2),
+                Test::Value(value) => {
+                    self.word(3);
+                    self.bytes(value.as_ref());
+                }
+                Test::Version(version) => {
+                    self.word(4);
+                    self.word(*version);
+                }
+            }
+        }
+        txn.actions().for_each(|action| self.action(action));
+    }
+
+    fn action<B: AsRef<[u8]>>(&mut self, action: &Action<B>) {
+        self.bytes(action.key().as_ref());
+        match action {
+            Action::Get { .. } => self.word(1),
+            Action::Put { value, ttl, .. } => {
+                self.word(2);
+                self.bytes(value.as_ref());
+                self.ttl(*ttl);
+            }
+            Action::Del { .. } => self.word(3),
+            Action::Expire { ttl, .. } => {
+                self.word(4);
+                self.ttl(*ttl);
+            }
+            Action::Add { by, .. } => {
+                self.word(5);
+                self.word(by.cast_unsigned());
+            }
+            Action::AddDecimal { by, .. } => {
+                self.word(6);
+                self.bytes(by.as_ref());
+            }
+            Action::Append { suffix, .. } => {
+                self.word(7);
+                self.bytes(suffix.as_ref());
+            }
+            Action::SetRange { offset, part, .. } => {
+                self.word(8 | u64::from(*offset) << 8);
+                self.bytes(part.as_ref());
+            }
+        }
+    }
+
+    fn ttl(&mut self, ttl: Ttl) {
+        let (kind, ms) = match ttl {
+            Ttl::Never => (0, 0),
+            Ttl::After(ms) => (1, ms),
+            Ttl::At(ms) => (2, ms),
+            Ttl::Keep => (3, 0),
+        };
+        self.word(kind);
+        self.word(ms);
+    }
+
+    fn op<B: AsRef<[u8]>>(&mut self, op: &Op<B>) {
+        match op {
+            Op::Open => self.word(1),
+            Op::Close => self.word(2),
+            Op::Put {
+                key,
+                value,
+                if_absent,
+                want_previous,
+            } => {
+                self.word(3 | u64::from(*if_absent) << 8 | u64::from(*want_previous) << 9);
+                self.bytes(key.as_ref());
+                self.bytes(value.as_ref());
+            }
+            Op::Del { key, want_previous } => {
+                self.word(4 | u64::from(*want_previous) << 9);
+                self.bytes(key.as_ref());
+            }
+            Op::Cas {
+                key,
+                expect,
+                value,
+                want_previous,
+            } => {
+                self.word(5 | u64::from(*want_previous) << 9);
+                self.bytes(key.as_ref());
+                match expect {
+                    Expect::Value(expected) => self.bytes(expected.as_ref()),
+                    Expect::Version(version) => self.word(*version),
+                }
+                self.bytes(value.as_ref());
+            }
+            Op::Txn(txn) => {
+                self.word(6);
+                self.txn(txn);
+            }
+            Op::Settle => self.word(7),
+        }
+    }
+}
+
+/// The part of a key and its value in the digest of the content.
+pub fn of_key(key: &[u8], found: ValueRef<'_>, expiry: Option<Expiry>) -> u64 {
+    let mut digest = Digest::default();
+    digest.bytes(key);
+    digest.word(found.created);
+    digest.word(found.version);
+    digest.bytes(found.value);
+    if let Some(expiry) = expiry {
+        digest.word(expiry.word());
+    }
+    digest.value()
+}
+
+/// The part of a session, without its kept replies.
+pub fn of_session(head: &SessionHead) -> u64 {
+    let mut digest = Digest::default();
+    digest.session(head.session);
+    digest.word(head.opened_revision);
+    digest.word(head.last.slot.0);
+    digest.word(head.last.index as u64);
+    digest.word(head.last_time.0);
+    digest.word(head.low);
+    digest.value()
+}
+
+/// The part of a client, without its kept replies.
+pub fn of_client(head: &ClientHead) -> u64 {
+    let mut digest = Digest::default();
+    digest.id(head.id);
+    digest.word(head.until.0);
+    digest.word(head.low);
+    digest.value()
+}
+
+/// The part of a kept reply of a session or, with the time until which the write could run, of a client.
+pub fn of_reply(id: u128, number: u64, valid_until: Option<LogTime>, done: &Done) -> u64 {
+    let mut digest = Digest::default();
+    digest.id(id);
+    digest.word(number);
+    if let Some(valid_until) = valid_until {
+        digest.word(valid_until.0);
+    }
+    digest.done(done);
+    if let Some(carried) = done.answer.carried() {
+        digest.bytes(&carried.value);
+    }
+    if let Answer::Txn(txn) = &done.answer {
+        let carried = txn.answers.iter().filter_map(ActionAnswer::carried);
+        carried.for_each(|carried| digest.bytes(&carried.value));
+    }
+    digest.value()
+}
+
+/// The digest of the content that `summary` describes, whose parts have this `sum`.
+pub(super) fn content_of(sum: u64, summary: &Summary) -> u64 {
+    let mut digest = Digest::default();
+    digest.word(sum);
+    digest.word(summary.revision);
+    digest.word(summary.log_time.0);
+    if summary.version > 1 {
+        digest.word(summary.version.into());
+    }
+    if summary.version >= TIMELINE_VERSION {
+        let timeline = &summary.timeline;
+        digest.ballot(timeline.ballot);
+        digest.word(timeline.unix_ms);
+        digest.word(timeline.guarded_until.0);
+        digest.word(timeline.is_restored.into());
+    }
+    digest.value()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn digest_of(parts: &[&[u8]]) -> u64 {
+        let mut digest = Digest::default();
+        for part in parts {
+            digest.bytes(part);
+        }
+        digest.value()
+    }
+
+    #[test]
+    fn strings_that_join_to_the_same_bytes_differ() {
+        assert_ne!(digest_of(&[b"ab", b"c"]), digest_of(&[b"a", b"bc"]));
+        assert_ne!(digest_of(&[b"a"]), digest_of(&[b"a\0"]));
+        assert_ne!(digest_of(&[b""]), digest_of(&[]));
+        assert_ne!(digest_of(&[b"", b"a"]), digest_of(&[b"a", b""]));
+    }
+
+    #[test]
+    fn every_bit_of_a_value_counts() {
+        let value = *b"seventeen bytes!!";
+        let whole = digest_of(&[&value]);
+        for bit in 0..value.len() * 8 {
+            let mut flipped = value;
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            assert_ne!(digest_of(&[&flipped]), whole, "bit {bit}");
+        }
+    }
+
+    #[test]
+    fn the_digest_is_the_same_in_every_build() {
+        // Another mix makes nodes of two versions disagree. Change it only together with the version of the format.
+        assert_eq!(digest_of(&[b"synod", b""]), 692_847_949_161_408_136);
+    }
+}

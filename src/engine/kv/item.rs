@@ -1,0 +1,214 @@
+//! The items of a snapshot: sessions, clients, their kept replies, and keys; and the summary of a snapshot.
+//!
+//! Not here: how a state is cut into items ([`super::state`]) and loaded from them ([`super::snapshot`]).
+
+use super::command::{Done, SessionRef, ValueRef, Versioned};
+use super::expiry::Expiry;
+use super::timeline::Timeline;
+use std::fmt;
+use synod_paxos::ids::{LogTime, Slot};
+
+/// The position of a command in the log: its slot, and its index in the slot's batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Position {
+    /// The slot.
+    pub slot: Slot,
+    /// Index in the batch, from 0.
+    pub index: usize,
+}
+
+/// The description of the whole state in a snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Summary {
+    /// The last slot applied.
+    pub slot: Slot,
+    /// The store's revision.
+    pub revision: u64,
+    /// Log time.
+    pub log_time: LogTime,
+    /// The digest over all entries applied, [`State::digest`](super::State::digest).
+    pub digest: u64,
+    /// The digest of the content, [`State::content`](super::State::content).
+    pub content: u64,
+    /// Number of keys.
+    pub keys: u64,
+    /// Number of sessions.
+    pub sessions: u64,
+    /// Number of clients of version 2.
+    pub clients: u64,
+    /// The version of the protocol in force.
+    pub version: u16,
+    /// Bytes of all keys and values.
+    pub bytes: u64,
+    /// Ballot and dates, from version 3 on.
+    pub timeline: Timeline,
+}
+
+impl Default for Summary {
+    /// The empty state.
+    fn default() -> Summary {
+        Summary {
+            slot: Slot::ZERO,
+            revision: 0,
+            log_time: LogTime(0),
+            digest: 0,
+            content: 0,
+            keys: 0,
+            sessions: 0,
+            clients: 0,
+            version: 1,
+            bytes: 0,
+            timeline: Timeline::default(),
+        }
+    }
+}
+
+/// A client of version 2 without its replies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ClientHead {
+    /// Its random id.
+    pub id: u128,
+    /// The latest log time until which any of its writes could run.
+    pub until: LogTime,
+    /// The client has settled all numbers below this one.
+    pub low: u64,
+    /// Number of kept replies. They follow.
+    pub replies: usize,
+}
+
+/// A session without its replies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SessionHead {
+    /// Its name.
+    pub session: SessionRef,
+    /// The store's revision when it was opened.
+    pub opened_revision: u64,
+    /// The position of its last command in the log.
+    pub last: Position,
+    /// Log time of that command.
+    pub last_time: LogTime,
+    /// The client has settled all numbers below this one.
+    pub low: u64,
+    /// Number of kept replies. They follow.
+    pub replies: usize,
+}
+
+/// One item of a state that is read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ItemRef<'a> {
+    /// A session; its replies follow.
+    Session(SessionHead),
+    /// A client of version 2; its replies follow.
+    Client(ClientHead),
+    /// A kept reply of the preceding session or client.
+    Reply {
+        /// The number of the write.
+        number: u64,
+        /// The time until which the write could run; `None` in a session.
+        valid_until: Option<LogTime>,
+        /// The reply.
+        done: &'a Done,
+    },
+    /// A key with its value.
+    Key {
+        /// The key.
+        key: &'a [u8],
+        /// The value with its revisions.
+        value: ValueRef<'a>,
+        /// When the key expires; `None`: never.
+        expiry: Option<Expiry>,
+    },
+}
+
+/// One item of a state that is loaded.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Item {
+    /// See [`ItemRef::Session`].
+    Session(SessionHead),
+    /// See [`ItemRef::Client`].
+    Client(ClientHead),
+    /// See [`ItemRef::Reply`].
+    Reply {
+        /// The number of the write.
+        number: u64,
+        /// The time until which the write could run; `None` in a session.
+        valid_until: Option<LogTime>,
+        /// The reply.
+        done: Done,
+    },
+    /// See [`ItemRef::Key`].
+    Key {
+        /// The key.
+        key: Box<[u8]>,
+        /// The value with its revisions.
+        value: Versioned,
+        /// When the key expires; `None`: never.
+        expiry: Option<Expiry>,
+    },
+}
+
+/// The digest of the content differs from the stated one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Mismatch {
+    /// The digest that the state or the snapshot states.
+    pub stated: u64,
+    /// The digest of the items.
+    pub found: u64,
+}
+
+impl Item {
+    /// Borrows the item.
+    pub fn as_ref(&self) -> ItemRef<'_> {
+        match self {
+            Item::Session(head) => ItemRef::Session(*head),
+            Item::Client(head) => ItemRef::Client(*head),
+            Item::Reply {
+                number,
+                valid_until,
+                done,
+            } => ItemRef::Reply {
+                number: *number,
+                valid_until: *valid_until,
+                done,
+            },
+            Item::Key { key, value, expiry } => ItemRef::Key {
+                key,
+                value: value.view(),
+                expiry: *expiry,
+            },
+        }
+    }
+}
+
+impl ItemRef<'_> {
+    /// Copies the item.
+    pub fn to_owned(self) -> Item {
+        match self {
+            ItemRef::Session(head) => Item::Session(head),
+            ItemRef::Client(head) => Item::Client(head),
+            ItemRef::Reply {
+                number,
+                valid_until,
+                done,
+            } => Item::Reply {
+                number,
+                valid_until,
+                done: done.clone(),
+            },
+            ItemRef::Key { key, value, expiry } => Item::Key {
+                key: key.into(),
+                value: value.to_versioned(),
+                expiry,
+            },
+        }
+    }
+}
+
+impl fmt::Display for Mismatch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Mismatch { stated, found } = self;
+        write!(f, "the content has digest {found:016x}, stated is {stated:016x}")
+    }
+}
+
+impl std::error::Error for Mismatch {}

@@ -1,0 +1,51 @@
+//! The meaning of the entries that Paxos agrees on: an ordered map. Pure, and the same on every node.
+//!
+//! The state depends only on the log: not on a clock, on randomness, or on the order of a hash table. Kept replies make
+//! each write run exactly once, after an idea in Ongaro, "Consensus: Bridging Theory and Practice", 2014, section 6.3.
+//!
+//! * [`command`]: commands of clients, and their answers. [`txn`]: transactions. [`query`]: reads of several keys. These
+//!   three come from `synod_proto`.
+//! * [`store`]: the map with its revisions. `expiry`: when keys expire. `changes`: the last changes. `pages`: the
+//!   answers to queries.
+//! * [`actions`]: what transactions do to the map. `decimal`: sums of decimal numbers.
+//! * [`clients`]: writes that run exactly once. [`session`]: the same for version 1 of the protocol. `records`: the
+//!   table that both are. `replies`: the numbers and kept replies of one client.
+//! * [`state`]: all of this, applied entry by entry.
+//! * `map`: the ordered map below all tables. `key` and `stored`: its keys and values.
+//! * [`usage`]: the memory that the quota counts.
+//! * [`digest`]: the digests that replicas compare.
+//! * [`snapshot`]: the state as of one slot, read while later slots are applied. [`item`]: its parts.
+
+pub mod actions;
+mod changes;
+pub mod clients;
+pub mod decimal;
+pub mod digest;
+mod expiry;
+pub mod item;
+mod key;
+mod map;
+mod pages;
+mod records;
+mod replies;
+pub mod session;
+pub mod snapshot;
+pub mod state;
+pub mod store;
+mod stored;
+mod timeline;
+pub mod usage;
+
+#[cfg(test)]
+mod model_tests;
+#[doc(hidden)]
+pub mod testing;
+#[cfg(test)]
+mod tests;
+
+pub use changes::Recorded;
+pub use expiry::Expiry;
+pub use state::State;
+pub use stored::Stored;
+pub use synod_proto::kv::*;
+pub use timeline::{REVISION_GAP, TIMELINE_VERSION, Timeline};

@@ -1,0 +1,320 @@
+//! The pages that answer a query.
+
+use super::changes::Recorded;
+use super::command::Versioned;
+use super::expiry::Expiry;
+use super::query::{ENTRY_HEAD_BYTES, Entry, PAGE_BYTES, PAGE_KEYS_MAX, Page, Query, Range, RangeContent};
+use super::state::State;
+use super::stored::Stored;
+use bytes::Bytes;
+use std::ops::Bound;
+use synod_paxos::ids::LogTime;
+
+/// Most changes that a node goes through for one page. If there are more, it answers as if it had forgotten some.
+const CHANGES_MAX: usize = 30_000;
+
+/// A page that is being filled.
+struct Filling {
+    page: Page,
+    bytes: usize,
+    /// The page ends when it reaches this size.
+    bytes_max: usize,
+    /// Due keys that were passed over. They count towards the keys of a page, which bounds the work for it.
+    skipped: u64,
+    /// The first expiry among its keys.
+    first_expiry: Option<LogTime>,
+}
+
+impl Filling {
+    fn new(bytes_max: usize) -> Filling {
+        Filling {
+            page: Page::default(),
+            bytes: 0,
+            bytes_max,
+            skipped: 0,
+            first_expiry: None,
+        }
+    }
+
+    fn is_full(&self) -> bool {
+        self.bytes >= self.bytes_max || self.page.count + self.skipped >= PAGE_KEYS_MAX as u64
+    }
+
+    fn push_removed(&mut self, key: &[u8]) {
+        self.page.count += 1;
+        self.bytes += ENTRY_HEAD_BYTES + key.len();
+        self.page.removed.push(Bytes::copy_from_slice(key));
+    }
+
+    fn count(&mut self, stored: &Stored) {
+        self.page.count += 1;
+        if let Some(expiry) = stored.expiry().map(Expiry::time) {
+            self.first_expiry = Some(self.first_expiry.map_or(expiry, |first| first.min(expiry)));
+        }
+    }
+
+    fn push(&mut self, key: &[u8], stored: &Stored, content: RangeContent, now: LogTime) {
+        self.count(stored);
+        if content == RangeContent::Count {
+            return;
+        }
+        let value = match content {
+            RangeContent::Values => stored.to_versioned(),
+            RangeContent::Keys | RangeContent::Count => Versioned {
+                value: Bytes::new(),
+                created: stored.created(),
+                version: stored.version(),
+            },
+        };
+        self.push_entry(Entry {
+            key: Bytes::copy_from_slice(key),
+            value,
+            ttl_ms: stored.ttl_ms(now),
+        });
+    }
+
+    fn push_entry(&mut self, entry: Entry) {
+        self.bytes += ENTRY_HEAD_BYTES + entry.key.len() + entry.value.value.len();
+        self.page.entries.push(entry);
+    }
+}
+
+impl State {
+    /// The first page of the answer to `query`. `now`: the node's reading of log time, for the remaining times to live.
+    pub fn query(&self, query: &Query, now: LogTime) -> Page {
+        self.query_page(query, now, PAGE_BYTES).0
+    }
+
+    /// As [`State::query`], with pages that end when they reach `bytes_max`. Also returns when the first key of the page
+    /// expires.
+    pub fn query_page(&self, query: &Query, now: LogTime, bytes_max: usize) -> (Page, Option<LogTime>) {
+        let now = now.max(self.log_time());
+        let mut filling = Filling::new(bytes_max);
+        match query {
+            Query::Keys(keys) => self.query_keys(keys, now, &mut filling),
+            Query::Range(range) => self.query_range(range, now, &mut filling),
+            Query::Changes { range, after } => self.query_changes(range, *after, now, &mut filling),
+        }
+        (filling.page, filling.first_expiry)
+    }
+
+    /// A due key that is not removed yet is no change, so this query must wait until there is none
+    /// ([`State::has_expiry_backlog`]).
+    fn query_changes(&self, range: &Range, after: u64, now: LogTime, filling: &mut Filling) {
+        let changed = self.store().changed_after(after);
+        let Some(changed) = changed.filter(|changed| changed.len() <= CHANGES_MAX) else {
+            filling.page.is_compacted = true;
+            return;
+        };
+        let is_in_range = |key: &&[u8]| range.contains(key);
+        let mut keys: Vec<&[u8]> = changed.map(Recorded::key).filter(is_in_range).collect();
+        keys.sort_unstable();
+        keys.dedup();
+        for key in keys {
+            if filling.is_full() {
+                filling.page.next = Some(Bytes::copy_from_slice(key));
+                break;
+            }
+            match self.store().get(key) {
+                Some(stored) => filling.push(key, stored, range.content, now),
+                None => filling.push_removed(key),
+            }
+        }
+    }
+
+    fn query_keys(&self, keys: &[Bytes], now: LogTime, filling: &mut Filling) {
+        self.store().prefetch_keys(keys.iter().map(|key| &**key));
+        filling.page.entries.reserve(keys.len());
+        for key in keys {
+            if filling.is_full() {
+                filling.page.next = Some(key.clone());
+                break;
+            }
+            if let Some(stored) = self.visible(key) {
+                filling.count(stored);
+                filling.push_entry(Entry {
+                    key: key.clone(),
+                    value: stored.to_versioned(),
+                    ttl_ms: stored.ttl_ms(now),
+                });
+            }
+        }
+    }
+
+    fn query_range(&self, range: &Range, now: LogTime, filling: &mut Filling) {
+        let is_empty = !range.end.is_empty() && range.start >= range.end;
+        if is_empty {
+            return;
+        }
+        let start = Bound::Included(&*range.start);
+        let end = match &*range.end {
+            [] => Bound::Unbounded,
+            end => Bound::Excluded(end),
+        };
+        let mut entries = self.store().range((start, end));
+        let limit = match range.limit {
+            0 => u64::MAX,
+            limit => limit.into(),
+        };
+        let mut last: Option<Bytes> = None;
+        while filling.page.count < limit {
+            let next = if range.reverse {
+                entries.next_back()
+            } else {
+                entries.next()
+            };
+            let Some((key, stored)) = next else { break };
+            if filling.is_full() {
+                // The next page begins here. Going back, it ends before the last key of this one.
+                filling.page.next = if range.reverse {
+                    last
+                } else {
+                    Some(Bytes::copy_from_slice(key))
+                };
+                break;
+            }
+            match self.hides(stored) {
+                true => filling.skipped += 1,
+                false => filling.push(key, stored, range.content, now),
+            }
+            if range.reverse && filling.is_full() {
+                last = Some(Bytes::copy_from_slice(key));
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kv::testing::{ClientLog, del, put_of};
+    use synod_paxos::ids::Slot;
+
+    /// A state with keys `00000`, `00001`, …, whose values have this length.
+    fn state_with(keys: u64, value_bytes: usize) -> State {
+        let mut log = ClientLog::new();
+        let value = vec![b'v'; value_bytes];
+        for number in 0..keys {
+            log.write(put_of(format!("{number:05}"), value.clone()));
+        }
+        log.state
+    }
+
+    fn keys_of(page: &Page) -> Vec<String> {
+        let keys = page.entries.iter().map(|entry| entry.key.to_vec());
+        keys.map(|key| String::from_utf8(key).unwrap()).collect()
+    }
+
+    /// All keys of a query, over all of its pages, and the number of pages.
+    fn all(state: &State, query: Query) -> (Vec<String>, usize, u64) {
+        let (mut next, mut keys, mut pages, mut count) = (Some(query), Vec::new(), 0, 0);
+        while let Some(query) = next {
+            let page = state.query(&query, LogTime(0));
+            keys.extend(keys_of(&page));
+            (pages, count) = (pages + 1, count + page.count);
+            next = query.after(&page);
+        }
+        (keys, pages, count)
+    }
+
+    fn numbered(numbers: impl Iterator<Item = u64>) -> Vec<String> {
+        numbers.map(|number| format!("{number:05}")).collect()
+    }
+
+    #[test]
+    fn a_range_has_its_bounds_its_order_and_its_limit() {
+        let state = state_with(30, 1);
+        let range = |start: &'static str, end: &'static str, limit, reverse| {
+            Query::Range(Range {
+                start: Bytes::from_static(start.as_bytes()),
+                end: Bytes::from_static(end.as_bytes()),
+                limit,
+                reverse,
+                ..Range::default()
+            })
+        };
+        // range, keys
+        let table = [
+            (range("", "", 0, false), numbered(0..30)),
+            (range("00010", "", 0, false), numbered(10..30)),
+            (range("00010", "00013", 0, false), numbered(10..13)),
+            (range("", "00002", 0, true), numbered((0..2).rev())),
+            (range("0001", "0002", 3, false), numbered(10..13)),
+            (range("0001", "0002", 3, true), numbered((17..20).rev())),
+            (range("00010", "00010", 0, false), vec![]),
+            (range("00013", "00010", 0, false), vec![]),
+            (range("x", "", 0, true), vec![]),
+        ];
+        for (query, keys) in table {
+            assert_eq!(all(&state, query.clone()).0, keys, "{query:?}");
+        }
+    }
+
+    #[test]
+    fn pages_together_have_every_key_once() {
+        let large = state_with(12, 200 << 10);
+        for reverse in [false, true] {
+            let range = Range {
+                reverse,
+                ..Range::default()
+            };
+            let mut expected = numbered(0..12);
+            if reverse {
+                expected.reverse();
+            }
+            let (keys, pages, _) = all(&large, Query::Range(range.clone()));
+            assert_eq!((keys, pages), (expected, 2), "six values of 200 KiB fill a page");
+            let limited = Query::Range(Range { limit: 8, ..range });
+            assert_eq!(all(&large, limited).0.len(), 8, "the limit holds across pages");
+        }
+        let keys = Query::Keys(numbered(0..12).into_iter().map(Bytes::from).collect());
+        assert_eq!(all(&large, keys).0, numbered(0..12));
+    }
+
+    #[test]
+    fn a_count_looks_at_a_bounded_number_of_keys_at_a_time() {
+        let many = PAGE_KEYS_MAX as u64 + 5;
+        let state = state_with(many, 0);
+        let range = Range {
+            content: RangeContent::Count,
+            ..Range::default()
+        };
+        assert_eq!(all(&state, Query::Range(range)), (vec![], 2, many));
+    }
+
+    #[test]
+    fn changes_after_a_revision_bring_old_pages_up_to_date() {
+        let mut log = ClientLog::new();
+        for key in ["a", "b", "c", "d"] {
+            log.write(put_of(key, "1"));
+        }
+        let old = log.state.query(&Query::Range(Range::default()), LogTime(0));
+        let revision = log.state.revision();
+        log.write(put_of("b", "2"));
+        log.write(put_of("b", "3"));
+        log.write(del("c"));
+        log.write(put_of("e", "4"));
+        let changes = |after, range| log.state.query(&Query::Changes { range, after }, LogTime(0));
+        let page = changes(revision, Range::default());
+        assert_eq!(
+            (keys_of(&page), page.removed),
+            (vec!["b".into(), "e".into()], vec![Bytes::from("c")])
+        );
+        let page = changes(revision, Range::of_prefix("b"));
+        assert_eq!((keys_of(&page), page.removed.len()), (vec!["b".into()], 0));
+        assert_eq!(changes(log.state.revision(), Range::default()), Page::default());
+        assert_eq!(keys_of(&old).len(), 4);
+    }
+
+    #[test]
+    fn absent_keys_are_left_out() {
+        let state = state_with(3, 1);
+        let keys = ["00002", "none", "00000"].map(Bytes::from).to_vec();
+        let page = state.query(&Query::Keys(keys), LogTime(0));
+        assert_eq!(
+            (keys_of(&page), page.next),
+            (vec!["00002".into(), "00000".into()], None)
+        );
+        assert_eq!(state.applied(), Slot(3));
+    }
+}

@@ -1,0 +1,355 @@
+//! A snapshot of the state as of one slot, taken in slices while later slots are applied.
+//!
+//! [`State::begin_snapshot`] fixes the slot. [`State::next_of_snapshot`] gives the items: sessions by id, each with its
+//! replies, then clients in the same way, then keys. [`super::store`] and [`super::session`] keep what changes before it was given (copy on write).
+//! [`Loader`] builds a state from the items. Invariants:
+//! * `snapshot-is-one-slot`: The items are the state as of the slot in the summary, whatever is applied meanwhile.
+//!   Their digest is compared with the digest that the state had then, when they are given and when they are loaded.
+//! * `same-state-same-snapshot`: The same state gives the same items in the same order.
+//!
+//! Not here: bytes (`wire::state`), files (`storage::snapshot`).
+
+use super::clients::Clients;
+use super::command::{Done, ValueRef, Versioned};
+use super::digest::{self, content_of};
+use super::expiry::Expiry;
+use super::item::{ClientHead, Item, Mismatch, SessionHead, Summary};
+use super::key::Key;
+use super::session::Sessions;
+use super::state::State;
+use super::store::Store;
+use super::stored::Stored;
+use std::fmt;
+use synod_paxos::ids::LogTime;
+use synod_paxos::rules::Rules;
+
+/// Keys that are inserted together.
+const KEYS_TOGETHER: usize = 256;
+
+/// Why items are not a valid state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LoadError {
+    /// An item that cannot follow the previous one.
+    Order,
+    /// More or fewer items than the summary states.
+    Count {
+        /// `keys`, `sessions` or `replies`.
+        what: &'static str,
+        /// The stated number.
+        stated: u64,
+        /// The actual number.
+        found: u64,
+    },
+    /// Another digest than the stated one.
+    Content(Mismatch),
+}
+
+/// The session or client that replies belong to, in the order of a snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Owner {
+    Session(u128),
+    Client(u128),
+}
+
+/// Builds a state from items.
+#[derive(Debug)]
+pub struct Loader {
+    summary: Summary,
+    store: Store,
+    sessions: Sessions,
+    clients: Clients,
+    /// The last session or client, and the number of its replies that are missing.
+    open: Option<(Owner, usize)>,
+    /// Keys that are not inserted yet.
+    keys: Vec<(Key, Stored)>,
+    /// Keys that the store reserves space for.
+    keys_expected: usize,
+    rules: Rules,
+}
+
+/// Checks order, number and digest of items without keeping them.
+#[derive(Debug)]
+pub struct Checker {
+    summary: Summary,
+    sum: u64,
+    keys: u64,
+    sessions: u64,
+    clients: u64,
+    bytes: u64,
+    /// The last session or client, the number of its replies that are missing, and the number of its last reply.
+    open: Option<(Owner, usize, Option<u64>)>,
+    last_key: Option<Box<[u8]>>,
+}
+
+impl Loader {
+    /// Begins to load the state that `summary` describes into `empty`, a state without any changes.
+    pub fn new(summary: Summary, empty: State) -> Loader {
+        let (store, sessions, clients, rules) = empty.into_parts();
+        Loader {
+            summary,
+            store,
+            sessions,
+            clients,
+            open: None,
+            keys: Vec::new(),
+            keys_expected: 0,
+            rules,
+        }
+    }
+
+    /// Reserves space for this number of keys, in steps of some hundred keys. There may be fewer or more.
+    #[must_use]
+    pub fn expecting(mut self, keys: usize) -> Loader {
+        self.keys_expected = keys;
+        self
+    }
+
+    /// The summary of the state.
+    pub fn summary(&self) -> &Summary {
+        &self.summary
+    }
+
+    /// Adds the next item.
+    ///
+    /// # Errors
+    /// [`LoadError::Order`], [`LoadError::Count`]. The loader must not be used after one.
+    pub fn add(&mut self, item: Item) -> Result<(), LoadError> {
+        match item {
+            Item::Session(head) => self.add_session(&head),
+            Item::Client(head) => self.add_client(&head),
+            Item::Reply {
+                number,
+                valid_until,
+                done,
+            } => self.add_reply(number, valid_until, done),
+            Item::Key { key, value, expiry } => self.add_key(&key, value.view(), expiry),
+        }
+    }
+
+    fn add_session(&mut self, head: &SessionHead) -> Result<(), LoadError> {
+        self.open(Owner::Session(head.session.id), head.replies)?;
+        self.sessions.load(head);
+        Ok(())
+    }
+
+    fn add_client(&mut self, head: &ClientHead) -> Result<(), LoadError> {
+        self.open(Owner::Client(head.id), head.replies)?;
+        self.clients.load(head, self.summary.slot);
+        Ok(())
+    }
+
+    /// Begins the replies of a session or client.
+    fn open(&mut self, owner: Owner, replies: usize) -> Result<(), LoadError> {
+        let last = self.open.map(|(last, _)| last);
+        self.close_replies()?;
+        let has_keys = self.last_key().is_some();
+        if has_keys || last.is_some_and(|last| owner <= last) {
+            return Err(LoadError::Order);
+        }
+        self.open = Some((owner, replies));
+        Ok(())
+    }
+
+    fn add_reply(&mut self, number: u64, valid_until: Option<LogTime>, done: Done) -> Result<(), LoadError> {
+        let Some((owner, left)) = self.open.as_mut().filter(|(_, left)| *left > 0) else {
+            return Err(LoadError::Order);
+        };
+        *left -= 1;
+        let is_loaded = match (*owner, valid_until) {
+            (Owner::Session(id), None) => self.sessions.load_reply(id, number, done),
+            (Owner::Client(id), Some(until)) => self.clients.load_reply(id, number, until, done),
+            _ => false,
+        };
+        if is_loaded { Ok(()) } else { Err(LoadError::Order) }
+    }
+
+    fn add_key(&mut self, key: &[u8], value: ValueRef<'_>, expiry: Option<Expiry>) -> Result<(), LoadError> {
+        self.close_replies()?;
+        let is_behind = self.last_key().is_none_or(|last| last < key);
+        let is_sane = value.created <= value.version && value.version <= self.summary.revision;
+        if !is_behind || !is_sane {
+            return Err(LoadError::Order);
+        }
+        self.keys.push((
+            key.into(),
+            Stored::new(value, expiry, digest::of_key(key, value, expiry)),
+        ));
+        if self.keys.len() == KEYS_TOGETHER {
+            self.insert_keys();
+        }
+        Ok(())
+    }
+
+    /// The highest key so far.
+    fn last_key(&self) -> Option<&[u8]> {
+        let last = self.keys.last().map(|(key, _)| &**key);
+        last.or_else(|| self.store.last_key())
+    }
+
+    /// Inserts the collected keys. Also reserves the next part of the space, so that no turn reserves all of it.
+    fn insert_keys(&mut self) {
+        let part = self.store.keys() / KEYS_TOGETHER;
+        self.store.reserve(part, self.keys_expected);
+        self.store.load(self.keys.drain(..));
+    }
+
+    fn close_replies(&self) -> Result<(), LoadError> {
+        match self.open {
+            Some((_, left)) if left > 0 => Err(LoadError::Count {
+                what: "replies",
+                stated: left as u64,
+                found: 0,
+            }),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the state after the last item.
+    ///
+    /// # Errors
+    /// Any [`LoadError`].
+    pub fn finish(mut self) -> Result<State, LoadError> {
+        self.close_replies()?;
+        self.insert_keys();
+        let counts = [
+            ("keys", self.summary.keys, self.store.keys() as u64),
+            ("sessions", self.summary.sessions, self.sessions.len() as u64),
+            ("clients", self.summary.clients, self.clients.len() as u64),
+            ("bytes", self.summary.bytes, self.store.bytes()),
+        ];
+        for (what, stated, found) in counts {
+            if stated != found {
+                return Err(LoadError::Count { what, stated, found });
+            }
+        }
+        let stated = self.summary.content;
+        let state = State::loaded(&self.summary, self.store, self.sessions, self.clients, self.rules);
+        match state.content() {
+            found if found == stated => Ok(state),
+            found => Err(LoadError::Content(Mismatch { stated, found })),
+        }
+    }
+}
+
+impl Checker {
+    /// Begins to check the items of the state that `summary` describes.
+    pub fn new(summary: Summary) -> Checker {
+        Checker {
+            summary,
+            sum: 0,
+            keys: 0,
+            sessions: 0,
+            clients: 0,
+            bytes: 0,
+            open: None,
+            last_key: None,
+        }
+    }
+
+    /// Checks the next item.
+    ///
+    /// # Errors
+    /// [`LoadError::Order`]. The checker must not be used after one.
+    pub fn add(&mut self, item: &Item) -> Result<(), LoadError> {
+        let is_in_place = match item {
+            Item::Session(head) => {
+                self.sessions += 1;
+                self.open(Owner::Session(head.session.id), head.replies, digest::of_session(head))
+            }
+            Item::Client(head) => {
+                self.clients += 1;
+                self.open(Owner::Client(head.id), head.replies, digest::of_client(head))
+            }
+            Item::Reply {
+                number,
+                valid_until,
+                done,
+            } => self.add_reply(*number, *valid_until, done),
+            Item::Key { key, value, expiry } => self.add_key(key, value, *expiry),
+        };
+        if is_in_place { Ok(()) } else { Err(LoadError::Order) }
+    }
+
+    fn open(&mut self, owner: Owner, replies: usize, digest: u64) -> bool {
+        let is_behind = self.open.is_none_or(|(last, left, _)| left == 0 && last < owner);
+        self.open = Some((owner, replies, None));
+        self.sum = self.sum.wrapping_add(digest);
+        is_behind && self.last_key.is_none()
+    }
+
+    fn add_reply(&mut self, number: u64, valid_until: Option<LogTime>, done: &Done) -> bool {
+        let Some((owner, left, last)) = self.open.as_mut().filter(|(_, left, _)| *left > 0) else {
+            return false;
+        };
+        *left -= 1;
+        let is_behind = last.replace(number).is_none_or(|last| last < number);
+        let (id, is_of_owner) = match *owner {
+            Owner::Session(id) => (id, valid_until.is_none()),
+            Owner::Client(id) => (id, valid_until.is_some()),
+        };
+        self.sum = self.sum.wrapping_add(digest::of_reply(id, number, valid_until, done));
+        is_behind && is_of_owner && self.last_key.is_none()
+    }
+
+    fn add_key(&mut self, key: &[u8], value: &Versioned, expiry: Option<Expiry>) -> bool {
+        let is_behind = self.last_key.as_ref().is_none_or(|last| **last < *key);
+        let has_all_replies = self.open.is_none_or(|(_, left, _)| left == 0);
+        let is_sane = value.created <= value.version && value.version <= self.summary.revision;
+        self.last_key = Some(key.into());
+        self.keys += 1;
+        self.bytes += (key.len() + value.value.len()) as u64;
+        self.sum = self.sum.wrapping_add(digest::of_key(key, value.view(), expiry));
+        is_behind && has_all_replies && is_sane
+    }
+
+    /// The summary of the items, after the last one: counts and digest are computed, and the position in the log is the
+    /// stated one.
+    pub fn found(&self) -> Summary {
+        let stated = self.summary;
+        Summary {
+            content: content_of(self.sum, &stated),
+            keys: self.keys,
+            sessions: self.sessions,
+            clients: self.clients,
+            bytes: self.bytes,
+            ..stated
+        }
+    }
+
+    /// Checks, after the last item, that the items match the summary.
+    ///
+    /// # Errors
+    /// [`LoadError::Count`], [`LoadError::Content`].
+    pub fn finish(&self) -> Result<(), LoadError> {
+        let (stated, found) = (self.summary, self.found());
+        let counts = [
+            ("keys", stated.keys, found.keys),
+            ("sessions", stated.sessions, found.sessions),
+            ("clients", stated.clients, found.clients),
+            ("bytes", stated.bytes, found.bytes),
+        ];
+        for (what, stated, found) in counts {
+            if stated != found {
+                return Err(LoadError::Count { what, stated, found });
+            }
+        }
+        let (stated, found) = (stated.content, found.content);
+        if stated == found {
+            Ok(())
+        } else {
+            Err(LoadError::Content(Mismatch { stated, found }))
+        }
+    }
+}
+
+impl fmt::Display for LoadError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            LoadError::Order => f.write_str("an item that cannot stand behind the one before it"),
+            LoadError::Count { what, stated, found } => write!(f, "{found} {what}, stated are {stated}"),
+            LoadError::Content(mismatch) => mismatch.fmt(f),
+        }
+    }
+}
+
+impl std::error::Error for LoadError {}

@@ -1,0 +1,645 @@
+//! The state machine: map, sessions and clients, applied entry by entry.
+//!
+//! Invariants:
+//! * `same-log-same-state`: The same entries give the same state, replies and digest on every node and in every
+//!   version.
+//! * `answers-fit-slot`: An answer shows the effect of every command in the log up to its slot, in order, and of nothing
+//!   else.
+//! * `log-time-never-falls`: Log time is the highest stamp so far. The stamp of an entry may be below it.
+//! * `expire-by-log-time`: Sessions, clients and keys expire by log time, which is the same on every node.
+//! * `due-keys-are-absent`: From version 3 on, no read or command sees a key that is due at the state's log time, although
+//!   one entry removes only a limited number of them.
+//!
+//! An entry is applied in this order: log time advances, idle sessions, unneeded clients and due keys are removed, the
+//! commands run. For each write, the store decides the answer, the session or client reserves space for it, and only
+//! then the map changes. So a refused write has no effect.
+
+use super::actions::{Changes, Clock};
+use super::changes::Recorded;
+use super::clients::Clients;
+use super::command::{Answer, Applied, Command, Done, EntryContent, Op, Refusal, SessionRef, Stamp, Versioned, Writer};
+use super::digest::{self, Digest, content_of};
+use super::item::{ItemRef, Mismatch, Position, Summary};
+use super::session::{Admission, SessionView, Sessions};
+use super::store::{Change, Store};
+use super::stored::Stored;
+use super::timeline::{TIMELINE_VERSION, Timeline, revision_after_restore};
+use bytes::Bytes;
+use synod_paxos::ids::{LogTime, Slot};
+use synod_paxos::rules::Rules;
+use synod_paxos::time::Time;
+
+/// Commands whose sessions and keys are prefetched at once. With values of some hundred bytes, this number fits the
+/// processor's inner caches.
+const PREFETCHED_COMMANDS: usize = 256;
+/// Most keys that expire in one entry.
+pub const EXPIRED_KEYS_MAX: u64 = 500;
+/// No further key expires in an entry after the values of this many bytes.
+const EXPIRED_BYTES_MAX: usize = 16 << 20;
+
+/// A snapshot that is being read.
+#[derive(Clone, Copy, Debug)]
+struct Cut {
+    summary: Summary,
+    /// Sum of the digests of all items read so far.
+    sum: u64,
+}
+
+/// The replicated state.
+#[derive(Clone, Debug)]
+pub struct State {
+    store: Store,
+    sessions: Sessions,
+    clients: Clients,
+    /// The version of the protocol in force.
+    version: u16,
+    applied: Slot,
+    log_time: LogTime,
+    timeline: Timeline,
+    digest: Digest,
+    rules: Rules,
+    /// Number of keys that expired since this process started.
+    expired_keys: u64,
+    /// This node's own clock. Only the broken rule of a lesson uses it.
+    clock: LogTime,
+    /// The snapshot that is being read.
+    cut: Option<Cut>,
+}
+
+/// What a write does once its answer has a place.
+enum Effect<'a> {
+    One(Change<'a>),
+    Many(Changes<'a>),
+}
+
+impl Default for State {
+    fn default() -> State {
+        State::under(Rules::KEPT, 0)
+    }
+}
+
+impl State {
+    /// The state before slot 1.
+    pub fn new() -> State {
+        State::default()
+    }
+
+    /// An empty state that follows `rules`. `seed` is used for hashing and has no visible effect.
+    pub fn under(rules: Rules, seed: u64) -> State {
+        State {
+            store: Store::seeded(seed),
+            sessions: Sessions::seeded(seed),
+            clients: Clients::seeded(seed),
+            version: 1,
+            applied: Slot::ZERO,
+            log_time: LogTime(0),
+            timeline: Timeline::default(),
+            digest: Digest::default(),
+            rules,
+            expired_keys: 0,
+            clock: LogTime(0),
+            cut: None,
+        }
+    }
+
+    /// Sets this node's own clock, for the lesson in which sessions expire by it.
+    pub fn look_at_clock(&mut self, now: Time) {
+        self.clock = LogTime(now.0 / 1_000_000);
+    }
+
+    /// Applies the entry of `slot`: pushes one [`Applied`] for each command, in order. A no-op has no commands.
+    ///
+    /// # Panics
+    /// If `slot` does not follow the last one. Applying across a gap would make replicas differ for good.
+    pub fn apply<B: AsRef<[u8]>>(
+        &mut self,
+        slot: Slot,
+        stamp: LogTime,
+        commands: &[Command<B>],
+        applied: &mut Vec<Applied>,
+    ) {
+        self.apply_at(slot, stamp.into(), 0, commands, applied);
+    }
+
+    /// As [`State::apply`], for an entry of any kind: a change of the version in force has one [`Applied`], too. A void
+    /// entry has none.
+    ///
+    /// # Panics
+    /// As [`State::apply`].
+    pub fn apply_entry<B: AsRef<[u8]>>(
+        &mut self,
+        slot: Slot,
+        stamp: impl Into<Stamp>,
+        content: &EntryContent<B>,
+        applied: &mut Vec<Applied>,
+    ) {
+        let stamp = stamp.into();
+        if self.is_void(stamp) {
+            self.advance_slot(slot);
+            return self.digest.void();
+        }
+        match content {
+            EntryContent::Commands { unix_ms, commands } => {
+                self.apply_at(slot, stamp, unix_ms.unwrap_or(0), commands, applied);
+            }
+            EntryContent::Version(version) => applied.push(self.apply_version(slot, stamp, *version)),
+        }
+    }
+
+    /// Whether an entry with this stamp only advances the slot (`void-older-ballots`).
+    pub fn is_void(&self, stamp: Stamp) -> bool {
+        self.timeline.voids(stamp)
+    }
+
+    fn apply_at<B: AsRef<[u8]>>(
+        &mut self,
+        slot: Slot,
+        stamp: Stamp,
+        unix_ms: u64,
+        commands: &[Command<B>],
+        applied: &mut Vec<Applied>,
+    ) {
+        self.begin_entry(slot, stamp, unix_ms);
+        let clock = Clock {
+            log_time: self.log_time,
+            unix_ms,
+        };
+        let mut index = 0;
+        for together in commands.chunks(PREFETCHED_COMMANDS) {
+            self.prefetch(together);
+            for command in together {
+                let (effect, refusal) = self.run(command, Position { slot, index }, clock);
+                self.digest.command(command);
+                self.digest.applied(&effect);
+                applied.push(refusal.map_or(effect, Applied::Refused));
+                index += 1;
+            }
+        }
+    }
+
+    /// A lower version than the present one changes nothing.
+    fn apply_version(&mut self, slot: Slot, stamp: Stamp, version: u16) -> Applied {
+        self.begin_entry(slot, stamp, 0);
+        if !self.has_timeline() && version >= TIMELINE_VERSION {
+            self.timeline.begin(self.log_time, self.store.last_expiry());
+        }
+        self.version = self.version.max(version);
+        self.digest.version(self.version);
+        Applied::Done(Done {
+            slot,
+            revision: self.store.revision(),
+            answer: Answer::Version(self.version),
+        })
+    }
+
+    fn advance_slot(&mut self, slot: Slot) {
+        assert!(
+            slot == self.applied.next() || !self.rules.apply_without_holes,
+            "slot {slot} applied behind slot {}",
+            self.applied
+        );
+        self.applied = slot;
+        self.digest.word(slot.0);
+    }
+
+    /// The part of an entry before its commands: log time, and what expires by it.
+    fn begin_entry(&mut self, slot: Slot, stamp: Stamp, unix_ms: u64) {
+        self.advance_slot(slot);
+        self.log_time = self.log_time.max(stamp.time);
+        self.digest.stamp(stamp);
+        if self.timeline.advance(stamp) {
+            let revision = revision_after_restore(self.store.revision(), unix_ms);
+            self.store.set_revision(revision);
+            self.digest.word(revision);
+        }
+        let now = if self.rules.expire_by_log_time {
+            self.log_time
+        } else {
+            self.clock
+        };
+        while let Some(expired) = self.sessions.pop_idle(now) {
+            self.digest.gone(expired);
+        }
+        for client in self.clients.remove_expired(now, self.rules) {
+            self.digest.client_gone(client);
+        }
+        let (mut keys, mut bytes) = (0, 0);
+        let digest = &mut self.digest;
+        while keys < EXPIRED_KEYS_MAX
+            && bytes < EXPIRED_BYTES_MAX
+            && let Some(expired) = self.store.expire_next(now, |key| digest.key_expired(key))
+        {
+            (keys, bytes) = (keys + 1, bytes + expired);
+        }
+        self.expired_keys += keys;
+    }
+
+    /// `due-keys-are-absent`: removes the due keys that `op` names, ahead of their turn.
+    fn expire_keys_of<B: AsRef<[u8]>>(&mut self, op: &Op<B>) {
+        for key in op.keys().map(AsRef::as_ref) {
+            if self.store.get(key).is_some_and(|stored| stored.is_due(self.log_time)) {
+                self.digest.key_expired(key);
+                self.store.expire(key);
+                self.expired_keys += 1;
+            }
+        }
+    }
+
+    /// Whether version 3 of the protocol is in force.
+    pub fn has_timeline(&self) -> bool {
+        self.version >= TIMELINE_VERSION
+    }
+
+    /// Ballot and dates of the applied entries.
+    pub fn timeline(&self) -> &Timeline {
+        &self.timeline
+    }
+
+    /// Whether keys count as absent that are not removed yet (`due-keys-are-absent`).
+    pub fn has_expiry_backlog(&self) -> bool {
+        self.has_timeline() && self.next_expiry().is_some_and(|expiry| expiry <= self.log_time)
+    }
+
+    /// The number of keys that are due at `now`, or `limit` if there are more.
+    pub fn count_due(&self, now: LogTime, limit: usize) -> usize {
+        self.store.count_due(now, limit)
+    }
+
+    /// Whether a key that is still stored counts as absent (`due-keys-are-absent`).
+    pub(super) fn hides(&self, stored: &Stored) -> bool {
+        stored.is_due(self.log_time) && self.has_timeline()
+    }
+
+    /// The entry of `key`, unless it counts as absent.
+    pub(super) fn visible(&self, key: &[u8]) -> Option<&Stored> {
+        self.store.get(key).filter(|stored| !self.hides(stored))
+    }
+
+    /// Whether `key` is present, and will be absent once log time reaches `clock`.
+    pub fn is_due_by(&self, key: &[u8], clock: LogTime) -> bool {
+        self.next_expiry().is_some_and(|expiry| expiry <= clock)
+            && self.visible(key).is_some_and(|stored| stored.is_due(clock))
+    }
+
+    fn prefetch<B: AsRef<[u8]>>(&self, commands: &[Command<B>]) {
+        if !self.sessions.is_empty() {
+            self.sessions.prefetch(commands);
+        }
+        if !self.clients.is_empty() {
+            self.clients.prefetch(commands);
+        }
+        self.store.prefetch(commands);
+    }
+
+    /// Prefetches the first of these keys in parallel, before they are read one by one. Changes nothing.
+    pub fn prefetch_keys<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) {
+        self.store.prefetch_keys(keys.take(PREFETCHED_COMMANDS));
+    }
+
+    /// The value of `key`.
+    pub fn get(&self, key: &[u8]) -> Option<Versioned> {
+        self.visible(key).map(Stored::to_versioned)
+    }
+
+    /// Length of the value at `key`; 0 if there is none.
+    pub fn value_bytes(&self, key: &[u8]) -> usize {
+        self.store.get(key).map_or(0, |stored| stored.value().len())
+    }
+
+    /// The answer to a read of `key`.
+    pub fn read(&self, key: &[u8]) -> Done {
+        let answer = self.get(key).map_or(Answer::NotFound, Answer::Found);
+        Done {
+            slot: self.applied,
+            revision: self.store.revision(),
+            answer,
+        }
+    }
+
+    /// The changes of the map after `revision`, in order; `None`: this node has forgotten some of them.
+    pub fn changes_after(&self, revision: u64) -> Option<impl ExactSizeIterator<Item = &Recorded>> {
+        self.store.changed_after(revision)
+    }
+
+    /// The lowest revision for which [`State::changes_after`] has an answer.
+    pub fn changes_known_after(&self) -> u64 {
+        self.store.changes_known_after()
+    }
+
+    /// The content that is applied next is a part of this entry. The recent changes share its memory.
+    pub fn share(&mut self, entry: &Bytes) {
+        self.store.share(entry);
+    }
+
+    /// The map.
+    pub(super) fn store(&self) -> &Store {
+        &self.store
+    }
+
+    /// The version of the protocol in force.
+    pub fn version(&self) -> u16 {
+        self.version
+    }
+
+    /// The revision of the last change.
+    pub fn revision(&self) -> u64 {
+        self.store.revision()
+    }
+
+    /// The last slot applied.
+    pub fn applied(&self) -> Slot {
+        self.applied
+    }
+
+    /// The highest stamp applied.
+    pub fn log_time(&self) -> LogTime {
+        self.log_time
+    }
+
+    /// Whether anything can expire. Only then must log time advance while nothing is written.
+    pub fn needs_time(&self) -> bool {
+        !self.sessions.is_empty() || !self.clients.is_empty() || self.store.expiring_keys() > 0
+    }
+
+    /// When the next key expires.
+    pub fn next_expiry(&self) -> Option<LogTime> {
+        self.store.first_expiry()
+    }
+
+    /// Number of keys that expired since this process started.
+    pub fn expired_keys(&self) -> u64 {
+        self.expired_keys
+    }
+
+    /// Whether nothing was ever written.
+    pub fn is_untouched(&self) -> bool {
+        self.store.revision() == 0 && self.sessions.is_empty() && self.clients.is_empty()
+    }
+
+    /// Number of keys that expire.
+    pub fn expiring_keys(&self) -> usize {
+        self.store.expiring_keys()
+    }
+
+    /// The clients of version 2.
+    pub fn clients(&self) -> &Clients {
+        &self.clients
+    }
+
+    /// Number of keys.
+    pub fn keys(&self) -> usize {
+        self.store.keys()
+    }
+
+    /// Number of open sessions.
+    pub fn sessions(&self) -> usize {
+        self.sessions.len()
+    }
+
+    /// All open sessions, the one that was idle for longest first.
+    pub fn session_views(&self) -> impl Iterator<Item = SessionView> + '_ {
+        self.sessions.iter()
+    }
+
+    /// An open session.
+    pub fn session(&self, session: SessionRef) -> Option<SessionView> {
+        self.sessions.get(session)
+    }
+
+    /// Whether an OPEN of `id` evicts no other session.
+    pub fn has_place_for_session(&self, id: u128) -> bool {
+        self.sessions.has_place_for(id)
+    }
+
+    /// Digest of all applied entries and their effects; equal on all nodes at equal slots.
+    pub fn digest(&self) -> u64 {
+        self.digest.value()
+    }
+
+    /// Digest of the content: map, sessions, clients, revision and log time, whatever their history. Each snapshot
+    /// contains it, and it is computed again whenever one is written or read.
+    pub fn content(&self) -> u64 {
+        self.summary().content
+    }
+
+    /// Bytes of all keys and values.
+    pub fn bytes(&self) -> u64 {
+        self.store.bytes()
+    }
+
+    /// Bytes of the replies that are kept for sessions and clients.
+    pub(super) fn kept_reply_bytes(&self) -> u64 {
+        self.sessions.bytes() + self.clients.bytes()
+    }
+
+    /// The summary for a snapshot of the present state.
+    pub fn summary(&self) -> Summary {
+        let mut summary = Summary {
+            slot: self.applied,
+            revision: self.store.revision(),
+            log_time: self.log_time,
+            digest: self.digest.value(),
+            content: 0,
+            keys: self.store.keys() as u64,
+            sessions: self.sessions.len() as u64,
+            clients: self.clients.len() as u64,
+            version: self.version,
+            bytes: self.store.bytes(),
+            timeline: self.timeline,
+        };
+        let parts = [self.store.content(), self.sessions.content(), self.clients.content()];
+        summary.content = content_of(parts.into_iter().fold(0, u64::wrapping_add), &summary);
+        summary
+    }
+
+    /// Begins a snapshot of the present state. Entries that are applied later do not change it. Ends an earlier
+    /// snapshot. Needs memory for everything that changes before it was read, at most as much as the present state.
+    pub fn begin_snapshot(&mut self) -> Summary {
+        let summary = self.summary();
+        self.sessions.begin_cut(self.applied);
+        self.clients.begin_cut(self.applied);
+        self.store.begin_cut();
+        self.cut = Some(Cut { summary, sum: 0 });
+        summary
+    }
+
+    /// Passes the next items to `give`: sessions and clients by id, then keys in order. Stops when the sizes that `give` returns
+    /// reach `bytes_max`, which must be above 0. Returns whether there are more. The snapshot ends after the last item.
+    ///
+    /// # Errors
+    /// [`Mismatch`] after the last item, if the items do not match the digest of the state. Then the memory of this
+    /// node is faulty.
+    ///
+    /// # Panics
+    /// If no snapshot was begun.
+    pub fn next_of_snapshot(
+        &mut self,
+        bytes_max: usize,
+        give: &mut dyn FnMut(ItemRef<'_>) -> usize,
+    ) -> Result<bool, Mismatch> {
+        let cut = self.cut.as_mut().expect("a snapshot was begun");
+        if self.sessions.next_of_cut(bytes_max, &mut cut.sum, give)
+            || self.clients.next_of_cut(bytes_max, &mut cut.sum, give)
+        {
+            return Ok(true);
+        }
+        let sum = &mut cut.sum;
+        let mut counted = |item: ItemRef<'_>| {
+            if let ItemRef::Key { key, value, expiry } = item {
+                *sum = sum.wrapping_add(digest::of_key(key, value, expiry));
+            }
+            give(item)
+        };
+        if self.store.next_of_cut(bytes_max, &mut counted) {
+            return Ok(true);
+        }
+        let Cut { summary, sum } = *cut;
+        self.cut = None;
+        let found = content_of(sum, &summary);
+        if found == summary.content {
+            Ok(false)
+        } else {
+            let stated = summary.content;
+            Err(Mismatch { stated, found })
+        }
+    }
+
+    /// Ends a snapshot early.
+    pub fn end_snapshot(&mut self) {
+        self.cut = None;
+        self.sessions.end_cut();
+        self.clients.end_cut();
+        self.store.end_cut();
+    }
+
+    /// Frees a part of a state that is no longer used, so that no turn frees all of it. Returns whether anything is
+    /// left.
+    pub fn discard(&mut self, items: usize) -> bool {
+        self.end_snapshot();
+        self.sessions.discard(items) || self.clients.discard(items) || self.store.discard(items)
+    }
+
+    /// The parts that a loader fills.
+    pub(super) fn into_parts(self) -> (Store, Sessions, Clients, Rules) {
+        (self.store, self.sessions, self.clients, self.rules)
+    }
+
+    /// The state that a loader has filled from a snapshot.
+    pub(super) fn loaded(
+        summary: &Summary,
+        mut store: Store,
+        sessions: Sessions,
+        clients: Clients,
+        rules: Rules,
+    ) -> State {
+        store.set_revision(summary.revision);
+        State {
+            store,
+            sessions,
+            clients,
+            version: summary.version,
+            applied: summary.slot,
+            log_time: summary.log_time,
+            timeline: summary.timeline,
+            digest: Digest::resume(summary.digest),
+            rules,
+            expired_keys: 0,
+            clock: LogTime::default(),
+            cut: None,
+        }
+    }
+
+    /// Changes the state without the log, like a memory error (fault injection). Every later change has another
+    /// revision than on other nodes.
+    pub fn corrupt(&mut self) {
+        self.store.corrupt();
+    }
+
+    /// Runs a command. Returns its effect, which goes into the digest, and the refusal that the client gets instead if
+    /// it used a number twice. A node that started from a snapshot may not notice such a reuse, so the effect must not
+    /// depend on it.
+    fn run<B: AsRef<[u8]>>(&mut self, command: &Command<B>, at: Position, clock: Clock) -> (Applied, Option<Refusal>) {
+        let effect = match (&command.op, command.writer) {
+            (Op::Open, writer) => {
+                let revision = self.store.revision();
+                let (done, evicted) = self.sessions.open(writer.id(), at, self.log_time, revision);
+                if let Some(evicted) = evicted {
+                    self.digest.gone(evicted);
+                }
+                Applied::Done(done)
+            }
+            (Op::Close, Writer::Session(session)) => {
+                self.sessions.close(session);
+                Applied::Done(Done {
+                    slot: at.slot,
+                    revision: self.store.revision(),
+                    answer: Answer::Closed,
+                })
+            }
+            (Op::Close, Writer::Client { .. }) => Applied::Refused(Refusal::SessionExpired),
+            (Op::Put { .. } | Op::Del { .. } | Op::Cas { .. } | Op::Txn(_) | Op::Settle, _) => {
+                return self.write(command, at, clock);
+            }
+        };
+        (effect, None)
+    }
+
+    fn write<B: AsRef<[u8]>>(
+        &mut self,
+        command: &Command<B>,
+        at: Position,
+        clock: Clock,
+    ) -> (Applied, Option<Refusal>) {
+        if self.has_expiry_backlog() {
+            self.expire_keys_of(&command.op);
+        }
+        let has_timeline = self.has_timeline();
+        let admission = match command.writer {
+            Writer::Session(session) => self.sessions.admit(session, command, at, self.log_time, self.rules),
+            Writer::Client { id, valid_until } => {
+                let write = (id, valid_until);
+                self.clients.admit(write, command, at.slot, self.log_time, self.rules)
+            }
+        };
+        let client = match admission {
+            Admission::Run(client) => client,
+            Admission::Repeat(done) => return (Applied::Done(done), None),
+            Admission::Reuse(done) => return (Applied::Done(done), Some(Refusal::SessionExpired)),
+            Admission::Refused(refusal) => return (Applied::Refused(refusal), None),
+        };
+        let (answer, effect) = match &command.op {
+            Op::Settle => (Answer::Never, Effect::One(Change::Nothing)),
+            Op::Txn(txn) => {
+                let (answer, changes) = self.store.decide_txn(txn, clock);
+                (Answer::Txn(answer), Effect::Many(changes))
+            }
+            op => {
+                let (answer, change) = self.store.decide(op);
+                (answer, Effect::One(change))
+            }
+        };
+        let revision = match &effect {
+            Effect::One(change) => self.store.revision_after(*change),
+            Effect::Many(changes) => self.store.revision() + u64::from(!changes.is_empty()),
+        };
+        let done = Done {
+            slot: at.slot,
+            revision,
+            answer,
+        };
+        if let Err(refusal) = client.keep(command.number, &done) {
+            return (Applied::Refused(refusal), None);
+        }
+        match effect {
+            Effect::One(change) => self.store.commit(change),
+            Effect::Many(changes) => {
+                if has_timeline && matches!(&command.op, Op::Txn(txn) if !txn.conditions.is_empty()) {
+                    let expiries = changes.values().flatten().filter_map(|new| new.expiry);
+                    expiries.for_each(|expiry| self.timeline.guard(expiry.time()));
+                }
+                self.store.commit_all(&changes);
+            }
+        }
+        (Applied::Done(done), None)
+    }
+}

@@ -1,0 +1,241 @@
+//! A value in the map. Its bytes have an allocation of their own. The map's entry has a pointer to them, and everything
+//! that a write must know about the old value.
+//!
+//! With a million small values, the overhead counts: [`Bytes`] takes four words for each value, and three more in an
+//! allocation of its own once it was shared. Most writes change a key that was not used for long, so each place that
+//! must be read first costs a wait for memory. Invariants:
+//! * The bytes have an allocation of their own. A slice of a batch or file would keep all of it in memory as long as
+//!   the key exists.
+//! * Replacing a small value by one of the same length reads nothing of the old bytes, if neither expires.
+//! * Reading a large value does not copy it.
+
+use super::command::{ValueRef, Versioned};
+use super::expiry::Expiry;
+use bytes::Bytes;
+use std::fmt;
+use synod_paxos::ids::LogTime;
+
+/// Longest value that a read copies. The frame of the answer copies it again, and sharing it would cost as much.
+const SMALL_BYTES_MAX: usize = 1024;
+/// Bytes that a processor loads at once.
+const CACHE_LINE_BYTES: usize = 64;
+/// Bytes of each number before a small value: its version, and its expiry if it has one. An allocation of 256 bytes
+/// takes no more memory with the version.
+const WORD_BYTES: usize = size_of::<u64>();
+/// The bit of `created` that says that the key expires. Revisions are far below it.
+const EXPIRES: u64 = 1 << 63;
+
+/// A value in the map, with the revisions of its key, and when the key expires.
+#[derive(Clone)]
+pub struct Stored {
+    block: Block,
+    /// With [`EXPIRES`] if the key expires.
+    created: u64,
+    digest: u64,
+}
+
+const _: () = assert!(size_of::<Stored>() == 32, "a word more is a word for each key");
+
+/// The length of the value alone determines the variant.
+#[derive(Clone)]
+enum Block {
+    /// The version, the expiry if the key has one, and the value.
+    Small(Box<[u8]>),
+    /// The pointer takes one word, and the other variant two, so the tag needs no space.
+    Large(Box<Large>),
+}
+
+#[derive(Clone)]
+struct Large {
+    version: u64,
+    /// 0 if the key does not expire.
+    expiry: u64,
+    value: Bytes,
+}
+
+impl Stored {
+    /// A copy of `of`. `digest` is its part in the digest of the content.
+    pub fn new(of: ValueRef<'_>, expiry: Option<Expiry>, digest: u64) -> Stored {
+        Stored {
+            block: Block::new(of, expiry),
+            created: with_mark(of.created, expiry),
+            digest,
+        }
+    }
+
+    /// Replaces the value like [`Stored::new`]. A small value of the same length is overwritten in place.
+    pub fn replace(&mut self, of: ValueRef<'_>, expiry: Option<Expiry>, digest: u64) {
+        let had_expiry = self.created & EXPIRES != 0;
+        (self.created, self.digest) = (with_mark(of.created, expiry), digest);
+        match &mut self.block {
+            Block::Small(block) if !had_expiry && expiry.is_none() && block.len() == WORD_BYTES + of.value.len() => {
+                let (version, value) = block.split_at_mut(WORD_BYTES);
+                version.copy_from_slice(&of.version.to_be_bytes());
+                value.copy_from_slice(of.value);
+            }
+            block => *block = Block::new(of, expiry),
+        }
+    }
+
+    /// The bytes of the value.
+    pub fn value(&self) -> &[u8] {
+        match &self.block {
+            Block::Small(block) if self.created & EXPIRES == 0 => &block[WORD_BYTES..],
+            Block::Small(block) => &block[2 * WORD_BYTES..],
+            Block::Large(large) => &large.value,
+        }
+    }
+
+    /// See [`ValueRef::created`].
+    pub fn created(&self) -> u64 {
+        self.created & !EXPIRES
+    }
+
+    /// When the key expires; `None`: never.
+    pub fn expiry(&self) -> Option<Expiry> {
+        if self.created & EXPIRES == 0 {
+            return None;
+        }
+        Some(Expiry::from_word(match &self.block {
+            Block::Small(block) => word(&block[WORD_BYTES..]),
+            Block::Large(large) => large.expiry,
+        }))
+    }
+
+    /// Remaining time to live at log time `now`, in milliseconds; `None`: the key does not expire.
+    pub fn ttl_ms(&self, now: LogTime) -> Option<u64> {
+        self.expiry().map(|expiry| expiry.time().0.saturating_sub(now.0))
+    }
+
+    /// Whether the key's TTL has passed at `now`.
+    pub fn is_due(&self, now: LogTime) -> bool {
+        self.expiry().is_some_and(|expiry| expiry.time() <= now)
+    }
+
+    /// See [`ValueRef::version`].
+    pub fn version(&self) -> u64 {
+        match &self.block {
+            Block::Small(block) => word(block),
+            Block::Large(large) => large.version,
+        }
+    }
+
+    /// Reads something from each cache line of a small value. The result has no meaning.
+    pub(super) fn touch(&self) -> u64 {
+        match &self.block {
+            Block::Small(block) => {
+                let lines = block.iter().step_by(CACHE_LINE_BYTES).chain(block.last());
+                lines.map(|byte| u64::from(*byte)).sum()
+            }
+            Block::Large(_) => 0,
+        }
+    }
+
+    /// Its part in the digest of the content.
+    pub fn digest(&self) -> u64 {
+        self.digest
+    }
+
+    /// Borrows the value with its revisions.
+    pub fn view(&self) -> ValueRef<'_> {
+        ValueRef {
+            value: self.value(),
+            created: self.created(),
+            version: self.version(),
+        }
+    }
+
+    /// The value for an answer.
+    pub fn to_versioned(&self) -> Versioned {
+        match &self.block {
+            Block::Small(_) => self.view().to_versioned(),
+            Block::Large(large) => Versioned {
+                value: large.value.clone(),
+                created: self.created(),
+                version: large.version,
+            },
+        }
+    }
+}
+
+impl Block {
+    fn new(of: ValueRef<'_>, expiry: Option<Expiry>) -> Block {
+        let version = of.version.to_be_bytes();
+        match expiry {
+            _ if of.value.len() > SMALL_BYTES_MAX => Block::Large(Box::new(Large {
+                version: of.version,
+                expiry: expiry.map_or(0, Expiry::word),
+                value: Bytes::copy_from_slice(of.value),
+            })),
+            None => Block::Small([&version, of.value].concat().into()),
+            Some(expiry) => Block::Small([&version, &expiry.word().to_be_bytes(), of.value].concat().into()),
+        }
+    }
+}
+
+fn with_mark(created: u64, expiry: Option<Expiry>) -> u64 {
+    created | if expiry.is_some() { EXPIRES } else { 0 }
+}
+
+/// The number at the beginning of a small value's block.
+fn word(block: &[u8]) -> u64 {
+    u64::from_be_bytes(*block.first_chunk().expect("numbers stand before the value"))
+}
+
+impl fmt::Debug for Stored {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.view().fmt(f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn of(value: &[u8], revision: u64) -> ValueRef<'_> {
+        ValueRef {
+            value,
+            created: revision,
+            version: revision + 1,
+        }
+    }
+
+    #[test]
+    fn values_of_any_length_come_back_and_only_large_ones_are_shared() {
+        let lengths = [0, 1, 256, SMALL_BYTES_MAX, SMALL_BYTES_MAX + 1, 1 << 20];
+        let expiry = Some(Expiry::new(LogTime(5_000), 3));
+        for (length, expiry) in lengths.iter().flat_map(|length| [(*length, None), (*length, expiry)]) {
+            let bytes = vec![7; length];
+            let stored = Stored::new(of(&bytes, 1), expiry, 99);
+            assert_eq!((stored.view(), stored.digest()), (of(&bytes, 1), 99));
+            assert_eq!(stored.expiry(), expiry);
+            assert_eq!(stored.ttl_ms(LogTime(4_000)), expiry.map(|_| 1_000));
+            let read = stored.to_versioned();
+            assert_eq!(read.view(), of(&bytes, 1));
+            let is_shared = length > 0 && read.value.as_ptr() == stored.value().as_ptr();
+            assert_eq!(is_shared, length > SMALL_BYTES_MAX, "{length} bytes");
+        }
+    }
+
+    #[test]
+    fn what_is_written_over_another_is_as_new_whatever_stood_there() {
+        let lengths = [0, 1, 2, 8, 9, SMALL_BYTES_MAX, SMALL_BYTES_MAX + 1, 5000];
+        let expiries = [None, Some(Expiry::new(LogTime(7), 0)), Some(Expiry::new(LogTime(9), 1))];
+        let cases = lengths
+            .iter()
+            .flat_map(|length| expiries.map(|expiry| (*length, expiry)));
+        let cases: Vec<(usize, Option<Expiry>)> = cases.collect();
+        for (before, after) in cases.iter().flat_map(|one| cases.iter().map(move |other| (one, other))) {
+            let mut stored = Stored::new(of(&vec![1; before.0], 10), before.1, 1);
+            let read = stored.to_versioned();
+            let bytes = vec![2; after.0];
+            stored.replace(of(&bytes, 20), after.1, 2);
+            assert_eq!(
+                (stored.view(), stored.expiry(), stored.digest()),
+                (of(&bytes, 20), after.1, 2),
+                "{before:?}, {after:?}"
+            );
+            assert_eq!(read.view(), of(&vec![1; before.0], 10), "what was read stays");
+        }
+    }
+}

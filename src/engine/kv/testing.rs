@@ -1,0 +1,128 @@
+//! Short forms of commands, for the tests of `kv`.
+
+use super::command::{Applied, Command, Done, EntryContent, Expect, Op, Versioned, Writer};
+use super::state::State;
+use bytes::Bytes;
+use synod_paxos::ids::LogTime;
+
+/// A state of version 2, written by one client.
+pub struct ClientLog {
+    pub state: State,
+    pub now: LogTime,
+    /// Unix time of the next entry, in milliseconds.
+    pub unix_ms: u64,
+    number: u64,
+}
+
+impl ClientLog {
+    pub fn new() -> ClientLog {
+        ClientLog {
+            state: State::new(),
+            now: LogTime(1_000),
+            unix_ms: UNIX_MS,
+            number: 0,
+        }
+    }
+
+    /// Applies an entry with one write under a new number, and returns what came of it.
+    pub fn write(&mut self, op: Op) -> Done {
+        self.number += 1;
+        let command = Command {
+            writer: Writer::Client {
+                id: 7,
+                valid_until: LogTime(self.now.0 + 5_000),
+            },
+            number: self.number,
+            low: self.number,
+            op,
+        };
+        match self.entry(&[command]).remove(0) {
+            Applied::Done(done) => done,
+            Applied::Refused(refusal) => panic!("{refusal:?}"),
+        }
+    }
+
+    /// Applies an entry at the present time.
+    pub fn entry(&mut self, commands: &[Command]) -> Vec<Applied> {
+        let mut applied = Vec::new();
+        let slot = self.state.applied().next();
+        let content = EntryContent::Commands {
+            unix_ms: Some(self.unix_ms),
+            commands: commands.to_vec(),
+        };
+        self.state.apply_entry(slot, self.now, &content, &mut applied);
+        applied
+    }
+}
+
+/// Unix time of the first entry of a [`ClientLog`], in milliseconds.
+pub const UNIX_MS: u64 = 1_700_000_000_000;
+
+pub fn put_of(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Op {
+    Op::Put {
+        key: key.into(),
+        value: value.into(),
+        if_absent: false,
+        want_previous: false,
+    }
+}
+
+pub fn put(key: &'static str, value: &str) -> Op {
+    Op::Put {
+        key: Bytes::from_static(key.as_bytes()),
+        value: Bytes::copy_from_slice(value.as_bytes()),
+        if_absent: false,
+        want_previous: false,
+    }
+}
+
+pub fn put_if_absent(key: &'static str, value: &str) -> Op {
+    let mut op = put(key, value);
+    if let Op::Put { if_absent, .. } = &mut op {
+        *if_absent = true;
+    }
+    op
+}
+
+pub fn del(key: &'static str) -> Op {
+    Op::Del {
+        key: Bytes::from_static(key.as_bytes()),
+        want_previous: false,
+    }
+}
+
+pub fn cas(key: &'static str, old: &str, new: &str) -> Op {
+    Op::Cas {
+        key: Bytes::from_static(key.as_bytes()),
+        expect: Expect::Value(Bytes::copy_from_slice(old.as_bytes())),
+        value: Bytes::copy_from_slice(new.as_bytes()),
+        want_previous: false,
+    }
+}
+
+pub fn cas_version(key: &'static str, version: u64, new: &str) -> Op {
+    Op::Cas {
+        key: Bytes::from_static(key.as_bytes()),
+        expect: Expect::Version(version),
+        value: Bytes::copy_from_slice(new.as_bytes()),
+        want_previous: false,
+    }
+}
+
+pub fn with_previous(mut op: Op) -> Op {
+    match &mut op {
+        Op::Put { want_previous, .. } | Op::Del { want_previous, .. } | Op::Cas { want_previous, .. } => {
+            *want_previous = true;
+        }
+        Op::Open | Op::Close | Op::Txn(_) | Op::Settle => {}
+    }
+    op
+}
+
+pub fn versioned(value: &str, created: u64, version: u64) -> Versioned {
+    Versioned {
+        value: Bytes::copy_from_slice(value.as_bytes()),
+        created,
+        version,
+    }
+}

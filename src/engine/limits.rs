@@ -1,0 +1,52 @@
+//! Limits and timers of the engine that have no flag. `protocol.md` also lists the timers.
+
+use std::time::Duration;
+
+/// Time for a new connection to send its HELLO, after which it is closed.
+pub const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time between two PINGs on a connection to a peer.
+pub const PING_EVERY: Duration = Duration::from_secs(1);
+/// A connection is closed as half open if a PING is unanswered for this time and nothing else was read.
+pub const PING_TIMEOUT: Duration = Duration::from_secs(3);
+/// First step of the backoff between dials, with full jitter.
+pub const DIAL_BACKOFF_BASE: Duration = Duration::from_millis(20);
+/// Longest backoff between dials.
+pub const DIAL_BACKOFF_MAX: Duration = Duration::from_secs(1);
+/// Timeout of a dial. After a partition, a new dial succeeds earlier than the increasingly rare SYN retransmissions.
+pub const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time for the TLS handshake of a dial. A peer may have thousands of handshakes to carry out.
+pub const TLS_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time for a dialled peer to answer HELLO, after which it is dialled again.
+pub const DIAL_HELLO_TIMEOUT: Duration = Duration::from_secs(2);
+/// A connection that lasted this long is redialled without backoff after it closes.
+pub const LINK_SETTLED: Duration = Duration::from_secs(1);
+/// Time between two measurements of the free disk space.
+pub const FREE_SPACE_EVERY: Duration = Duration::from_secs(1);
+/// Most bytes of a snapshot written in one turn. The amount equals what the turn appended to the log, but is at least
+/// one block.
+pub const SNAPSHOT_SLICE_MAX_BYTES: u64 = 1 << 20;
+/// A snapshot is synced after this many bytes. Most of them are on the disk by then, because writeback starts after
+/// each block.
+pub const SNAPSHOT_SYNC_BYTES: u64 = 32 << 20;
+/// Bytes by which a file is truncated in one turn until it can be removed. With online discard, 1 MiB takes one
+/// millisecond.
+pub const FILE_CUT_BYTES: u64 = 2 << 20;
+/// Pause before a snapshot that failed for lack of space is tried again.
+pub const SNAPSHOT_RETRY_AFTER: Duration = Duration::from_secs(1);
+/// Time between two checks whether a part of the log can be removed that is kept for a peer or during an acceptor
+/// failure.
+pub const PEER_LOG_CHECK_EVERY: Duration = Duration::from_secs(1);
+/// After a peer's last request for a part of a snapshot, it is assumed to be fetching or loading it for this time.
+pub const SEND_TIMEOUT: Duration = Duration::from_secs(30);
+/// Most bytes of snapshots read for peers in one turn, so that other requests are not delayed.
+pub const SERVE_TURN_BYTES: u64 = 1 << 20;
+/// Most queued requests of one peer for parts of a snapshot. Further ones are discarded, and the peer repeats them.
+pub const CHUNKS_WAITING_MAX: usize = 16;
+/// Blocks of a received snapshot that are loaded in one turn.
+pub const SNAPSHOT_LOAD_BLOCKS: usize = 1;
+/// Keys of a replaced state that are freed in one turn.
+pub const SNAPSHOT_FREE_ITEMS: usize = 4096;
+/// Pause of a repair that waits for a segment or for the acceptor.
+pub const REPAIR_RETRY_AFTER: Duration = Duration::from_millis(20);
+/// Bytes of votes that a repair writes again in one turn.
+pub const REPAIR_TURN_BYTES: usize = 1 << 20;

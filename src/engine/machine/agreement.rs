@@ -1,0 +1,69 @@
+//! A read-only view of the agreement: all that clients' requests depend on beside their own queues.
+
+use super::identity::Identity;
+use std::sync::Arc;
+use synod_paxos::message::HeartbeatId;
+use synod_paxos::{NodeId, Replica, Role, Slot};
+use synod_proto::wire::Code;
+
+/// The agreement as it is now. Plain values, so that a test can set any of them.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Agreement<'a> {
+    pub(super) role: Role,
+    /// The leader that this node follows, or this node itself.
+    pub(super) leader: Option<NodeId>,
+    /// End of the prefix that is known as chosen.
+    pub(super) chosen_upto: Slot,
+    /// The last round that a quorum has answered; 0 at a node that does not lead.
+    pub(super) confirmed_round: u64,
+    /// Slots that are proposed at the leader's ballot and not yet chosen.
+    pub(super) open_slots: usize,
+    /// Bytes of the entries in them.
+    pub(super) open_bytes: usize,
+    /// Number of nodes in a quorum.
+    pub(super) quorum: usize,
+    /// Whether the disks of a quorum have space for the write at hand; `true` where there is none.
+    pub(super) has_disk_space: bool,
+    /// The last heartbeat that this node has received, for the write at hand if it is forwarded.
+    pub(super) heartbeat: HeartbeatId,
+    pub(super) identity: &'a Identity,
+}
+
+impl<'a> Agreement<'a> {
+    pub(super) fn of(replica: &Replica, identity: &'a Identity) -> Agreement<'a> {
+        let (open_slots, open_bytes) = replica.open_size();
+        Agreement {
+            role: replica.role(),
+            leader: replica.leader().map(|ballot| ballot.node),
+            chosen_upto: replica.learner().chosen_upto(),
+            confirmed_round: replica.confirmed_round(),
+            open_slots,
+            open_bytes,
+            quorum: replica.membership().quorum(replica.first_open()),
+            has_disk_space: true,
+            heartbeat: HeartbeatId::default(),
+            identity,
+        }
+    }
+
+    /// The leader with the address that it advertises, for a client that should go there.
+    pub(super) fn leader_hint(&self) -> Option<(NodeId, Arc<str>)> {
+        let leader = self.leader?;
+        Some((leader, self.identity.address_of(leader)))
+    }
+
+    /// The leader, if it is another node and this node can send to it.
+    pub(super) fn reachable_leader(&self) -> Option<NodeId> {
+        self.leader.filter(|leader| self.identity.connected().contains(leader))
+    }
+
+    /// Why [`Agreement::reachable_leader`] is `None`: with links to less than a quorum this node cannot learn of a
+    /// leader.
+    pub(super) fn why_no_leader(&self) -> Code {
+        if self.identity.connected().len() + 1 < self.quorum {
+            Code::NoQuorum
+        } else {
+            Code::NoLeader
+        }
+    }
+}

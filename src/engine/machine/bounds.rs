@@ -1,0 +1,59 @@
+//! The sizes of queues and caches, each with its bound.
+//!
+//! None of them grows beyond its bound, whatever clients and peers do (`queues-are-bounded`). The simulator checks this
+//! after every turn.
+//!
+//! Not here: sizes on the disk and in sockets (`node::limits`).
+
+use super::clients::Reads;
+use super::machine::Machine;
+use crate::kv::session::SESSIONS_MAX;
+use synod_paxos::acceptor::AHEAD_SLOTS_MAX;
+
+/// One size and its bound.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Bounded {
+    /// Name for messages.
+    pub what: &'static str,
+    /// Present size.
+    pub held: usize,
+    /// Bound.
+    pub most: usize,
+}
+
+impl Machine {
+    /// All sizes between two steps.
+    pub fn bounded(&self) -> [Bounded; 11] {
+        let settings = &self.settings;
+        let (requests, bytes) = (settings.queue_requests, settings.queue_bytes);
+        let window = usize::try_from(settings.window_slots).unwrap_or(usize::MAX);
+        // All slots that phase 1 finds are open at once, also beyond the window. An acceptor limits their number.
+        let open = window.saturating_add(AHEAD_SLOTS_MAX);
+        let (open_slots, _) = self.replica.open_size();
+        // A change of the version does not wait for room in the window, which may always be full under load.
+        let batches = window.saturating_add(usize::from(self.clients.writes.await_version()));
+        let waiting = self.clients.waiting();
+        let row = |what, held, most| Bounded { what, held, most };
+        [
+            row("writes that wait to be proposed", waiting.writes, requests),
+            row("bytes of writes that wait", waiting.write_bytes, bytes),
+            row("reads that wait", waiting.reads, requests),
+            row(
+                "read index requests that wait",
+                waiting.read_index_requests,
+                Reads::pending_requests_max(settings.nodes.len()),
+            ),
+            row("requests relayed", waiting.relays, requests),
+            row("bytes of requests relayed", waiting.relay_bytes, bytes),
+            row("batches that clients wait for", waiting.proposed_batches, batches),
+            row("slots open", open_slots, open),
+            row(
+                "bytes of applied entries in memory",
+                self.replica.learner().recent_bytes(),
+                settings.cache_bytes,
+            ),
+            row("sessions", self.state.sessions(), SESSIONS_MAX),
+            row("outputs left behind by a step", self.out.len(), 0),
+        ]
+    }
+}

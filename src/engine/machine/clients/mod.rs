@@ -1,0 +1,487 @@
+//! Clients' requests, from their arrival to their reply.
+//!
+//! A leader queues writes for the turn's batch and reads for the turn's round of confirmation. Any other node forwards
+//! writes to the leader, and answers reads from its own state with a read index of the leader's. Invariants:
+//! * `done-after-apply`: A write is answered "done" only when its entry was chosen and has been applied here.
+//! * `queues-are-bounded`: The writes, reads and relays that wait are each bounded by `queue_requests` and
+//!   `queue_bytes`.
+//! * A request ends at its deadline: as "not done" if it was never proposed or sent, otherwise as "unknown".
+//! * A request that a peer forwarded is never forwarded again.
+//!
+//! Not here: rounds of confirmation and leases (`paxos`), whether this node serves clients at all (`machine`).
+
+mod read_index;
+mod read_queue;
+mod reads;
+mod relays;
+mod reply;
+#[cfg(test)]
+mod tests;
+mod write_queue;
+mod writes;
+
+pub use read_index::ReadIndexCounts;
+pub(super) use reads::Reads;
+pub use reply::{QUEUE_WAIT_MAX, busy_for};
+pub(super) use reply::{Requester, check, delayed_forward, not_done, not_founded, not_supported, reply};
+
+use super::agreement::Agreement;
+use super::io::{Effect, Input, RESERVE_FOR_VOTES, Settings};
+use crate::kv::{Command, Op, SessionRef, State};
+use read_queue::{Lookup, Read};
+use relays::{Relay, Relays};
+use std::time::Duration;
+use synod_paxos::time::Time;
+use synod_paxos::{Entry, NodeId, Outbox, Role, Slot};
+use synod_proto::wire::hello::{FEATURE_CLOCKS, FEATURE_READ_POSITIONS};
+use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp};
+use write_queue::{QueuedWrite, request_bytes};
+use writes::Writes;
+
+/// How often waiting requests are checked for passed deadlines. (Each write is checked again before it is proposed.)
+const SWEEP: Duration = Duration::from_millis(20);
+/// Longest time that a client may ask a node to wait; longer deadlines are cut to it.
+const DEADLINE_MAX: Duration = Duration::from_secs(600);
+/// With at most this number of reads that wait for peers, and nothing else, a node has no other work meanwhile.
+const FEW_READS: usize = 4;
+
+/// Everything that waits for clients at this node.
+#[derive(Debug)]
+pub(super) struct Clients {
+    pub(super) writes: Writes,
+    pub(super) reads: Reads,
+    relays: Relays,
+    /// When deadlines are checked next; `None` while nothing waits.
+    sweep_at: Option<Time>,
+    /// Role and leader when [`Clients::on_agreement`] last saw them.
+    role: Role,
+    leader: Option<NodeId>,
+    /// For these see [`Settings`].
+    request_timeout: Duration,
+    queue_requests: usize,
+    queue_bytes: usize,
+    disk_reserve: u64,
+}
+
+/// Numbers of requests that wait, for the status and the checks of bounds.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Waiting {
+    pub(super) writes: usize,
+    pub(super) write_bytes: usize,
+    pub(super) proposed_batches: usize,
+    pub(super) reads: usize,
+    pub(super) read_index_requests: usize,
+    pub(super) relays: usize,
+    pub(super) relay_bytes: usize,
+}
+
+impl Clients {
+    pub(super) fn new(settings: &Settings) -> Clients {
+        Clients {
+            writes: Writes::new(settings),
+            reads: Reads::new(settings),
+            relays: Relays::new(settings.start),
+            sweep_at: None,
+            role: Role::Follower,
+            leader: None,
+            request_timeout: settings.request_timeout,
+            queue_requests: settings.queue_requests,
+            queue_bytes: settings.queue_bytes,
+            disk_reserve: settings.disk_reserve,
+        }
+    }
+
+    /// A request of a client, at this node or forwarded by a peer. It is queued, forwarded or refused.
+    pub(super) fn on_request(
+        &mut self,
+        now: Time,
+        requester: Requester,
+        request: Request,
+        agreement: &Agreement<'_>,
+        state: &State,
+        effects: &mut Vec<Effect>,
+    ) {
+        let deadline = now + self.time_for(&request);
+        let is_stale = request.op.is_stale_read();
+        let result = if is_stale || agreement.role.keeps_clients() {
+            self.queue(now, requester, request, deadline, agreement, state)
+        } else if self.is_full(request_bytes(&request)) {
+            Err(not_done(Code::Busy))
+        } else {
+            self.forward(now, requester, request, deadline, agreement, effects)
+        };
+        match result {
+            Ok(()) => self.sweep_soon(now),
+            Err(refusal) => reply(requester, refusal, agreement, effects),
+        }
+    }
+
+    /// The requester waits for the change of the version that is proposed. Returns false if there is none.
+    pub(super) fn await_version(&mut self, now: Time, requester: Requester, deadline: Time) -> bool {
+        let is_proposed = self.writes.push_for_version(requester, deadline);
+        if is_proposed {
+            self.sweep_soon(now);
+        }
+        is_proposed
+    }
+
+    /// How long the client waits.
+    pub(super) fn time_for(&self, request: &Request) -> Duration {
+        match request.deadline_ms {
+            0 => self.request_timeout,
+            ms => Duration::from_millis(ms.into()).min(DEADLINE_MAX),
+        }
+    }
+
+    /// Whether a further request of this size would exceed the bounds of what waits.
+    pub(super) fn is_full(&self, request_bytes: usize) -> bool {
+        let waiting = self.waiting();
+        let requests = waiting.writes.max(waiting.reads).max(waiting.relays);
+        let bytes = waiting.write_bytes.max(waiting.relay_bytes) + request_bytes;
+        requests >= self.queue_requests || bytes > self.queue_bytes
+    }
+
+    /// Free disk space that a quorum must have before `request` is queued, bytes; `None` for a read. Queued writes are
+    /// proposed first, so their bytes count as well. Writes that add data leave the reserve alone. Deletes, and the
+    /// sessions that they need, may use most of it: they are what frees a full disk. The rest is for votes.
+    pub(super) fn disk_space_needed(&self, request: &Request) -> Option<u64> {
+        let reserve = match request.op.write()?.adds_data() {
+            true => self.disk_reserve,
+            false => self.disk_reserve / RESERVE_FOR_VOTES,
+        };
+        Some(reserve + (self.writes.queue().bytes() + request_bytes(request)) as u64)
+    }
+
+    /// At the leader a write waits for the turn's batch, and a read for the turn's round. A stale read waits for its
+    /// slot, at any node.
+    fn queue(
+        &mut self,
+        now: Time,
+        requester: Requester,
+        request: Request,
+        deadline: Time,
+        agreement: &Agreement<'_>,
+        state: &State,
+    ) -> Result<(), Outcome> {
+        let bytes = request_bytes(&request);
+        match request.op {
+            RequestOp::GetStale { .. } | RequestOp::QueryStale { .. }
+                if self.reads.queue().len() >= self.queue_requests =>
+            {
+                return Err(not_done(Code::Busy));
+            }
+            RequestOp::GetStale { key, at_least } => {
+                let what = Lookup::Key(key);
+                self.reads.push_stale(read(requester, what, deadline), at_least);
+            }
+            RequestOp::QueryStale { query, at_least } => {
+                let what = Lookup::Query(Box::new(query));
+                self.reads.push_stale(read(requester, what, deadline), at_least);
+            }
+            _ if self.is_full(bytes) => return Err(not_done(Code::Busy)),
+            RequestOp::Get { key } => self.reads.push(read(requester, Lookup::Key(key), deadline)),
+            RequestOp::Query(query) => {
+                let what = Lookup::Query(Box::new(query));
+                self.reads.push(read(requester, what, deadline));
+            }
+            RequestOp::Write(Op::Open) if !state.has_place_for_session(request.session.id) => {
+                return Err(reply::no_place_for_session());
+            }
+            RequestOp::Write(_) | RequestOp::WriteOnce { .. } if !agreement.has_disk_space => {
+                return Err(not_done(Code::NoSpace));
+            }
+            RequestOp::Write(_) | RequestOp::WriteOnce { .. } => {
+                let command = command(request);
+                let write = QueuedWrite {
+                    requester,
+                    command,
+                    since: now,
+                    deadline,
+                    bytes,
+                };
+                self.writes.push(write, QUEUE_WAIT_MAX, agreement).map_err(busy_for)?;
+            }
+            // Replied to before.
+            RequestOp::Status
+            | RequestOp::FinishUpgrade
+            | RequestOp::Nodes
+            | RequestOp::Watch { .. }
+            | RequestOp::Unwatch { .. } => {}
+        }
+        Ok(())
+    }
+
+    /// At a node that does not lead, a read waits for a read index, if the leader sends any. All else is forwarded,
+    /// with the client's own session and number.
+    fn forward(
+        &mut self,
+        now: Time,
+        requester: Requester,
+        mut request: Request,
+        deadline: Time,
+        agreement: &Agreement<'_>,
+        effects: &mut Vec<Effect>,
+    ) -> Result<(), Outcome> {
+        let Requester::Client(id) = requester else {
+            return Err(not_done(Code::NotLeader)); // forwarded once already: its client is sent to the leader instead
+        };
+        let Some(to) = agreement.reachable_leader() else {
+            return Err(not_done(agreement.why_no_leader()));
+        };
+        if has_read_index(to, agreement)
+            && let Some(what) = lookup(&request.op)
+        {
+            self.reads.push(read(requester, what, deadline));
+            return Ok(());
+        }
+        // The leader would close the connection, and all requests on it would be lost.
+        if agreement.identity.version_of(to).unwrap_or(1) < request.op.version() {
+            let words = format!("the leader, {to}, runs an older build, which does not know this request");
+            return Err(not_supported(words));
+        }
+        let left = u32::try_from(deadline.since(now).as_millis()).unwrap_or(u32::MAX);
+        request.deadline_ms = left.max(1);
+        let relay = self.relays.add(id, to, deadline, &request);
+        let heartbeat = Some(agreement.heartbeat).filter(|_| agreement.identity.both_know(to, FEATURE_CLOCKS));
+        effects.push(Effect::Forward {
+            id,
+            to,
+            relay,
+            request,
+            heartbeat,
+        });
+        Ok(())
+    }
+
+    /// The leader's reply to a forwarded request.
+    pub(super) fn on_forward_reply(&mut self, from: NodeId, relay: u64, reply: Reply, effects: &mut Vec<Effect>) {
+        if let Some(relay) = self.relays.take(from, relay) {
+            effects.push(Effect::Reply { id: relay.id, reply });
+        }
+    }
+
+    /// The end of a turn at a node that does not lead: one read index request for all reads that arrived, or that have
+    /// waited for too long. Reads are forwarded if the leader's build sends no read index.
+    pub(super) fn request_read_index(
+        &mut self,
+        now: Time,
+        agreement: &Agreement<'_>,
+        out: &mut Outbox,
+        effects: &mut Vec<Effect>,
+    ) {
+        if self.reads.queue().linearizable() == 0 {
+            return;
+        }
+        match agreement.reachable_leader() {
+            // Like new reads. Otherwise they would fill the queue of a node that is cut off, and its clients would see
+            // `busy` and stay.
+            None => self.reads.refuse_all(agreement.why_no_leader(), agreement, effects),
+            Some(_) if !self.reads.need_index(now) => {}
+            Some(leader) if has_read_index(leader, agreement) => self.reads.request_index(now, leader, out),
+            Some(_) => self.forward_reads(now, agreement, effects),
+        }
+    }
+
+    fn forward_reads(&mut self, now: Time, agreement: &Agreement<'_>, effects: &mut Vec<Effect>) {
+        for Read {
+            requester,
+            what,
+            deadline,
+        } in self.reads.take_without_index()
+        {
+            let request = Request {
+                deadline_ms: 0, // set when it is forwarded
+                session: SessionRef::default(),
+                number: 0,
+                low: 0,
+                op: match what {
+                    Lookup::Key(key) => RequestOp::Get { key },
+                    Lookup::Query(query) => RequestOp::Query(*query),
+                },
+            };
+            if let Err(refusal) = self.forward(now, requester, request, deadline, agreement, effects) {
+                reply(requester, refusal, agreement, effects);
+            }
+        }
+    }
+
+    /// There is a new connection to `peer`: what was sent on the last one may be lost.
+    pub(super) fn on_link_up(&mut self, now: Time, peer: NodeId, agreement: &Agreement<'_>) {
+        if agreement.reachable_leader() == Some(peer) {
+            self.reads.resend_now(now);
+        }
+    }
+
+    /// The connection to `peer` is closed: it will not answer what was forwarded to it.
+    pub(super) fn on_link_down(&mut self, peer: NodeId, agreement: &Agreement<'_>, effects: &mut Vec<Effect>) {
+        self.lose_relays(|relay| relay.to == peer, agreement, effects);
+    }
+
+    /// The role when [`Clients::on_agreement`] was last called.
+    pub(super) fn role(&self) -> Role {
+        self.role
+    }
+
+    /// Called after each step. If this node lost its ballot, its clients get their outcomes. They are kept if it goes
+    /// for a higher ballot at once. `is_kept`: whether the new ballot has this entry in this slot, or the slot is
+    /// chosen.
+    pub(super) fn on_agreement(
+        &mut self,
+        now: Time,
+        agreement: &Agreement<'_>,
+        is_kept: impl Fn(Slot, &Entry) -> bool,
+        effects: &mut Vec<Effect>,
+    ) {
+        let leader = agreement.leader;
+        if std::mem::replace(&mut self.leader, leader) != leader && leader.is_some() {
+            // The last leader will not answer what it was sent, or has lost it.
+            self.lose_relays(|relay| Some(relay.to) != leader, agreement, effects);
+            self.reads.resend_now(now);
+        }
+        let before = std::mem::replace(&mut self.role, agreement.role);
+        if before == self.role {
+            return;
+        }
+        match self.role {
+            Role::Leader(_) => {
+                self.reads.restart();
+                self.writes.give_up_lost(is_kept, agreement, effects);
+            }
+            Role::Candidate { keeps_clients: true } => self.reads.restart(),
+            // Reads that wait for a read index end with the turn, unless there is a leader by then.
+            Role::Follower | Role::Candidate { keeps_clients: false } if !before.keeps_clients() => {}
+            Role::Follower | Role::Candidate { keeps_clients: false } => {
+                self.refuse_all(Code::NotLeader, agreement, effects);
+            }
+        }
+    }
+
+    /// This node serves no client any more: writes that were proposed are unknown, all that only waited is refused with
+    /// `code`.
+    pub(super) fn refuse_all(&mut self, code: Code, agreement: &Agreement<'_>, effects: &mut Vec<Effect>) {
+        for requester in self.writes.end_all(agreement, effects) {
+            reply(requester, not_done(code), agreement, effects);
+        }
+        self.reads.refuse_all(code, agreement, effects);
+    }
+
+    /// The process ends.
+    pub(super) fn shut_down(&mut self, agreement: &Agreement<'_>, effects: &mut Vec<Effect>) {
+        self.refuse_all(Code::NotLeader, agreement, effects);
+        self.lose_relays(|_| true, agreement, effects);
+    }
+
+    fn lose_relays(&mut self, is_lost: impl Fn(&Relay) -> bool, agreement: &Agreement<'_>, effects: &mut Vec<Effect>) {
+        for relay in self.relays.take_if(is_lost) {
+            let outcome = relay.lost(Code::LeaderLost);
+            reply(Requester::Client(relay.id), outcome, agreement, effects);
+        }
+    }
+
+    /// When [`Clients::on_deadline`] is due; `None` while nothing waits.
+    pub(super) fn deadline(&self) -> Option<Time> {
+        self.sweep_at
+    }
+
+    fn sweep_soon(&mut self, now: Time) {
+        self.sweep_at.get_or_insert(now + SWEEP);
+    }
+
+    /// Ends all requests whose deadline has passed.
+    pub(super) fn on_deadline(&mut self, now: Time, agreement: &Agreement<'_>, effects: &mut Vec<Effect>) {
+        if self.sweep_at.is_none_or(|due| now < due) {
+            return;
+        }
+        for requester in self.writes.take_expired(now) {
+            reply(requester, not_done(Code::Expired), agreement, effects);
+        }
+        for (requester, outcome) in self.reads.take_expired(now) {
+            reply(requester, outcome, agreement, effects);
+        }
+        let code = Code::DeadlinePassed;
+        for relay in self.relays.take_if(|relay| now >= relay.deadline) {
+            reply(Requester::Client(relay.id), relay.lost(code), agreement, effects);
+        }
+        for requester in self.writes.take_expired_proposed(now) {
+            reply(requester, Outcome::Unknown { code }, agreement, effects);
+        }
+        self.sweep_at = (!self.is_idle()).then(|| now + SWEEP);
+    }
+
+    /// Whether no request waits.
+    pub(super) fn is_idle(&self) -> bool {
+        self.writes.is_empty() && self.reads.queue().len() == 0 && self.relays.len() == 0
+    }
+
+    /// Whether requests wait for a slot to be applied.
+    pub(super) fn await_apply(&self) -> bool {
+        let waiting = self.waiting();
+        waiting.proposed_batches + waiting.reads + waiting.read_index_requests > 0
+    }
+
+    /// Whether nothing waits except a few reads, which take one round trip to peers and no sync.
+    pub(super) fn await_few_reads_only(&self) -> bool {
+        let reads = self.reads.queue().linearizable() + self.reads.pending_requests();
+        (1..=FEW_READS).contains(&reads) && self.writes.is_empty() && self.relays.len() == 0
+    }
+
+    /// Bytes of writes that this node may propose once it has taken `inputs`, about.
+    pub(super) fn proposable_bytes<'a>(&self, inputs: impl Iterator<Item = &'a Input>) -> usize {
+        let requested = inputs.filter_map(|input| match input {
+            Input::Client { request, .. } | Input::Forward { request, .. } => Some(request_bytes(request)),
+            _ => None,
+        });
+        self.writes.queue().bytes() + requested.sum::<usize>()
+    }
+
+    pub(super) fn waiting(&self) -> Waiting {
+        Waiting {
+            writes: self.writes.queue().len(),
+            write_bytes: self.writes.queue().bytes(),
+            proposed_batches: self.writes.proposed_batches(),
+            reads: self.reads.queue().len(),
+            read_index_requests: self.reads.pending_requests(),
+            relays: self.relays.len(),
+            relay_bytes: self.relays.bytes(),
+        }
+    }
+}
+
+fn read(requester: Requester, what: Lookup, deadline: Time) -> Read {
+    Read {
+        requester,
+        what,
+        deadline,
+    }
+}
+
+/// What a linearizable read asks for.
+fn lookup(op: &RequestOp) -> Option<Lookup> {
+    match op {
+        RequestOp::Get { key } => Some(Lookup::Key(key.clone())),
+        RequestOp::Query(query) => Some(Lookup::Query(Box::new(query.clone()))),
+        _ => None,
+    }
+}
+
+/// The command of a write.
+///
+/// # Panics
+/// If the request is no write.
+fn command(request: Request) -> Command {
+    let writer = request.writer();
+    let (RequestOp::Write(op) | RequestOp::WriteOnce { op, .. }) = request.op else {
+        unreachable!("{} is no write", request.op.name());
+    };
+    Command {
+        writer: writer.expect("every write has a writer"),
+        number: request.number,
+        low: request.low,
+        op,
+    }
+}
+
+/// Whether `leader` answers read index requests, and this node may use them.
+fn has_read_index(leader: NodeId, agreement: &Agreement<'_>) -> bool {
+    agreement.identity.both_know(leader, FEATURE_READ_POSITIONS)
+}

@@ -1,0 +1,309 @@
+//! Reads that wait.
+//!
+//! A linearizable read needs no log entry. Together with `barrier-before-service` and `ask-for-position` this gives
+//! `linearizability`:
+//! * `confirm-reads`: The leader answers a read after a quorum has replied to messages that were sent after the read
+//!   arrived.
+//! * `reads-see-done-writes`: The read is answered once the prefix that was chosen when it arrived is applied.
+//!
+//! All reads that arrive in one turn share one round. No read waits for a write that arrived with it or later. Any
+//! other node takes the prefix from the leader (`read_index`). A stale read waits at most for a given slot.
+
+use super::reply::Requester;
+use crate::kv::Query;
+use bytes::Bytes;
+use std::collections::VecDeque;
+use synod_paxos::time::Time;
+use synod_paxos::{LogTime, Slot};
+
+#[derive(Debug)]
+pub(super) struct Read {
+    pub(super) requester: Requester,
+    pub(super) what: Lookup,
+    pub(super) deadline: Time,
+}
+
+/// What a read asks for.
+#[derive(Debug)]
+pub(super) enum Lookup {
+    Key(Bytes),
+    /// Boxed, so that reads of one key stay small.
+    Query(Box<Query>),
+}
+
+/// A read with what it waits for.
+#[derive(Debug)]
+struct Waiting<For> {
+    read: Read,
+    until: For,
+}
+
+/// At the leader: a read is answered once `round` is confirmed and `index` is applied.
+#[derive(Debug)]
+struct Confirmation {
+    round: u64,
+    index: Slot,
+}
+
+impl Confirmation {
+    fn is_complete(&self, confirmed_round: u64, applied: Slot) -> bool {
+        self.round <= confirmed_round && self.index <= applied
+    }
+}
+
+/// A read index: a read is answered once `slot` is applied.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ReadIndex {
+    pub(super) slot: Slot,
+    /// The leader's log clock after the read arrived; `None` before version 3 of the protocol.
+    pub(super) clock: Option<LogTime>,
+}
+
+/// Linearizable reads in the order of their steps, and stale reads.
+#[derive(Debug, Default)]
+pub(super) struct ReadQueue {
+    /// Arrived in this turn.
+    new: Vec<Read>,
+    /// At the leader, in order of their rounds.
+    confirming: VecDeque<Waiting<Confirmation>>,
+    /// Elsewhere, in order of the numbers of their read index requests.
+    requested: VecDeque<Waiting<u64>>,
+    /// Elsewhere, each with its read index, until that slot is applied.
+    indexed: VecDeque<Waiting<ReadIndex>>,
+    /// Reads that have met a due key, in order of the slots after which they are tried again.
+    deferred: VecDeque<Waiting<ReadIndex>>,
+    /// Stale reads, each with the slot that must be applied first.
+    stale: Vec<(Read, Slot)>,
+}
+
+impl ReadQueue {
+    pub(super) fn len(&self) -> usize {
+        self.linearizable() + self.stale.len()
+    }
+
+    pub(super) fn push(&mut self, read: Read) {
+        self.new.push(read);
+    }
+
+    pub(super) fn push_stale(&mut self, read: Read, at_least: Slot) {
+        self.stale.push((read, at_least));
+    }
+
+    /// How many reads have neither a round nor a read index request.
+    pub(super) fn new_count(&self) -> usize {
+        self.new.len()
+    }
+
+    pub(super) fn linearizable(&self) -> usize {
+        self.new.len() + self.confirming.len() + self.requested.len() + self.indexed.len() + self.deferred.len()
+    }
+
+    /// Whether reads wait for a read index that was requested.
+    pub(super) fn await_index(&self) -> bool {
+        !self.requested.is_empty()
+    }
+
+    /// All new reads are answered once `round`, which began after they arrived, is confirmed and `index` is applied.
+    pub(super) fn begin_round(&mut self, round: u64, index: Slot) {
+        self.confirming.extend(self.new.drain(..).map(|read| Waiting {
+            read,
+            until: Confirmation { round, index },
+        }));
+    }
+
+    /// All new reads wait for the answer to read index request `number`, which leaves after they arrived.
+    pub(super) fn request_index(&mut self, number: u64) {
+        let requested = self.new.drain(..).map(|read| Waiting { read, until: number });
+        self.requested.extend(requested);
+    }
+
+    /// Request `number` was answered with `index`. This holds for all reads that waited when the request left; returns
+    /// their number.
+    pub(super) fn on_index(&mut self, number: u64, index: ReadIndex) -> usize {
+        let count = self.requested.partition_point(|waiting| waiting.until <= number);
+        self.indexed
+            .extend(self.requested.drain(..count).map(|waiting| Waiting {
+                read: waiting.read,
+                until: index,
+            }));
+        count
+    }
+
+    /// The ballot or the leader changed: rounds and requests under way do not count any more, and their reads are new
+    /// again.
+    pub(super) fn restart(&mut self) {
+        self.new.extend(self.confirming.drain(..).map(|waiting| waiting.read));
+        self.new.extend(self.requested.drain(..).map(|waiting| waiting.read));
+    }
+
+    /// The keys of the reads that [`ReadQueue::next_ready`] returns next, up to the first query.
+    pub(super) fn ready_keys(&self, confirmed_round: u64, applied: Slot) -> impl Iterator<Item = &[u8]> {
+        let is_ready = move |waiting: &&Waiting<Confirmation>| waiting.until.is_complete(confirmed_round, applied);
+        let confirmed = self.confirming.iter().take_while(is_ready).map(|waiting| &waiting.read);
+        let indexed = self
+            .indexed
+            .iter()
+            .take_while(move |waiting| waiting.until.slot <= applied);
+        let ready = confirmed.chain(indexed.map(|waiting| &waiting.read));
+        ready.map_while(|read| match &read.what {
+            Lookup::Key(key) => Some(&**key),
+            Lookup::Query(_) => None,
+        })
+    }
+
+    /// The next linearizable read that can be answered, and the clock by which keys are due for it. `own_clock`: that of
+    /// this node, if it leads.
+    pub(super) fn next_ready(
+        &mut self,
+        confirmed_round: u64,
+        applied: Slot,
+        own_clock: impl FnOnce() -> Option<LogTime>,
+    ) -> Option<(Read, Option<LogTime>)> {
+        let is_ready = |waiting: &Waiting<Confirmation>| waiting.until.is_complete(confirmed_round, applied);
+        if self.confirming.front().is_some_and(is_ready) {
+            return self.confirming.pop_front().map(|waiting| (waiting.read, own_clock()));
+        }
+        let mut queues = [&mut self.indexed, &mut self.deferred].into_iter();
+        let ready = queues.find(|queue| queue.front().is_some_and(|waiting| waiting.until.slot <= applied))?;
+        ready.pop_front().map(|waiting| (waiting.read, waiting.until.clock))
+    }
+
+    /// Tries a read again later. Other reads do not wait for it.
+    pub(super) fn defer(&mut self, read: Read, until: ReadIndex) {
+        self.deferred.push_back(Waiting { read, until });
+    }
+
+    pub(super) fn has_stale(&self) -> bool {
+        !self.stale.is_empty()
+    }
+
+    /// Takes the stale reads whose slot is applied, and at most `pages` of those that ask for pages. Those
+    /// that are `is_held` stay.
+    pub(super) fn take_stale(
+        &mut self,
+        applied: Slot,
+        pages: &mut usize,
+        is_held: impl Fn(&Lookup) -> bool,
+    ) -> Vec<Read> {
+        let is_taken = |(read, at_least): &mut (Read, Slot)| {
+            let is_page = matches!(read.what, Lookup::Query(_));
+            let is_taken = *at_least <= applied && !(is_page && *pages == 0) && !is_held(&read.what);
+            *pages -= usize::from(is_taken && is_page);
+            is_taken
+        };
+        self.stale.extract_if(.., is_taken).map(|(read, _)| read).collect()
+    }
+
+    /// Takes the stale reads whose deadline has passed.
+    pub(super) fn take_expired_stale(&mut self, now: Time) -> Vec<Read> {
+        self.stale
+            .extract_if(.., |(read, _)| now >= read.deadline)
+            .map(|(read, _)| read)
+            .collect()
+    }
+
+    /// Takes the linearizable reads whose deadline has passed.
+    pub(super) fn take_expired(&mut self, now: Time) -> Vec<Read> {
+        let mut expired: Vec<Read> = self.new.extract_if(.., |read| now >= read.deadline).collect();
+        take_expired_of(&mut self.confirming, now, &mut expired);
+        take_expired_of(&mut self.requested, now, &mut expired);
+        take_expired_of(&mut self.indexed, now, &mut expired);
+        take_expired_of(&mut self.deferred, now, &mut expired);
+        expired
+    }
+
+    /// Takes all linearizable reads.
+    pub(super) fn take_all(&mut self) -> Vec<Read> {
+        self.restart();
+        let indexed = self.indexed.drain(..).chain(self.deferred.drain(..));
+        self.new.extend(indexed.map(|waiting| waiting.read));
+        std::mem::take(&mut self.new)
+    }
+
+    /// Takes the linearizable reads that have no read index yet.
+    pub(super) fn take_without_index(&mut self) -> Vec<Read> {
+        self.restart();
+        std::mem::take(&mut self.new)
+    }
+}
+
+fn take_expired_of<For>(all: &mut VecDeque<Waiting<For>>, now: Time, expired: &mut Vec<Read>) {
+    let (gone, kept): (VecDeque<Waiting<For>>, _) = all.drain(..).partition(|waiting| now >= waiting.read.deadline);
+    *all = kept;
+    expired.extend(gone.into_iter().map(|waiting| waiting.read));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::machine::RequestId;
+
+    fn read(request: u64) -> Read {
+        let requester = Requester::Client(RequestId { connection: 1, request });
+        Read {
+            requester,
+            what: Lookup::Key(Bytes::from_static(b"k")),
+            deadline: Time::from_millis(1_000 + request),
+        }
+    }
+
+    fn answered(reads: &mut ReadQueue, applied: Slot) -> Vec<u64> {
+        std::iter::from_fn(|| reads.next_ready(0, applied, || None))
+            .map(|(read, _)| match read.requester {
+                Requester::Client(id) => id.request,
+                Requester::Peer { .. } => panic!("no peer forwards here"),
+            })
+            .collect()
+    }
+
+    fn index(slot: u64) -> ReadIndex {
+        let (slot, clock) = (Slot(slot), None);
+        ReadIndex { slot, clock }
+    }
+
+    #[test]
+    fn an_index_serves_the_reads_of_its_request_and_of_earlier_ones_once_it_is_applied() {
+        let mut reads = ReadQueue::default();
+        for request in 1..=3 {
+            reads.push(read(request));
+            reads.request_index(request);
+        }
+        assert_eq!(reads.on_index(0, index(9)), 0, "no read waits for a request that old");
+        assert_eq!(
+            reads.on_index(2, index(5)),
+            2,
+            "the third read arrived after the second request"
+        );
+        assert_eq!(
+            reads.on_index(1, index(1)),
+            0,
+            "the late answer to the first changes nothing"
+        );
+        assert!(answered(&mut reads, Slot(4)).is_empty(), "not applied yet");
+        assert_eq!(answered(&mut reads, Slot(5)), [1, 2]);
+        assert_eq!((reads.on_index(3, index(5)), reads.await_index()), (1, false));
+        assert_eq!(answered(&mut reads, Slot(5)), [3]);
+        assert_eq!(reads.len(), 0);
+    }
+
+    #[test]
+    fn a_read_ends_at_its_deadline_at_every_step() {
+        let mut reads = ReadQueue::default();
+        for request in 1..=4 {
+            reads.push(read(request));
+            match request {
+                1 => reads.begin_round(1, Slot(1)),
+                4 => {}
+                _ => reads.request_index(request),
+            }
+        }
+        reads.on_index(2, index(7));
+        reads.push_stale(read(5), Slot(9));
+        assert_eq!((reads.linearizable(), reads.len()), (4, 5));
+        for request in 1..=4 {
+            let expired = reads.take_expired(Time::from_millis(1_000 + request));
+            assert_eq!(expired.len(), 1, "read {request}");
+        }
+        assert_eq!((reads.linearizable(), reads.len()), (0, 1));
+    }
+}

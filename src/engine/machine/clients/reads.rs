@@ -1,0 +1,346 @@
+//! Reads at this node: answered after a round of confirmation at the leader, or with a read index of the leader's
+//! elsewhere.
+//!
+//! `reads-wait-for-expiry`: From version 3 of the protocol on, a linearizable read returns no key that is due by the
+//! leader's clock. It cannot just leave the key out, because the next leader's clock may be behind, and the key would be
+//! back. So it waits until an applied entry has reached that time. Reads of other keys do not wait.
+
+use super::read_index::{PENDING_MAX, PendingReadIndex, ReadIndexCounts, ReadIndexRequest};
+use super::read_queue::{Lookup, Read, ReadIndex, ReadQueue};
+use super::reply::{Requester, not_done, reply};
+use crate::kv::query::{PAGE_BYTES, PAGE_KEYS_MAX};
+use crate::kv::{Answer, Done, Query, State};
+use crate::machine::agreement::Agreement;
+use crate::machine::io::{Effect, Settings};
+use std::cell::LazyCell;
+use std::time::Duration;
+use synod_paxos::message::ReadPositionId;
+use synod_paxos::rules::Rules;
+use synod_paxos::time::Time;
+use synod_paxos::{LogTime, Message, NodeId, Outbox, Role, Slot};
+use synod_proto::wire::{Code, Outcome, Served};
+
+/// Work for queries in one turn: that of four full pages. Each takes up to two milliseconds, in which the node does
+/// nothing else.
+const WORK_MAX: usize = 4 * PAGE_KEYS_MAX;
+/// Bytes of values that take as long as a key.
+const BYTES_PER_KEY: usize = PAGE_BYTES / PAGE_KEYS_MAX;
+
+/// All reads that wait at this node, and at a leader the read index requests of other nodes.
+#[derive(Debug)]
+pub(in crate::machine) struct Reads {
+    queue: ReadQueue,
+    /// Where this node does not lead.
+    request: ReadIndexRequest,
+    /// While this node leads.
+    pending: PendingReadIndex,
+    index_counts: ReadIndexCounts,
+    by_lease: u64,
+    /// Work that queries may still take in this turn, in keys.
+    work_left: usize,
+    /// Pause before a read index request is sent again.
+    resend_after: Duration,
+    /// Size at which a page of a query ends.
+    page_bytes: usize,
+    rules: Rules,
+}
+
+impl Reads {
+    pub(super) fn new(settings: &Settings) -> Reads {
+        Reads {
+            queue: ReadQueue::default(),
+            request: ReadIndexRequest::new(settings.start),
+            pending: PendingReadIndex::default(),
+            index_counts: ReadIndexCounts::default(),
+            by_lease: 0,
+            work_left: WORK_MAX,
+            // As long as before an ACCEPT is sent again: over TCP little is lost without the connection.
+            resend_after: settings.heartbeat * 2,
+            page_bytes: settings.page_bytes,
+            rules: settings.rules,
+        }
+    }
+
+    pub(super) fn queue(&self) -> &ReadQueue {
+        &self.queue
+    }
+
+    pub(super) fn push(&mut self, read: Read) {
+        self.queue.push(read);
+    }
+
+    pub(super) fn push_stale(&mut self, read: Read, at_least: Slot) {
+        self.queue.push_stale(read, at_least);
+    }
+
+    /// A turn begins.
+    pub(in crate::machine) fn on_turn(&mut self) {
+        self.work_left = WORK_MAX;
+    }
+
+    /// Whether reads are left to the next turn, because queries have taken enough of this one.
+    pub(in crate::machine) fn is_pausing(&self) -> bool {
+        self.work_left == 0 && self.queue.len() > 0
+    }
+
+    // At the leader.
+
+    /// Whether reads, or read index requests of other nodes, wait for a round of confirmation to begin.
+    pub(in crate::machine) fn needs_round(&self) -> bool {
+        self.queue.new_count() > 0 || self.pending.needs_round()
+    }
+
+    /// All that [`Reads::needs_round`] is answered once `round` is confirmed and `index` is applied. `by_lease`: the
+    /// leader's lease confirms the round at once.
+    pub(in crate::machine) fn begin_round(&mut self, round: u64, index: Slot, by_lease: bool) {
+        if by_lease {
+            self.by_lease += self.queue.new_count() as u64;
+        }
+        self.queue.begin_round(round, index);
+        self.pending.begin_round(round, index);
+    }
+
+    /// Number of read index requests that wait at this leader.
+    pub(super) fn pending_requests(&self) -> usize {
+        self.pending.len()
+    }
+
+    /// Rounds of the last ballot do not count at the next one.
+    pub(super) fn restart(&mut self) {
+        self.queue.restart();
+        self.pending.restart();
+    }
+
+    // At another node.
+
+    /// Whether a read index request should leave at the end of this turn: for new reads, or again after a pause.
+    pub(super) fn need_index(&self, now: Time) -> bool {
+        let is_overdue = self.queue.await_index() && self.request.is_overdue(now);
+        self.queue.new_count() > 0 || is_overdue
+    }
+
+    /// Sends one read index request for all reads that wait.
+    pub(super) fn request_index(&mut self, now: Time, leader: NodeId, out: &mut Outbox) {
+        let has_new_reads = self.queue.new_count() > 0;
+        let ask = self.request.next(now, has_new_reads, self.resend_after);
+        self.queue.request_index(ask.number);
+        if !self.rules.ask_for_position {
+            let (slot, clock) = (Slot::ZERO, None);
+            self.queue.on_index(ask.number, ReadIndex { slot, clock });
+        }
+        self.index_counts.requested += 1;
+        out.send(leader, Message::ReadPosition { ask });
+    }
+
+    /// There is a new leader or a new connection to it: a request that is not answered is sent again with this turn.
+    pub(super) fn resend_now(&mut self, now: Time) {
+        self.request.resend_now(now);
+    }
+
+    /// Takes the linearizable reads that have no read index yet.
+    pub(super) fn take_without_index(&mut self) -> Vec<Read> {
+        self.queue.take_without_index()
+    }
+
+    /// A peer requests a read index. Only a leader that serves clients keeps the request.
+    pub(in crate::machine) fn on_read_index_request(&mut self, from: NodeId, request: ReadPositionId) {
+        self.pending.push(from, request);
+    }
+
+    /// The leader sent a read index.
+    pub(in crate::machine) fn on_read_index(&mut self, request: ReadPositionId, slot: Slot, clock: Option<LogTime>) {
+        if self.request.is_own(request) {
+            let reads = self.queue.on_index(request.number, ReadIndex { slot, clock });
+            self.index_counts.reads += reads as u64;
+            self.request.on_answer(self.queue.await_index());
+        }
+    }
+
+    // Replies.
+
+    /// Answers linearizable reads and read index requests, as far as they are confirmed and applied. `clocks` returns
+    /// the log clock if this node leads, and its estimate of log time for the remaining TTLs.
+    pub(in crate::machine) fn answer(
+        &mut self,
+        agreement: &Agreement<'_>,
+        state: &State,
+        clocks: impl Fn() -> (Option<LogTime>, LogTime),
+        out: &mut Outbox,
+        effects: &mut Vec<Effect>,
+    ) {
+        let confirmed = match self.rules.confirm_reads {
+            true => agreement.confirmed_round,
+            false => u64::MAX,
+        };
+        let clocks = LazyCell::new(clocks);
+        if let Role::Leader(ballot) = agreement.role {
+            for (to, ask) in self.pending.take_ready(confirmed, state.applied()) {
+                self.index_counts.answered += 1;
+                let chosen_upto = agreement.chosen_upto;
+                out.send(
+                    to,
+                    Message::ReadPositionAnswer {
+                        ask,
+                        ballot,
+                        chosen_upto,
+                        log_time: clocks.0,
+                    },
+                );
+            }
+        }
+        let keys = || self.queue.ready_keys(confirmed, state.applied());
+        if self.work_left > 0 && keys().nth(1).is_some() {
+            state.prefetch_keys(keys());
+        }
+        while self.work_left > 0
+            && let Some((read, clock)) = self.queue.next_ready(confirmed, state.applied(), || clocks.0)
+        {
+            match self.look_up(&read.what, state, clock, || clocks.1) {
+                Some(done) => reply(read.requester, Outcome::Done(Served::Done(done)), agreement, effects),
+                None => {
+                    let slot = state.applied().next();
+                    self.queue.defer(read, ReadIndex { slot, clock });
+                }
+            }
+        }
+    }
+
+    /// The answer to a linearizable read; `None` if it would show a key that is due by `clock`.
+    fn look_up(
+        &mut self,
+        what: &Lookup,
+        state: &State,
+        clock: Option<LogTime>,
+        log_time: impl FnOnce() -> LogTime,
+    ) -> Option<Done> {
+        match what {
+            Lookup::Key(key) if clock.is_some_and(|clock| state.is_due_by(key, clock)) => None,
+            Lookup::Key(key) => Some(state.read(key)),
+            // The changes must include the removal of every key that other pages no longer show.
+            Lookup::Query(query) if matches!(**query, Query::Changes { .. }) && state.has_expiry_backlog() => None,
+            Lookup::Query(query) => {
+                let (done, first_expiry) = page(state, query, log_time(), self.page_bytes);
+                self.work_left = self.work_left.saturating_sub(work_of(query, &done));
+                let is_due = first_expiry.zip(clock).is_some_and(|(expiry, clock)| expiry <= clock);
+                // The page had room for nothing but due keys. Clients would take an empty page for the end of the range.
+                let is_hollow = matches!(&done.answer, Answer::Page(page) if page.count == 0 && page.next.is_some());
+                (!is_due && !is_hollow).then_some(done)
+            }
+        }
+    }
+
+    pub(in crate::machine) fn has_stale(&self) -> bool {
+        self.queue.has_stale()
+    }
+
+    /// Answers the stale reads whose slot is applied. `age`: how old the applied state may be, if that is known.
+    pub(in crate::machine) fn answer_stale(
+        &mut self,
+        age: impl FnOnce() -> Option<Duration>,
+        log_time: LogTime,
+        agreement: &Agreement<'_>,
+        state: &State,
+        effects: &mut Vec<Effect>,
+    ) {
+        let pages_max = self.work_left.div_ceil(PAGE_KEYS_MAX);
+        let mut pages_left = pages_max;
+        let ready = self
+            .queue
+            .take_stale(state.applied(), &mut pages_left, |what| waits_for_backlog(what, state));
+        let work = (pages_max - pages_left) * PAGE_KEYS_MAX;
+        self.work_left = self.work_left.saturating_sub(work);
+        if ready.is_empty() {
+            return;
+        }
+        let age_ms = age().map_or(u32::MAX, |age| u32::try_from(age.as_millis() + 1).unwrap_or(u32::MAX));
+        for read in ready {
+            let served = match &read.what {
+                Lookup::Key(key) => Served::Stale {
+                    slot: state.applied(),
+                    revision: state.revision(),
+                    age_ms,
+                    found: state.get(key),
+                },
+                Lookup::Query(query) => Served::StaleDone {
+                    done: page(state, query, log_time, self.page_bytes).0,
+                    age_ms,
+                },
+            };
+            reply(read.requester, Outcome::Done(served), agreement, effects);
+        }
+    }
+
+    /// This node's state is not, or not yet, that of its cluster.
+    pub(in crate::machine) fn refuse_stale(
+        &mut self,
+        code: Code,
+        agreement: &Agreement<'_>,
+        effects: &mut Vec<Effect>,
+    ) {
+        for read in self.queue.take_stale(Slot(u64::MAX), &mut { usize::MAX }, |_| false) {
+            reply(read.requester, not_done(code), agreement, effects);
+        }
+    }
+
+    /// Refuses all linearizable reads, and drops the read index requests of other nodes.
+    pub(super) fn refuse_all(&mut self, code: Code, agreement: &Agreement<'_>, effects: &mut Vec<Effect>) {
+        self.pending.clear();
+        for read in self.queue.take_all() {
+            reply(read.requester, not_done(code), agreement, effects);
+        }
+    }
+
+    /// Takes the reads whose deadline has passed, with their outcomes.
+    pub(super) fn take_expired(&mut self, now: Time) -> impl Iterator<Item = (Requester, Outcome)> + use<> {
+        let linearizable = self.queue.take_expired(now).into_iter();
+        let stale = self.queue.take_expired_stale(now).into_iter();
+        linearizable
+            .map(|read| (read.requester, not_done(Code::Expired)))
+            .chain(stale.map(|read| (read.requester, not_done(Code::NotCaughtUp))))
+    }
+
+    // For the status.
+
+    /// Most read index requests that wait at a leader of a cluster of `nodes`: new ones are kept beside those of a
+    /// round.
+    pub(in crate::machine) fn pending_requests_max(nodes: usize) -> usize {
+        PENDING_MAX + nodes
+    }
+
+    pub(in crate::machine) fn index_counts(&self) -> ReadIndexCounts {
+        self.index_counts
+    }
+
+    /// Reads that a lease confirmed since the start.
+    pub(in crate::machine) fn by_lease(&self) -> u64 {
+        self.by_lease
+    }
+}
+
+/// The work that a query has taken, in keys. A range or a list of changes may have gone through more keys than it shows.
+fn work_of(query: &Query, done: &Done) -> usize {
+    let Query::Keys(keys) = query else {
+        return PAGE_KEYS_MAX;
+    };
+    let bytes = match &done.answer {
+        Answer::Page(page) => page.entries.iter().map(|entry| entry.value.value.len()).sum(),
+        _ => 0,
+    };
+    keys.len().max(bytes / BYTES_PER_KEY)
+}
+
+/// Whether a stale read waits until the due keys are removed. A range or a list of changes could be misleading until then.
+fn waits_for_backlog(what: &Lookup, state: &State) -> bool {
+    matches!(what, Lookup::Query(query) if !matches!(**query, Query::Keys(_))) && state.has_expiry_backlog()
+}
+
+/// The answer to a query, and when the first key in it expires.
+fn page(state: &State, query: &Query, log_time: LogTime, bytes_max: usize) -> (Done, Option<LogTime>) {
+    let (page, first_expiry) = state.query_page(query, log_time, bytes_max);
+    let done = Done {
+        slot: state.applied(),
+        revision: state.revision(),
+        answer: Answer::Page(page.into()),
+    };
+    (done, first_expiry)
+}

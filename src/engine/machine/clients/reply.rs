@@ -1,0 +1,201 @@
+//! Replies: their receivers, and the outcomes of requests that were refused or may not have been carried out.
+//!
+//! An outcome is about one attempt. Invariant:
+//! * `never-deny-proposed-write`: "Not done" means that the write was never proposed, and never will be. After it was
+//!   proposed, only the state machine can refuse it. If its leader steps down, its outcome is unknown.
+
+use crate::kv::clients::{GRACE_MS, VALID_MS_REFUSED};
+use crate::kv::session::{IDLE_EXPIRY_MS, IN_FLIGHT_MAX, KEPT_BYTES_MAX, SessionView};
+use crate::kv::{Command, Op, Refusal, State, Writer};
+use crate::machine::agreement::Agreement;
+use crate::machine::io::{Effect, RequestId};
+use std::time::Duration;
+use synod_paxos::{LogTime, NodeId};
+use synod_proto::wire::{Code, Outcome, Reply, Request};
+
+/// A write that would wait longer than this to be proposed is refused as `busy`, so that an overloaded node serves what
+/// it accepts soon.
+///
+/// The time is a fifth of the one after which a client tries again elsewhere while its first attempt is still served.
+/// Writes wait across turns only while the window is full. If the disks of peers stall or the leader campaigns for
+/// longer than this, new writes get `busy` and are retried. A write that this turn can propose, with all that waits
+/// before it, is accepted in any case.
+pub const QUEUE_WAIT_MAX: Duration = Duration::from_millis(200);
+
+/// The sender of a request, which gets the reply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::machine) enum Requester {
+    /// A client of this node.
+    Client(RequestId),
+    /// A peer that forwards a request of its own client, under its relay number.
+    Peer { node: NodeId, relay: u64 },
+}
+
+/// Sends the reply to a request, with the leader as a hint. A node that refuses for want of a leader names none: the
+/// last one that it knew may be gone for long.
+pub(in crate::machine) fn reply(
+    requester: Requester,
+    outcome: Outcome,
+    agreement: &Agreement<'_>,
+    effects: &mut Vec<Effect>,
+) {
+    let is_leaderless = matches!(
+        outcome,
+        Outcome::NotDone {
+            code: Code::NoLeader | Code::NoQuorum,
+            ..
+        }
+    );
+    let leader = if is_leaderless { None } else { agreement.leader_hint() };
+    let reply = Reply { outcome, leader };
+    effects.push(match requester {
+        Requester::Client(id) => Effect::Reply { id, reply },
+        Requester::Peer { node, relay } => Effect::ForwardReply { to: node, relay, reply },
+    });
+}
+
+/// Refuses, without further words.
+pub(in crate::machine) fn not_done(code: Code) -> Outcome {
+    refuse(code, String::new())
+}
+
+/// Refuses because the queue has waited for `wait`; after as long again it may be empty.
+pub fn busy_for(wait: Duration) -> Outcome {
+    Outcome::NotDone {
+        code: Code::Busy,
+        retry_after_ms: u32::try_from(wait.min(QUEUE_WAIT_MAX).as_millis()).unwrap_or(u32::MAX),
+        detail: String::new(),
+    }
+}
+
+/// Refuses OPEN: one more session would end another that may still be in use.
+pub(super) fn no_place_for_session() -> Outcome {
+    let minutes = IDLE_EXPIRY_MS / 60_000;
+    let words = format!("too many sessions are open; one ends by CLOSE, or after {minutes} minutes without a write");
+    refuse(Code::Busy, words)
+}
+
+/// Refuses because the cluster is not founded yet, and names the nodes that it waits for.
+pub(in crate::machine) fn not_founded(waits_for: &[NodeId]) -> Outcome {
+    let nodes: Vec<String> = waits_for.iter().map(NodeId::to_string).collect();
+    refuse(Code::NotFounded, format!("waiting for {}", nodes.join(" ")))
+}
+
+/// A refusal by the state machine, as an outcome.
+pub(super) fn refused<B>(refusal: Refusal, command: &Command<B>, state: &State) -> Outcome {
+    match command.writer {
+        Writer::Session(session) => refused_in_session(refusal, command.number, state.session(session)),
+        Writer::Client { .. } => refused_to_client(refusal, command),
+    }
+}
+
+fn refused_to_client<B>(refusal: Refusal, command: &Command<B>) -> Outcome {
+    let (number, low) = (command.number, command.low);
+    let (code, detail) = match refusal {
+        Refusal::NumberReused => (
+            Code::NumberReused,
+            format!("number {number} was used for another write: does a forked process use its parent's client?"),
+        ),
+        Refusal::TooLate => (Code::TooLate, String::new()),
+        Refusal::NumberForgotten => (
+            Code::NumberForgotten,
+            format!("number {number} is settled, or its time has passed for too long to know whether it ran"),
+        ),
+        Refusal::Busy if number.saturating_sub(low) >= IN_FLIGHT_MAX => (
+            Code::Busy,
+            format!("number {number} is {IN_FLIGHT_MAX} or more above the lowest whose reply is awaited, {low}"),
+        ),
+        Refusal::Busy | Refusal::SessionExpired => (Code::Busy, "too many replies are kept for clients".into()),
+    };
+    refuse(code, detail)
+}
+
+/// `session`: the one of the command, if it is open.
+fn refused_in_session(refusal: Refusal, number: u64, session: Option<SessionView>) -> Outcome {
+    let low = session.map_or(0, |session| session.low);
+    let (code, detail) = match refusal {
+        Refusal::SessionExpired if session.is_some() => (
+            Code::SessionExpired,
+            format!("number {number} was used for another write: does a forked process use its parent's session?"),
+        ),
+        Refusal::SessionExpired | Refusal::NumberReused | Refusal::TooLate => (Code::SessionExpired, String::new()),
+        Refusal::NumberForgotten => (
+            Code::NumberForgotten,
+            format!("number {number} is below the session's low mark, {low}"),
+        ),
+        Refusal::Busy if number.saturating_sub(low) >= IN_FLIGHT_MAX => (
+            Code::Busy,
+            format!(
+                "number {number} is {IN_FLIGHT_MAX} or more above the session's low mark, {low}: \
+                 each write must name the lowest number whose reply is still awaited"
+            ),
+        ),
+        Refusal::Busy => (
+            Code::Busy,
+            format!(
+                "the session's replies fill their {KEPT_BYTES_MAX} bytes: they are kept from its low mark, {low}, on"
+            ),
+        ),
+    };
+    refuse(code, detail)
+}
+
+/// Refuses a request of a version of the protocol that is not in force, or a change to it, with the reason.
+pub(in crate::machine) fn not_supported(detail: String) -> Outcome {
+    refuse(Code::NotSupported, detail)
+}
+
+/// Whether a request is valid as far as that does not depend on the replicated state.
+///
+/// # Errors
+/// The outcome with which the request is refused.
+pub(in crate::machine) fn check(request: &Request) -> Result<(), Outcome> {
+    request.check().map_err(|(code, detail)| Outcome::NotDone {
+        code,
+        retry_after_ms: 0,
+        detail,
+    })
+}
+
+/// Whether the leader proposes `command` with the stamp `now`.
+///
+/// # Errors
+/// The refusal of a write whose client has a wrong reading of log time. Too far ahead, it would keep the client's record for
+/// too long. Too far behind, as after an outage, the log would answer `number_forgotten`, and the client would give up.
+pub(super) fn check_valid_until(command: &Command, now: LogTime) -> Result<(), Outcome> {
+    let Writer::Client { valid_until, .. } = command.writer else {
+        return Ok(());
+    };
+    let (ahead_ms, behind_ms) = (valid_until.0.saturating_sub(now.0), now.0.saturating_sub(valid_until.0));
+    let words = if ahead_ms > VALID_MS_REFUSED {
+        format!("the write may run for another {ahead_ms} ms of log time, at most {VALID_MS_REFUSED}")
+    } else if behind_ms > GRACE_MS && command.op != Op::Settle {
+        format!("the write's time limit is {behind_ms} ms behind log time: read log time again")
+    } else {
+        return Ok(());
+    };
+    Err(refuse(Code::TooEarly, words))
+}
+
+/// Refuses a forwarded write that may have been on its way for long. The next attempt names a newer heartbeat.
+pub(in crate::machine) fn delayed_forward() -> Outcome {
+    refuse(Code::Busy, "the write was delayed on its way to the leader".into())
+}
+
+pub(super) fn refuse(code: Code, detail: String) -> Outcome {
+    Outcome::NotDone {
+        code,
+        retry_after_ms: retry_after_ms(code),
+        detail,
+    }
+}
+
+/// How long a client should wait before it tries again; 0: no longer than it likes.
+fn retry_after_ms(code: Code) -> u32 {
+    match code {
+        Code::Busy => 20,
+        Code::NoLeader | Code::NoQuorum => 50,
+        Code::NotFounded | Code::NoSpace => 500,
+        _ => 0,
+    }
+}

@@ -1,0 +1,270 @@
+//! Clients alone, without a machine: the tests play the agreement.
+
+use super::writes::ProposedBatch;
+use super::*;
+use crate::kv::{Applied, EntryContent};
+use crate::machine::RequestId;
+use crate::machine::identity::Identity;
+use crate::machine::quota::QuotaCheck;
+use bytes::Bytes;
+use synod_paxos::message::ReadPositionId;
+use synod_paxos::{Ballot, LogTime, Membership, Message, Output};
+use synod_proto::wire::{Served, body};
+
+const OWN: NodeId = NodeId(1);
+const PEER: NodeId = NodeId(2);
+const NOW: Time = Time::from_millis(1_000);
+const AT_OWN: Ballot = Ballot { round: 1, node: OWN };
+
+/// Clients of node 1 of three, with what they depend on.
+struct Node {
+    clients: Clients,
+    identity: Identity,
+    state: State,
+    role: Role,
+    leader: Option<NodeId>,
+    confirmed_round: u64,
+    effects: Vec<Effect>,
+    out: Outbox,
+    requests: u64,
+}
+
+impl Node {
+    /// Connected to node 2, which sends read indexes if `has_read_index`.
+    fn new(role: Role, leader: NodeId, has_read_index: bool) -> Node {
+        let settings = |node| Settings::new(node, vec![OWN, PEER, NodeId(3)]);
+        let members = Membership::founding([OWN, PEER, NodeId(3)]);
+        let mut identity = Identity::new(&settings(OWN), &members);
+        let mut peer = settings(PEER);
+        if !has_read_index {
+            peer.features &= !FEATURE_READ_POSITIONS;
+        }
+        let hello = Identity::new(&peer, &members).hello_to(Some(OWN));
+        identity.on_hello(PEER, &hello, true, 0);
+        identity.on_link_up(PEER);
+        Node {
+            clients: Clients::new(&settings(OWN)),
+            identity,
+            state: State::under(settings(OWN).rules, 1),
+            role,
+            leader: Some(leader),
+            confirmed_round: 0,
+            effects: Vec::new(),
+            out: Outbox::default(),
+            requests: 0,
+        }
+    }
+
+    fn leading() -> Node {
+        let mut node = Node::new(Role::Leader(AT_OWN), OWN, true);
+        node.with(|clients, agreement, effects| clients.on_agreement(NOW, agreement, |_, _| true, effects));
+        node
+    }
+
+    fn with<T>(&mut self, call: impl FnOnce(&mut Clients, &Agreement<'_>, &mut Vec<Effect>) -> T) -> T {
+        let agreement = Agreement {
+            role: self.role,
+            leader: self.leader,
+            chosen_upto: self.state.applied(),
+            confirmed_round: self.confirmed_round,
+            open_slots: 0,
+            open_bytes: 0,
+            quorum: 2,
+            heartbeat: Default::default(),
+            has_disk_space: true,
+            identity: &self.identity,
+        };
+        call(&mut self.clients, &agreement, &mut self.effects)
+    }
+
+    fn request(&mut self, requester: Requester, op: RequestOp) {
+        self.requests += 1;
+        let request = Request {
+            deadline_ms: 1_000,
+            session: SessionRef::default(),
+            number: self.requests,
+            low: 1,
+            op,
+        };
+        let state = State::under(synod_paxos::rules::Rules::KEPT, 1);
+        self.with(|clients, agreement, effects| {
+            clients.on_request(NOW, requester, request, agreement, &state, effects);
+        });
+    }
+
+    fn end_turn(&mut self) -> Vec<Message> {
+        let mut out = std::mem::take(&mut self.out);
+        self.with(|clients, agreement, effects| clients.request_read_index(NOW, agreement, &mut out, effects));
+        let sent = out.drain().map(|output| match output {
+            Output::Send { to: PEER, message } => message,
+            other => panic!("{other:?}"),
+        });
+        sent.collect()
+    }
+
+    fn propose(&mut self) -> ProposedBatch {
+        let (state, limit) = (&State::new(), (u64::MAX, OWN));
+        let quota = QuotaCheck { state, limit };
+        let batch = self.with(|clients, agreement, effects| {
+            clients
+                .writes
+                .next_batch(NOW, (LogTime(1).into(), None), quota, agreement, effects)
+        });
+        batch.expect("a write waits")
+    }
+
+    /// The outcomes since the last call, in the order of the replies.
+    fn outcomes(&mut self) -> Vec<Outcome> {
+        let replies = self.effects.drain(..).map(|effect| match effect {
+            Effect::Reply { reply, .. } | Effect::ForwardReply { reply, .. } => reply.outcome,
+            other => panic!("{other:?}"),
+        });
+        replies.collect()
+    }
+}
+
+fn client(request: u64) -> Requester {
+    Requester::Client(RequestId { connection: 1, request })
+}
+
+fn get() -> RequestOp {
+    RequestOp::Get {
+        key: Bytes::from_static(b"k"),
+    }
+}
+
+fn delete() -> RequestOp {
+    RequestOp::Write(Op::Del {
+        key: Bytes::from_static(b"k"),
+        want_previous: false,
+    })
+}
+
+#[test]
+fn a_follower_forwards_a_write_and_reads_at_the_index_that_the_leader_sends() {
+    let mut node = Node::new(Role::Follower, PEER, true);
+    node.request(client(1), delete());
+    let effects = std::mem::take(&mut node.effects);
+    assert!(matches!(effects[..], [Effect::Forward { to: PEER, .. }]), "{effects:?}");
+    node.request(client(2), get());
+    let sent = node.end_turn();
+    let [Message::ReadPosition { ask }] = sent[..] else {
+        panic!("{sent:?}")
+    };
+    let other_process = ReadPositionId { start: 1, ..ask };
+    node.clients.reads.on_read_index(other_process, Slot::ZERO, None);
+    let answer = |node: &mut Node| {
+        let (state, mut out) = (State::under(synod_paxos::rules::Rules::KEPT, 1), Outbox::default());
+        node.with(|clients, agreement, effects| {
+            clients
+                .reads
+                .answer(agreement, &state, || (None, LogTime(0)), &mut out, effects)
+        });
+        node.outcomes()
+    };
+    assert_eq!(answer(&mut node), [], "the answer to another process serves no read");
+    node.clients.reads.on_read_index(ask, Slot::ZERO, None);
+    let outcomes = answer(&mut node);
+    assert!(matches!(outcomes[..], [Outcome::Done(Served::Done(_))]), "{outcomes:?}");
+}
+
+#[test]
+fn a_read_is_forwarded_to_a_leader_that_sends_no_read_index() {
+    let mut node = Node::new(Role::Follower, PEER, false);
+    node.request(client(1), get());
+    let effects = std::mem::take(&mut node.effects);
+    assert!(matches!(effects[..], [Effect::Forward { to: PEER, .. }]), "{effects:?}");
+}
+
+#[test]
+fn a_forwarded_request_is_never_forwarded_again() {
+    let mut node = Node::new(Role::Follower, PEER, true);
+    let requester = Requester::Peer {
+        node: NodeId(3),
+        relay: 5,
+    };
+    node.request(requester, delete());
+    assert_eq!(node.outcomes(), [not_done(Code::NotLeader)]);
+}
+
+#[test]
+fn a_leader_that_steps_down_refuses_what_waited_and_leaves_what_it_proposed_unknown() {
+    let mut node = Node::leading();
+    node.request(client(1), delete());
+    let batch = node.propose();
+    node.clients.writes.on_proposed(Slot(1), batch);
+    node.request(client(2), delete());
+    node.request(client(3), get());
+    (node.role, node.leader) = (Role::Follower, None);
+    node.with(|clients, agreement, effects| clients.on_agreement(NOW, agreement, |_, _| true, effects));
+    let code = Code::LeaderLost;
+    let (unknown, refused) = (Outcome::Unknown { code }, not_done(Code::NotLeader));
+    assert_eq!(node.outcomes(), [unknown, refused.clone(), refused]);
+    assert!(node.clients.is_idle());
+}
+
+#[test]
+fn at_a_higher_ballot_of_the_same_leader_only_lost_batches_are_unknown() {
+    let mut node = Node::leading();
+    for slot in [Slot(1), Slot(2)] {
+        node.request(client(slot.0), delete());
+        let batch = node.propose();
+        node.clients.writes.on_proposed(slot, batch);
+    }
+    node.role = Role::Leader(Ballot { round: 2, node: OWN });
+    node.with(|clients, agreement, effects| clients.on_agreement(NOW, agreement, |slot, _| slot == Slot(1), effects));
+    let code = Code::LeaderLost;
+    assert_eq!(node.outcomes(), [Outcome::Unknown { code }]);
+    assert!(node.clients.writes.take_proposed(Slot(1)).is_some());
+}
+
+#[test]
+fn a_batch_is_unknown_if_another_entry_was_chosen_in_its_slot() {
+    for (is_own, expected) in [(true, None), (false, Some(Code::LeaderLost))] {
+        let mut node = Node::leading();
+        node.request(client(1), delete());
+        let batch = node.propose();
+        let chosen = if is_own {
+            batch.entry.clone()
+        } else {
+            body::noop(LogTime(1))
+        };
+        let entry = batch.entry.clone();
+        let Ok(EntryContent::Commands { commands, .. }) = body::content(&entry) else {
+            panic!("a batch has commands");
+        };
+        let applied = vec![Applied::Refused(crate::kv::Refusal::SessionExpired)];
+        let state = State::under(synod_paxos::rules::Rules::KEPT, 1);
+        node.with(|_, agreement, effects| batch.on_applied((&chosen, &commands), applied, &state, agreement, effects));
+        let unknown = node.outcomes().into_iter().find_map(|outcome| match outcome {
+            Outcome::Unknown { code } => Some(code),
+            _ => None,
+        });
+        assert_eq!(unknown, expected);
+    }
+}
+
+#[test]
+fn deletes_may_use_the_disk_reserve_and_writes_that_add_data_may_not() {
+    let node = Node::leading();
+    let needed = |op| {
+        let request = Request {
+            deadline_ms: 0,
+            session: SessionRef::default(),
+            number: 1,
+            low: 1,
+            op,
+        };
+        node.clients.disk_space_needed(&request)
+    };
+    let put = RequestOp::Write(Op::Put {
+        key: Bytes::from_static(b"k"),
+        value: Bytes::new(),
+        if_absent: false,
+        want_previous: false,
+    });
+    let reserve = Settings::new(OWN, vec![OWN]).disk_reserve;
+    assert!(needed(put) > Some(reserve));
+    assert!(needed(delete()) < Some(reserve));
+    assert_eq!(needed(get()), None);
+}

@@ -1,0 +1,130 @@
+//! Writes that wait to be proposed.
+
+use super::reply::Requester;
+use crate::kv::{Command, Expect, Op, Query};
+use bytes::Bytes;
+use std::collections::VecDeque;
+use std::time::Duration;
+use synod_paxos::time::Time;
+use synod_proto::wire::{Request, RequestOp};
+
+/// A write that waits to be proposed.
+#[derive(Debug)]
+pub(super) struct QueuedWrite {
+    pub(super) requester: Requester,
+    pub(super) command: Command,
+    /// When it arrived.
+    pub(super) since: Time,
+    pub(super) deadline: Time,
+    pub(super) bytes: usize,
+}
+
+/// A queue of writes, in order of arrival.
+#[derive(Debug, Default)]
+pub(super) struct WriteQueue {
+    queue: VecDeque<QueuedWrite>,
+    bytes: usize,
+}
+
+impl WriteQueue {
+    pub(super) fn len(&self) -> usize {
+        self.queue.len()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.queue.is_empty()
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// How long the first write has waited: about as long as one that arrives now would.
+    pub(super) fn wait(&self, now: Time) -> Duration {
+        self.queue
+            .front()
+            .map_or(Duration::ZERO, |first| now.since(first.since))
+    }
+
+    pub(super) fn push(&mut self, write: QueuedWrite) {
+        self.bytes += write.bytes;
+        self.queue.push_back(write);
+    }
+
+    /// The next write, if it fits into `free_bytes` or `is_first` in its batch: one command always fits.
+    pub(super) fn pop_fitting(&mut self, free_bytes: usize, is_first: bool) -> Option<QueuedWrite> {
+        let next = self.queue.front()?;
+        if !is_first && next.bytes > free_bytes {
+            return None;
+        }
+        let write = self.queue.pop_front()?;
+        self.bytes -= write.bytes;
+        Some(write)
+    }
+
+    /// Takes the requesters of all writes whose deadline has passed.
+    pub(super) fn take_expired(&mut self, now: Time) -> Vec<Requester> {
+        self.take_if(|write| now >= write.deadline)
+    }
+
+    pub(super) fn take_all(&mut self) -> Vec<Requester> {
+        self.take_if(|_| true)
+    }
+
+    fn take_if(&mut self, is_taken: impl Fn(&QueuedWrite) -> bool) -> Vec<Requester> {
+        let mut taken = Vec::new();
+        let bytes = &mut self.bytes;
+        self.queue.retain(|write| {
+            let is_taken = is_taken(write);
+            if is_taken {
+                *bytes -= write.bytes;
+                taken.push(write.requester);
+            }
+            !is_taken
+        });
+        taken
+    }
+}
+
+/// About how much memory a request takes, bytes.
+pub(super) fn request_bytes(request: &Request) -> usize {
+    let payload = match &request.op {
+        RequestOp::Write(op) | RequestOp::WriteOnce { op, .. } => op_bytes(op),
+        RequestOp::Get { key } | RequestOp::GetStale { key, .. } => key.len(),
+        RequestOp::Query(query) | RequestOp::QueryStale { query, .. } => query_bytes(query),
+        RequestOp::Status
+        | RequestOp::FinishUpgrade
+        | RequestOp::Nodes
+        | RequestOp::Watch { .. }
+        | RequestOp::Unwatch { .. } => 0, // replied to at once
+    };
+    payload + size_of::<QueuedWrite>()
+}
+
+fn query_bytes(query: &Query) -> usize {
+    match query {
+        Query::Keys(keys) => keys.iter().map(|key| key.len() + size_of::<Bytes>()).sum(),
+        Query::Range(range) | Query::Changes { range, .. } => range.start.len() + range.end.len() + size_of::<Query>(),
+    }
+}
+
+fn op_bytes(op: &Op) -> usize {
+    match op {
+        Op::Open | Op::Close | Op::Settle => 0,
+        Op::Txn(txn) => txn.memory_bytes(),
+        Op::Put { key, value, .. } => key.len() + value.len(),
+        Op::Del { key, .. } => key.len(),
+        Op::Cas {
+            key,
+            expect: Expect::Value(old),
+            value,
+            ..
+        } => key.len() + old.len() + value.len(),
+        Op::Cas {
+            key,
+            expect: Expect::Version(_),
+            value,
+            ..
+        } => key.len() + value.len(),
+    }
+}

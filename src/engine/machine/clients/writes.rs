@@ -1,0 +1,323 @@
+//! Writes at a leader: the queue, and the batches that were proposed.
+//!
+//! Invariant:
+//! * `entries-decode`: A leader proposes only commands that it has decoded. The Redis and debug ports build their
+//!   requests without the request decoder, and a chosen entry that cannot be decoded stops every node.
+
+use super::reply::{Requester, check_valid_until, not_done, refuse, refused, reply};
+use super::write_queue::{QueuedWrite, WriteQueue};
+use crate::kv::{Applied, Command, State};
+use crate::machine::agreement::Agreement;
+use crate::machine::io::{Effect, Settings};
+use crate::machine::log_time::Stamps;
+use crate::machine::quota::QuotaCheck;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use synod_paxos::time::Time;
+use synod_paxos::{Entry, EntryKind, Role, Slot};
+use synod_proto::wire::body::Batch;
+use synod_proto::wire::{Code, DecodeError, Outcome, Served};
+
+/// Most requesters that wait for a change of the version.
+const VERSION_WAITERS_MAX: usize = 1_000;
+
+/// All writes that clients wait for at this leader.
+#[derive(Debug)]
+pub(in crate::machine) struct Writes {
+    queue: WriteQueue,
+    proposed: BTreeMap<Slot, ProposedBatch>,
+    /// For these see [`Settings`].
+    window_slots: u64,
+    window_bytes: usize,
+    batch_bytes: usize,
+    queued_max: Duration,
+}
+
+/// A batch that this node proposed, with the requester of each command.
+#[derive(Debug)]
+pub(in crate::machine) struct ProposedBatch {
+    pub(in crate::machine) entry: Entry,
+    pub(super) waiters: Vec<Waiter>,
+    /// The most that its writes add to the usage, bytes.
+    pub(super) growth: u64,
+}
+
+/// The requester of one command of a batch.
+#[derive(Debug)]
+pub(super) struct Waiter {
+    /// `None` once its deadline has passed, and it was told that the outcome is unknown.
+    pub(super) requester: Option<Requester>,
+    pub(super) deadline: Time,
+}
+
+impl Writes {
+    pub(super) fn new(settings: &Settings) -> Writes {
+        Writes {
+            queue: WriteQueue::default(),
+            proposed: BTreeMap::new(),
+            window_slots: settings.window_slots,
+            window_bytes: settings.window_bytes,
+            batch_bytes: settings.batch_bytes,
+            queued_max: settings.time_slack(),
+        }
+    }
+
+    pub(super) fn queue(&self) -> &WriteQueue {
+        &self.queue
+    }
+
+    pub(super) fn proposed_batches(&self) -> usize {
+        self.proposed.len()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.queue.is_empty() && self.proposed.is_empty()
+    }
+
+    /// Queues a write.
+    ///
+    /// # Errors
+    /// How long the queue has waited, if that is longer than `wait_max` and this turn cannot propose all of it.
+    pub(super) fn push(
+        &mut self,
+        write: QueuedWrite,
+        wait_max: Duration,
+        agreement: &Agreement<'_>,
+    ) -> Result<(), Duration> {
+        let wait = self.queue.wait(write.since);
+        if wait > wait_max && !self.has_window_for(self.queue.bytes() + write.bytes, agreement) {
+            return Err(wait);
+        }
+        self.queue.push(write);
+        Ok(())
+    }
+
+    /// Whether another batch can be proposed. Batches that are chosen and wait for an earlier slot to be applied count
+    /// as open: while a new leader fetches such slots, the memory of waiting requests stays bounded.
+    pub(in crate::machine) fn can_propose(&self, agreement: &Agreement<'_>) -> bool {
+        matches!(agreement.role, Role::Leader(_)) && !self.queue.is_empty() && self.has_window(agreement)
+    }
+
+    /// Whether writes are queued, and a batch has room for more.
+    pub(in crate::machine) fn has_partial_batch(&self) -> bool {
+        !self.queue.is_empty() && self.queue.bytes() < self.batch_bytes
+    }
+
+    fn has_window(&self, agreement: &Agreement<'_>) -> bool {
+        let slots = agreement.open_slots.max(self.proposed.len());
+        (slots as u64) < self.window_slots && agreement.open_bytes < self.window_bytes
+    }
+
+    /// Whether this turn can propose `bytes` of writes at once.
+    fn has_window_for(&self, bytes: usize, agreement: &Agreement<'_>) -> bool {
+        self.has_window(agreement) && agreement.open_bytes + bytes <= self.window_bytes
+    }
+
+    /// Takes the next batch from the queue; `None` if all writes in it had expired or were refused. Only here can a write expire
+    /// without an unknown outcome: no client waits for it any more, and it was not proposed.
+    pub(in crate::machine) fn next_batch(
+        &mut self,
+        now: Time,
+        (stamp, unix_ms): Stamps,
+        quota: QuotaCheck<'_>,
+        agreement: &Agreement<'_>,
+        effects: &mut Vec<Effect>,
+    ) -> Option<ProposedBatch> {
+        let bytes_max = self.batch_bytes;
+        let mut batch = Batch::new(stamp, unix_ms, self.queue.bytes().min(bytes_max));
+        let (mut waiters, mut bytes) = (Vec::new(), 0);
+        let (open_growth, mut growth) = (self.proposed.values().map(|open| open.growth).sum::<u64>(), 0);
+        while let Some(write) = self
+            .queue
+            .pop_fitting(bytes_max.saturating_sub(bytes), waiters.is_empty())
+        {
+            if now >= write.deadline {
+                reply(write.requester, not_done(Code::Expired), agreement, effects);
+                continue;
+            }
+            // Its client may have lost the connection and be reading to learn the outcome (`uncertain-write-is-decided`).
+            if now.since(write.since) > self.queued_max {
+                reply(write.requester, not_done(Code::Busy), agreement, effects);
+                continue;
+            }
+            // Every check comes before the push: a command in the batch must have a waiter.
+            let pushed = check_valid_until(&write.command, stamp.time).and_then(|()| {
+                let most = quota
+                    .admit(&write.command.op, open_growth + growth)
+                    .map_err(over_quota)?;
+                batch.try_push(&write.command).map_err(undecodable)?;
+                Ok(most)
+            });
+            match pushed {
+                Ok(most) => growth += most,
+                Err(refusal) => {
+                    reply(write.requester, refusal, agreement, effects);
+                    continue;
+                }
+            }
+            bytes += write.bytes;
+            waiters.push(Waiter {
+                requester: Some(write.requester),
+                deadline: write.deadline,
+            });
+        }
+        (!waiters.is_empty()).then(|| ProposedBatch {
+            entry: batch.seal(),
+            waiters,
+            growth,
+        })
+    }
+
+    /// Whether a change of the version is proposed and not applied.
+    pub(in crate::machine) fn await_version(&self) -> bool {
+        self.proposed.values().any(ProposedBatch::is_version)
+    }
+
+    /// A change of the version was proposed in `slot`.
+    pub(in crate::machine) fn on_version_proposed(&mut self, slot: Slot, entry: Entry) {
+        let (waiters, growth) = (Vec::new(), 0);
+        self.proposed.insert(slot, ProposedBatch { entry, waiters, growth });
+    }
+
+    /// Adds a requester that waits for the proposed change of the version. Returns false if there is none, or if too many
+    /// wait (`queues-are-bounded`).
+    pub(super) fn push_for_version(&mut self, requester: Requester, deadline: Time) -> bool {
+        let mut batches = self.proposed.values_mut();
+        let Some(batch) = batches.find(|batch| batch.is_version() && batch.waiters.len() < VERSION_WAITERS_MAX) else {
+            return false;
+        };
+        batch.waiters.push(Waiter {
+            requester: Some(requester),
+            deadline,
+        });
+        true
+    }
+
+    /// `batch` was proposed in `slot`.
+    pub(in crate::machine) fn on_proposed(&mut self, slot: Slot, batch: ProposedBatch) {
+        self.proposed.insert(slot, batch);
+    }
+
+    /// Takes the batch that this node proposed in `slot`, once the slot is applied.
+    pub(in crate::machine) fn take_proposed(&mut self, slot: Slot) -> Option<ProposedBatch> {
+        self.proposed.remove(&slot)
+    }
+
+    /// Gives up the batches that phase 1 did not find. Their slots are free again, and the next batch may take one of
+    /// them.
+    pub(super) fn give_up_lost(
+        &mut self,
+        is_kept: impl Fn(Slot, &Entry) -> bool,
+        agreement: &Agreement<'_>,
+        effects: &mut Vec<Effect>,
+    ) {
+        let batches = self.proposed.iter();
+        let lost: Vec<Slot> = batches
+            .filter(|(slot, batch)| !is_kept(**slot, &batch.entry))
+            .map(|(slot, _)| *slot)
+            .collect();
+        for batch in lost.iter().filter_map(|slot| self.proposed.remove(slot)) {
+            batch.give_up(agreement, effects);
+        }
+    }
+
+    /// Takes all queued writes, and gives up all that were proposed.
+    pub(super) fn end_all(&mut self, agreement: &Agreement<'_>, effects: &mut Vec<Effect>) -> Vec<Requester> {
+        for (_, batch) in std::mem::take(&mut self.proposed) {
+            batch.give_up(agreement, effects);
+        }
+        self.queue.take_all()
+    }
+
+    /// Takes the requesters of queued writes whose deadline has passed.
+    pub(super) fn take_expired(&mut self, now: Time) -> Vec<Requester> {
+        self.queue.take_expired(now)
+    }
+
+    /// Takes the requesters of proposed writes whose deadline has passed. The writes stay proposed.
+    pub(super) fn take_expired_proposed(&mut self, now: Time) -> Vec<Requester> {
+        let batches = self.proposed.values_mut();
+        batches.flat_map(|batch| batch.take_expired(now)).collect()
+    }
+}
+
+fn over_quota(detail: String) -> Outcome {
+    refuse(Code::NoSpace, detail)
+}
+
+fn undecodable(error: DecodeError) -> Outcome {
+    refuse(
+        Code::BadRequest,
+        format!("the command cannot be stored in the log: {error}"),
+    )
+}
+
+impl ProposedBatch {
+    /// `done-after-apply`: answers the requesters of a batch whose slot was applied as `chosen`. Another leader's entry
+    /// may have been chosen in that slot: then the outcome of this batch is unknown.
+    pub(in crate::machine) fn on_applied(
+        self,
+        (chosen, commands): (&Entry, &[Command<&[u8]>]),
+        applied: Vec<Applied>,
+        state: &State,
+        agreement: &Agreement<'_>,
+        effects: &mut Vec<Effect>,
+    ) {
+        if self.entry != *chosen {
+            return self.give_up(agreement, effects);
+        }
+        if self.is_version() {
+            return self.on_version_applied(applied, agreement, effects);
+        }
+        assert_eq!(
+            self.waiters.len(),
+            applied.len(),
+            "done-after-apply: one outcome for each command of a batch"
+        );
+        for (index, (waiter, applied)) in self.waiters.into_iter().zip(applied).enumerate() {
+            let Some(requester) = waiter.requester else { continue };
+            let outcome = match applied {
+                Applied::Done(done) => Outcome::Done(Served::Done(done)),
+                Applied::Refused(refusal) => refused(refusal, &commands[index], state),
+            };
+            reply(requester, outcome, agreement, effects);
+        }
+    }
+
+    /// Number of its writes.
+    pub(in crate::machine) fn writes(&self) -> usize {
+        self.waiters.len()
+    }
+
+    fn is_version(&self) -> bool {
+        self.entry.kind == EntryKind::Version
+    }
+
+    /// All that wait for a change of the version get the same answer.
+    fn on_version_applied(self, applied: Vec<Applied>, agreement: &Agreement<'_>, effects: &mut Vec<Effect>) {
+        for requester in self.waiters.into_iter().filter_map(|waiter| waiter.requester) {
+            if let Some(Applied::Done(done)) = applied.first() {
+                let outcome = Outcome::Done(Served::Done(done.clone()));
+                reply(requester, outcome, agreement, effects);
+            }
+        }
+    }
+
+    /// The leader lost its ballot before the batch was seen to take effect. Its clients retry.
+    pub(in crate::machine) fn give_up(self, agreement: &Agreement<'_>, effects: &mut Vec<Effect>) {
+        for requester in self.waiters.into_iter().filter_map(|waiter| waiter.requester) {
+            reply(
+                requester,
+                Outcome::Unknown { code: Code::LeaderLost },
+                agreement,
+                effects,
+            );
+        }
+    }
+
+    /// Takes the requesters whose deadline has passed. Their writes stay proposed.
+    pub(super) fn take_expired(&mut self, now: Time) -> impl Iterator<Item = Requester> + '_ {
+        let due = self.waiters.iter_mut().filter(move |waiter| now >= waiter.deadline);
+        due.filter_map(|waiter| waiter.requester.take())
+    }
+}

@@ -1,0 +1,149 @@
+//! Whether a peer's HELLO may pass: its node id, its cluster, and the durable state that it shows.
+//!
+//! Reads the identity, and changes nothing.
+
+use super::{Identity, NodeInfo, Origin, ids};
+use std::collections::BTreeSet;
+use synod_paxos::NodeId;
+use synod_proto::wire::Hello;
+use synod_proto::wire::hello::{Base, HelloKind, NodeHello};
+use synod_proto::wire::message::ErrorCode;
+
+/// # Errors
+/// The code and text with which the connection is refused.
+pub(super) fn check(identity: &Identity, hello: &Hello) -> Result<(), (ErrorCode, String)> {
+    let refuse = |code, words: String| Err((code, words));
+    let HelloKind::Node(peer) = &hello.kind else {
+        return Ok(());
+    };
+    let node = peer.node;
+    if hello.cluster_name != identity.info.cluster_name {
+        let own = &identity.info.cluster_name;
+        return refuse(
+            ErrorCode::WrongCluster,
+            format!("cluster \"{}\", this is \"{own}\"", hello.cluster_name),
+        );
+    }
+    if node == identity.info.node {
+        return refuse(ErrorCode::OwnId, format!("node id {} is this node's own", node.0));
+    }
+    if !identity.founding.listed().contains(&node) {
+        return refuse(
+            ErrorCode::UnknownNode,
+            format!("node id {} is not of this cluster", node.0),
+        );
+    }
+    let is_founded = identity.founding.has_founded();
+    if let Err(words) = identity.info.lease.check(peer.lease_ms, peer.founded, is_founded) {
+        return refuse(ErrorCode::WrongRoster, words);
+    }
+    if is_founded {
+        check_founded(identity, hello, peer)?;
+        version(&identity.info, node, hello.version_max)
+    } else {
+        check_unfounded(identity, hello, peer)
+    }
+}
+
+/// Whether a build that knows versions up to `known` can be a member: it can apply no entry of a later version.
+///
+/// # Errors
+/// As [`check`].
+pub(super) fn version(own: &NodeInfo, peer: NodeId, known: u16) -> Result<(), (ErrorCode, String)> {
+    if known >= own.version {
+        return Ok(());
+    }
+    let words = format!(
+        "the cluster has changed to protocol version {}, and the build of {peer} knows {known}: start a newer build there, \
+         with the same data directory",
+        own.version
+    );
+    Err((ErrorCode::BadVersion, words))
+}
+
+fn check_founded(identity: &Identity, hello: &Hello, peer: &NodeHello) -> Result<(), (ErrorCode, String)> {
+    if identity.is_stranger(hello, peer) {
+        let own = identity.cluster_id();
+        let words = format!(
+            "the data directory of {} belongs to cluster {:016x}, that of {} to cluster {own:016x}: one of them was put into \
+             the wrong place",
+            peer.node, hello.cluster_id, identity.info.node
+        );
+        return Err((ErrorCode::WrongCluster, words));
+    }
+    let in_roster = identity.founding.roster().iter().find(|entry| entry.node == peer.node);
+    // Builds that do not compare their data with the roster join with whatever they hold. A node without state may.
+    if let Some(entry) = in_roster.filter(|_| identity.checks_origin)
+        && peer.base != Base::default()
+    {
+        let origin = Origin::Backup(peer.base);
+        let fits = origin.check(&identity.info.cluster_name, identity.founding.roster(), entry.node);
+        fits.map_err(|words| (ErrorCode::WrongRoster, words))?;
+    }
+    let in_roster = in_roster.map(|entry| entry.incarnation);
+    let known = identity
+        .peers
+        .of(peer.node)
+        .map(|known| known.incarnation)
+        .max(in_roster);
+    match known {
+        // A newer generation is a node that lost its memory and says so; the same one with another token is not.
+        Some(known) if peer.incarnation != known && peer.incarnation.generation <= known.generation => {
+            let words = format!(
+                "n{} comes with incarnation {}, remembered is {known}: its data directory was lost or replaced, \
+                 and it must not vote before it has recovered",
+                peer.node.0, peer.incarnation
+            );
+            Err((ErrorCode::WrongIncarnation, words))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn check_unfounded(identity: &Identity, hello: &Hello, peer: &NodeHello) -> Result<(), (ErrorCode, String)> {
+    let refuse = |words| Err((ErrorCode::WrongRoster, words));
+    if peer.founded {
+        let mine = peer.roster.iter().find(|entry| entry.node == identity.info.node);
+        if mine.is_none() {
+            let words = format!("founded cluster {:016x} without this node", hello.cluster_id);
+            return refuse(words);
+        }
+        let founders: Vec<NodeId> = peer.roster.iter().map(|entry| entry.node).collect();
+        if !founders.iter().eq(identity.founding.listed()) {
+            let (theirs, own) = (ids(&founders), ids(identity.founding.listed()));
+            return refuse(format!(
+                "its cluster was founded with {theirs:?}, this node's --cluster lists {own:?}"
+            ));
+        }
+        // Then the roster is adopted, or shows that this node lost its memory.
+        return identity.check_origin(&peer.roster).or_else(refuse);
+    }
+    if peer.listed.iter().copied().collect::<BTreeSet<_>>() != *identity.founding.listed() {
+        let words = format!(
+            "its --cluster lists {:?}, this node's {:?}",
+            ids(&peer.listed),
+            ids(identity.founding.listed())
+        );
+        return refuse(words);
+    }
+    if peer.base != identity.info.base {
+        let (theirs, own) = (peer.base, identity.info.base);
+        return refuse(format!(
+            "n{}'s log begins behind slot {} (digest {:016x}), this node's behind slot {} (digest {:016x}): restored from \
+             different backups; restore all nodes from one",
+            peer.node.0, theirs.slot, theirs.digest, own.slot, own.digest
+        ));
+    }
+    let own = (identity.info.incarnation, identity.info.base);
+    let with_it = identity
+        .founding
+        .roster_with(own, (peer.node, (peer.incarnation, peer.base)));
+    if with_it.is_some_and(|roster| identity.founding.was_replaced(&roster)) {
+        let words = format!(
+            "n{}: two data directories go by this id; keep one of them running",
+            peer.node.0
+        );
+        return Err((ErrorCode::WrongIncarnation, words));
+    }
+    Ok(())
+}

@@ -1,0 +1,899 @@
+//! The identity of this node, and what it knows of the identities of its peers.
+//!
+//! A cluster is founded once, while all listed nodes are up (`founding`). A founded node also founds each peer that the
+//! roster lists with the peer's present incarnation. After the founding, a majority of the nodes is enough to serve.
+//! HELLO carries the identity of its sender: its incarnation, its start, its roster, and the identity of the receiver
+//! that it remembers. Invariants:
+//! * `hello-before-messages`: A connection carries messages only after a HELLO of this cluster, from the expected node.
+//! * `send-only-known-features`: A peer is sent only frames that its version knows, by the feature bits of its HELLO.
+//! * `match-data-to-cluster`: The roster of a founded cluster is taken only by a node whose state is part of its log
+//!   (`origin`).
+
+mod founding;
+mod hello_check;
+mod lease_length;
+mod origin;
+mod peer_identities;
+mod state_loss;
+
+pub use lease_length::LeaseView;
+pub use origin::Origin;
+
+use super::io::Settings;
+use founding::Founding;
+use lease_length::LeaseLength;
+use origin::base_of;
+use peer_identities::PeerIdentities;
+use state_loss::{StateLoss, Verdict};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use synod_paxos::{Ballot, Incarnation, LogTime, Membership, Message, NodeId, PeerIdentity, Slot, Start};
+use synod_proto::wire::frame::FrameType;
+use synod_proto::wire::hello::{Base, HelloKind, NodeHello, RedisAddresses};
+use synod_proto::wire::message::ErrorCode;
+use synod_proto::wire::{Code, Hello, Record, RosterEntry, hello};
+
+/// The part of HELLO that describes this node.
+#[derive(Clone, Debug)]
+struct NodeInfo {
+    node: NodeId,
+    cluster_name: String,
+    incarnation: Incarnation,
+    start: Start,
+    past_starts: BTreeSet<Start>,
+    /// The start of the log. It comes from the roster or, before there is one, from the restored backup.
+    base: Base,
+    advertise: String,
+    debug: String,
+    redis: RedisAddresses,
+    /// Feature bits, without leases.
+    features: u64,
+    /// Highest version of the protocol that this build knows.
+    version_max: u16,
+    lease: LeaseLength,
+    /// The version in force, and log time, when the last turn began.
+    version: u16,
+    log_time: LogTime,
+}
+
+/// The identity of this node, the founding of its cluster, and what it knows of its peers.
+#[derive(Debug)]
+pub struct Identity {
+    info: NodeInfo,
+    founding: Founding,
+    peers: PeerIdentities,
+    state_loss: StateLoss,
+    /// Where the state on the disk comes from.
+    origin: Origin,
+    /// `match-data-to-cluster`. Only a lesson turns this check off.
+    checks_origin: bool,
+    /// The last roster of a founded peer that arrived before this node was founded. The node takes it together with a
+    /// new incarnation.
+    foreign_roster: Vec<RosterEntry>,
+    /// Peers whose last HELLO was refused because they belong to another cluster.
+    strangers: BTreeSet<NodeId>,
+    /// Feature bits of each peer, from its last HELLO. Removed when the connection to the peer closes.
+    features: BTreeMap<NodeId, u64>,
+    /// The highest version of the protocol that each connected peer knows.
+    versions: BTreeMap<NodeId, u16>,
+    /// The advertised addresses of this node and of all peers that it met. Replies share them.
+    addresses: BTreeMap<NodeId, Arc<str>>,
+    /// The addresses of their debug ports; empty if off.
+    debug_addresses: BTreeMap<NodeId, String>,
+    /// The addresses of their ports for clients of Redis.
+    redis_addresses: BTreeMap<NodeId, RedisAddresses>,
+    /// Peers to which this node can send.
+    connected: BTreeSet<NodeId>,
+    /// `recover-before-votes`: the record of lost durable state, until this node takes a new incarnation.
+    mark_of_loss: Option<Record>,
+    /// The last incarnation that this node took after a loss. The record may not be durable yet.
+    life: Option<Incarnation>,
+    synced: u64,
+}
+
+/// Records to write, in order. The caller appends them to the log.
+pub(super) type Records = Vec<Record>;
+
+impl Identity {
+    /// An identity before any record is recovered.
+    pub(super) fn new(settings: &Settings, members: &Membership) -> Identity {
+        let info = NodeInfo {
+            node: settings.node,
+            cluster_name: settings.cluster_name.clone(),
+            incarnation: settings.incarnation,
+            start: settings.start,
+            past_starts: settings.past_starts.iter().copied().collect(),
+            base: settings.base,
+            advertise: settings.advertise.clone(),
+            debug: settings.debug.clone(),
+            redis: settings.redis.clone(),
+            features: settings.features,
+            version_max: settings.version,
+            lease: LeaseLength::asked(settings.read_lease),
+            version: 1,
+            log_time: LogTime(0),
+        };
+        let listed = members.voters().iter().copied().collect();
+        let founding = Founding::new(info.node, info.cluster_name.clone(), listed);
+        // A node may start twice with one seed, but each start has another token.
+        let state_loss = StateLoss::new(members.witnesses(), settings.seed ^ info.start.token.rotate_left(32));
+        Identity {
+            info,
+            founding,
+            peers: PeerIdentities::default(),
+            state_loss,
+            origin: Origin::Empty,
+            checks_origin: true,
+            foreign_roster: Vec::new(),
+            strangers: BTreeSet::new(),
+            features: BTreeMap::new(),
+            versions: BTreeMap::new(),
+            addresses: [(settings.node, settings.advertise.as_str().into())].into(),
+            debug_addresses: [(settings.node, settings.debug.clone())].into(),
+            redis_addresses: [(settings.node, settings.redis.clone())].into(),
+            connected: BTreeSet::new(),
+            mark_of_loss: None,
+            life: None,
+            synced: 0,
+        }
+    }
+
+    /// Recovers a durable record.
+    pub(super) fn recover(&mut self, record: Record) {
+        match record {
+            Record::Lease(ms) => self.info.lease.recover(ms),
+            Record::Roster(roster) => {
+                self.info.lease.recover_roster();
+                self.founding.replace_roster(roster, 0);
+            }
+            Record::Founded => self.founding.found(0),
+            Record::Peer { node, start, .. } if node == self.info.node => {
+                self.mark_of_loss = Some(record);
+                let reason = match start.counter {
+                    0 => "its log was damaged, and is set aside",
+                    _ => "an earlier start of it found out that this data directory is not the one that voted",
+                };
+                self.state_loss.lose(reason.into(), 0);
+            }
+            Record::Peer {
+                node,
+                incarnation,
+                start,
+            } => self.peers.recover(node, PeerIdentity { incarnation, start }),
+            Record::Life(incarnation) => {
+                self.info.incarnation = incarnation;
+                self.state_loss.recover_incarnation();
+                (self.life, self.mark_of_loss) = (Some(incarnation), None);
+            }
+            _ => {}
+        }
+    }
+
+    /// Sets the origin of the state that the log continues. Called once, after all records are recovered.
+    ///
+    /// # Errors
+    /// The roster in the log belongs to another cluster than the state.
+    pub(super) fn begin_from(&mut self, origin: Origin, is_checked: bool) -> Result<(), String> {
+        (self.origin, self.checks_origin) = (origin, is_checked);
+        self.info.base = base_of(self.founding.roster(), self.info.node).unwrap_or(origin.base());
+        if self.founding.roster().is_empty() {
+            return Ok(());
+        }
+        self.check_origin(self.founding.roster())
+    }
+
+    /// Checks that this node may take the roster of a founded cluster with its present state.
+    fn check_origin(&self, roster: &[RosterEntry]) -> Result<(), String> {
+        if !self.checks_origin {
+            return Ok(());
+        }
+        let NodeInfo { node, cluster_name, .. } = &self.info;
+        self.origin.check(cluster_name, roster, *node)
+    }
+
+    /// The records that a checkpoint repeats, because the log before it is deleted. `has_recovered`: whether the
+    /// present incarnation has recovered.
+    pub(super) fn carried(&self, has_recovered: bool) -> Records {
+        let mut records = Records::new();
+        records.extend(self.life.map(Record::Life));
+        if has_recovered && self.life == Some(self.info.incarnation) {
+            records.push(Record::Recovered);
+        }
+        // A node that lost its state may have no roster yet. The length must come before the roster that it writes
+        // next.
+        records.extend(self.info.lease.record());
+        if !self.founding.roster().is_empty() {
+            records.push(Record::Roster(self.founding.roster().to_vec()));
+        }
+        if self.founding.has_founded() {
+            records.push(Record::Founded);
+        }
+        let peers = self.peers.known_peers().into_iter();
+        records.extend(peers.map(|(node, life)| Record::Peer {
+            node,
+            incarnation: life.incarnation,
+            start: life.start,
+        }));
+        // The mark must come after `Record::Life`, whose recovery clears it.
+        records.extend(self.mark_of_loss.clone());
+        records
+    }
+
+    /// Returns the first records after recovery. A cluster of one founds itself.
+    pub(super) fn start(&mut self, written: u64) -> Records {
+        self.propose_roster(written)
+    }
+
+    /// Whether the record FOUNDED is durable.
+    pub fn is_founded(&self) -> bool {
+        self.founding.is_founded(self.synced)
+    }
+
+    /// The length of the cluster's leases; zero without leases.
+    pub(super) fn lease_length(&self) -> Duration {
+        Duration::from_millis(self.info.lease.ms().into())
+    }
+
+    /// Why this node must not vote; `None` if its state is neither lost nor superseded.
+    pub(super) fn lost_state(&self) -> Option<&str> {
+        self.state_loss.lost()
+    }
+
+    /// Like [`Identity::lost_state`], but returns each loss once.
+    pub(super) fn take_new_loss(&mut self) -> Option<String> {
+        self.state_loss.take_new_loss()
+    }
+
+    /// The peers that have reported which incarnation of this node they remember, and how many are needed. `None`
+    /// unless this node waits to take a new incarnation.
+    pub(super) fn witnesses(&self) -> Option<(Vec<NodeId>, usize)> {
+        self.state_loss
+            .may_take_incarnation()
+            .then(|| self.state_loss.witnesses())
+    }
+
+    /// Notes that peers know the present incarnation of this node.
+    pub(super) fn confirm_incarnation(&mut self) {
+        self.state_loss.confirm();
+    }
+
+    /// How many more peers must confirm the durable state of this node before the status shows it as a voter.
+    pub(super) fn unconfirmed_by(&self) -> usize {
+        self.state_loss.unconfirmed_by(self.founding.listed().len())
+    }
+
+    /// The present incarnation of this node.
+    pub fn incarnation(&self) -> Incarnation {
+        self.info.incarnation
+    }
+
+    /// The present start of this node.
+    pub fn own_start(&self) -> Start {
+        self.info.start
+    }
+
+    /// Whether nothing may be sent to peers before the next sync (see [`StateLoss::is_silent`]).
+    pub(super) fn is_silent(&self) -> bool {
+        self.state_loss.is_silent(self.synced)
+    }
+
+    /// A new random number for each recovery.
+    pub(super) fn nonce(&mut self) -> u64 {
+        self.state_loss.nonce()
+    }
+
+    /// Whether a message may be sent to a peer. A peer closes the connection if it does not know the message. See also
+    /// [`StateLoss::is_silent`].
+    pub(super) fn may_send(&self, peer: NodeId, message: &Message) -> bool {
+        self.both_know(peer, FrameType::of_message(message).needs()) && !self.is_silent()
+    }
+
+    /// Whether this node and a peer both have the feature bits `needed`.
+    pub(super) fn both_know(&self, peer: NodeId, needed: u64) -> bool {
+        let of_peer = self.features.get(&peer).copied().unwrap_or_default();
+        self.own_features() & of_peer & needed == needed
+    }
+
+    /// The connection to `peer` is up: this node can send to it from now on.
+    pub(super) fn on_link_up(&mut self, peer: NodeId) {
+        self.connected.insert(peer);
+    }
+
+    /// The connection to `peer` closed. The next process there may be an older build, so its features are unknown until
+    /// its own HELLO.
+    pub(super) fn on_link_down(&mut self, peer: NodeId) {
+        self.connected.remove(&peer);
+        self.features.remove(&peer);
+        self.versions.remove(&peer);
+    }
+
+    /// The highest version of the protocol that a connected peer knows.
+    pub(super) fn version_of(&self, peer: NodeId) -> Option<u16> {
+        self.versions
+            .get(&peer)
+            .copied()
+            .filter(|_| self.connected.contains(&peer))
+    }
+
+    /// What prevents a version of the protocol from being used: the members that are not connected, and those that do
+    /// not know it.
+    pub(super) fn version_obstacles(&self, version: u16) -> (Vec<NodeId>, Vec<NodeId>) {
+        let (mut absent, mut older) = (Vec::new(), Vec::new());
+        let members = self.founding.listed().iter().copied();
+        for member in members.filter(|member| *member != self.info.node) {
+            match self.version_of(member) {
+                None => absent.push(member),
+                Some(known) if known < version => older.push(member),
+                Some(_) => {}
+            }
+        }
+        (absent, older)
+    }
+
+    /// Sets what HELLO reports about the log. Returns whether the version in force has changed.
+    pub(super) fn note_log(&mut self, version: u16, log_time: LogTime) -> bool {
+        let before = std::mem::replace(&mut self.info.version, version);
+        self.info.log_time = log_time;
+        before != version
+    }
+
+    /// Takes the peers whose builds do not know the version in force, with the reason to refuse them.
+    pub(super) fn take_outdated_peers(&mut self) -> Vec<(NodeId, String)> {
+        let info = &self.info;
+        let refusal = |peer: NodeId, known| hello_check::version(info, peer, known).err();
+        let peers = self.versions.iter();
+        let outdated: Vec<(NodeId, String)> = peers
+            .filter_map(|(peer, known)| Some((*peer, refusal(*peer, *known)?.1)))
+            .collect();
+        for (peer, _) in &outdated {
+            self.versions.remove(peer);
+        }
+        outdated
+    }
+
+    /// The peers to which this node can send.
+    pub(super) fn connected(&self) -> &BTreeSet<NodeId> {
+        &self.connected
+    }
+
+    /// The address that a node advertises; empty if this node never met it.
+    pub(super) fn address_of(&self, node: NodeId) -> Arc<str> {
+        self.addresses.get(&node).cloned().unwrap_or_default()
+    }
+
+    /// The address of a node's debug port; empty if it is off, or if this node never met it.
+    pub(super) fn debug_address_of(&self, node: NodeId) -> &str {
+        self.debug_addresses.get(&node).map_or("", String::as_str)
+    }
+
+    /// The addresses of a node for clients of Redis; empty if it has none, or if this node never met it.
+    pub(super) fn redis_addresses_of(&self, node: NodeId) -> &RedisAddresses {
+        const NONE: &RedisAddresses = &RedisAddresses {
+            store: String::new(),
+            sentinel: String::new(),
+        };
+        self.redis_addresses.get(&node).unwrap_or(NONE)
+    }
+
+    /// The features of this build, and leases if the cluster has them.
+    fn own_features(&self) -> u64 {
+        match self.info.lease.ms() {
+            0 => self.info.features,
+            _ => self.info.features | hello::FEATURE_LEASES,
+        }
+    }
+
+    /// The id of the cluster; 0 without a roster.
+    pub fn cluster_id(&self) -> u64 {
+        self.founding.cluster_id()
+    }
+
+    /// Whether the cluster is founded, and the roster to confirm to peers. `None` until the roster is durable
+    /// (`confirm-one-roster`).
+    pub(super) fn durable_roster(&self) -> Option<(bool, Vec<RosterEntry>)> {
+        let may_confirm = self.founding.may_confirm(self.synced);
+        may_confirm.then(|| (self.is_founded(), self.founding.roster().to_vec()))
+    }
+
+    /// Checks that the state of this node belongs to its cluster, as far as the node knows. Otherwise clients must not
+    /// read it, neither by a stale read nor as a backup.
+    ///
+    /// # Errors
+    /// The code with which clients are refused.
+    pub fn check_belongs(&self) -> Result<(), Code> {
+        if !self.is_founded() {
+            Err(Code::NotFounded)
+        } else if self.surrounded_by().is_some() {
+            Err(Code::NoQuorum)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Checks that the options agree with the data directory. Called once, after all records are recovered.
+    ///
+    /// # Errors
+    /// A message that names the difference.
+    pub fn check_options(&self) -> Result<(), String> {
+        self.info.lease.check_asked()
+    }
+
+    /// Checks that `--cluster` lists the members of the data directory's cluster. These are in the roster or, if the
+    /// log was lost, in the snapshot. Called once, after all records are recovered.
+    ///
+    /// # Errors
+    /// A message for the operator that names both lists.
+    pub fn check_members(&self, of_snapshot: &[NodeId]) -> Result<(), String> {
+        let of_roster: Vec<NodeId> = self.founding.roster().iter().map(|entry| entry.node).collect();
+        let founders = if of_roster.is_empty() { of_snapshot } else { &of_roster };
+        if founders.is_empty() || founders.iter().eq(self.founding.listed()) {
+            return Ok(());
+        }
+        let names = |nodes: &[u16]| nodes.iter().map(u16::to_string).collect::<Vec<_>>().join(", ");
+        Err(format!(
+            "the data directory was founded with members {}, and --cluster lists {}: members cannot be changed. Start the node \
+             with the same ids (their addresses may be new); for a cluster of other members, restore a backup into new \
+             directories",
+            names(&ids(founders)),
+            names(&ids(self.founding.listed()))
+        ))
+    }
+
+    /// A message for the operator: why this node is not founded.
+    pub(super) fn why_unfounded(&self) -> String {
+        match self.origin {
+            Origin::Backup(base) => format!(
+                "the cluster is not founded yet: this data directory holds a backup of slot {}, which begins a new cluster with \
+                 nodes that were restored from the same one; to join a living cluster, start with an empty directory",
+                base.slot
+            ),
+            Origin::Empty | Origin::Cluster(_) => "the cluster is not founded yet".into(),
+        }
+    }
+
+    /// Peers that have not confirmed the roster yet; empty once this node is founded.
+    pub(super) fn waits_for(&self) -> Vec<NodeId> {
+        self.founding.waits_for()
+    }
+
+    /// All records up to `up_to` are durable. Returns whether the roster must be sent to peers again.
+    pub(super) fn synced(&mut self, up_to: u64) -> bool {
+        let roster_state =
+            |identity: &Identity| (identity.founding.may_confirm(identity.synced), identity.is_founded());
+        let before = roster_state(self);
+        self.synced = up_to;
+        roster_state(self) != before
+    }
+
+    /// Peers whose incarnation became durable here by record `up_to`. Returns each once.
+    pub(super) fn newly_known(&mut self, up_to: u64) -> Vec<(NodeId, Incarnation)> {
+        self.peers.newly_durable(up_to)
+    }
+
+    /// The identities of all peers that this node remembers.
+    pub(super) fn known_peers(&self) -> Vec<(NodeId, PeerIdentity)> {
+        self.peers.known_peers()
+    }
+
+    /// Takes the new incarnation, once its record is durable.
+    pub(super) fn begin_incarnation(&mut self) -> Option<Incarnation> {
+        let incarnation = self.state_loss.begun(self.synced)?;
+        self.info.incarnation = incarnation;
+        Some(incarnation)
+    }
+
+    /// The HELLO of this node, to a peer or (`None`) to a client.
+    pub fn hello_to(&self, peer: Option<NodeId>) -> Hello {
+        let remembered = peer
+            .and_then(|node| self.peers.of(node))
+            .map(|life| (life.incarnation, life.start));
+        let (founded, roster) = self.durable_roster().unwrap_or_default();
+        let lease_ms = self.info.lease.ms();
+        Hello {
+            version_min: hello::PROTOCOL_VERSION_MIN,
+            version_max: self.info.version_max,
+            features: self.own_features(),
+            cluster_name: self.info.cluster_name.clone(),
+            cluster_id: if roster.is_empty() { 0 } else { self.cluster_id() },
+            kind: HelloKind::Node(Box::new(NodeHello {
+                node: self.info.node,
+                incarnation: self.info.incarnation,
+                start: self.info.start,
+                remembered,
+                founded,
+                advertise: self.info.advertise.clone(),
+                debug: self.info.debug.clone(),
+                listed: self.founding.listed().iter().copied().collect(),
+                base: self.info.base,
+                roster,
+                lease_ms,
+                version: self.info.version,
+                log_time: self.info.log_time,
+                redis: self.info.redis.clone(),
+            })),
+        }
+    }
+
+    /// Checks the node id, the cluster and the durable state in the HELLO of a peer.
+    ///
+    /// # Errors
+    /// The code and text with which the connection is refused.
+    pub fn check_hello(&self, hello: &Hello) -> Result<(), (ErrorCode, String)> {
+        hello_check::check(self, hello)
+    }
+
+    /// Whether a peer belongs to another cluster: it has another name, or both are founded and the ids differ.
+    fn is_stranger(&self, hello: &Hello, peer: &NodeHello) -> bool {
+        let are_founded = self.founding.has_founded() && peer.founded;
+        hello.cluster_name != self.info.cluster_name || are_founded && hello.cluster_id != self.cluster_id()
+    }
+
+    /// The peers that belong to another cluster, if this node can have no quorum without them. In that case, the data
+    /// directory of this node is probably the wrong one.
+    pub(super) fn surrounded_by(&self) -> Option<Vec<NodeId>> {
+        let own = self.founding.listed().len() - self.strangers.len();
+        let is_quorum = own > self.founding.listed().len() / 2;
+        (!is_quorum).then(|| self.strangers.iter().copied().collect())
+    }
+
+    /// Processes a HELLO that [`Identity::check_hello`] accepted. `dialled`: whether the peer opened the connection.
+    /// `written`: the number of the last record. A HELLO of another cluster also comes here, if this node dialled it.
+    /// Only that fact is kept.
+    pub(super) fn on_hello(&mut self, from: NodeId, hello: &Hello, dialled: bool, written: u64) -> Records {
+        let HelloKind::Node(peer) = &hello.kind else {
+            return Records::new();
+        };
+        if self.is_stranger(hello, peer) {
+            self.strangers.insert(from);
+            return Records::new();
+        }
+        self.addresses.insert(from, peer.advertise.as_str().into());
+        self.debug_addresses.insert(from, peer.debug.clone());
+        self.redis_addresses.insert(from, peer.redis.clone());
+        self.strangers.remove(&from);
+        self.features.insert(from, hello.features);
+        self.versions.insert(from, hello.version_max);
+        let mut records: Records = self.check_own_memory(from, peer, written).into_iter().collect();
+        let (incarnation, start) = (peer.incarnation, peer.start);
+        self.peers.greet(from, dialled, PeerIdentity { incarnation, start });
+        self.founding.meet(from, (peer.incarnation, peer.base));
+        if peer.founded {
+            records.extend(self.info.lease.fix(peer.lease_ms));
+        }
+        if !peer.founded && !self.founding.has_founded() {
+            records.extend(self.propose_roster(written + records.len() as u64));
+        }
+        if !peer.roster.is_empty() {
+            records.extend(self.on_roster(from, peer.founded, &peer.roster, written + records.len() as u64));
+        }
+        records.extend(self.take_incarnation(written + records.len() as u64));
+        records
+    }
+
+    /// A peer sent a frame after its HELLO on the same connection. From now on, this node remembers the identity in the
+    /// HELLO.
+    pub(super) fn on_frame(&mut self, from: NodeId, dialled: bool, written: u64) -> Option<(Record, PeerIdentity)> {
+        self.peers.hear(from, dialled, written)
+    }
+
+    /// Takes the identities that a peer with complete durable state remembers. Returns those that are new, with their
+    /// records.
+    pub(super) fn learn_identities(
+        &mut self,
+        lives: &[(NodeId, PeerIdentity)],
+        written: u64,
+    ) -> Vec<(Record, PeerIdentity, NodeId)> {
+        let mut learned = Vec::new();
+        for (node, life) in lives.iter().filter(|(node, _)| *node != self.info.node) {
+            let record = self.peers.remember(*node, *life, written + learned.len() as u64);
+            learned.extend(record.map(|record| (record, *life, *node)));
+        }
+        learned
+    }
+
+    /// Whether this node remembers `node` with this `incarnation`.
+    pub(super) fn goes_by(&self, node: NodeId, incarnation: Incarnation) -> bool {
+        self.peers.of(node).is_some_and(|life| life.incarnation == incarnation)
+    }
+
+    /// Checks that the data directory contains the incarnation and start that a peer remembers
+    /// (`recover-before-votes`). If only the start is missing, a record keeps that fact, because the peer will remember
+    /// the present start from now on.
+    fn check_own_memory(&mut self, from: NodeId, peer: &NodeHello, written: u64) -> Option<Record> {
+        let info = &self.info;
+        let own = info.incarnation;
+        let in_roster = peer.roster.iter().find(|entry| entry.node == info.node);
+        let in_roster = in_roster.map(|entry| (entry.incarnation, None));
+        let remembered = peer.remembered.map(|(incarnation, start)| (incarnation, Some(start)));
+        // Before the cluster is founded, no node has promised anything. A new directory then only causes a new roster.
+        let (told, start) = remembered
+            .or(in_roster.filter(|_| peer.founded))
+            .filter(|_| peer.founded || self.founding.has_founded())?;
+        if peer.founded && !self.founding.has_founded() {
+            self.foreign_roster.clone_from(&peer.roster);
+        }
+        let is_own_start = start.is_none_or(|start| start == info.start || info.past_starts.contains(&start));
+        match self.state_loss.hear(from, told, is_own_start, own) {
+            Verdict::Fine => None,
+            Verdict::Superseded => {
+                self.state_loss.supersede(format!(
+                    "{from} knows a newer life of this node, {told}: another process runs under this id; stop one of the two"
+                ));
+                None
+            }
+            Verdict::Lost if told != own => {
+                self.state_loss.lose(
+                    format!(
+                        "{from} remembers this node with incarnation {told}, not {own}: the data directory was lost or replaced"
+                    ),
+                    0,
+                );
+                None
+            }
+            Verdict::Lost => {
+                let start = start.unwrap_or_default();
+                let reason = format!(
+                    "{from} remembers start {start} of this node, which is not in its data directory: this is an old copy, \
+                     or two processes run on copies of one"
+                );
+                self.state_loss.lose(reason, written + 1);
+                Some(self.mark_loss(start))
+            }
+        }
+    }
+
+    fn mark_loss(&mut self, start: Start) -> Record {
+        let mark = Record::Peer {
+            node: self.info.node,
+            incarnation: self.info.incarnation,
+            start,
+        };
+        self.mark_of_loss = Some(mark.clone());
+        mark
+    }
+
+    /// A leader reports a vote of this node that the data directory does not contain.
+    pub(super) fn on_forgotten(
+        &mut self,
+        from: NodeId,
+        incarnation: Incarnation,
+        (ballot, slot): (Ballot, Slot),
+        written: u64,
+    ) -> Records {
+        if incarnation != self.info.incarnation || self.state_loss.lost().is_some() || !self.is_founded() {
+            return Records::new();
+        }
+        let reason =
+            format!("{from} saw it vote for slot {slot} at ballot {ballot}, which its data directory does not show");
+        self.state_loss.lose(reason, written + 1);
+        let mut records = vec![self.mark_loss(self.info.start)];
+        records.extend(self.take_incarnation(written + 1));
+        records
+    }
+
+    /// Votes of other nodes name `generation` as the generation of this node.
+    pub(super) fn on_own_generation(&mut self, generation: u32, written: u64) -> Records {
+        let own = self.info.incarnation;
+        if generation <= own.generation {
+            return Records::new();
+        }
+        let reason = format!(
+            "votes of others name generation {generation} of this node, its own is {}",
+            own.generation
+        );
+        match self.state_loss.hear_generation(generation, own) {
+            Verdict::Fine => return Records::new(),
+            Verdict::Lost => self.state_loss.lose(reason, 0),
+            Verdict::Superseded => {
+                let advice = "another process runs under this id; stop one of the two";
+                self.state_loss.supersede(format!("{reason}: {advice}"));
+            }
+        }
+        self.take_incarnation(written)
+    }
+
+    /// `new-incarnation-is-highest`: takes the next generation, once enough peers have reported which one they
+    /// remember. A node that is not founded takes the roster of a founded peer with it.
+    pub(super) fn take_incarnation(&mut self, written: u64) -> Records {
+        let NodeInfo { incarnation, node, .. } = self.info;
+        let is_founded = self.founding.has_founded();
+        let roster = if is_founded {
+            self.founding.roster()
+        } else {
+            &self.foreign_roster
+        };
+        let Some(life) = self.state_loss.next_incarnation(incarnation, roster, node) else {
+            return Records::new();
+        };
+        let mut records = Records::new();
+        if !is_founded {
+            records = self.adopt_roster(self.foreign_roster.clone(), written);
+        }
+        records.push(Record::Life(life));
+        (self.life, self.mark_of_loss) = (Some(life), None);
+        self.state_loss.take(life, written + records.len() as u64);
+        records
+    }
+
+    /// A peer confirms the roster on its disk. `founded`: the peer knows the cluster as founded.
+    pub(super) fn on_roster(&mut self, from: NodeId, founded: bool, roster: &[RosterEntry], written: u64) -> Records {
+        if self.founding.has_founded() || self.state_loss.lost().is_some() {
+            return Records::new();
+        }
+        if founded {
+            return self.adopt(from, roster, written);
+        }
+        self.founding.on_confirmation(from, roster);
+        self.found_if_confirmed(written)
+    }
+
+    /// Takes the roster of a founded peer, if it lists the present incarnation of this node. If it lists another one,
+    /// this node has lost its state.
+    fn adopt(&mut self, from: NodeId, roster: &[RosterEntry], written: u64) -> Records {
+        let Some(named) = roster.iter().find(|entry| entry.node == self.info.node) else {
+            return Records::new();
+        };
+        let (named, own) = (named.incarnation, self.info.incarnation);
+        if self.check_origin(roster).is_err() {
+            return Records::new(); // the next HELLO says why
+        }
+        if named != own {
+            self.foreign_roster = roster.to_vec();
+            let reason = format!(
+                "{from} knows the cluster as founded with incarnation {named} of this node, not {own}: the data directory \
+                 was lost or replaced"
+            );
+            self.state_loss.lose(reason, 0);
+            return Records::new();
+        }
+        self.adopt_roster(roster.to_vec(), written)
+    }
+
+    fn adopt_roster(&mut self, roster: Vec<RosterEntry>, written: u64) -> Records {
+        let mut records = Records::new();
+        if self.founding.roster() != roster {
+            records.extend(self.fix_lease());
+            self.founding
+                .replace_roster(roster.clone(), written + 1 + records.len() as u64);
+            records.push(Record::Roster(roster));
+        }
+        self.info.base = base_of(self.founding.roster(), self.info.node).unwrap_or_default();
+        records.push(Record::Founded);
+        self.founding.found(written + records.len() as u64);
+        self.state_loss.confirm();
+        records
+    }
+
+    /// Writes a roster of all members, once this node has met them all.
+    fn propose_roster(&mut self, written: u64) -> Records {
+        let own = (self.info.incarnation, self.info.base);
+        let Some(roster) = self.founding.roster_with(own, (self.info.node, own)) else {
+            return Records::new();
+        };
+        // A node that lost its durable state may have been founded with another roster, so it confirms no new one.
+        if self.founding.has_founded() || roster == self.founding.roster() || self.state_loss.lost().is_some() {
+            return Records::new();
+        }
+        let mut records: Records = self.fix_lease().into_iter().collect();
+        let record = written + 1 + records.len() as u64;
+        self.founding.replace_roster(roster.clone(), record);
+        records.push(Record::Roster(roster));
+        records.extend(self.found_if_confirmed(record)); // a cluster of one
+        records
+    }
+
+    /// Fixes the length of leases before the first roster. All peers that this node met have the same length.
+    fn fix_lease(&mut self) -> Option<Record> {
+        self.info.lease.fix(self.info.lease.ms())
+    }
+
+    /// Founds the cluster, once all peers have confirmed the roster.
+    fn found_if_confirmed(&mut self, written: u64) -> Records {
+        if !self.founding.can_found() {
+            return Records::new();
+        }
+        self.founding.found(written + 1);
+        self.state_loss.confirm();
+        vec![Record::Founded]
+    }
+}
+
+fn ids<'a>(nodes: impl IntoIterator<Item = &'a NodeId>) -> Vec<u16> {
+    nodes.into_iter().map(|node| node.0).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LENGTH: Duration = Duration::from_millis(646);
+    const OWN: NodeId = NodeId(1);
+    const PEER: NodeId = NodeId(2);
+    const ALL: [NodeId; 3] = [OWN, PEER, NodeId(3)];
+
+    /// A node of three, started with leases, after the recovery of these records.
+    fn recovered(read_back: impl IntoIterator<Item = Record>) -> Identity {
+        let mut identity = identity_of(OWN);
+        read_back.into_iter().for_each(|record| identity.recover(record));
+        identity
+    }
+
+    fn identity_of(node: NodeId) -> Identity {
+        let mut settings = Settings::new(node, ALL.to_vec());
+        settings.read_lease = LENGTH;
+        Identity::new(&settings, &Membership::founding(ALL))
+    }
+
+    /// The HELLO of a peer that knows the cluster as founded with an older incarnation of this node.
+    fn hello_of_founded_peer() -> Hello {
+        let roster = ALL.map(|node| RosterEntry {
+            node,
+            incarnation: Incarnation {
+                generation: 0,
+                token: 100 + u64::from(node.0),
+            },
+            base: Base::default(),
+        });
+        let mut peer = identity_of(PEER);
+        for record in [Record::Lease(646), Record::Roster(roster.to_vec()), Record::Founded] {
+            peer.recover(record);
+        }
+        peer.hello_to(Some(OWN))
+    }
+
+    /// The log of a node was damaged and set aside. The first peer that it meets fixes the length of leases. The roster
+    /// comes later, with the new incarnation. A checkpoint between the two must repeat the length: otherwise the next
+    /// start takes the cluster for one without leases.
+    #[test]
+    fn a_checkpoint_between_the_length_of_leases_and_the_roster_carries_the_length() {
+        let hello = hello_of_founded_peer();
+        let HelloKind::Node(peer) = &hello.kind else {
+            unreachable!("it is of a node")
+        };
+        assert!(peer.founded && peer.lease_ms == 646);
+
+        let mut identity = recovered([]);
+        let records = identity.on_hello(PEER, &hello, true, 0);
+        assert!(records.contains(&Record::Lease(646)), "{records:?}");
+        assert!(
+            !records.iter().any(|record| matches!(record, Record::Roster(_))),
+            "{records:?}"
+        );
+
+        let carried = identity.carried(false);
+        let behind_it = [Record::Roster(peer.roster.clone()), Record::Founded];
+        let again = recovered(carried.into_iter().chain(behind_it));
+        assert_eq!(again.check_options(), Ok(()));
+        assert_eq!(again.lease_length(), LENGTH);
+    }
+
+    #[test]
+    fn a_length_that_stands_behind_the_roster_is_the_length() {
+        let roster = Record::Roster(Vec::new());
+        assert_eq!(recovered([roster.clone()]).lease_length(), Duration::ZERO);
+        assert_eq!(
+            recovered([roster.clone(), Record::Lease(646), roster]).lease_length(),
+            LENGTH
+        );
+    }
+
+    #[test]
+    fn a_node_of_another_cluster_does_not_replace_the_address_of_a_peer() {
+        let mut identity = identity_of(OWN);
+        let advertising = |address: &str| {
+            let mut hello = identity_of(PEER).hello_to(Some(OWN));
+            if let HelloKind::Node(node) = &mut hello.kind {
+                node.advertise = address.into();
+            }
+            hello
+        };
+        identity.on_hello(PEER, &advertising("peer:7001"), false, 0);
+        let other = Hello {
+            cluster_name: "other".into(),
+            ..advertising("stranger:7001")
+        };
+        identity.on_hello(PEER, &other, false, 0);
+        assert_eq!(&*identity.address_of(PEER), "peer:7001");
+    }
+}

@@ -1,0 +1,104 @@
+//! Where the state on a node's disk comes from, and which clusters the node may join with it.
+//!
+//! A data directory can hold state before its node knows a cluster: `synod restore` puts a backup there, and a damaged
+//! log that was set aside leaves a snapshot. The node treats that state as a chosen prefix of its cluster's log. If it
+//! were not one, the node would serve reads from the data of another cluster, and offer that data to its peers.
+//! Invariant:
+//! * `match-data-to-cluster`. A node takes the roster of a founded cluster only if the state on its disk is part of
+//!   that cluster's log. A node without state may join any.
+//!
+//! Not here: the incarnations and starts by which a node detects a replaced directory (`state_loss`).
+
+use synod_paxos::NodeId;
+use synod_proto::wire::RosterEntry;
+use synod_proto::wire::hello::{Base, cluster_id};
+
+/// The cluster whose log contains the state on a disk, as far as the snapshot shows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Origin {
+    /// There is no snapshot.
+    #[default]
+    Empty,
+    /// A backup from `synod restore`. A new cluster begins with it.
+    Backup(Base),
+    /// A snapshot of the founded cluster with this id.
+    Cluster(u64),
+}
+
+impl Origin {
+    /// Checks that the state is part of the log of the cluster with this `name` and `roster`. `node` is this node.
+    ///
+    /// # Errors
+    /// A message for the operator: what differs, and what to do.
+    pub(super) fn check(self, name: &str, roster: &[RosterEntry], node: NodeId) -> Result<(), String> {
+        let base = base_of(roster, node);
+        match self {
+            Origin::Empty => Ok(()),
+            Origin::Backup(own) if base == Some(own) => Ok(()),
+            Origin::Cluster(own) if own == cluster_id(name, roster) => Ok(()),
+            Origin::Backup(own) => Err(format!(
+                "the data directory of {node} holds a backup (slot {}, digest {:016x}) that is no part of this founded cluster: \
+                 to join the cluster, start {node} with an empty data directory; to begin a new cluster from the backup, \
+                 restore the directories of all nodes",
+                own.slot, own.digest
+            )),
+            Origin::Cluster(own) => Err(format!(
+                "the data directory of {node} holds a snapshot of cluster {own:016x}, not of this founded cluster: to join \
+                 the cluster, start {node} with an empty data directory"
+            )),
+        }
+    }
+
+    /// The start of the log after this state. HELLO contains it before there is a roster.
+    pub(super) fn base(self) -> Base {
+        match self {
+            Origin::Backup(base) => base,
+            Origin::Empty | Origin::Cluster(_) => Base::default(),
+        }
+    }
+}
+
+/// The start of the log of `node`; `None` if the roster does not list the node.
+pub(super) fn base_of(roster: &[RosterEntry], node: NodeId) -> Option<Base> {
+    let entry = roster.iter().find(|entry| entry.node == node);
+    entry.map(|entry| entry.base)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use synod_paxos::{Incarnation, Slot};
+
+    #[test]
+    fn state_fits_the_cluster_that_it_is_part_of_and_no_state_fits_any() {
+        let (node, base) = (
+            NodeId(1),
+            Base {
+                slot: Slot(9),
+                digest: 7,
+            },
+        );
+        let roster = |base| {
+            [RosterEntry {
+                node,
+                incarnation: Incarnation::default(),
+                base,
+            }]
+        };
+        let (restored, fresh) = (roster(base), roster(Base::default()));
+        let later = Base { slot: Slot(10), ..base };
+        let own_id = cluster_id("a", &restored);
+        // origin, whether it fits the restored cluster, whether it fits the cluster that began empty
+        let table = [
+            (Origin::Empty, true, true),
+            (Origin::Backup(base), true, false),
+            (Origin::Backup(later), false, false),
+            (Origin::Cluster(own_id), true, false),
+            (Origin::Cluster(own_id ^ 1), false, false),
+        ];
+        for (origin, fits_restored, fits_fresh) in table {
+            assert_eq!(origin.check("a", &restored, node).is_ok(), fits_restored, "{origin:?}");
+            assert_eq!(origin.check("a", &fresh, node).is_ok(), fits_fresh, "{origin:?}");
+        }
+    }
+}

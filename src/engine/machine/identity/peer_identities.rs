@@ -1,0 +1,135 @@
+//! The identities of peers: the last incarnation and start of each that this node met.
+//!
+//! This is the evidence by which a peer detects that it lost durable state. Invariants:
+//! * `remember-after-first-frame`: A new identity replaces the last one only after a frame that follows its HELLO on
+//!   the same connection. By then the peer has read what this node remembered. So an old copy of a data directory whose
+//!   handshake fails destroys no evidence, and neither does an earlier process on another connection.
+//! * `starts-only-count-up`: The starts of one data directory are counted. A start with a lower or equal count changes
+//!   nothing.
+
+use std::collections::BTreeMap;
+use synod_paxos::{Incarnation, NodeId, PeerIdentity};
+use synod_proto::wire::Record;
+
+/// The peers that this node met, in this process or before.
+#[derive(Debug, Default)]
+pub(super) struct PeerIdentities {
+    peers: BTreeMap<NodeId, Known>,
+    /// `remember-after-first-frame`: identities from a HELLO without a further frame yet. `true` in the key: the peer
+    /// dialled that connection.
+    greeted: BTreeMap<(NodeId, bool), PeerIdentity>,
+}
+
+/// An identity and the number of its record; 0 once the record is known to be durable.
+#[derive(Clone, Copy, Debug)]
+struct Known {
+    life: PeerIdentity,
+    record: u64,
+}
+
+impl PeerIdentities {
+    /// Recovers a durable record.
+    pub(super) fn recover(&mut self, node: NodeId, life: PeerIdentity) {
+        self.peers.insert(node, Known { life, record: 0 });
+    }
+
+    /// The identity of `node`. Its record may not be durable yet.
+    pub(super) fn of(&self, node: NodeId) -> Option<PeerIdentity> {
+        self.peers.get(&node).map(|known| known.life)
+    }
+
+    /// An accepted HELLO of `node`, on a connection that the peer dialled (`dialled`) or this node did.
+    pub(super) fn greet(&mut self, node: NodeId, dialled: bool, life: PeerIdentity) {
+        if self.is_news(node, life) {
+            self.greeted.insert((node, dialled), life);
+        } else {
+            self.greeted.remove(&(node, dialled));
+        }
+    }
+
+    /// A frame of `node` after its HELLO on the same connection. Returns the record to write, if the identity in the
+    /// HELLO is new. `written` is the number of the last record.
+    pub(super) fn hear(&mut self, node: NodeId, dialled: bool, written: u64) -> Option<(Record, PeerIdentity)> {
+        let life = self.greeted.remove(&(node, dialled))?;
+        self.remember(node, life, written).map(|record| (record, life))
+    }
+
+    /// A peer with complete durable state sends the identity of `node`.
+    pub(super) fn remember(&mut self, node: NodeId, life: PeerIdentity, written: u64) -> Option<Record> {
+        if !self.is_news(node, life) {
+            return None;
+        }
+        let record = written + 1;
+        self.peers.insert(node, Known { life, record });
+        Some(Record::Peer {
+            node,
+            incarnation: life.incarnation,
+            start: life.start,
+        })
+    }
+
+    /// `starts-only-count-up`. If one generation has two tokens, the first one stays.
+    fn is_news(&self, node: NodeId, life: PeerIdentity) -> bool {
+        self.of(node).is_none_or(|known| {
+            let (old, new) = (known.incarnation, life.incarnation);
+            new.generation > old.generation || new == old && life.start.counter > known.start.counter
+        })
+    }
+
+    /// Peers whose identity became durable by record `up_to`. Returns each once.
+    pub(super) fn newly_durable(&mut self, up_to: u64) -> Vec<(NodeId, Incarnation)> {
+        let mut durable = Vec::new();
+        for (node, known) in &mut self.peers {
+            if known.record != 0 && known.record <= up_to {
+                known.record = 0;
+                durable.push((*node, known.life.incarnation));
+            }
+        }
+        durable
+    }
+
+    /// All identities, in the order of the nodes.
+    pub(super) fn known_peers(&self) -> Vec<(NodeId, PeerIdentity)> {
+        self.peers.iter().map(|(node, known)| (*node, known.life)).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use synod_paxos::Start;
+
+    fn life(generation: u32, counter: u64, token: u64) -> PeerIdentity {
+        PeerIdentity {
+            incarnation: Incarnation { generation, token: 7 },
+            start: Start { counter, token },
+        }
+    }
+
+    #[test]
+    fn a_new_start_is_remembered_once_its_node_has_read_what_was_remembered_before() {
+        let (mut peers, n2) = (PeerIdentities::default(), NodeId(2));
+        peers.recover(n2, life(1, 5, 55));
+        peers.greet(n2, true, life(1, 9, 99));
+        assert_eq!(peers.of(n2), Some(life(1, 5, 55)), "its HELLO alone changes nothing");
+        peers.greet(n2, true, life(1, 10, 100));
+        assert!(peers.hear(n2, false, 3).is_none(), "it came on another connection");
+        let (record, _) = peers.hear(n2, true, 3).expect("a frame behind the second HELLO");
+        assert!(matches!(record, Record::Peer { start, .. } if start.counter == 10));
+        assert_eq!(peers.of(n2), Some(life(1, 10, 100)));
+        assert!(peers.hear(n2, true, 4).is_none(), "once");
+        assert_eq!(peers.newly_durable(3), []);
+        assert_eq!(peers.newly_durable(4), [(n2, life(1, 10, 100).incarnation)]);
+    }
+
+    #[test]
+    fn what_an_older_start_or_life_says_changes_nothing() {
+        let (mut peers, n2) = (PeerIdentities::default(), NodeId(2));
+        peers.recover(n2, life(2, 5, 55));
+        for older in [life(2, 5, 56), life(2, 4, 1), life(1, 9, 9)] {
+            peers.greet(n2, true, older);
+            assert!(peers.hear(n2, true, 1).is_none(), "{older:?}");
+        }
+        assert!(peers.remember(n2, life(3, 1, 1), 1).is_some());
+    }
+}

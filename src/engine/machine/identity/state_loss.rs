@@ -1,0 +1,312 @@
+//! State loss: how a node detects that it lost durable state, and which new incarnation it takes.
+//!
+//! Each peer remembers the last incarnation and start of this node that it met, and sends them in HELLO. If the data
+//! directory does not contain them, it is not the one that promised and voted. The node then takes an incarnation of
+//! the next generation, with a new token, and recovers with it (`paxos::recovery`). Invariants:
+//! * `recover-before-votes`: A node that lost its state does not vote, after a restart either, until a new incarnation
+//!   has recovered.
+//! * `new-incarnation-is-highest`: The generation of a new incarnation is above all that enough peers remember. Its
+//!   record is durable before any peer learns of it.
+//! * `confirmed-node-keeps-incarnation`: A node that enough peers confirmed takes no new incarnation when it learns of
+//!   a newer one. Another process runs under its id, and one of the two must stop.
+
+use fastrand::Rng;
+use std::collections::{BTreeMap, BTreeSet};
+use synod_paxos::{Incarnation, NodeId};
+use synod_proto::wire::RosterEntry;
+
+/// Separates tokens and nonces from other random numbers that come from the same seed.
+const STREAM: u64 = 0x6d65_6d6f_7279_0001;
+
+/// Whether this node has lost durable state, as far as it knows.
+#[derive(Debug)]
+pub(super) struct StateLoss {
+    state: State,
+    /// The newest incarnation of this node that each founded peer remembers, from its HELLO to this process.
+    told: BTreeMap<NodeId, Incarnation>,
+    /// Peers that remember an incarnation and start that the data directory contains.
+    confirmed: BTreeSet<NodeId>,
+    /// The present incarnation was founded or has recovered in this process, so peers know it.
+    is_known: bool,
+    /// The newest generation of this node in votes of other nodes.
+    heard: u32,
+    /// How many peers must report what they remember before this node takes a new incarnation.
+    needed: usize,
+    rng: Rng,
+    /// Whether the state was lost at the last call of [`StateLoss::take_new_loss`].
+    was_lost: bool,
+}
+
+#[derive(Debug)]
+enum State {
+    /// No peer contradicts the data directory.
+    Whole,
+    /// The state is lost. `mark` is the number of the record that keeps this fact; 0 if the next start detects it
+    /// again.
+    Lost { reason: String, mark: u64 },
+    /// The record of a new incarnation is not durable yet.
+    Takes {
+        reason: String,
+        incarnation: Incarnation,
+        record: u64,
+    },
+    /// `confirmed-node-keeps-incarnation`.
+    Superseded { reason: String },
+}
+
+/// The conclusion from what a peer remembers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// Nothing new.
+    Fine,
+    /// The data directory is not the one that promised and voted.
+    Lost,
+    /// Another process has taken a newer incarnation.
+    Superseded,
+}
+
+impl StateLoss {
+    pub(super) fn new(needed: usize, seed: u64) -> StateLoss {
+        StateLoss {
+            state: State::Whole,
+            told: BTreeMap::new(),
+            confirmed: BTreeSet::new(),
+            is_known: false,
+            heard: 0,
+            needed,
+            rng: Rng::with_seed(seed ^ STREAM),
+            was_lost: false,
+        }
+    }
+
+    /// Why this node must not vote; `None` if its state is neither lost nor superseded.
+    pub(super) fn lost(&self) -> Option<&str> {
+        match &self.state {
+            State::Whole => None,
+            State::Lost { reason, .. } | State::Takes { reason, .. } | State::Superseded { reason } => Some(reason),
+        }
+    }
+
+    /// Like [`StateLoss::lost`], but returns each loss once.
+    pub(super) fn take_new_loss(&mut self) -> Option<String> {
+        let reason = self.lost().map(str::to_string);
+        let was_lost = std::mem::replace(&mut self.was_lost, reason.is_some());
+        reason.filter(|_| !was_lost)
+    }
+
+    /// Whether the state is lost, and this node may take a new incarnation.
+    pub(super) fn may_take_incarnation(&self) -> bool {
+        matches!(self.state, State::Lost { .. })
+    }
+
+    /// Whether no message may be sent, because the record of the loss is not durable yet. A message would make the peer
+    /// replace the start that it remembers, which is the only evidence of the loss (`remember-after-first-frame`).
+    pub(super) fn is_silent(&self, synced: u64) -> bool {
+        match self.state {
+            State::Lost { mark, .. } => mark > synced,
+            State::Takes { .. } => true,
+            State::Whole | State::Superseded { .. } => false,
+        }
+    }
+
+    /// The peers that have reported what they remember of this node, and how many are needed.
+    pub(super) fn witnesses(&self) -> (Vec<NodeId>, usize) {
+        (self.told.keys().copied().collect(), self.needed)
+    }
+
+    /// A founded peer remembers the incarnation `told`. `own`: the present incarnation. `is_own_start`: whether the
+    /// data directory contains the start that the peer remembers.
+    pub(super) fn hear(&mut self, from: NodeId, told: Incarnation, is_own_start: bool, own: Incarnation) -> Verdict {
+        let highest = self.told.entry(from).or_insert(told);
+        *highest = (*highest).max(told);
+        let is_own = told == own && is_own_start;
+        if is_own {
+            self.confirmed.insert(from);
+        }
+        match self.judge(own) {
+            Verdict::Fine if told == own && !is_own => self.if_whole(Verdict::Lost),
+            verdict => verdict,
+        }
+    }
+
+    /// The present incarnation was founded, or recovers, in this process.
+    pub(super) fn confirm(&mut self) {
+        self.is_known = true;
+    }
+
+    /// How many more peers must confirm the state until a majority of `members` has, this node included. Until then,
+    /// the data directory may be an old copy.
+    pub(super) fn unconfirmed_by(&self, members: usize) -> usize {
+        if self.is_known {
+            return 0;
+        }
+        (members / 2).saturating_sub(self.confirmed.len())
+    }
+
+    /// A vote of another node names this `generation` of this node.
+    pub(super) fn hear_generation(&mut self, generation: u32, own: Incarnation) -> Verdict {
+        self.heard = self.heard.max(generation);
+        self.judge(own)
+    }
+
+    /// Compares the present incarnation with those that other nodes remember. Another incarnation of the same
+    /// generation is a conflict: this node takes the next generation. For a newer one, see
+    /// `confirmed-node-keeps-incarnation`.
+    fn judge(&self, own: Incarnation) -> Verdict {
+        let others = self.told.values().filter(|told| **told != own);
+        let highest = others.map(|told| told.generation).max().unwrap_or_default();
+        let highest = if self.heard > own.generation {
+            highest.max(self.heard)
+        } else {
+            highest
+        };
+        if highest > own.generation && self.confirmed.len() >= self.needed {
+            self.if_whole(Verdict::Superseded)
+        } else if highest >= own.generation {
+            self.if_whole(Verdict::Lost)
+        } else {
+            Verdict::Fine
+        }
+    }
+
+    /// Returns `verdict`, or `Fine` if the state is lost already.
+    fn if_whole(&self, verdict: Verdict) -> Verdict {
+        match self.state {
+            State::Whole => verdict,
+            State::Lost { .. } | State::Takes { .. } | State::Superseded { .. } => Verdict::Fine,
+        }
+    }
+
+    /// The state is lost. `mark` is the number of the record that keeps this fact, or 0.
+    pub(super) fn lose(&mut self, reason: String, mark: u64) {
+        if matches!(self.state, State::Whole) {
+            self.state = State::Lost { reason, mark };
+        }
+    }
+
+    /// `confirmed-node-keeps-incarnation`.
+    pub(super) fn supersede(&mut self, reason: String) {
+        if matches!(self.state, State::Whole) {
+            self.state = State::Superseded { reason };
+        }
+    }
+
+    /// The incarnation to take now, if the state is lost and enough peers have sent what they remember.
+    pub(super) fn next_incarnation(
+        &mut self,
+        own: Incarnation,
+        roster: &[RosterEntry],
+        node: NodeId,
+    ) -> Option<Incarnation> {
+        if !self.may_take_incarnation() || self.told.len() < self.needed {
+            return None;
+        }
+        let founded = roster.iter().find(|entry| entry.node == node);
+        let known = self.told.values().chain(founded.map(|entry| &entry.incarnation));
+        let highest = known.map(|life| life.generation).max().unwrap_or_default();
+        Some(Incarnation {
+            generation: highest.max(own.generation).max(self.heard) + 1,
+            token: self.rng.u64(..),
+        })
+    }
+
+    /// Takes a new incarnation, which the record with the number `record` keeps.
+    pub(super) fn take(&mut self, incarnation: Incarnation, record: u64) {
+        if let State::Lost { reason, .. } = &mut self.state {
+            let reason = std::mem::take(reason);
+            self.state = State::Takes {
+                reason,
+                incarnation,
+                record,
+            };
+        }
+    }
+
+    /// The new incarnation, once its record is durable. The node must recover before it votes.
+    pub(super) fn begun(&mut self, synced: u64) -> Option<Incarnation> {
+        match self.state {
+            State::Takes {
+                incarnation, record, ..
+            } if record <= synced => {
+                self.state = State::Whole;
+                self.confirmed.clear();
+                Some(incarnation)
+            }
+            _ => None,
+        }
+    }
+
+    /// A record shows that the node took a new incarnation after the loss.
+    pub(super) fn recover_incarnation(&mut self) {
+        self.state = State::Whole;
+    }
+
+    /// A new random number for each recovery.
+    pub(super) fn nonce(&mut self) -> u64 {
+        self.rng.u64(..)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const N1: NodeId = NodeId(1);
+    const N2: NodeId = NodeId(2);
+    const N3: NodeId = NodeId(3);
+
+    fn life(generation: u32, token: u64) -> Incarnation {
+        Incarnation { generation, token }
+    }
+
+    #[test]
+    fn a_lost_memory_takes_the_next_generation_once_enough_peers_were_heard() {
+        let mut memory = StateLoss::new(2, 1);
+        let own = life(1, 10);
+        assert_eq!(memory.hear(N1, life(4, 44), false, own), Verdict::Lost);
+        memory.lose("n1 remembers another".into(), 7);
+        assert!(memory.is_silent(6) && !memory.is_silent(7));
+        assert_eq!(memory.next_incarnation(own, &[], N3), None, "one of two");
+        assert_eq!(memory.hear(N2, life(2, 22), false, own), Verdict::Fine);
+        let next = memory.next_incarnation(own, &[], N3).expect("two of two");
+        assert_eq!(next.generation, 5);
+        memory.take(next, 9);
+        assert!(memory.lost().is_some() && memory.begun(8).is_none());
+        assert_eq!(memory.begun(9), Some(next));
+        assert_eq!(memory.lost(), None);
+    }
+
+    #[test]
+    fn a_memory_counts_as_confirmed_once_a_majority_knows_it() {
+        let own = life(1, 10);
+        let mut memory = StateLoss::new(2, 1);
+        assert_eq!(memory.unconfirmed_by(1), 0, "a cluster of one has nobody to ask");
+        assert_eq!((memory.unconfirmed_by(3), memory.unconfirmed_by(5)), (1, 2));
+        memory.hear(N1, own, false, own);
+        assert_eq!(memory.unconfirmed_by(3), 1, "the start is not its own");
+        memory.hear(N2, own, true, own);
+        assert_eq!((memory.unconfirmed_by(3), memory.unconfirmed_by(5)), (0, 1));
+        memory.confirm();
+        assert_eq!(memory.unconfirmed_by(5), 0);
+    }
+
+    #[test]
+    fn one_generation_with_two_tokens_is_a_conflict_and_the_next_is_taken() {
+        let mut memory = StateLoss::new(2, 1);
+        let own = life(2, 20);
+        memory.hear(N1, own, true, own);
+        memory.hear(N2, own, true, own);
+        assert_eq!(memory.hear(N3, life(2, 21), false, own), Verdict::Lost);
+    }
+
+    #[test]
+    fn a_confirmed_memory_that_hears_of_a_newer_life_takes_none_itself() {
+        let own = life(1, 10);
+        let mut memory = StateLoss::new(2, 1);
+        memory.hear(N1, own, true, own);
+        memory.hear(N2, own, true, own);
+        assert_eq!(memory.hear(N3, life(2, 21), false, own), Verdict::Superseded);
+        let mut stranger = StateLoss::new(2, 1);
+        assert_eq!(stranger.hear_generation(2, own), Verdict::Lost, "nobody confirmed it");
+    }
+}

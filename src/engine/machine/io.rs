@@ -1,0 +1,479 @@
+//! The inputs, effects and settings of the machine.
+
+use super::quota::Quota;
+use crate::kv::query::PAGE_BYTES;
+use std::fmt;
+use std::time::Duration;
+use synod_paxos::election::Timing;
+use synod_paxos::message::HeartbeatId;
+use synod_paxos::replica::{Config, PART_BYTES};
+use synod_paxos::rules::Rules;
+use synod_paxos::time::Boottime;
+use synod_paxos::{self as paxos, Entry, Incarnation, LogTime, Membership, NodeId, Slot, Start};
+use synod_proto::wire::hello::{Base, FEATURES, PROTOCOL_VERSION_MAX, RedisAddresses};
+use synod_proto::wire::transfer::CHUNK_BYTES;
+use synod_proto::wire::{Hello, Progress, Record, Reply, Request, RosterEntry, body};
+
+/// A client's request, as the loop knows it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RequestId {
+    /// Number of the connection. No process uses a number twice, so a late reply cannot reach a newer connection.
+    pub connection: u64,
+    /// The client's own number of the request, repeated in the reply's frame.
+    pub request: u64,
+}
+
+/// Deletes and entries without data may use the disk reserve down to this fraction of it, which is left for votes.
+pub(super) const RESERVE_FOR_VOTES: u64 = 4;
+
+/// Default bound on the error of a node's clock, millionths. Crystals err by less than 100. But the service that
+/// disciplines the system's clock also slews the clock that leases count by: the kernel by up to 500, chronyd by up to
+/// 83,333.
+pub const CLOCK_RATE_BOUND_PPM: u32 = 100_000;
+
+/// Something that happened. One input, one call of `step`.
+#[expect(missing_docs, reason = "the names say it")]
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Input {
+    /// A HELLO of a peer that `check_hello` accepted. First on each connection.
+    Hello {
+        from: NodeId,
+        /// Always of the node kind.
+        hello: Hello,
+        /// Which side opened the connection. `true`: the peer did, and its frames arrive as `Paxos`, `Forward`, ….
+        /// `false`: this node did, and they arrive as [`Input::Answer`].
+        dialled: bool,
+    },
+    /// A connection that this node dialled has completed its handshake: messages to `peer` may arrive from now on.
+    LinkUp { peer: NodeId },
+    /// That connection is closed. Messages that were sent and not acknowledged may be lost.
+    LinkDown { peer: NodeId },
+    /// A connection of `peer` closed, and a new one was refused: its process has ended.
+    Died { peer: NodeId },
+    /// A message of agreement, on a connection that the peer dialled.
+    Paxos { from: NodeId, message: paxos::Message },
+    /// A message of agreement, on a connection that this node dialled.
+    Answer { from: NodeId, message: paxos::Message },
+    /// The roster that a peer confirms.
+    Roster {
+        from: NodeId,
+        /// Whether the peer knows the cluster as founded.
+        founded: bool,
+        roster: Vec<RosterEntry>,
+    },
+    /// A peer's report about itself.
+    Progress { from: NodeId, progress: Progress },
+    /// A client's request that a peer forwards.
+    Forward {
+        from: NodeId,
+        /// The peer's number for the request.
+        relay: u64,
+        request: Request,
+        /// The last heartbeat that the peer had received; `None` from an older build.
+        heartbeat: Option<HeartbeatId>,
+    },
+    /// The reply to a request that this node forwarded.
+    ForwardReply { from: NodeId, relay: u64, reply: Reply },
+    /// A client's request. Never STATUS, which the loop answers.
+    Client { id: RequestId, request: Request },
+    /// The connection of a client that has watched something is closed.
+    ClientGone { connection: u64 },
+    /// This watch shows what this node applies, and stays even if the node is cut off.
+    PinWatch { id: RequestId },
+    /// The users of these watches may not read their keys any more.
+    ForbidWatches { watches: Vec<RequestId> },
+    /// All inputs of this turn were stepped: close the batch, and begin a round of confirmation for waiting reads.
+    Gathered,
+    /// All records up to this one are durable. [`Effect::Append`] numbers them from 1 in each process.
+    Synced { up_to: u64 },
+    /// The machine's deadline has passed.
+    Deadline,
+    /// Entries that [`Effect::ReadChosen`] requested: those in the log from `first` on, without a gap. They may be
+    /// fewer. If there is none, and the peer was offered a snapshot instead, this input is left out.
+    ChosenRead {
+        to: NodeId,
+        first: Slot,
+        entries: Vec<Entry>,
+    },
+    /// A part of the records that [`Effect::Reread`] requested.
+    Reread {
+        /// In log order.
+        records: Vec<Record>,
+        /// Whether the log has further records: the machine requests the next part.
+        more: bool,
+    },
+    /// The clock that counts suspension, read after all input of this turn. First in each turn: log time, leases and the
+    /// age of stale reads are counted by it.
+    Clock {
+        clock: Boottime,
+        /// Unix time in milliseconds. Expiry dates and downtime depend on that of a majority.
+        unix_ms: u64,
+    },
+    /// Free bytes on the disk, at the start and at intervals.
+    FreeSpace { bytes: u64 },
+    /// The acceptor fails, and loses what it has only in memory. Between turns, when all records are synced.
+    AcceptorDown,
+    /// The failed acceptor restarts, and reads its state from the disk.
+    AcceptorUp,
+    /// Fault injection: from now on the node campaigns whenever it does not lead, without a pre-vote; or no longer.
+    Duel { is_on: bool },
+    /// Fault injection: the applied state is altered, as by broken memory.
+    Corrupt,
+    /// A clean end is requested: finish open requests, hand leadership over, and accept no new request.
+    Shutdown,
+}
+
+/// Something to do, in order. The machine never waits for it.
+#[expect(missing_docs, reason = "the names say it")]
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// Append a record to the log, and sync it in this turn.
+    Append(Record),
+    /// Send a message to a peer. It is dropped if there is no connection.
+    Send { to: NodeId, message: paxos::Message },
+    /// Confirm a roster to a peer.
+    SendRoster {
+        to: NodeId,
+        founded: bool,
+        roster: Vec<RosterEntry>,
+    },
+    /// Send this node's report to a peer.
+    SendProgress { to: NodeId, progress: Progress },
+    /// Forward a client's request to the leader.
+    Forward {
+        /// Of the client.
+        id: RequestId,
+        to: NodeId,
+        /// This node's number for the request.
+        relay: u64,
+        /// With what is left of its deadline.
+        request: Request,
+        /// The last heartbeat that this node has received; `None` if the leader runs an older build.
+        heartbeat: Option<HeartbeatId>,
+    },
+    /// Reply to a request that a peer forwarded.
+    ForwardReply { to: NodeId, relay: u64, reply: Reply },
+    /// Reply to a client. The reply is dropped if the connection is closed.
+    Reply { id: RequestId, reply: Reply },
+    /// One more reply to a watch. It is dropped if the connection is closed.
+    WatchReply {
+        /// The request that began the watch.
+        id: RequestId,
+        /// The changes, or why the watch has ended.
+        reply: Reply,
+        /// The revisions among the changes at which a key has expired. The wire format of changes does not have them.
+        expired: Vec<u64>,
+    },
+    /// Read chosen entries from the log for a peer that catches up. Answered by at most one [`Input::ChosenRead`].
+    ReadChosen {
+        to: NodeId,
+        first: Slot,
+        last: Slot,
+        /// About the most bytes to read. One entry is always read.
+        bytes_max: usize,
+    },
+    /// Read a part of the acceptor's records from the log. Answered by one [`Input::Reread`].
+    Reread {
+        /// Whether to read from the beginning of the log, or from the end of the last part.
+        restart: bool,
+    },
+    /// Close the connections with a peer, and send it the reason. The peer may connect again.
+    Refuse {
+        peer: NodeId,
+        code: synod_proto::wire::message::ErrorCode,
+        /// For the log and the peer.
+        detail: String,
+    },
+    /// An event for the operator: one line in the log, and one entry in the list of recent events.
+    Note(Note),
+    /// The node met something that it cannot apply. The process reports the reason and ends with an error.
+    Halt { reason: String },
+    /// [`Input::Shutdown`] is complete: the process may end.
+    Finished,
+}
+
+/// Damage in a file of this node, which the node survived.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DamageFinding {
+    /// Path of the file.
+    pub file: String,
+    /// Where in the file, bytes.
+    pub offset: u64,
+    /// The damaged part: one of the names of `storage::DamageKind`, or `missing`.
+    pub kind: &'static str,
+    /// What is wrong.
+    pub what: String,
+}
+
+/// An event for the log and the list of recent events.
+#[expect(missing_docs, reason = "the names say it")]
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Note {
+    /// An event of agreement.
+    Paxos(paxos::Note),
+    /// The cluster was founded, or this node learned that it was.
+    Founded { cluster_id: u64 },
+    /// The node waits for these peers to found the cluster.
+    WaitsFor { nodes: Vec<NodeId> },
+    /// This node lost its durable state, and must not vote.
+    LostMemory { reason: String },
+    /// A new leader has advanced log time by the time in which no leader did.
+    CountedDowntime { span: Duration },
+    /// A snapshot is durable.
+    SnapshotTaken { slot: Slot, bytes: u64, took: Duration },
+    /// The log before the snapshot was removed.
+    LogTruncated {
+        /// Number of the first segment that is left.
+        segment: u32,
+    },
+    /// A peer needs entries that the log no longer has, and is offered a snapshot.
+    OffersSnapshot { to: NodeId, slot: Slot },
+    /// This node needs entries that no peer has, and fetches a snapshot.
+    FetchesSnapshot { from: NodeId, slot: Slot, bytes: u64 },
+    /// This node continues from a snapshot that it fetched.
+    SnapshotInstalled { slot: Slot },
+    /// A fetched snapshot is unusable.
+    SnapshotRefused { slot: Slot, reason: String },
+    /// A file differs from what this node synced.
+    DamageFound(DamageFinding),
+    /// All contents of a damaged file that are still needed are stored elsewhere.
+    DamageRepaired { file: String, offset: u64 },
+    /// The disk has no space for a snapshot. It is tried again later.
+    SnapshotPutOff {
+        /// Expected size of the snapshot.
+        bytes: u64,
+    },
+    /// This node can vote again only with the help of more peers.
+    WaitsForMemory {
+        /// Which peers have helped, how many are needed, and what an operator can do.
+        words: String,
+    },
+}
+
+/// The settings of one machine. For the default timers see `protocol.md`.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    /// This node.
+    pub node: NodeId,
+    /// The cluster's name.
+    pub cluster_name: String,
+    /// All founders, this node included, ascending.
+    pub nodes: Vec<NodeId>,
+    /// Address that HELLO and leader hints advertise.
+    pub advertise: String,
+    /// Address of the debug port, empty if off.
+    pub debug: String,
+    /// Addresses for clients of Redis.
+    pub redis: RedisAddresses,
+    /// Feature bits of the build, without leases: [`FEATURES`]. A simulation may give those of an older build.
+    pub features: u64,
+    /// Highest version of the protocol of the build: [`PROTOCOL_VERSION_MAX`]. A simulation may give that of an older
+    /// build.
+    pub version: u16,
+    /// Incarnation of the data directory.
+    pub incarnation: Incarnation,
+    /// This start of the process. Durable.
+    pub start: Start,
+    /// Earlier starts on the same data directory.
+    pub past_starts: Vec<Start>,
+    /// The backup that the log continues, if there is one.
+    pub base: Base,
+    /// Seed of the machine's own random numbers. No two nodes have the same.
+    pub seed: u64,
+    /// Longest pause between two messages of a leader.
+    pub heartbeat: Duration,
+    /// Time between two PROGRESS reports: that between two heartbeats. A simulation may give a longer one.
+    pub progress_every: Duration,
+    /// Shortest silence after which a leader counts as lost. The deadline is drawn between one and two of these.
+    pub election_timeout: Duration,
+    /// First pause before a campaign is repeated.
+    pub backoff_base: Duration,
+    /// Longest pause before a campaign is repeated.
+    pub backoff_max: Duration,
+    /// Length of the leader's leases. Zero: a quorum confirms the reads of each turn. Fixed when the cluster is
+    /// founded.
+    pub read_lease: Duration,
+    /// Bound on the error of any node's clock, millionths. Leases allow for it.
+    pub clock_rate_bound_ppm: u32,
+    /// Whether time without a leader counts towards TTLs, as far as a majority of the wall clocks shows it.
+    pub count_downtime: bool,
+    /// Deadline of a request that names none.
+    pub request_timeout: Duration,
+    /// Most slots that are proposed and not yet chosen.
+    pub window_slots: u64,
+    /// Most bytes of the entries in them. One entry is always allowed.
+    pub window_bytes: usize,
+    /// Most bytes of commands in a batch. One command always fits.
+    pub batch_bytes: usize,
+    /// Most requests that wait: writes, reads and forwarded requests each.
+    pub queue_requests: usize,
+    /// Most bytes of the writes that wait, and of the forwarded requests.
+    pub queue_bytes: usize,
+    /// Free space on the disk below which this node accepts no new entries, bytes.
+    pub disk_reserve: u64,
+    /// Memory limit for the replicated state.
+    pub quota: Quota,
+    /// Most bytes of applied entries in memory, for peers that catch up.
+    pub cache_bytes: usize,
+    /// Most bytes of entries in one part of a promise, and in one message to a peer that catches up. One entry always
+    /// fits.
+    pub part_bytes: usize,
+    /// Size at which a page of a query ends, bytes: [`PAGE_BYTES`]. A simulation may give a smaller one.
+    pub page_bytes: usize,
+    /// Bytes of a snapshot in one request to a peer; at most [`CHUNK_BYTES`].
+    pub piece_bytes: u32,
+    /// Invariants that are kept. A real node keeps them all. Lessons and tests break one to show its purpose.
+    pub rules: Rules,
+}
+
+impl Settings {
+    /// The age limit of forwarded writes, queued writes and wall clock readings, and the downtime that is never counted.
+    pub(super) fn time_slack(&self) -> Duration {
+        Duration::from_secs(1).max(3 * self.election_timeout)
+    }
+
+    /// The part of the settings that concerns agreement.
+    pub(super) fn replica_config(&self, membership: Membership) -> Config {
+        Config {
+            node: self.node,
+            membership,
+            incarnation: self.incarnation,
+            base: self.base.slot,
+            timing: Timing {
+                heartbeat: self.heartbeat,
+                election_timeout: self.election_timeout,
+                backoff_base: self.backoff_base,
+                backoff_max: self.backoff_max,
+            },
+            rules: self.rules,
+            read_lease_ppm: (!self.read_lease.is_zero()).then_some(self.clock_rate_bound_ppm),
+            cache_bytes: self.cache_bytes,
+            part_bytes: self.part_bytes,
+            seed: self.seed,
+            noop: || body::noop(LogTime(0)),
+        }
+    }
+
+    /// The defaults, for `node` among `nodes`.
+    pub fn new(node: NodeId, nodes: Vec<NodeId>) -> Settings {
+        Settings {
+            node,
+            cluster_name: "synod".into(),
+            nodes,
+            advertise: String::new(),
+            debug: String::new(),
+            redis: RedisAddresses::default(),
+            features: FEATURES,
+            version: PROTOCOL_VERSION_MAX,
+            incarnation: Incarnation {
+                generation: 1,
+                token: 0x5eed_0000 + u64::from(node.0),
+            },
+            start: Start {
+                counter: 1,
+                token: 0x57a7_0000 + u64::from(node.0),
+            },
+            past_starts: Vec::new(),
+            base: Base::default(),
+            seed: u64::from(node.0),
+            heartbeat: Duration::from_millis(50),
+            election_timeout: Duration::from_millis(300),
+            backoff_base: Duration::from_millis(30),
+            backoff_max: Duration::from_millis(1000),
+            read_lease: Duration::ZERO,
+            clock_rate_bound_ppm: CLOCK_RATE_BOUND_PPM,
+            count_downtime: true,
+            request_timeout: Duration::from_secs(5),
+            progress_every: Duration::from_millis(50),
+            quota: Quota::NONE,
+            window_slots: 256,
+            window_bytes: 4 << 20,
+            batch_bytes: 1 << 20,
+            queue_requests: 16_384,
+            queue_bytes: 64 << 20,
+            disk_reserve: 16 << 20,
+            cache_bytes: 64 << 20,
+            part_bytes: PART_BYTES,
+            page_bytes: PAGE_BYTES,
+            piece_bytes: CHUNK_BYTES as u32,
+            rules: Rules::KEPT,
+        }
+    }
+}
+
+impl Note {
+    /// Whether an operator has to act.
+    pub fn is_alarm(&self) -> bool {
+        match self {
+            Note::Paxos(note) => note.is_alarm(),
+            Note::LostMemory { .. }
+            | Note::WaitsForMemory { .. }
+            | Note::SnapshotPutOff { .. }
+            | Note::SnapshotRefused { .. }
+            | Note::DamageFound(_) => true,
+            Note::Founded { .. }
+            | Note::WaitsFor { .. }
+            | Note::CountedDowntime { .. }
+            | Note::SnapshotTaken { .. }
+            | Note::LogTruncated { .. }
+            | Note::OffersSnapshot { .. }
+            | Note::FetchesSnapshot { .. }
+            | Note::SnapshotInstalled { .. }
+            | Note::DamageRepaired { .. } => false,
+        }
+    }
+}
+
+impl fmt::Display for Note {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Note::Paxos(note) => note.fmt(f),
+            Note::Founded { cluster_id } => write!(f, "cluster founded, id={cluster_id:016x}"),
+            Note::WaitsFor { nodes } => {
+                write!(f, "not founded yet, waiting for")?;
+                nodes.iter().try_for_each(|node| write!(f, " {node}"))
+            }
+            Note::LostMemory { reason } => write!(f, "must not vote: {reason}"),
+            Note::CountedDowntime { span } => write!(f, "downtime counts towards TTLs, ms={}", span.as_millis()),
+            Note::SnapshotTaken { slot, bytes, took } => {
+                write!(
+                    f,
+                    "snapshot taken, slot={slot} bytes={bytes} took={}ms",
+                    took.as_millis()
+                )
+            }
+            Note::LogTruncated { segment } => write!(f, "log truncated, it begins with segment {segment}"),
+            Note::OffersSnapshot { to, slot } => {
+                write!(
+                    f,
+                    "{to} is behind all entries that are here: offers a snapshot, slot={slot}"
+                )
+            }
+            Note::FetchesSnapshot { from, slot, bytes } => {
+                write!(
+                    f,
+                    "is far behind, and fetches a snapshot from {from}, slot={slot} bytes={bytes}"
+                )
+            }
+            Note::SnapshotInstalled { slot } => write!(f, "goes on from the snapshot that it fetched, slot={slot}"),
+            Note::SnapshotRefused { slot, reason } => {
+                write!(f, "cannot use the snapshot that it fetches, slot={slot}: {reason}")
+            }
+            Note::DamageFound(found) => {
+                let DamageFinding {
+                    file,
+                    offset,
+                    kind,
+                    what,
+                } = found;
+                write!(
+                    f,
+                    "{file} is damaged at offset {offset} ({kind}): {what}; rewriting it from memory"
+                )
+            }
+            Note::DamageRepaired { file, offset } => write!(f, "repaired: the damage in {file} at offset {offset}"),
+            Note::SnapshotPutOff { bytes } => write!(f, "snapshot put off: no space for its {bytes} bytes"),
+            Note::WaitsForMemory { words } => write!(f, "must not vote yet: {words}"),
+        }
+    }
+}

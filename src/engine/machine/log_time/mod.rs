@@ -1,0 +1,436 @@
+//! Log time: the clock that stamps entries, a new leader's barrier, and the no-ops that advance time in an idle cluster.
+//!
+//! Keys, sessions and client records expire by the stamps of entries, so that all nodes agree on when they do. This module
+//! decides what a leader may stamp, and when. Invariants:
+//! * `barrier-before-service`: A new leader proposes a no-op without a stamp after the slots that it has recovered. Until
+//!   it has applied this barrier it serves no read and stamps no entry, because an older entry could still take that slot.
+//! * `count-downtime`: After its barrier, a leader adds to its clock the time that has certainly passed since the last
+//!   stamped entry. A single voter does not while a lock may be held: it has no second wall clock.
+//! * `expire-without-writes`: While keys are due, the leader keeps enough entries open to remove them.
+//! * `forward-is-recent`: A leader takes a forwarded write only if the forwarder had a recent heartbeat of this ballot.
+//! * `reads-wait-for-old-writes`: A read waits for the writes that have been open for an election timeout.
+//!
+//! Together with `void-older-ballots` and `log-time-never-gains`, these give the two promises to users, `no-early-expiry` and
+//! `uncertain-write-is-decided`. The argument is in `docs/safety.md`.
+//!
+//! Not here: what stamps and ballots do to the state (`kv::timeline`), and reads that wait for an expiry
+//! (`clients::reads`).
+
+mod clock;
+mod rounds;
+mod wall_clocks;
+
+use super::io::{Note, RESERVE_FOR_VOTES, Settings};
+use crate::kv::state::EXPIRED_KEYS_MAX;
+use crate::kv::{Stamp, State};
+use clock::LogClock;
+use rounds::RecentRounds;
+use std::collections::VecDeque;
+use std::time::Duration;
+use synod_paxos::message::HeartbeatId;
+use synod_paxos::time::{Boottime, SUSPEND_ERROR, Time};
+use synod_paxos::{Ballot, LogTime, Message, NodeId, Outbox, Replica, Role, Slot};
+use synod_proto::wire::body;
+use wall_clocks::{Dates, Reading, WallClocks};
+
+/// While anything can expire, an idle leader stamps a no-op at this interval.
+const IDLE_ENTRY_EVERY: Duration = Duration::from_secs(10);
+/// Limit for the entries that are open only to remove due keys.
+const EXPIRY_ENTRIES_MAX: usize = 32;
+/// Free disk space that a no-op needs if requests wait for it, bytes. Other no-ops leave the reserve for votes alone.
+const AWAITED_NOOP_BYTES: u64 = 1024;
+
+/// The stamp of a new entry, and the Unix time that its commands see.
+pub(super) type Stamps = (Stamp, Option<u64>);
+
+/// A node's view of log time.
+#[derive(Debug)]
+pub(super) struct Timekeeper {
+    clock: LogClock,
+    /// The machine's clocks when the inputs of this turn had arrived; `None` before the first turn.
+    turn: Option<TurnClocks>,
+    /// The newest heartbeat that this node has received.
+    heartbeat: HeartbeatId,
+    /// The leader's clock in that heartbeat, and when it arrived.
+    leader_clock: Option<(LogTime, Time)>,
+    /// `Some` while this node leads.
+    term: Option<Term>,
+    slack: Duration,
+    election_timeout: Duration,
+    counts_downtime: bool,
+    reserve_for_votes: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct TurnClocks {
+    now: Time,
+    boottime: Boottime,
+    unix_ms: u64,
+}
+
+/// The state of one ballot that this node leads.
+#[derive(Debug)]
+struct Term {
+    ballot: Ballot,
+    quorum: usize,
+    /// The slot of the first barrier. All later entries are this leader's own.
+    first: Slot,
+    /// The slot of the last barrier. A second one follows if version 3 of the protocol begins.
+    barrier: Slot,
+    /// Whether that barrier has the format of version 3.
+    has_timeline: bool,
+    /// The barrier is applied, and the downtime is counted.
+    is_past_barrier: bool,
+    is_serving: bool,
+    /// The slot of the last stamped entry, and when it was proposed. At first the barrier.
+    last_stamped: (Slot, Time),
+    /// Whether that entry is a no-op for due keys, and the followers have not been told yet that it is chosen.
+    is_expiry_unannounced: bool,
+    /// The slots with writes that are not applied, and when they were proposed. Bound: the window.
+    open_writes: VecDeque<(Slot, Boottime)>,
+    rounds: RecentRounds,
+    wall_clocks: WallClocks,
+}
+
+/// What waits at the leader, as far as it decides about no-ops.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Demand {
+    /// Writes are queued, so a batch will follow.
+    pub(super) has_writes: bool,
+    /// Requests wait for entries to be applied.
+    pub(super) is_awaited: bool,
+}
+
+impl Timekeeper {
+    pub(super) fn new(settings: &Settings) -> Timekeeper {
+        Timekeeper {
+            clock: LogClock::default(),
+            turn: None,
+            heartbeat: HeartbeatId::default(),
+            leader_clock: None,
+            term: None,
+            slack: settings.time_slack(),
+            election_timeout: settings.election_timeout,
+            counts_downtime: settings.count_downtime,
+            reserve_for_votes: settings.disk_reserve / RESERVE_FOR_VOTES,
+        }
+    }
+
+    // The clock.
+
+    /// Takes the machine's clocks at the beginning of a turn. The log clock runs from the first one.
+    pub(super) fn on_turn(&mut self, now: Time, boottime: Boottime, unix_ms: u64, state: &State) {
+        if self.turn.replace(TurnClocks { now, boottime, unix_ms }).is_none() {
+            self.follow(state);
+        }
+    }
+
+    /// The machine was suspended, and has measured that only roughly.
+    pub(super) fn on_suspend(&mut self) {
+        self.clock.discount(SUSPEND_ERROR);
+    }
+
+    /// Sets the clock to the log time of `state`, even if that is lower (`log-time-never-gains`).
+    pub(super) fn follow(&mut self, state: &State) {
+        self.clock = LogClock::new(state.log_time(), self.turn().boottime);
+    }
+
+    /// `state` has applied an entry. `is_stamped`: it has a stamp, and is not void.
+    pub(super) fn on_applied(&mut self, is_stamped: bool, state: &State) {
+        let slot = state.applied();
+        if let Some(term) = self.term.as_mut().filter(|term| slot > term.first) {
+            let applied = term.open_writes.partition_point(|(open, _)| *open <= slot);
+            term.open_writes.drain(..applied);
+        } else if is_stamped {
+            self.follow(state);
+        }
+    }
+
+    fn turn(&self) -> TurnClocks {
+        self.turn.unwrap_or_default()
+    }
+
+    /// The log clock in this turn.
+    fn reading(&self, state: &State) -> LogTime {
+        match self.turn {
+            Some(turn) => self.clock.read(turn.boottime, self.run_limit(state)),
+            None => state.log_time(),
+        }
+    }
+
+    /// How long the clock runs after its base. Only TTLs need it to run on without entries. Otherwise it stops, so that a
+    /// restart sets it back by little, and clients can still settle their writes after an outage. Before version 3, a stamp
+    /// that was never chosen can return later, so it must not be far ahead.
+    fn run_limit(&self, state: &State) -> Duration {
+        let is_open = |term: &Term| term.is_past_barrier && term.last_stamped.0 > state.applied();
+        match state.has_timeline() && (state.expiring_keys() > 0 || self.term.as_ref().is_some_and(is_open)) {
+            true => Duration::MAX,
+            false => IDLE_ENTRY_EVERY + self.election_timeout,
+        }
+    }
+
+    /// This node's best estimate of the leader's clock, for the time limits of writes and for displayed TTLs. No stamp
+    /// depends on it.
+    pub(super) fn estimate(&self, now: Time, state: &State) -> LogTime {
+        let is_recent = |(_, at): &(LogTime, Time)| self.term.is_none() && now.since(*at) < self.slack;
+        let own = || (self.reading(state), self.turn.map_or(now, |turn| turn.now));
+        let (time, at) = self.leader_clock.filter(is_recent).unwrap_or_else(own);
+        let passed = now.since(at).min(self.slack).as_millis() as u64;
+        LogTime(time.0.saturating_add(passed)).max(state.log_time())
+    }
+
+    // Messages.
+
+    /// Takes the clock readings of a voter's message.
+    pub(super) fn on_message(&mut self, now: Time, from: NodeId, message: &Message) {
+        let boottime = self.turn().boottime;
+        match message {
+            Message::Heartbeat(heartbeat) if heartbeat.ballot.node == from => {
+                let (ballot, round) = (heartbeat.ballot, heartbeat.round);
+                if (HeartbeatId { ballot, round }) >= self.heartbeat {
+                    self.heartbeat = HeartbeatId { ballot, round };
+                    self.leader_clock = heartbeat.log_time.map(|time| (time, now));
+                }
+            }
+            Message::HeartbeatAck(ack) => {
+                if let Some(term) = self.term.as_mut().filter(|term| term.ballot == ack.ballot)
+                    && let Some((unix_ms, asked)) = ack.unix_ms.zip(term.rounds.begun(ack.round, boottime))
+                {
+                    let received = boottime;
+                    term.wall_clocks.insert(
+                        from,
+                        Reading {
+                            unix_ms,
+                            asked,
+                            received,
+                        },
+                    );
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Adds this node's clock readings to a message that is about to be sent.
+    pub(super) fn on_send(&mut self, message: &mut Message, state: &State) {
+        let (turn, reading) = (self.turn, self.reading(state));
+        match (message, &mut self.term, turn) {
+            (Message::Heartbeat(heartbeat), Some(term), Some(turn)) if heartbeat.ballot == term.ballot => {
+                term.rounds.on_heartbeat(heartbeat.round, turn.boottime);
+                heartbeat.log_time = term.is_past_barrier.then_some(reading);
+            }
+            (Message::HeartbeatAck(ack), _, Some(turn)) => ack.unix_ms = Some(turn.unix_ms),
+            _ => {}
+        }
+    }
+
+    /// The heartbeat that a forwarded request names.
+    pub(super) fn last_heartbeat(&self) -> HeartbeatId {
+        self.heartbeat
+    }
+
+    /// `forward-is-recent`: whether this leader sent `heartbeat` a short time ago. The time limit of a write cannot show
+    /// this, because log time may stand still.
+    pub(super) fn is_recent(&self, heartbeat: HeartbeatId) -> bool {
+        let term = self.term.as_ref().filter(|term| term.ballot == heartbeat.ballot);
+        term.is_some_and(|term| term.rounds.begun(heartbeat.round, self.turn().boottime).is_some())
+    }
+
+    // The leader.
+
+    /// Whether this node leads, and may serve reads and stamp writes (`barrier-before-service`).
+    pub(super) fn is_serving(&self, state: &State) -> bool {
+        let term = self.term.as_ref();
+        term.is_some_and(|term| term.is_serving && term.has_timeline == state.has_timeline())
+    }
+
+    /// The stamps for the next write; `None` if this node may not stamp one now.
+    pub(super) fn next_stamps(&self, state: &State) -> Option<Stamps> {
+        self.stamps(state).filter(|_| self.is_serving(state))
+    }
+
+    /// An entry with the stamps of [`Timekeeper::next_stamps`] was proposed in `slot`.
+    pub(super) fn on_write_proposed(&mut self, now: Time, slot: Slot, state: &State) {
+        self.on_stamped(now, slot, false, state);
+        let boottime = self.turn().boottime;
+        if let Some(term) = &mut self.term {
+            term.open_writes.push_back((slot, boottime));
+        }
+    }
+
+    /// `reads-wait-for-old-writes`: the slot that a read must wait for. Heartbeats can succeed while votes do not, as on
+    /// full disks, and the client of such a write may already be reading to learn its fate.
+    pub(super) fn last_old_write(&self) -> Slot {
+        let now = self.turn().boottime;
+        let open = self.term.iter().flat_map(|term| &term.open_writes);
+        let old = open.take_while(|(_, at)| now.since(*at) >= self.election_timeout);
+        old.last().map_or(Slot::ZERO, |(slot, _)| *slot)
+    }
+
+    /// The time by which a read at this leader treats keys as due; `None` before version 3 of the protocol.
+    pub(super) fn read_clock(&self, state: &State) -> Option<LogTime> {
+        (self.term.is_some() && state.has_timeline()).then(|| self.reading(state))
+    }
+
+    /// When an idle leader stamps its next no-op. Its heartbeats wake it up for that.
+    pub(super) fn idle_entry_at(&self, state: &State) -> Option<Time> {
+        let (slot, at) = self.term.as_ref()?.last_stamped;
+        (state.needs_time() && slot <= state.applied()).then(|| at + IDLE_ENTRY_EVERY)
+    }
+
+    /// Follows the replica's role, and takes a new leader through its barrier. Returns a note if downtime was counted.
+    pub(super) fn pass_barrier(
+        &mut self,
+        now: Time,
+        replica: &mut Replica,
+        state: &State,
+        out: &mut Outbox,
+    ) -> Option<Note> {
+        let Role::Leader(ballot) = replica.role() else {
+            self.term = None;
+            return None;
+        };
+        self.term.take_if(|term| term.ballot != ballot);
+        if self.is_serving(state) {
+            return None;
+        }
+        if (self.term.as_ref()).is_none_or(|term| term.has_timeline != state.has_timeline()) {
+            self.propose_barrier(now, ballot, replica, state, out);
+        }
+        let term = self.term.as_ref().filter(|term| term.barrier <= state.applied())?;
+        let mut note = None;
+        if !term.is_past_barrier {
+            if state.has_timeline() {
+                note = self.count_downtime(self.dates()?, replica, state);
+            }
+            self.term.as_mut()?.is_past_barrier = true;
+            // Clients must not see the revision of a backup. And without a date, an outage could not be counted.
+            let lacks_date = state.has_timeline() && state.timeline().unix_ms == 0 && state.expiring_keys() > 0;
+            if state.timeline().is_restored || lacks_date {
+                self.propose_noop(now, false, replica, state, out);
+            }
+        }
+        self.term.as_mut()?.is_serving = !state.timeline().is_restored;
+        note
+    }
+
+    fn propose_barrier(&mut self, now: Time, ballot: Ballot, replica: &mut Replica, state: &State, out: &mut Outbox) {
+        let has_timeline = state.has_timeline();
+        let stamp = Stamp {
+            ballot: if has_timeline { ballot } else { Ballot::ZERO },
+            ..Stamp::default()
+        };
+        let slot = replica
+            .propose(now, body::stamped_noop(stamp, 0), out)
+            .expect("this node leads");
+        let term = self.term.get_or_insert_with(|| Term {
+            ballot,
+            quorum: replica.membership().quorum(slot),
+            first: slot,
+            barrier: slot,
+            has_timeline,
+            is_past_barrier: false,
+            is_serving: false,
+            last_stamped: (slot, now),
+            is_expiry_unannounced: false,
+            open_writes: VecDeque::new(),
+            rounds: RecentRounds::new(self.slack),
+            wall_clocks: WallClocks::new(self.slack),
+        });
+        (term.barrier, term.has_timeline) = (slot, has_timeline);
+        (term.is_past_barrier, term.is_serving) = (false, false);
+    }
+
+    /// `count-downtime`. The last stamped entry was created before the date that the state has stored, and the current
+    /// date is at least the earliest. The slack covers the error of the wall clocks at both ends.
+    fn count_downtime(&mut self, dates: Dates, replica: &Replica, state: &State) -> Option<Note> {
+        let (timeline, before) = (state.timeline(), self.reading(state));
+        let is_guarded = replica.membership().voters().len() == 1 && before < timeline.guarded_until;
+        if !self.counts_downtime || is_guarded || state.expiring_keys() == 0 || timeline.unix_ms == 0 {
+            return None;
+        }
+        let passed = dates
+            .earliest
+            .checked_sub(timeline.unix_ms + self.slack.as_millis() as u64)?;
+        let time = LogTime(state.log_time().0.saturating_add(passed));
+        (time > before).then(|| {
+            self.clock = LogClock::new(time, self.turn().boottime);
+            let span = Duration::from_millis(time.0 - before.0);
+            Note::CountedDowntime { span }
+        })
+    }
+
+    /// `expire-without-writes`: a leader that serves proposes the no-ops that remove due keys, and those that keep log time on disk.
+    pub(super) fn propose_noops(
+        &mut self,
+        now: Time,
+        demand: Demand,
+        replica: &mut Replica,
+        state: &State,
+        out: &mut Outbox,
+    ) {
+        self.announce_expiry(now, replica, state, out);
+        if !state.needs_time() {
+            return;
+        }
+        let keys_per_entry = EXPIRED_KEYS_MAX as usize;
+        let due = state.count_due(self.reading(state), EXPIRY_ENTRIES_MAX * keys_per_entry);
+        let is_idle = self.idle_entry_at(state).is_some_and(|at| now >= at);
+        let wanted = due.div_ceil(keys_per_entry).max(is_idle.into());
+        let open = (replica.first_open().0 - 1 - state.applied().0) as usize + usize::from(demand.has_writes);
+        let free_bytes = match demand.is_awaited && due > 0 {
+            true => AWAITED_NOOP_BYTES,
+            false => self.reserve_for_votes,
+        };
+        for _ in open..wanted {
+            if !replica.hears_quorum(now) || !replica.has_room_at_quorum(free_bytes) {
+                return;
+            }
+            self.propose_noop(now, due > 0, replica, state, out);
+        }
+    }
+
+    /// Reads and watches at the followers wait for an expiry, and no further ACCEPT brings them the watermark.
+    fn announce_expiry(&mut self, now: Time, replica: &mut Replica, state: &State, out: &mut Outbox) {
+        if let Some(term) = self.term.as_mut().filter(|term| term.last_stamped.0 <= state.applied())
+            && std::mem::take(&mut term.is_expiry_unannounced)
+        {
+            replica.begin_round(now, out);
+        }
+    }
+
+    fn propose_noop(&mut self, now: Time, is_for_keys: bool, replica: &mut Replica, state: &State, out: &mut Outbox) {
+        if let Some((stamp, unix_ms)) = self.stamps(state)
+            && let Some(slot) = replica.propose(now, body::stamped_noop(stamp, unix_ms.unwrap_or(0)), out)
+        {
+            self.on_stamped(now, slot, is_for_keys, state);
+        }
+    }
+
+    fn dates(&self) -> Option<Dates> {
+        let (term, turn) = (self.term.as_ref()?, self.turn?);
+        term.wall_clocks.dates(term.quorum, turn.boottime, turn.unix_ms)
+    }
+
+    /// The stamps in the format of the version in force. `None`: no majority has reported its wall clocks recently.
+    fn stamps(&self, state: &State) -> Option<Stamps> {
+        let time = self.reading(state).max(state.log_time());
+        if !state.has_timeline() {
+            return Some((time.into(), (state.version() > 1).then_some(self.turn().unix_ms)));
+        }
+        let dates = self.dates()?;
+        let stamp = Stamp {
+            time,
+            ballot: self.term.as_ref()?.ballot,
+            latest_unix_ms: dates.latest,
+        };
+        Some((stamp, Some(dates.earliest)))
+    }
+
+    fn on_stamped(&mut self, now: Time, slot: Slot, is_expiry: bool, state: &State) {
+        self.clock.rebase(self.turn().boottime, self.run_limit(state));
+        if let Some(term) = &mut self.term {
+            (term.last_stamped, term.is_expiry_unannounced) = ((slot, now), is_expiry);
+        }
+    }
+}

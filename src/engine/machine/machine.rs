@@ -1,0 +1,807 @@
+//! The machine of one node: a router over its parts.
+//!
+//! [`Machine::step`] hands each input to the part that it concerns: the replica agrees on entries, the state gives them
+//! meaning, the identity knows this node and its peers, the clients wait for replies. [`Machine::apply`] applies what
+//! is chosen; the loop calls it before the turn ends. Invariants:
+//! * `sync-before-promise`: Every record has a number in the one log, and nothing that claims a record leaves before
+//!   the record is synced.
+//! * `apply-without-holes`: Entries are applied in slot order without gaps. One that cannot be applied stops the node.
+
+use super::agreement::Agreement;
+use super::clients::{Clients, Requester, check, delayed_forward, not_done, not_founded, reply};
+use super::identity::{Identity, Origin, Records};
+use super::io::{Effect, Input, Note, RequestId, Settings};
+use super::log_time::{Demand, Stamps, Timekeeper};
+use super::notices::Notices;
+use super::progress::Reports;
+use super::quota::QuotaCheck;
+use super::shutdown::Shutdown;
+use super::vote_wait::VoteWait;
+use super::watches::Watches;
+use super::{apply_guard, translate};
+use crate::kv::State;
+use synod_paxos::message::HeartbeatId;
+use synod_paxos::time::{Boottime, Time};
+use synod_paxos::{Health, Membership, Message, NodeId, Outbox, Output, Replica, Role, Slot};
+use synod_proto::wire::hello::HelloKind;
+use synod_proto::wire::message::ErrorCode;
+use synod_proto::wire::{Code, Hello, Outcome, Record, Reply, Request, RequestOp, Served};
+
+/// Most keys that expire in a turn before it leaves further entries to the next one. A node that has missed the expiry
+/// of many keys would be busy for seconds otherwise.
+const EXPIRED_KEYS_MAX: u64 = 500;
+
+/// One node without its sockets, files and clock.
+#[derive(Debug)]
+pub struct Machine {
+    pub(super) settings: Settings,
+    pub(super) replica: Replica,
+    pub(super) state: State,
+    pub(super) identity: Identity,
+    pub(super) clients: Clients,
+    pub(super) time: Timekeeper,
+    pub(super) reports: Reports,
+    vote_wait: VoteWait,
+    pub(super) watches: Watches,
+    pub(super) shutdown: Option<Shutdown>,
+    notices: Notices,
+    pub(super) out: Outbox,
+    pub(super) started: Time,
+    /// An entry could not be applied: nothing is done any more.
+    is_halted: bool,
+    /// So many keys have expired in this turn that the next entries are left to the next one.
+    is_pausing: bool,
+    /// Keys that had expired since the start when a snapshot replaced the state.
+    pub(super) expired_before: u64,
+    /// The slot of the snapshot that this process started from; 0: none.
+    pub(super) restored: Slot,
+    /// The slot up to which the log that was read back proves that it holds, or need not hold, every entry.
+    pub(super) log_proves: Slot,
+}
+
+impl Machine {
+    /// A machine with an empty log. Hand it the records of its disk, then start it.
+    pub fn new(settings: Settings) -> Machine {
+        let membership = Membership::founding(settings.nodes.iter().copied()).under(settings.rules);
+        assert!(
+            membership.contains(settings.node),
+            "{} is not among its own cluster's nodes",
+            settings.node
+        );
+        Machine {
+            identity: Identity::new(&settings, &membership),
+            clients: Clients::new(&settings),
+            time: Timekeeper::new(&settings),
+            reports: Reports::default(),
+            vote_wait: VoteWait::default(),
+            watches: Watches::new(settings.page_bytes, settings.election_timeout),
+            state: State::under(settings.rules, settings.seed),
+            replica: Replica::new(settings.replica_config(membership)),
+            settings,
+            shutdown: None,
+            notices: Notices::default(),
+            out: Outbox::default(),
+            started: Time::ZERO,
+            is_halted: false,
+            is_pausing: false,
+            expired_before: 0,
+            restored: Slot::ZERO,
+            log_proves: Slot::ZERO,
+        }
+    }
+
+    /// Takes one record of the disk back: all of them, in log order, before [`Machine::start`].
+    ///
+    /// # Errors
+    /// An entry that is chosen and cannot be applied: which, and why. The node must not start.
+    pub fn recover(&mut self, record: Record) -> Result<(), String> {
+        self.note_marks(&record);
+        for part in translate::parts(record) {
+            if let Record::Life(incarnation) = &part {
+                self.replica.begin_incarnation(*incarnation);
+            }
+            match translate::write(part) {
+                Ok(write) => self.replica.recover(write),
+                Err(record) => self.identity.recover(record),
+            }
+        }
+        self.apply_chosen(u64::MAX, &mut Vec::new())
+    }
+
+    /// Once the log was read back: where the state of the snapshot comes from that the log goes on from.
+    ///
+    /// # Errors
+    /// The state is no part of the cluster whose roster is in the log. The node must not start.
+    pub fn begin_from(&mut self, origin: Origin) -> Result<(), String> {
+        let is_checked = self.settings.rules.match_data_to_cluster;
+        self.identity.begin_from(origin, is_checked)
+    }
+
+    /// Begins to take part; call once, after the last record.
+    pub fn start(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        self.started = now;
+        self.identity.synced(0);
+        for (node, peer) in self.identity.known_peers() {
+            self.replica.know(node, peer.incarnation);
+        }
+        self.replica.set_lease_length(self.identity.lease_length());
+        self.replica.start(now);
+        self.replica.note_digest(self.state.applied(), self.state.digest());
+        if self.replica.must_recover() && self.identity.lost_state().is_none() {
+            self.replica.begin_recovery(now, self.identity.nonce(), &mut self.out);
+        }
+        let records = self.identity.start(self.out.written());
+        self.append(records, effects);
+        self.note_start(effects);
+        self.after_step(now, effects);
+    }
+
+    /// Applies one input and adds what must follow. Never blocks, never fails; same seed and inputs, same effects.
+    pub fn step(&mut self, now: Time, input: Input, effects: &mut Vec<Effect>) {
+        if self.is_halted {
+            return;
+        }
+        match input {
+            // It only joins what waits: nothing else follows from it before the turn's `Gathered`.
+            Input::Client { id, request } => {
+                return self.on_request(now, Requester::Client(id), request, effects);
+            }
+            Input::Forward {
+                from,
+                relay,
+                request,
+                heartbeat,
+            } => {
+                self.on_frame(from, true, effects);
+                self.on_forward(now, Requester::Peer { node: from, relay }, request, heartbeat, effects);
+            }
+            Input::ForwardReply { from, relay, reply } => {
+                self.on_frame(from, true, effects);
+                self.clients.on_forward_reply(from, relay, reply, effects);
+            }
+            Input::Paxos { from, message } => self.on_message(now, from, true, message, effects),
+            Input::Answer { from, message } => self.on_message(now, from, false, message, effects),
+            Input::Hello { from, hello, dialled } => self.on_hello(from, &hello, dialled, effects),
+            Input::Roster { from, founded, roster } => {
+                self.on_frame(from, true, effects);
+                let records = self.identity.on_roster(from, founded, &roster, self.out.written());
+                self.append(records, effects);
+            }
+            Input::Progress { from, progress } => {
+                self.on_frame(from, true, effects);
+                self.on_progress(from, progress);
+            }
+            Input::LinkUp { peer } => self.on_link_up(now, peer, effects),
+            Input::LinkDown { peer } => {
+                self.identity.on_link_down(peer);
+                let agreement = Agreement::of(&self.replica, &self.identity);
+                self.clients.on_link_down(peer, &agreement, effects);
+            }
+            Input::Died { peer } => self.replica.on_died(now, peer, &mut self.out),
+            Input::Gathered => self.on_gathered(now, effects),
+            Input::Synced { up_to } => self.on_synced(now, up_to, effects),
+            Input::Deadline => self.on_deadline(now, effects),
+            // What follows from it, follows the turn's `Gathered`.
+            Input::Clock { clock, unix_ms } => return self.on_turn(now, clock, unix_ms, effects),
+            Input::FreeSpace { bytes } => self.on_free_space(now, bytes),
+            Input::ChosenRead { to, first, entries } => self.replica.send_chosen(to, first, entries, &mut self.out),
+            Input::Reread { records, more } => {
+                let parts = records.into_iter().flat_map(translate::parts);
+                let writes = parts.filter_map(|record| translate::write(record).ok());
+                self.replica.on_reread(writes, more, &mut self.out);
+            }
+            Input::AcceptorDown => self.replica.fail_acceptor(&mut self.out),
+            Input::AcceptorUp => self.replica.restart_acceptor(&mut self.out),
+            Input::Duel { is_on } => self.replica.set_duel(now, is_on, &mut self.out),
+            Input::Corrupt => self.state.corrupt(),
+            Input::ClientGone { connection } => return self.watches.end_connection(connection),
+            Input::PinWatch { id } => return self.watches.pin(id),
+            Input::ForbidWatches { watches } if self.settings.rules.permit_by_present_file => {
+                return self.watches.refuse(watches, Code::Forbidden, effects);
+            }
+            Input::ForbidWatches { .. } => return,
+            Input::Shutdown => {
+                self.shutdown.get_or_insert_with(|| Shutdown::begin(now));
+                self.watches.shut_down(effects);
+            }
+        }
+        self.after_step(now, effects);
+    }
+
+    /// When [`Input::Deadline`] is due, if nothing comes before.
+    pub fn deadline(&self) -> Option<Time> {
+        [
+            self.replica.deadline(),
+            self.clients.deadline(),
+            self.next_batch_at(),
+            self.watches.deadline(),
+            self.reports.deadline(),
+            self.shutdown.as_ref().and_then(Shutdown::deadline),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
+    }
+
+    // Peers.
+
+    /// A frame of a peer, on the connection that the peer dialled or on the other one (`dialled`). With the first frame
+    /// after a HELLO there, the identity in that HELLO is remembered.
+    fn on_frame(&mut self, from: NodeId, dialled: bool, effects: &mut Vec<Effect>) {
+        if let Some((record, peer)) = self.identity.on_frame(from, dialled, self.out.written()) {
+            self.replica.expect(from, peer.incarnation.generation);
+            self.append(vec![record], effects);
+        }
+    }
+
+    /// A message of agreement. Some concern clients, or the identity of a node, before or instead of the replica.
+    fn on_message(&mut self, now: Time, from: NodeId, dialled: bool, message: Message, effects: &mut Vec<Effect>) {
+        self.on_frame(from, dialled, effects);
+        if self.replica.membership().contains(from) && from != self.settings.node {
+            self.time.on_message(now, from, &message);
+        }
+        match message {
+            Message::ReadPosition { ask } => {
+                let is_served = self.replica.role().keeps_clients() && self.write_refusal().is_none();
+                if is_served {
+                    self.clients.reads.on_read_index_request(from, ask);
+                }
+            }
+            Message::Recover {
+                incarnation,
+                nonce,
+                attempt,
+                from_slot,
+            } => {
+                // Another incarnation than that of the last HELLO: the message is from an earlier connection.
+                if self.identity.goes_by(from, incarnation) {
+                    let peers = self.identity.known_peers();
+                    self.replica
+                        .on_recover(from, (nonce, attempt), from_slot, &peers, &mut self.out);
+                }
+            }
+            Message::Forgotten {
+                incarnation,
+                ballot,
+                slot,
+            } => {
+                let written = self.out.written();
+                let records = self.identity.on_forgotten(from, incarnation, (ballot, slot), written);
+                self.append(records, effects);
+            }
+            message => {
+                if let Message::ReadPositionAnswer {
+                    ask,
+                    chosen_upto,
+                    log_time,
+                    ..
+                } = &message
+                {
+                    self.clients.reads.on_read_index(*ask, *chosen_upto, *log_time);
+                }
+                if let Message::RecoverAnswer(answer) = &message
+                    && self.replica.recovery().is_some()
+                {
+                    // Recorded first: the identities in the answer are true, whether or not its votes count in the end.
+                    for (record, peer, node) in self.identity.learn_identities(&answer.lives, self.out.written()) {
+                        self.replica.expect(node, peer.incarnation.generation);
+                        self.append(vec![record], effects);
+                    }
+                }
+                self.replica.on_message(now, from, message, &mut self.out);
+            }
+        }
+    }
+
+    fn on_hello(&mut self, from: NodeId, hello: &Hello, dialled: bool, effects: &mut Vec<Effect>) {
+        if let HelloKind::Node(_) = &hello.kind {
+            let records = self.identity.on_hello(from, hello, dialled, self.out.written());
+            self.append(records, effects);
+            self.replica.set_lease_length(self.identity.lease_length());
+            self.refuse_older_builds(effects);
+        }
+    }
+
+    fn on_link_up(&mut self, now: Time, peer: NodeId, effects: &mut Vec<Effect>) {
+        self.identity.on_link_up(peer);
+        // The roster in the HELLO may be older than the one on disk by now.
+        if !self.identity.is_silent() {
+            self.send_roster([peer], effects);
+        }
+        self.send_progress(now, effects);
+        self.replica.on_link_up(now, peer, &mut self.out);
+        let agreement = Agreement::of(&self.replica, &self.identity);
+        self.clients.on_link_up(now, peer, &agreement);
+    }
+
+    fn send_roster(&self, peers: impl IntoIterator<Item = NodeId>, effects: &mut Vec<Effect>) {
+        if let Some((founded, roster)) = self.identity.durable_roster() {
+            effects.extend(peers.into_iter().map(|to| Effect::SendRoster {
+                to,
+                founded,
+                roster: roster.clone(),
+            }));
+        }
+    }
+
+    /// A turn begins.
+    fn on_turn(&mut self, now: Time, clock: Boottime, unix_ms: u64, effects: &mut Vec<Effect>) {
+        self.time.on_turn(now, clock, unix_ms, &self.state);
+        if self.replica.tick_clock(now, clock) {
+            self.time.on_suspend();
+        }
+        self.reports.on_turn(clock);
+        self.is_pausing = false;
+        self.clients.reads.on_turn();
+        if self.identity.note_log(self.state.version(), self.log_time(now)) {
+            self.refuse_older_builds(effects);
+        }
+    }
+
+    // Clients.
+
+    /// `forward-is-recent`: a write that was delayed on its way must not run long after its client has given up.
+    fn on_forward(
+        &mut self,
+        now: Time,
+        requester: Requester,
+        request: Request,
+        heartbeat: Option<HeartbeatId>,
+        effects: &mut Vec<Effect>,
+    ) {
+        let is_late = heartbeat.is_some_and(|heartbeat| !self.time.is_recent(heartbeat));
+        if is_late && request.op.write().is_some() && self.replica.role().keeps_clients() {
+            let agreement = Agreement::of(&self.replica, &self.identity);
+            return reply(requester, delayed_forward(), &agreement, effects);
+        }
+        self.on_request(now, requester, request, effects);
+    }
+
+    fn on_request(&mut self, now: Time, requester: Requester, request: Request, effects: &mut Vec<Effect>) {
+        let mut agreement = Agreement::of(&self.replica, &self.identity);
+        if request.op == RequestOp::Nodes {
+            let list = Outcome::Done(Served::Nodes(self.node_list(now)));
+            return reply(requester, list, &agreement, effects);
+        }
+        if let RequestOp::Watch { .. } | RequestOp::Unwatch { .. } = request.op {
+            return self.on_watch(now, requester, request, effects);
+        }
+        if let Err(refusal) = self.check_request(&request) {
+            return reply(requester, refusal, &agreement, effects);
+        }
+        if request.op == RequestOp::FinishUpgrade && agreement.role.keeps_clients() {
+            let deadline = now + self.clients.time_for(&request);
+            return self.finish_upgrade(now, requester, deadline, effects);
+        }
+        if let Some(bytes) = self.clients.disk_space_needed(&request) {
+            agreement.has_disk_space = self.replica.has_room_at_quorum(bytes);
+        }
+        agreement.heartbeat = self.time.last_heartbeat();
+        let is_stale = request.op.is_stale_read();
+        self.clients
+            .on_request(now, requester, request, &agreement, &self.state, effects);
+        if is_stale {
+            self.answer_stale_reads(now, effects);
+        }
+    }
+
+    /// Whether a request is valid, and this node serves clients. A stale read is answered by any node whose state is
+    /// sound.
+    fn check_request(&self, request: &Request) -> Result<(), Outcome> {
+        check(request)?;
+        let is_sound = self.replica.digests().health() == Health::Sound;
+        let refusal = match request.op.is_stale_read() {
+            true => (!is_sound).then_some(Code::Diverged),
+            false => self.refusal(),
+        };
+        match refusal {
+            None if request.op.version() > 1 => self.version_refusal(request).map_or(Ok(()), Err),
+            None => Ok(()),
+            Some(Code::NotFounded) => Err(not_founded(&self.identity.waits_for())),
+            Some(code) => Err(not_done(code)),
+        }
+    }
+
+    /// Why this node serves no linearizable request at present, whatever its role.
+    fn refusal(&self) -> Option<Code> {
+        if self.shutdown.is_some() {
+            Some(Code::ShuttingDown)
+        } else if self.replica.digests().health() != Health::Sound {
+            Some(Code::Diverged)
+        } else if !self.identity.is_founded() {
+            Some(Code::NotFounded)
+        } else {
+            None
+        }
+    }
+
+    /// As [`Machine::refusal`], or because too many requests wait.
+    pub(super) fn write_refusal(&self) -> Option<Code> {
+        self.refusal().or(self.clients.is_full(0).then_some(Code::Busy))
+    }
+
+    fn answer_reads(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        let agreement = Agreement::of(&self.replica, &self.identity);
+        let (time, state) = (&self.time, &self.state);
+        let clocks = || (time.read_clock(state), time.estimate(now, state));
+        self.clients
+            .reads
+            .answer(&agreement, state, clocks, &mut self.out, effects);
+        self.answer_stale_reads(now, effects);
+    }
+
+    fn answer_stale_reads(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        if !self.clients.reads.has_stale() {
+            return;
+        }
+        let agreement = Agreement::of(&self.replica, &self.identity);
+        match self.check_own_data() {
+            Ok(()) => {
+                let log_time = self.log_time(now);
+                let age = || self.replica.age(now);
+                self.clients
+                    .reads
+                    .answer_stale(age, log_time, &agreement, &self.state, effects);
+            }
+            Err(code) => self.clients.reads.refuse_stale(code, &agreement, effects),
+        }
+    }
+
+    /// Whether this node's state may be shown without asking the leader. After a restore, its revision is that of the
+    /// backup until the first leader has raised it.
+    fn check_own_data(&self) -> Result<(), Code> {
+        self.identity.check_belongs()?;
+        match self.state.timeline().is_restored {
+            true => Err(Code::NoLeader),
+            false => Ok(()),
+        }
+    }
+
+    // Watches.
+
+    fn on_watch(&mut self, now: Time, requester: Requester, request: Request, effects: &mut Vec<Effect>) {
+        let checked = self.check_watch(&request);
+        let agreement = Agreement::of(&self.replica, &self.identity);
+        match (requester, request.op) {
+            (Requester::Client(id), RequestOp::Watch { range, after }) => {
+                // The lesson breaks only watches that go on.
+                let begins_there = self.settings.rules.watch_without_gaps || after == 0;
+                let after = if begins_there { after } else { self.state.revision() };
+                let begun = checked.and_then(|()| self.watches.begin(now, id, (range, after), &self.state));
+                // Otherwise the first changes follow in this turn.
+                if let Err(outcome) = begun {
+                    let leader = agreement.leader_hint();
+                    let reply = Reply { outcome, leader };
+                    let expired = Vec::new();
+                    effects.push(Effect::WatchReply { id, reply, expired });
+                }
+            }
+            (Requester::Client(RequestId { connection, .. }), RequestOp::Unwatch { request_id: request }) => {
+                self.watches.end(RequestId { connection, request });
+                reply(requester, Outcome::Done(Served::Unwatched), &agreement, effects);
+            }
+            _ => reply(requester, not_done(Code::BadRequest), &agreement, effects), // nodes forward no watch
+        }
+    }
+
+    /// Whether a request for a watch is valid, and this node's state is that of its cluster.
+    fn check_watch(&self, request: &Request) -> Result<(), Outcome> {
+        check(request)?;
+        if self.shutdown.is_some() {
+            return Err(not_done(Code::ShuttingDown));
+        }
+        if self.replica.digests().health() != Health::Sound {
+            return Err(not_done(Code::Diverged));
+        }
+        match self.check_own_data() {
+            Ok(()) => Ok(()),
+            Err(Code::NotFounded) => Err(not_founded(&self.identity.waits_for())),
+            Err(code) => Err(not_done(code)),
+        }
+    }
+
+    /// Reports what was applied in this turn to the clients that watch it. `has_room`: whether a connection takes further
+    /// output.
+    pub fn report_changes(&mut self, now: Time, has_room: &mut dyn FnMut(u64) -> bool, effects: &mut Vec<Effect>) {
+        let age = self.replica.age(now);
+        self.watches.report(now, &self.state, age, has_room, effects);
+    }
+
+    // The turn.
+
+    /// The end of a turn's inputs: writes that arrived together are proposed together, and reads are confirmed
+    /// together.
+    fn on_gathered(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        let role = self.replica.role();
+        if let Role::Leader(_) = role {
+            self.serve(now, effects);
+        } else if !role.keeps_clients() {
+            let agreement = Agreement::of(&self.replica, &self.identity);
+            self.clients.request_read_index(now, &agreement, &mut self.out, effects);
+        }
+        self.replica.on_gathered(&mut self.out);
+    }
+
+    /// A leader takes the reads and writes that wait, as far as its barrier allows.
+    fn serve(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        // The round begins first, so that votes for the batches count as answers to it.
+        self.begin_round(now);
+        self.upgrade_empty(now);
+        self.propose_writes(now, effects);
+    }
+
+    /// Reads that arrived in this turn are confirmed by the lease if it holds now, after their arrival; otherwise by a
+    /// round that begins now. At a new leader they wait for its barrier (`recover-before-reads`).
+    fn begin_round(&mut self, now: Time) {
+        let is_ready = self.time.is_serving(&self.state) || !self.settings.rules.recover_before_reads;
+        if !is_ready || !self.clients.reads.needs_round() {
+            return;
+        }
+        let by_lease = self.replica.lease_left().is_some();
+        let round = if by_lease {
+            Some(self.replica.confirmed_round())
+        } else {
+            self.replica.begin_read_round(now, &mut self.out)
+        };
+        let Some(round) = round else { return };
+        let index = self.replica.learner().chosen_upto().max(self.time.last_old_write());
+        self.clients.reads.begin_round(round, index, by_lease);
+    }
+
+    /// Until when queued writes wait for the votes on the last batch. A full batch cannot grow, and does not wait.
+    pub(super) fn next_batch_at(&self) -> Option<Time> {
+        self.vote_wait
+            .until()
+            .filter(|_| self.clients.writes.has_partial_batch())
+    }
+
+    /// The stamps for the next batch, if writes wait and one can be proposed now.
+    pub(super) fn stamps_for_batch(&self) -> Option<Stamps> {
+        let agreement = Agreement::of(&self.replica, &self.identity);
+        if !self.clients.writes.can_propose(&agreement) || self.next_batch_at().is_some() {
+            return None;
+        }
+        self.time.next_stamps(&self.state)
+    }
+
+    /// One batch for each slot, as long as writes wait and the window has room.
+    fn propose_writes(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        while let Some(stamps) = self.stamps_for_batch() {
+            let agreement = Agreement::of(&self.replica, &self.identity);
+            let (state, limit) = (&self.state, self.quota_limit());
+            let quota = QuotaCheck { state, limit };
+            let Some(batch) = self.clients.writes.next_batch(now, stamps, quota, &agreement, effects) else {
+                return;
+            };
+            let slot = self
+                .replica
+                .propose(now, batch.entry.clone(), &mut self.out)
+                .expect("this node leads: only then can writes be proposed");
+            self.time.on_write_proposed(now, slot, &self.state);
+            self.vote_wait.on_proposed(now, slot, batch.writes());
+            self.clients.writes.on_proposed(slot, batch);
+        }
+    }
+
+    fn on_synced(&mut self, now: Time, up_to: u64, effects: &mut Vec<Effect>) {
+        self.out.note_synced(up_to);
+        self.vote_wait.on_synced(now);
+        let has_news = self.identity.synced(up_to);
+        self.begin_incarnation(now, effects);
+        for (node, incarnation) in self.identity.newly_known(up_to) {
+            self.replica.know(node, incarnation);
+        }
+        if has_news {
+            self.send_roster(self.identity.connected().iter().copied(), effects);
+        }
+    }
+
+    fn on_deadline(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        if self.replica.deadline().is_some_and(|due| now >= due) {
+            self.replica.on_deadline(now, &mut self.out);
+        }
+        let agreement = Agreement::of(&self.replica, &self.identity);
+        self.clients.on_deadline(now, &agreement, effects);
+        if self.reports.deadline().is_some_and(|due| now >= due) {
+            self.send_progress(now, effects);
+        }
+    }
+
+    /// A leader that is short of disk space hands over to a node that is not.
+    fn on_free_space(&mut self, now: Time, bytes: u64) {
+        self.replica.set_free_bytes(bytes);
+        if bytes < self.settings.disk_reserve {
+            self.replica
+                .hand_over_for_space(now, self.settings.disk_reserve, &mut self.out);
+        }
+    }
+
+    // Applying.
+
+    /// Whether entries are chosen and not applied: [`Machine::apply`] must follow before the turn ends.
+    pub fn has_to_apply(&self) -> bool {
+        !self.is_halted && !self.is_pausing && self.replica.has_to_apply()
+    }
+
+    /// Whether work is left to the next turn, which should follow at once: entries to apply, pages to answer, or changes
+    /// to report.
+    pub fn is_pausing(&self) -> bool {
+        self.is_pausing || self.clients.reads.is_pausing() || self.watches.has_more()
+    }
+
+    /// Applies what is chosen, and replies to the clients that wait for it. This is not part of [`Machine::step`], so
+    /// that messages to other nodes can leave first.
+    pub fn apply(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        if self.has_to_apply() && self.apply_or_halt(now, effects) {
+            self.after_step(now, effects);
+        }
+    }
+
+    /// Returns `false` if an entry cannot be applied: the node stops there.
+    fn apply_or_halt(&mut self, now: Time, effects: &mut Vec<Effect>) -> bool {
+        if !self.settings.rules.expire_by_log_time {
+            self.state.look_at_clock(now);
+        }
+        if let Err(reason) = self.apply_chosen(EXPIRED_KEYS_MAX, effects) {
+            self.is_halted = true;
+            effects.push(Effect::Halt { reason });
+        }
+        !self.is_halted
+    }
+
+    /// Pauses after the expiry of `expired_max` keys.
+    fn apply_chosen(&mut self, expired_max: u64, effects: &mut Vec<Effect>) -> Result<(), String> {
+        let expired_before = self.state.expired_keys();
+        while self.state.expired_keys() - expired_before < expired_max {
+            let Some((slot, entry)) = self.replica.next_to_apply() else {
+                return Ok(());
+            };
+            let (stamp, content) = translate::content(slot, &entry, self.settings.version)?;
+            let commands = content.commands();
+            let mut applied = Vec::with_capacity(commands.len().max(1));
+            self.state.share(&entry.body);
+            let is_void = self.state.is_void(stamp);
+            apply_guard::catch_panic(slot, || self.state.apply_entry(slot, stamp, &content, &mut applied))?;
+            self.time.on_applied(!is_void && !entry.is_unstamped(), &self.state);
+            self.replica.note_digest(slot, self.state.digest());
+            if let Some(batch) = self.clients.writes.take_proposed(slot) {
+                let agreement = Agreement::of(&self.replica, &self.identity);
+                match is_void {
+                    true => batch.give_up(&agreement, effects),
+                    false => batch.on_applied((&entry, commands), applied, &self.state, &agreement, effects),
+                }
+            }
+        }
+        self.is_pausing = self.replica.has_to_apply();
+        Ok(())
+    }
+
+    // After each step.
+
+    /// What follows from any step: messages whose records are durable leave, clients get their replies.
+    pub(super) fn after_step(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        self.check_own_state(now, effects);
+        self.replica.release(now, &mut self.out);
+        self.keep_time(now, effects);
+        self.vote_wait.update(now, self.replica.learner().chosen_upto());
+        self.drain(effects);
+        // A leader that steps down first replies to the writes that are chosen: otherwise their outcome would be
+        // unknown.
+        if self.replica.role() != self.clients.role() && !self.apply_or_halt(now, effects) {
+            return;
+        }
+        self.replica.check_digests(now, &mut self.out);
+        self.update_clients(now, effects);
+        self.answer_reads(now, effects);
+        self.notices.update(now, &self.replica, &self.identity, effects);
+        self.continue_shutdown(now, effects);
+        self.drain(effects);
+        self.replica.check();
+    }
+
+    /// A leader passes its barrier, serves the requests that have waited for that, and advances log time.
+    fn keep_time(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        let was_serving = self.time.is_serving(&self.state);
+        let note = self
+            .time
+            .pass_barrier(now, &mut self.replica, &self.state, &mut self.out);
+        effects.extend(note.map(Effect::Note));
+        if !self.time.is_serving(&self.state) {
+            return;
+        }
+        if !was_serving {
+            self.serve(now, effects);
+        }
+        let demand = Demand {
+            has_writes: self.clients.waiting().writes > 0,
+            is_awaited: self.clients.await_apply(),
+        };
+        self.time
+            .propose_noops(now, demand, &mut self.replica, &self.state, &mut self.out);
+    }
+
+    /// Clients learn of a change of leader, and of a state that differs from a quorum's.
+    fn update_clients(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        let (agreement, replica) = (Agreement::of(&self.replica, &self.identity), &self.replica);
+        let is_kept = |slot, entry: &_| replica.open_entry(slot) == Some(entry) || replica.learner().knows(slot);
+        self.clients.on_agreement(now, &agreement, is_kept, effects);
+        if replica.digests().health() != Health::Sound {
+            self.clients.refuse_all(Code::Diverged, &agreement, effects);
+            self.watches.refuse_all(Code::Diverged, effects);
+        }
+    }
+
+    fn continue_shutdown(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        let Some(shutdown) = &mut self.shutdown else { return };
+        shutdown.go_on(now, self.clients.is_idle(), &mut self.replica, &mut self.out);
+        if shutdown.ends_now(now, &self.replica) {
+            let agreement = Agreement::of(&self.replica, &self.identity);
+            self.clients.shut_down(&agreement, effects);
+            self.replica.record_chosen_upto(&mut self.out);
+            self.drain(effects);
+            effects.push(Effect::Finished);
+        }
+    }
+
+    // Lost durable state.
+
+    /// A node whose data directory is not the one that voted before does not vote, from the step on that shows it.
+    fn check_own_state(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        let generation = self.replica.own_generation_seen();
+        let records = self.identity.on_own_generation(generation, self.out.written());
+        self.append(records, effects);
+        if self.replica.recovery().is_some() {
+            self.identity.confirm_incarnation(); // it votes only once peers have answered this incarnation
+        }
+        if let Some(reason) = self.identity.take_new_loss() {
+            self.drain(effects);
+            effects.push(Effect::Note(Note::LostMemory { reason }));
+            self.replica.on_state_lost(now, &mut self.out);
+        }
+        let may_vote = self.identity.is_founded() && self.identity.lost_state().is_none();
+        self.replica.set_may_vote(may_vote);
+    }
+
+    /// A new incarnation is durable: this node goes by it from now on, on new connections, and recovers what it may
+    /// have promised before.
+    fn begin_incarnation(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        let Some(incarnation) = self.identity.begin_incarnation() else {
+            return;
+        };
+        self.replica.begin_incarnation(incarnation);
+        self.replica.begin_recovery(now, self.identity.nonce(), &mut self.out);
+        let others = self.settings.nodes.iter().filter(|node| **node != self.settings.node);
+        effects.extend(others.map(|peer| Effect::Refuse {
+            peer: *peer,
+            code: ErrorCode::Replaced,
+            detail: format!("this node begins a new life, incarnation {incarnation}"),
+        }));
+    }
+
+    // Records and messages.
+
+    /// `sync-before-promise`: records that are not the replica's take their numbers in the same log.
+    pub(super) fn append(&mut self, records: Records, effects: &mut Vec<Effect>) {
+        if records.is_empty() {
+            return;
+        }
+        self.drain(effects);
+        for record in records {
+            self.out.count_foreign_record();
+            effects.push(Effect::Append(record));
+        }
+    }
+
+    /// Moves what the replica wants done to the effects.
+    pub(super) fn drain(&mut self, effects: &mut Vec<Effect>) {
+        if !self.out.is_empty() {
+            let (identity, bytes_max) = (&self.identity, self.settings.part_bytes);
+            for mut output in self.out.drain() {
+                if let Output::Send { message, .. } = &mut output {
+                    self.time.on_send(message, &self.state);
+                }
+                effects.extend(translate::effect(output, identity, bytes_max));
+            }
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! One node as a pure state machine: inputs in, effects out. No sockets, no files, no clock, no randomness of its own.
+//!
+//! [`Machine`] routes inputs to parts that own their state: [`synod_paxos`] agrees on entries, [`crate::kv`] applies
+//! them, `identity` founds the cluster and knows the peers, `clients` batches, forwards and answers requests,
+//! `log_time` stamps entries, and `watches` reports changes.
+//! Imports go one way: the parts know `io`, and `machine` knows the parts. One loop calls it, `node::turn`, in a real
+//! node and in the simulator. How to drive it:
+//!
+//! 1. Call `step` once for each input, in the order of arrival, with the time at which the turn began.
+//! 2. End the inputs of a turn with [`Input::Gathered`]: writes that came together become one batch.
+//! 3. Carry out the effects in order. [`Effect::Send`] and [`Effect::Reply`] may leave at once: a message that claims
+//!    durability is produced only by [`Input::Synced`].
+//! 4. Append all records of the turn, sync once, and step [`Input::Synced`] with the number of the last record. (A sync
+//!    that has nothing to write is left out, and needs no `Synced`.)
+//! 5. Do not wait in the next turn if `Synced` produced records; else wait until `deadline` at most.
+
+mod agreement;
+mod apply_guard;
+mod bounds;
+mod clients;
+mod damage;
+mod identity;
+pub mod io;
+mod log_time;
+#[expect(clippy::module_inception, reason = "the machine itself, beside what it is made of")]
+mod machine;
+mod node_list;
+mod notices;
+mod progress;
+mod queries;
+mod quota;
+mod shutdown;
+pub mod snapshot;
+mod status;
+#[cfg(test)]
+mod tests;
+mod translate;
+mod upgrade;
+mod views;
+mod vote_wait;
+mod watches;
+
+pub use bounds::Bounded;
+pub use clients::{QUEUE_WAIT_MAX, ReadIndexCounts, busy_for};
+pub use identity::{Identity, LeaseView, Origin};
+pub use io::{DamageFinding, Effect, Input, Note, RequestId, Settings};
+pub use machine::Machine;
+pub use quota::{Quota, QuotaView};
+pub use status::Status;
+pub use views::{SlotState, SlotView};
+pub use watches::PROGRESS_EVERY;

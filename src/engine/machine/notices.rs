@@ -1,0 +1,120 @@
+//! Notices to the operator: each once, when what it reports begins.
+
+use super::identity::Identity;
+use super::io::{Effect, Note};
+use std::time::Duration;
+use synod_paxos::recovery::Stage;
+use synod_paxos::time::Time;
+use synod_paxos::{NodeId, Replica};
+
+/// A recovery that makes no progress for this long may need an operator. A notice then explains what to do.
+const STUCK_AFTER: Duration = Duration::from_secs(5);
+
+/// What was last reported.
+#[derive(Debug, Default)]
+pub(super) struct Notices {
+    is_founded: bool,
+    /// Nodes that this one waited for to be founded.
+    waits_for: Vec<NodeId>,
+    recovery: Option<Progress>,
+}
+
+/// A recovery from lost durable state that needs peers.
+#[derive(Debug)]
+struct Progress {
+    /// How many peers have helped.
+    peers: usize,
+    /// Since when.
+    since: Time,
+    is_reported: bool,
+}
+
+impl Notices {
+    /// Called after each step.
+    pub(super) fn update(&mut self, now: Time, replica: &Replica, identity: &Identity, effects: &mut Vec<Effect>) {
+        self.report_founding(identity, effects);
+        self.report_recovery(now, replica, identity, effects);
+    }
+
+    fn report_founding(&mut self, identity: &Identity, effects: &mut Vec<Effect>) {
+        if identity.is_founded() && !std::mem::replace(&mut self.is_founded, true) {
+            let cluster_id = identity.cluster_id();
+            effects.push(Effect::Note(Note::Founded { cluster_id }));
+        }
+        if self.is_founded && self.waits_for.is_empty() {
+            return; // nothing changes any more
+        }
+        let nodes = identity.waits_for();
+        if nodes != self.waits_for {
+            self.waits_for.clone_from(&nodes);
+            if !nodes.is_empty() {
+                effects.push(Effect::Note(Note::WaitsFor { nodes }));
+            }
+        }
+    }
+
+    fn report_recovery(&mut self, now: Time, replica: &Replica, identity: &Identity, effects: &mut Vec<Effect>) {
+        let peers = match (identity.witnesses(), replica.recovery()) {
+            (Some((met, _)), _) => met.len(),
+            (None, Some(view)) if view.stage == Stage::Asking => view.answered.len(),
+            (None, _) => {
+                self.recovery = None;
+                return;
+            }
+        };
+        match &mut self.recovery {
+            Some(progress) if progress.peers == peers => {
+                if !progress.is_reported && now >= progress.since + STUCK_AFTER {
+                    progress.is_reported = true;
+                    let words = durable_state(replica, identity);
+                    effects.push(Effect::Note(Note::WaitsForMemory { words }));
+                }
+            }
+            _ => {
+                self.recovery = Some(Progress {
+                    peers,
+                    since: now,
+                    is_reported: false,
+                });
+            }
+        }
+    }
+}
+
+/// Whether this node's durable state allows it to vote, and if not, what it waits for.
+pub(super) fn durable_state(replica: &Replica, identity: &Identity) -> String {
+    if let Some(reason) = identity.lost_state() {
+        let advice = identity.witnesses().map_or(String::new(), |(met, needed)| {
+            format!("; {}", needs_peers("remembered by", &met, needed))
+        });
+        return format!("lost its memory: {reason}{advice}");
+    }
+    let Some(view) = replica.recovery() else {
+        return match identity.unconfirmed_by() {
+            0 => "founded, and remembers its promises".into(),
+            missing => format!(
+                "not confirmed yet: {missing} more peers must show that they know this data directory; until then it may be \
+                 an old copy"
+            ),
+        };
+    };
+    let chosen = replica.learner().chosen_upto();
+    match view.stage {
+        Stage::Asking => needs_peers("recovers, answered by", &view.answered, view.needed),
+        Stage::Learning { upto } => format!("recovers: learns what is chosen up to slot {upto}, knows {chosen}"),
+        Stage::Closing => "recovers: has all, and writes so".into(),
+    }
+}
+
+fn needs_peers(what: &str, has: &[NodeId], needed: usize) -> String {
+    let names: Vec<String> = has.iter().map(NodeId::to_string).collect();
+    let names = if names.is_empty() {
+        "nobody".into()
+    } else {
+        names.join(" ")
+    };
+    format!(
+        "{what} {names}, needs {needed} peers with intact data: start them with their data directories; if these \
+         are gone, the data can only come from a backup"
+    )
+}

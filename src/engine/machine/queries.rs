@@ -1,0 +1,89 @@
+//! What the loop asks the machine between its steps. Reads only.
+
+use super::agreement::Agreement;
+use super::identity::Identity;
+use super::io::Input;
+use super::machine::Machine;
+use crate::kv::State;
+use std::sync::Arc;
+use synod_paxos::time::Time;
+use synod_paxos::{Incarnation, LogTime, NodeId, Replica};
+use synod_proto::wire::Hello;
+use synod_proto::wire::message::ErrorCode;
+
+impl Machine {
+    /// Who this node is, and what it knows of its peers' identities.
+    pub fn identity(&self) -> &Identity {
+        &self.identity
+    }
+
+    /// This node's own HELLO, to a peer or (`None`) to a client.
+    pub fn hello_to(&self, peer: Option<NodeId>) -> Hello {
+        self.identity.hello_to(peer)
+    }
+
+    /// See [`Identity::check_hello`].
+    ///
+    /// # Errors
+    /// See [`Identity::check_hello`].
+    pub fn check_hello(&self, hello: &Hello) -> Result<(), (ErrorCode, String)> {
+        self.identity.check_hello(hello)
+    }
+
+    /// The leader that this node knows, with the address that it advertises: the hint in every reply.
+    pub fn leader_hint(&self) -> Option<(NodeId, Arc<str>)> {
+        Agreement::of(&self.replica, &self.identity).leader_hint()
+    }
+
+    /// The incarnation that this node goes by.
+    pub fn incarnation(&self) -> Incarnation {
+        self.identity.incarnation()
+    }
+
+    /// Whether a clean end was asked for.
+    pub fn is_ending(&self) -> bool {
+        self.shutdown.is_some()
+    }
+
+    /// The replicated state, to read.
+    pub fn state(&self) -> &State {
+        &self.state
+    }
+
+    /// This node's estimate of the leader's log clock.
+    pub fn log_time(&self, now: Time) -> LogTime {
+        self.time.estimate(now, &self.state)
+    }
+
+    /// Agreement, to read.
+    pub fn replica(&self) -> &Replica {
+        &self.replica
+    }
+
+    /// Whether clients wait for what is to be applied.
+    pub fn is_waited_for(&self) -> bool {
+        self.clients.await_apply()
+    }
+
+    /// Whether clients wait for batches that this node has proposed.
+    pub fn has_proposed_writes(&self) -> bool {
+        self.clients.waiting().proposed_batches > 0
+    }
+
+    /// Whether writes wait that no further input is needed for: the window has had room again since the last turn
+    /// proposed.
+    pub fn has_writes_to_propose(&self) -> bool {
+        self.stamps_for_batch().is_some()
+    }
+
+    /// Whether a few reads wait for other nodes and nothing else does: then polling without sleep is worth its CPU
+    /// time.
+    pub fn awaits_few_reads_only(&self) -> bool {
+        self.clients.await_few_reads_only()
+    }
+
+    /// Bytes of writes that this node may propose once it has taken `inputs`, about.
+    pub fn proposable_bytes<'a>(&self, inputs: impl Iterator<Item = &'a Input>) -> usize {
+        self.clients.proposable_bytes(inputs)
+    }
+}

@@ -1,0 +1,102 @@
+//! The memory quota: which one counts, and whether a write fits.
+//!
+//! Invariant:
+//! * `data-fits-quota`: A leader proposes a write that adds data only if the usage, with the most that this write and the
+//!   open slots can add, is within the quota. Every voter holds all data, so the lowest quota of a voter counts.
+//!
+//! Applying never consults the quota, so replicas with different quotas cannot differ, and a node above its quota starts.
+//!
+//! Not here: what counts as usage (`kv::usage`), and the default (`node::memory`).
+
+use super::machine::Machine;
+use crate::kv::{Op, State};
+use synod_paxos::NodeId;
+use synod_proto::units::round_size;
+use synod_proto::wire::request::QUOTA_DETAIL;
+
+/// From this version of the protocol on, defaults and the quotas of peers count. Before it, a node with a new build
+/// refuses nothing that worked.
+const VERSION_WITH_QUOTA: u16 = 3;
+
+/// The quota of one node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Quota {
+    /// The highest usage.
+    pub bytes: u64,
+    /// Whether an operator has set it, instead of a default.
+    pub is_explicit: bool,
+}
+
+/// The quotas that a node knows of, and the usage of its state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct QuotaView {
+    /// See [`State::usage`].
+    pub usage: u64,
+    /// The quota of this node, bytes.
+    pub own: u64,
+    /// The lowest quota of a voter in bytes, and that voter.
+    pub lowest: (u64, NodeId),
+    /// Whether the cluster's version of the protocol enforces `lowest`.
+    pub is_enforced: bool,
+}
+
+/// The quota that a leader applies to its next batch.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct QuotaCheck<'a> {
+    pub(super) state: &'a State,
+    /// In bytes, and the node whose quota it is.
+    pub(super) limit: (u64, NodeId),
+}
+
+impl Quota {
+    /// No limit.
+    pub const NONE: Quota = Quota {
+        bytes: u64::MAX,
+        is_explicit: false,
+    };
+}
+
+impl QuotaCheck<'_> {
+    /// `data-fits-quota`: the most that `op` adds to the usage. `pending`: the same for all writes that are proposed
+    /// before it and not applied.
+    ///
+    /// # Errors
+    /// The detail of its refusal.
+    pub(super) fn admit(&self, op: &Op, pending: u64) -> Result<u64, String> {
+        let (growth, (limit, node)) = (self.state.growth_max(op), self.limit);
+        let used = self.state.usage() + pending;
+        if used + growth <= limit || !op.adds_data() {
+            return Ok(growth);
+        }
+        let [limit, used, growth] = [limit, used, growth].map(round_size);
+        Err(format!(
+            "{QUOTA_DETAIL} of {node}: {used} of {limit} are in use, and this write may add {growth}; delete keys, or \
+             raise --quota"
+        ))
+    }
+}
+
+impl Machine {
+    /// The usage, and the quotas that this node knows of.
+    pub fn quota(&self) -> QuotaView {
+        let own = (self.settings.quota.bytes, self.settings.node);
+        let voters = self.replica.membership().voters().iter();
+        let reported = voters.filter_map(|node| Some((self.reports.of(*node)?.quota_bytes, *node)));
+        QuotaView {
+            usage: self.state.usage(),
+            own: own.0,
+            lowest: reported.fold(own, Ord::min),
+            is_enforced: self.state.version() >= VERSION_WITH_QUOTA,
+        }
+    }
+
+    /// The quota by which this node refuses writes while it leads, in bytes, and the node whose quota it is.
+    pub(super) fn quota_limit(&self) -> (u64, NodeId) {
+        let view = self.quota();
+        match (view.is_enforced, self.settings.quota.is_explicit) {
+            (true, _) => view.lowest,
+            (false, true) => (view.own, self.settings.node),
+            (false, false) => (Quota::NONE.bytes, self.settings.node),
+        }
+    }
+}

@@ -1,0 +1,370 @@
+//! Tests of a single machine, which the test steps by hand.
+
+mod cluster;
+mod log_time;
+mod node_list;
+mod quota;
+mod undecodable;
+mod under_load;
+mod upgrade;
+
+use super::*;
+use crate::kv::session::SESSIONS_MAX;
+use crate::kv::{Command, Op, SessionRef};
+use bytes::Bytes;
+use std::time::Duration;
+use synod_paxos::time::Time;
+use synod_paxos::{Ballot, LogTime, Message, NodeId, Slot};
+use synod_proto::wire::{Code, HelloKind, Outcome, Record, Reply, Request, RequestOp};
+
+/// A cluster of one. The test decides when its records become durable.
+struct Alone {
+    machine: Machine,
+    now: Time,
+    appended: u64,
+    replies: Vec<(RequestId, Reply)>,
+}
+
+impl Alone {
+    fn leading() -> Alone {
+        Alone::leading_with(|_| {})
+    }
+
+    fn leading_with(change: impl FnOnce(&mut Settings)) -> Alone {
+        let node = NodeId(1);
+        let mut settings = Settings::new(node, vec![node]);
+        settings.version = 1; // the slot after the barrier is that of the first command
+        change(&mut settings);
+        let mut alone = Alone {
+            machine: Machine::new(settings),
+            now: Time::from_millis(1),
+            appended: 0,
+            replies: Vec::new(),
+        };
+        let mut effects = Vec::new();
+        alone.machine.start(alone.now, &mut effects);
+        alone.take(effects);
+        while alone.machine.status(alone.now).role != "leader" {
+            alone.sync();
+            alone.wait_for_deadline();
+        }
+        alone.sync();
+        alone
+    }
+
+    fn step(&mut self, input: Input) {
+        let mut effects = Vec::new();
+        self.machine.step(self.now, input, &mut effects);
+        self.machine.apply(self.now, &mut effects);
+        self.take(effects);
+    }
+
+    fn take(&mut self, effects: Vec<Effect>) {
+        for effect in effects {
+            match effect {
+                Effect::Append(_) => self.appended += 1,
+                Effect::Reply { id, reply } => self.replies.push((id, reply)),
+                _ => {}
+            }
+        }
+    }
+
+    fn sync(&mut self) {
+        let up_to = self.appended;
+        self.step(Input::Synced { up_to });
+    }
+
+    /// Opens the session that the other requests use.
+    fn open_session(&mut self) {
+        let session = SessionRef {
+            id: 1,
+            opened: Slot::ZERO,
+        };
+        let request = Request {
+            deadline_ms: 1_000,
+            session,
+            number: 0,
+            low: 0,
+            op: RequestOp::Write(Op::Open),
+        };
+        let id = RequestId {
+            connection: 7,
+            request: 0,
+        };
+        self.step(Input::Client { id, request });
+        self.step(Input::Gathered);
+        self.sync();
+        assert!(
+            self.machine
+                .state
+                .session(SessionRef { id: 1, opened: Slot(2) })
+                .is_some()
+        );
+    }
+
+    /// Sends a write in that session, and ends the turn.
+    fn ask(&mut self, number: u64, deadline_ms: u32) -> RequestId {
+        let op = RequestOp::Write(Op::Del {
+            key: Bytes::from_static(b"k"),
+            want_previous: false,
+        });
+        let id = self.take_request(number, deadline_ms, op);
+        self.step(Input::Gathered);
+        id
+    }
+
+    /// Sends a request without ending the turn.
+    fn take_request(&mut self, number: u64, deadline_ms: u32, op: RequestOp) -> RequestId {
+        let request = Request {
+            deadline_ms,
+            session: SessionRef { id: 1, opened: Slot(2) },
+            number,
+            low: 1,
+            op,
+        };
+        let id = RequestId {
+            connection: 7,
+            request: number,
+        };
+        self.step(Input::Client { id, request });
+        id
+    }
+
+    fn wait_for_deadline(&mut self) {
+        self.now = self
+            .now
+            .max(self.machine.deadline().expect("a node waits for something"));
+        self.step(Input::Deadline);
+        self.step(Input::Gathered);
+    }
+}
+
+#[test]
+fn a_proposed_write_whose_deadline_passes_is_unknown_and_answered_once() {
+    let mut alone = Alone::leading();
+    let asked_at = alone.now;
+    let id = alone.ask(1, 100);
+    // The disk hangs: the write is proposed, but not accepted.
+    while alone.replies.is_empty() {
+        alone.wait_for_deadline();
+        let waited = alone.now.since(asked_at).as_millis();
+        assert!(waited < 1000, "nobody tells the client");
+    }
+    assert!(alone.now.since(asked_at).as_millis() >= 100);
+    let (to, reply) = &alone.replies[0];
+    let code = Code::DeadlinePassed;
+    assert_eq!((*to, &reply.outcome), (id, &Outcome::Unknown { code }));
+    alone.sync();
+    assert_eq!(alone.replies.len(), 1, "applied by now; its client was told already");
+}
+
+#[test]
+fn while_writes_have_waited_for_long_further_ones_are_refused_with_a_time_to_wait() {
+    let mut alone = Alone::leading_with(|settings| settings.window_slots = 1);
+    // The disk hangs. The first write is proposed and fills the window, so the second one waits.
+    alone.ask(1, 5_000);
+    alone.ask(2, 5_000);
+    alone.now = alone.now + QUEUE_WAIT_MAX;
+    alone.ask(3, 5_000);
+    assert_eq!(alone.replies, [], "so long is not yet too long");
+    alone.now = alone.now + Duration::from_millis(1);
+    let late = alone.ask(4, 5_000);
+    let [(to, reply)] = alone.replies.as_slice() else {
+        panic!("one is answered: {:?}", alone.replies)
+    };
+    let code = Code::Busy;
+    assert!(
+        matches!(reply.outcome, Outcome::NotDone { code: of, retry_after_ms, .. }
+            if of == code && u128::from(retry_after_ms) == QUEUE_WAIT_MAX.as_millis()),
+        "{reply:?}"
+    );
+    assert_eq!(*to, late);
+    // After the sync, the waiting writes are proposed, and the next write is queued.
+    alone.sync();
+    alone.step(Input::Gathered);
+    let next = alone.ask(5, 5_000);
+    assert_eq!(alone.machine.status(alone.now).queued_writes, 1);
+    assert!(alone.replies.iter().all(|(to, _)| *to != next));
+}
+
+#[test]
+fn a_node_stays_awake_for_one_to_four_linearizable_reads_and_only_while_no_write_waits() {
+    let mut alone = Alone::leading();
+    let get = || RequestOp::Get {
+        key: Bytes::from_static(b"k"),
+    };
+    assert!(!alone.machine.awaits_few_reads_only(), "nobody asks");
+    let later = RequestOp::GetStale {
+        key: Bytes::from_static(b"k"),
+        at_least: Slot(1_000_000),
+    };
+    alone.take_request(1, 60_000, later);
+    assert!(!alone.machine.awaits_few_reads_only(), "a stale read awaits no peer");
+    for number in 2..=6 {
+        alone.take_request(number, 1_000, get());
+        assert_eq!(
+            alone.machine.awaits_few_reads_only(),
+            number <= 5,
+            "read {}",
+            number - 1
+        );
+    }
+    alone.step(Input::Gathered);
+    assert!(!alone.machine.awaits_few_reads_only(), "all are answered");
+    alone.ask(7, 1_000);
+    alone.take_request(8, 1_000, get());
+    assert!(!alone.machine.awaits_few_reads_only(), "a write waits for the disk");
+}
+
+#[test]
+fn a_stall_that_is_over_refuses_nobody_whose_write_this_turn_proposes() {
+    // window bytes, whether the third write is refused
+    for (window_bytes, is_refused) in [(4 << 20, false), (1, true)] {
+        let mut alone = Alone::leading_with(|settings| {
+            settings.window_slots = 1;
+            settings.window_bytes = window_bytes;
+        });
+        alone.ask(1, 5_000);
+        alone.ask(2, 5_000);
+        alone.now = alone.now + QUEUE_WAIT_MAX + Duration::from_millis(1);
+        alone.sync(); // the disk is back: the first is chosen, and the window has room
+        let answered = alone.replies.len();
+        alone.ask(3, 5_000);
+        assert_eq!(
+            alone.replies.len() > answered,
+            is_refused,
+            "a window of {window_bytes} bytes"
+        );
+        assert_eq!(
+            alone.machine.status(alone.now).queued_writes,
+            0,
+            "what waited is proposed"
+        );
+    }
+}
+
+#[test]
+fn a_newer_start_is_remembered_by_what_comes_behind_its_hello_and_not_by_what_the_process_before_it_answered() {
+    let [one, from] = [1, 2].map(NodeId);
+    let (ballot, promised) = (Ballot { round: 1, node: one }, Ballot { round: 2, node: from });
+    let answer = Message::Nack { ballot, promised };
+    for (dialled, answer_counts) in [(true, false), (false, true)] {
+        let mut machine = Machine::new(Settings::new(one, vec![one, from]));
+        let mut hello = machine.hello_to(None);
+        if let HelloKind::Node(own) = &mut hello.kind {
+            own.node = from;
+            own.incarnation.token ^= 1;
+            own.start.token ^= 1;
+        }
+        let mut is_remembered_by = |input| {
+            let mut effects = Vec::new();
+            machine.step(Time::from_millis(1), input, &mut effects);
+            let remembers =
+                |effect: &Effect| matches!(effect, Effect::Append(Record::Peer { node, .. }) if *node == from);
+            effects.iter().any(remembers)
+        };
+        assert!(!is_remembered_by(Input::Hello { from, hello, dialled }));
+        // An answer arrives on the connection that this node opened. If the peer has opened a new connection since, the
+        // answer may come from its previous process.
+        let message = answer.clone();
+        assert_eq!(is_remembered_by(Input::Answer { from, message }), answer_counts);
+        let message = answer.clone();
+        assert_eq!(is_remembered_by(Input::Paxos { from, message }), !answer_counts);
+    }
+}
+
+/// The code and detail of the last reply, which must be a refusal.
+fn refusal(alone: &Alone) -> (Code, &str) {
+    match &alone.replies.last().expect("a reply").1.outcome {
+        Outcome::NotDone { code, detail, .. } => (*code, detail),
+        outcome => panic!("{outcome:?}"),
+    }
+}
+
+#[test]
+fn a_refusal_by_the_state_machine_names_its_cause() {
+    let mut alone = Alone::leading();
+    alone.open_session();
+    let mut answer = |number| {
+        alone.ask(number, 1_000);
+        alone.sync();
+        let (code, detail) = refusal(&alone);
+        (code, detail.to_string())
+    };
+    // Each write has the low mark 1: the client still awaits the reply to number 1.
+    let (code, detail) = answer(257);
+    assert_eq!(code, Code::Busy);
+    assert!(
+        detail.contains("256 or more above the session's low mark, 1"),
+        "{detail}"
+    );
+}
+
+#[test]
+fn a_write_under_a_used_number_is_refused_while_the_first_is_in_flight_too() {
+    let mut alone = Alone::leading();
+    alone.open_session();
+    let put = |value: &'static [u8]| {
+        RequestOp::Write(Op::Put {
+            key: Bytes::from_static(b"k"),
+            value: Bytes::from_static(value),
+            if_absent: false,
+            want_previous: false,
+        })
+    };
+    alone.take_request(1, 1_000, put(b"parent"));
+    alone.take_request(1, 1_000, put(b"child"));
+    alone.take_request(1, 1_000, put(b"parent"));
+    alone.step(Input::Gathered);
+    alone.sync();
+    let outcomes: Vec<&Outcome> = alone
+        .replies
+        .iter()
+        .rev()
+        .take(3)
+        .map(|(_, reply)| &reply.outcome)
+        .collect();
+    assert!(
+        matches!(outcomes[0], Outcome::Done(_)) && outcomes[0] == outcomes[2],
+        "{outcomes:?}"
+    );
+    let Outcome::NotDone { code, detail, .. } = outcomes[1] else {
+        panic!("{outcomes:?}");
+    };
+    assert_eq!(*code, Code::SessionExpired);
+    assert!(detail.contains("number 1 was used for another write"), "{detail}");
+}
+
+#[test]
+fn a_client_that_closes_no_session_ends_nobody_elses() {
+    let mut alone = Alone::leading();
+    let opens = (1..SESSIONS_MAX as u128).map(|id| Command::<Bytes> {
+        writer: SessionRef { id, opened: Slot::ZERO }.into(),
+        number: 0,
+        low: 0,
+        op: Op::Open,
+    });
+    let state = &mut alone.machine.state;
+    let slot = state.applied().next();
+    state.apply(slot, LogTime(0), &opens.collect::<Vec<_>>(), &mut Vec::new());
+    let mut open = |id| {
+        let request = Request {
+            deadline_ms: 1_000,
+            session: SessionRef { id, opened: Slot::ZERO },
+            number: 0,
+            low: 0,
+            op: RequestOp::Write(Op::Open),
+        };
+        let id = RequestId {
+            connection: 7,
+            request: 1,
+        };
+        alone.step(Input::Client { id, request });
+        alone.replies.len()
+    };
+    assert_eq!(open(5), 0, "an OPEN that is repeated needs no place");
+    assert_eq!(open(u128::MAX), 1);
+    let (code, detail) = refusal(&alone);
+    assert_eq!(code, Code::Busy);
+    assert!(detail.contains("too many sessions"), "{detail}");
+}

@@ -1,0 +1,406 @@
+//! Machines that exchange their messages at once, without sockets and files. A test stops them, starts them with another
+//! build, and cuts them off.
+
+use crate::kv::{Op, SessionRef};
+use crate::machine::{Effect, Input, Machine, Quota, RequestId, Settings};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+use synod_paxos::time::{Boottime, Time};
+use synod_paxos::{Entry, LogTime, NodeId, Slot, Start};
+use synod_proto::wire::message::ErrorCode;
+use synod_proto::wire::{Code, Record, Reply, Request, RequestOp};
+
+/// The true Unix time when a test begins, in milliseconds.
+pub(super) const FIRST_UNIX_MS: u64 = 1_800_000_000_000;
+
+/// Selects messages by their receiver and content.
+pub(super) type Filter = Box<dyn Fn(NodeId, &Input) -> bool>;
+
+/// The nodes of one cluster.
+pub(super) struct Cluster {
+    ids: Vec<NodeId>,
+    nodes: BTreeMap<NodeId, Node>,
+    /// The records of stopped nodes, and how often each was started.
+    disks: BTreeMap<NodeId, (Vec<Record>, u64)>,
+    now: Time,
+    inputs: VecDeque<(NodeId, Input)>,
+    /// Nodes whose messages are lost in both directions, while their connections stay open.
+    pub(super) cut_off: BTreeSet<NodeId>,
+    /// Nodes whose process is stopped: they take no turns, and messages to them are lost.
+    pub(super) paused: BTreeSet<NodeId>,
+    /// The messages that go to `held` instead of their receivers.
+    pub(super) holds: Option<Filter>,
+    held: Vec<(NodeId, Input)>,
+    /// How far the wall clock of a node is ahead of the true date, in milliseconds.
+    pub(super) wall_clock_errors: BTreeMap<NodeId, i64>,
+    /// The deadline of the requests that are sent from now on.
+    pub(super) deadline_ms: u32,
+    /// Changes the settings of the nodes that start from now on.
+    pub(super) adjust: fn(&mut Settings),
+    /// Connections that were refused after their handshake: by whom, to whom, and why.
+    pub(super) refusals: Vec<(NodeId, NodeId, ErrorCode)>,
+    /// Nodes that stopped at an entry, with the reason.
+    pub(super) halted: BTreeMap<NodeId, String>,
+    /// The quotas for the next starts.
+    pub(super) quotas: BTreeMap<NodeId, Quota>,
+    replies: BTreeMap<u64, Reply>,
+    requests: u64,
+}
+
+struct Node {
+    machine: Machine,
+    records: Vec<Record>,
+    /// Number of the last record of this process.
+    appended: u64,
+}
+
+impl Cluster {
+    /// Starts nodes with builds that know these versions of the protocol.
+    pub(super) fn start(versions: &[u16]) -> Cluster {
+        let ids: Vec<NodeId> = (1..=versions.len() as u16).map(NodeId).collect();
+        let mut cluster = Cluster {
+            ids: ids.clone(),
+            nodes: BTreeMap::new(),
+            disks: BTreeMap::new(),
+            now: Time::from_millis(1),
+            inputs: VecDeque::new(),
+            cut_off: BTreeSet::new(),
+            paused: BTreeSet::new(),
+            holds: None,
+            held: Vec::new(),
+            wall_clock_errors: BTreeMap::new(),
+            deadline_ms: 1_000,
+            adjust: |_| {},
+            refusals: Vec::new(),
+            halted: BTreeMap::new(),
+            quotas: BTreeMap::new(),
+            replies: BTreeMap::new(),
+            requests: 0,
+        };
+        for (id, version) in ids.into_iter().zip(versions) {
+            cluster.start_node(id, *version);
+        }
+        cluster
+    }
+
+    /// Starts a node with its records, and connects it with all others that accept it.
+    pub(super) fn start_node(&mut self, id: NodeId, version: u16) {
+        let (records, starts) = self.disks.remove(&id).unwrap_or_default();
+        let mut settings = Settings::new(id, self.ids.clone());
+        settings.version = version;
+        settings.quota = self.quotas.get(&id).copied().unwrap_or(Quota::NONE);
+        settings.advertise = format!("node-{}:7001", id.0);
+        settings.debug = format!("node-{}:7101", id.0);
+        settings.start.counter = starts + 1;
+        settings.start.token += starts;
+        settings.past_starts = (1..=starts)
+            .map(|counter| Start {
+                counter,
+                token: settings.start.token - (starts + 1 - counter),
+            })
+            .collect();
+        (self.adjust)(&mut settings);
+        let mut machine = Machine::new(settings);
+        for record in &records {
+            if let Err(reason) = machine.recover(record.clone()) {
+                self.halted.insert(id, reason);
+                self.disks.insert(id, (records, starts));
+                return;
+            }
+        }
+        let mut effects = Vec::new();
+        machine.start(self.now, &mut effects);
+        let node = Node {
+            machine,
+            records,
+            appended: 0,
+        };
+        self.nodes.insert(id, node);
+        self.disks.insert(id, (Vec::new(), starts + 1));
+        self.carry_out(id, effects);
+        self.sync(id);
+        let others: Vec<NodeId> = self.nodes.keys().copied().filter(|other| *other != id).collect();
+        others.into_iter().for_each(|other| self.connect(id, other));
+    }
+
+    /// Ends the process of a node. Its records stay.
+    pub(super) fn stop_node(&mut self, id: NodeId) {
+        if let Some(node) = self.nodes.remove(&id)
+            && let Some((records, _)) = self.disks.get_mut(&id)
+        {
+            *records = node.records;
+        }
+        self.inputs.retain(|(to, _)| *to != id);
+        for other in self.nodes.keys() {
+            self.inputs.push_back((*other, Input::LinkDown { peer: id }));
+            self.inputs.push_back((*other, Input::Died { peer: id }));
+        }
+    }
+
+    /// A node goes on from the present state of another one, as after the transfer of a snapshot.
+    pub(super) fn install_snapshot(&mut self, from: NodeId, to: NodeId) {
+        let state = self.nodes[&from].machine.state().clone();
+        let node = self.nodes.get_mut(&to).expect("it runs");
+        let mut effects = Vec::new();
+        node.machine.install(self.now, state, &mut effects);
+        self.carry_out(to, effects);
+        self.sync(to);
+    }
+
+    /// The handshakes of two nodes, if both accept the other's HELLO.
+    fn connect(&mut self, one: NodeId, other: NodeId) {
+        let hello = |from, to| self.nodes[&from].machine.hello_to(Some(to));
+        let (of_one, of_other) = (hello(one, other), hello(other, one));
+        let refused = |at: &NodeId, hello| self.nodes[at].machine.check_hello(hello).err();
+        if let Some((code, _)) = refused(&other, &of_one).or(refused(&one, &of_other)) {
+            self.refusals.push((other, one, code));
+            return;
+        }
+        for (at, from, hello) in [(one, other, of_other), (other, one, of_one)] {
+            let dialled = true;
+            self.inputs.push_back((at, Input::Hello { from, hello, dialled }));
+            self.inputs.push_back((at, Input::LinkUp { peer: from }));
+        }
+    }
+
+    pub(super) fn machine(&self, id: NodeId) -> &Machine {
+        &self.nodes[&id].machine
+    }
+
+    pub(super) fn leader(&mut self) -> NodeId {
+        for _ in 0..100 {
+            let is_leader = |id: &&NodeId| {
+                let status = self.nodes[*id].machine.status(self.now);
+                let is_reached = !self.cut_off.contains(id) && !self.paused.contains(id);
+                is_reached && status.role == "leader" && status.has_quorum
+            };
+            if let Some(leader) = self.nodes.keys().find(is_leader) {
+                return *leader;
+            }
+            self.run(Duration::from_millis(50));
+        }
+        panic!("no leader is elected")
+    }
+
+    /// Sends a request to a node, and returns its number.
+    pub(super) fn request(&mut self, to: NodeId, op: RequestOp) -> u64 {
+        let client = u128::from(op.write().is_some());
+        self.request_of(client, to, op)
+    }
+
+    /// Sends the write of a new client, which may run for five seconds by the node's estimate of log time.
+    pub(super) fn write(&mut self, to: NodeId, op: Op) -> u64 {
+        let valid_until = LogTime(self.machine(to).log_time(self.now).0 + 5_000);
+        let client = u128::from(self.requests) + 2;
+        self.request_of(client, to, RequestOp::WriteOnce { valid_until, op })
+    }
+
+    /// Delivers the messages that were held, and holds no more.
+    pub(super) fn release(&mut self) {
+        self.holds = None;
+        self.inputs.extend(self.held.drain(..));
+        self.deliver();
+    }
+
+    /// The true Unix time in milliseconds.
+    pub(super) fn unix_ms(&self) -> u64 {
+        FIRST_UNIX_MS + self.now.0 / 1_000_000
+    }
+
+    fn request_of(&mut self, client: u128, to: NodeId, op: RequestOp) -> u64 {
+        self.requests += 1;
+        let number = u64::from(matches!(op, RequestOp::WriteOnce { .. }));
+        let request = Request {
+            deadline_ms: self.deadline_ms,
+            session: SessionRef {
+                id: client,
+                opened: Slot::ZERO,
+            },
+            number,
+            low: number,
+            op,
+        };
+        let id = RequestId {
+            connection: 1,
+            request: self.requests,
+        };
+        self.inputs.push_back((to, Input::Client { id, request }));
+        self.requests
+    }
+
+    /// Tells a node how much space its disk has.
+    pub(super) fn set_free_bytes(&mut self, id: NodeId, bytes: u64) {
+        self.turn(id, Input::FreeSpace { bytes });
+    }
+
+    /// Why a node would refuse a write now.
+    pub(super) fn write_obstacle(&self, id: NodeId) -> Option<Code> {
+        self.machine(id).write_obstacle(self.now)
+    }
+
+    /// The reply to a request, if there is one by now.
+    pub(super) fn reply(&self, request: u64) -> Option<&Reply> {
+        self.replies.get(&request)
+    }
+
+    /// Runs all nodes for this time.
+    pub(super) fn run(&mut self, span: Duration) {
+        let until = self.now + span;
+        while self.now < until {
+            self.deliver();
+            let awake = self.nodes.iter().filter(|(id, _)| !self.paused.contains(id));
+            let deadlines = awake.filter_map(|(_, node)| node.machine.deadline());
+            let next = deadlines.min().unwrap_or(until).min(until);
+            self.now = next.max(self.now + Duration::from_millis(1));
+            for id in self.nodes.keys().copied().collect::<Vec<_>>() {
+                self.turn(id, Input::Deadline);
+            }
+        }
+        self.deliver();
+    }
+
+    /// Delivers messages until none is left.
+    pub(super) fn deliver(&mut self) {
+        while let Some((to, input)) = self.inputs.pop_front() {
+            self.turn(to, input);
+        }
+    }
+
+    /// A node takes all its inputs in one turn, whose sync takes this long. Nothing else is delivered.
+    pub(super) fn turn_with_all(&mut self, id: NodeId, sync: Duration) {
+        let (own, others): (VecDeque<_>, _) = self.inputs.drain(..).partition(|(to, _)| *to == id);
+        self.inputs = others;
+        self.decide(id, own.into_iter().map(|(_, input)| input));
+        self.now = self.now + sync;
+        self.sync(id);
+    }
+
+    /// The receivers of the inputs that are on their way.
+    pub(super) fn receivers(&self) -> Vec<NodeId> {
+        self.inputs.iter().map(|(to, _)| *to).collect()
+    }
+
+    fn turn(&mut self, id: NodeId, input: Input) {
+        if !self.paused.contains(&id) {
+            self.decide(id, [input]);
+            self.sync(id);
+        }
+    }
+
+    fn decide(&mut self, id: NodeId, inputs: impl IntoIterator<Item = Input>) {
+        let error_ms = self.wall_clock_errors.get(&id).copied().unwrap_or(0);
+        let (clock, unix_ms) = (Boottime(self.now.0), self.unix_ms().saturating_add_signed(error_ms));
+        let Some(node) = self.nodes.get_mut(&id) else { return };
+        let mut effects = Vec::new();
+        for input in [Input::Clock { clock, unix_ms }]
+            .into_iter()
+            .chain(inputs)
+            .chain([Input::Gathered])
+        {
+            node.machine.step(self.now, input, &mut effects);
+        }
+        node.machine.apply(self.now, &mut effects);
+        self.carry_out(id, effects);
+    }
+
+    fn sync(&mut self, id: NodeId) {
+        while let Some(node) = self.nodes.get_mut(&id) {
+            let (mut effects, up_to) = (Vec::new(), node.appended);
+            node.machine.step(self.now, Input::Synced { up_to }, &mut effects);
+            node.machine.apply(self.now, &mut effects);
+            self.carry_out(id, effects);
+            if self.nodes.get(&id).is_none_or(|node| node.appended == up_to) {
+                return;
+            }
+        }
+    }
+
+    fn carry_out(&mut self, from: NodeId, effects: Vec<Effect>) {
+        for effect in effects {
+            match effect {
+                Effect::Append(record) => {
+                    let node = self.nodes.get_mut(&from).expect("it runs");
+                    node.records.push(record);
+                    node.appended += 1;
+                }
+                Effect::Send { to, message } => self.send(from, to, Input::Paxos { from, message }),
+                Effect::SendRoster { to, founded, roster } => {
+                    self.send(from, to, Input::Roster { from, founded, roster });
+                }
+                Effect::SendProgress { to, progress } => self.send(from, to, Input::Progress { from, progress }),
+                Effect::Forward {
+                    to,
+                    relay,
+                    request,
+                    heartbeat,
+                    ..
+                } => {
+                    let known = self.nodes.get(&to).map(|node| node.machine.settings.version);
+                    assert!(
+                        known.is_none_or(|known| known >= request.op.version()),
+                        "send-only-known-features: {to} does not know {request:?}"
+                    );
+                    self.send(
+                        from,
+                        to,
+                        Input::Forward {
+                            from,
+                            relay,
+                            request,
+                            heartbeat,
+                        },
+                    );
+                }
+                Effect::ForwardReply { to, relay, reply } => {
+                    self.send(from, to, Input::ForwardReply { from, relay, reply });
+                }
+                Effect::Reply { id, reply } => {
+                    self.replies.insert(id.request, reply);
+                }
+                Effect::ReadChosen { to, first, .. } => {
+                    let entries = self.entries(from, first);
+                    self.inputs.push_back((from, Input::ChosenRead { to, first, entries }));
+                }
+                Effect::Refuse { peer, code, .. } => {
+                    self.refusals.push((from, peer, code));
+                    self.inputs.push_back((from, Input::LinkDown { peer }));
+                    self.inputs.push_back((peer, Input::LinkDown { peer: from }));
+                }
+                Effect::Halt { reason } => {
+                    self.halted.insert(from, reason);
+                    return self.stop_node(from);
+                }
+                Effect::Reread { .. } | Effect::WatchReply { .. } | Effect::Note(_) | Effect::Finished => {}
+            }
+        }
+    }
+
+    /// A message is lost if the receiver has closed the connection.
+    fn send(&mut self, from: NodeId, to: NodeId, input: Input) {
+        let is_linked = |at: &NodeId, peer: &NodeId| {
+            let node = self.nodes.get(at);
+            node.is_some_and(|node| node.machine.identity().connected().contains(peer))
+        };
+        let is_cut_off = self.cut_off.contains(&from) || self.cut_off.contains(&to);
+        if is_cut_off || !is_linked(&from, &to) || !self.nodes.contains_key(&to) {
+            return;
+        }
+        match self.holds.as_ref().is_some_and(|holds| holds(to, &input)) {
+            true => self.held.push((to, input)),
+            false => self.inputs.push_back((to, input)),
+        }
+    }
+
+    /// The chosen entries from `first` on, as the log of a node has them.
+    fn entries(&self, id: NodeId, first: Slot) -> Vec<Entry> {
+        let node = &self.nodes[&id];
+        let mut entries = BTreeMap::new();
+        for record in &node.records {
+            if let Record::Accepted { slot, entry, .. } | Record::Learned { slot, entry } = record {
+                entries.insert(*slot, entry.clone());
+            }
+        }
+        let last = node.machine.state().applied();
+        entries.range(first..=last).map(|(_, entry)| entry.clone()).collect()
+    }
+}

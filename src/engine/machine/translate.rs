@@ -1,0 +1,113 @@
+//! Translation between the replica's types and those of the disk, the wire and the state machine.
+
+use super::identity::Identity;
+use super::io::{Effect, Note};
+use crate::kv::{EntryContent, Stamp};
+use synod_paxos::{Entry, EntryKind, Output, Slot, Write};
+use synod_proto::wire::message::ErrorCode;
+use synod_proto::wire::{Record, body, frame};
+
+/// The record that the replica wants written.
+pub(super) fn record(write: Write) -> Record {
+    match write {
+        Write::Promised(ballot) => Record::Promised(ballot),
+        Write::Used(ballot) => Record::Used(ballot),
+        Write::Accepted { slot, ballot, entry } => Record::Accepted { slot, ballot, entry },
+        Write::Learned { slot, entry } => Record::Learned { slot, entry },
+        Write::ChosenUpto(slot) => Record::ChosenUpto(slot),
+        Write::Copied { slot, ballot, entry } => Record::Copied { slot, ballot, entry },
+        Write::Recovered => Record::Recovered,
+    }
+}
+
+/// The write of a record of the replica.
+///
+/// # Errors
+/// The record itself, if it is not one of the replica.
+pub(super) fn write(record: Record) -> Result<Write, Record> {
+    match record {
+        Record::Promised(ballot) => Ok(Write::Promised(ballot)),
+        Record::Used(ballot) => Ok(Write::Used(ballot)),
+        Record::Accepted { slot, ballot, entry } => Ok(Write::Accepted { slot, ballot, entry }),
+        Record::Learned { slot, entry } => Ok(Write::Learned { slot, entry }),
+        Record::ChosenUpto(slot) => Ok(Write::ChosenUpto(slot)),
+        Record::Copied { slot, ballot, entry } => Ok(Write::Copied { slot, ballot, entry }),
+        Record::Recovered => Ok(Write::Recovered),
+        Record::Roster(_)
+        | Record::Founded
+        | Record::Lease(_)
+        | Record::Life(_)
+        | Record::Peer { .. }
+        | Record::Checkpoint { .. }
+        | Record::Installed { .. } => Err(record),
+    }
+}
+
+/// The records that a record consists of: a checkpoint repeats the values of several earlier ones.
+pub(super) fn parts(record: Record) -> impl Iterator<Item = Record> {
+    let parts = match record {
+        Record::Checkpoint {
+            promised,
+            used,
+            chosen_upto,
+            ..
+        } => [
+            Some(Record::Promised(promised)),
+            Some(Record::Used(used)),
+            Some(Record::ChosenUpto(chosen_upto)),
+        ],
+        other => [Some(other), None, None],
+    };
+    parts.into_iter().flatten()
+}
+
+/// What the loop has to do for an output of the replica; `None` for a message that its receiver would not understand,
+/// or that must not leave yet. `bytes_max` bounds what is read for a peer at once.
+pub(super) fn effect(output: Output, identity: &Identity, bytes_max: usize) -> Option<Effect> {
+    Some(match output {
+        Output::Write(write) => Effect::Append(record(write)),
+        Output::Send { to, message } if identity.may_send(to, &message) => Effect::Send {
+            to,
+            message: frame::without_unknown_fields(message, |features| identity.both_know(to, features)),
+        },
+        Output::Send { .. } => return None,
+        Output::ReadChosen { to, first, last } => Effect::ReadChosen {
+            to,
+            first,
+            last,
+            bytes_max,
+        },
+        Output::Refuse { peer, fault } => Effect::Refuse {
+            peer,
+            code: ErrorCode::Contradiction,
+            detail: fault.to_string(),
+        },
+        Output::Reread { restart } => Effect::Reread { restart },
+        Output::Note(note) => Effect::Note(Note::Paxos(note)),
+    })
+}
+
+/// `apply-without-holes`: stamp and content of a chosen entry, borrowed from it. `version_max`: that of this build.
+///
+/// # Errors
+/// In words, why this version cannot apply the entry.
+pub(super) fn content(slot: Slot, entry: &Entry, version_max: u16) -> Result<(Stamp, EntryContent<&[u8]>), String> {
+    let is_known = match entry.kind {
+        EntryKind::Batch | EntryKind::Noop => true,
+        EntryKind::Version => version_max > 1,
+        EntryKind::Config | EntryKind::Unknown(_) => false,
+    };
+    if !is_known {
+        return Err(format!(
+            "slot {slot}: {entry} is of a kind that this version cannot apply; a newer version is needed"
+        ));
+    }
+    match body::decode(entry) {
+        Ok((_, EntryContent::Version(version))) if version > version_max => Err(format!(
+            "slot {slot}: the cluster has changed to protocol version {version}, and this build knows {version_max}; \
+             a newer version is needed"
+        )),
+        Ok(content) => Ok(content),
+        Err(error) => Err(format!("slot {slot}: cannot be applied: {error}")),
+    }
+}

@@ -1,0 +1,158 @@
+//! The change to a newer version of the protocol.
+//!
+//! The version in force is part of the replicated state. A leader raises it with an entry of its own kind, on request,
+//! or by itself while there is no data. Invariants:
+//! * `upgrade-with-all`: The entry is proposed only while every member is connected and knows the new version.
+//! * `old-version-same-bytes`: Before the entry, state, digests and snapshots are those of the older version.
+//!
+//! A member may return to an older build between the proposal and the choice. It cannot apply the entry, and all others
+//! refuse its connections from then on. The entry of a leader that died may be chosen later: until its slot is chosen,
+//! the status of each node that has accepted it shows it as proposed.
+//!
+//! Not here: the formats of files that follow from the version (`node::turn`, `storage`).
+
+use super::agreement::Agreement;
+use super::clients::{Requester, not_done, not_supported, reply};
+use super::io::{Effect, RESERVE_FOR_VOTES};
+use super::machine::Machine;
+use crate::kv::{Answer, Done};
+use synod_paxos::time::Time;
+use synod_paxos::{EntryKind, NodeId, Role};
+use synod_proto::wire::message::ErrorCode;
+use synod_proto::wire::{Code, Outcome, Request, Served, body};
+
+impl Machine {
+    /// Why this node does not take a write of a newer version of the protocol than the one in force. Only a leader that
+    /// has applied everything before its ballot can say that the version is not in force.
+    pub(super) fn version_refusal(&self, request: &Request) -> Option<Outcome> {
+        let needs = request.op.version();
+        let is_in_force = self.state.version() >= needs || request.op.write().is_none();
+        if is_in_force || !self.replica.role().keeps_clients() {
+            return None;
+        }
+        if !self.is_sure_of_version() || self.clients.writes.await_version() || self.first_version().is_some() {
+            return Some(not_done(Code::Busy));
+        }
+        let version = self.state.version();
+        Some(not_supported(format!(
+            "the cluster uses version {version} of the protocol, and this needs {needs}: run `synod finish-upgrade` once \
+             all nodes run the new build"
+        )))
+    }
+
+    /// Whether this node leads, and has applied its barrier. Otherwise, a later version may be in force already.
+    fn is_sure_of_version(&self) -> bool {
+        let is_leader = matches!(self.replica.role(), Role::Leader(_));
+        is_leader && self.time.is_serving(&self.state)
+    }
+
+    /// Raises the version in force to that of this build. The requester gets its reply once that is done.
+    pub(super) fn finish_upgrade(
+        &mut self,
+        now: Time,
+        requester: Requester,
+        deadline: Time,
+        effects: &mut Vec<Effect>,
+    ) {
+        let outcome = match self.begin_upgrade(now) {
+            Some(outcome) => outcome,
+            None if self.clients.await_version(now, requester, deadline) => return,
+            None => not_done(Code::Busy),
+        };
+        let agreement = Agreement::of(&self.replica, &self.identity);
+        reply(requester, outcome, &agreement, effects);
+    }
+
+    /// Proposes the version of this build, unless that was done before. Returns the outcome if it is known at once.
+    fn begin_upgrade(&mut self, now: Time) -> Option<Outcome> {
+        if self.state.version() >= self.settings.version {
+            return Some(Outcome::Done(Served::Done(Done {
+                slot: self.state.applied(),
+                revision: self.state.revision(),
+                answer: Answer::Version(self.state.version()),
+            })));
+        }
+        if !self.is_sure_of_version() {
+            return Some(not_done(Code::Busy)); // a refusal for another reason would say that nothing changes
+        }
+        if self.clients.writes.await_version() {
+            return None;
+        }
+        if let Some(words) = self.upgrade_obstacle() {
+            return Some(not_supported(words));
+        }
+        let reserve = self.settings.disk_reserve / RESERVE_FOR_VOTES;
+        if !self.replica.has_room_at_quorum(reserve) {
+            return Some(not_done(Code::NoSpace));
+        }
+        self.propose_version(now, self.settings.version);
+        None
+    }
+
+    /// A cluster without data changes to the newest version that all of its members know. Entries that are not applied
+    /// yet may have data.
+    pub(super) fn upgrade_empty(&mut self, now: Time) {
+        let has_open_entries = self.replica.open_size().0 > 0;
+        if !has_open_entries
+            && self.is_sure_of_version()
+            && !self.clients.writes.await_version()
+            && let Some(version) = self.first_version()
+        {
+            self.propose_version(now, version);
+        }
+    }
+
+    /// The version that a cluster without data changes to before its first write.
+    fn first_version(&self) -> Option<u16> {
+        if !self.state.is_untouched() {
+            return None;
+        }
+        let mut newer = (self.state.version() + 1..=self.settings.version).rev();
+        newer.find(|version| self.obstacle_to(*version).is_none())
+    }
+
+    /// `upgrade-with-all`: what prevents the newest version of the protocol that this build knows; `None` if nothing
+    /// does, or if it is in force.
+    pub fn upgrade_obstacle(&self) -> Option<String> {
+        self.obstacle_to(self.settings.version)
+    }
+
+    fn obstacle_to(&self, version: u16) -> Option<String> {
+        if !self.settings.rules.upgrade_with_all || self.state.version() >= version {
+            return None;
+        }
+        let (absent, older) = self.identity.version_obstacles(version);
+        let names = |nodes: &[NodeId]| nodes.iter().map(NodeId::to_string).collect::<Vec<_>>().join(" ");
+        let older = (!older.is_empty()).then(|| format!("older builds run on: {}", names(&older)));
+        let absent = (!absent.is_empty()).then(|| format!("not connected: {}", names(&absent)));
+        let obstacles: Vec<String> = older.into_iter().chain(absent).collect();
+        (!obstacles.is_empty()).then(|| obstacles.join("; "))
+    }
+
+    /// Whether this node has accepted a change of the version, and does not know yet whether it is chosen.
+    pub(super) fn has_open_upgrade(&self) -> bool {
+        let first = self.state.applied().next();
+        let acceptor = self.replica.acceptor().into_iter();
+        let mut votes = acceptor.flat_map(|acceptor| acceptor.votes_from(first));
+        votes.any(|(_, vote)| vote.entry.kind == EntryKind::Version)
+    }
+
+    /// Closes the connections with nodes that cannot apply entries of the version in force.
+    pub(super) fn refuse_older_builds(&mut self, effects: &mut Vec<Effect>) {
+        for (peer, detail) in self.identity.take_outdated_peers() {
+            let code = ErrorCode::BadVersion;
+            effects.push(Effect::Refuse { peer, code, detail });
+        }
+    }
+
+    fn propose_version(&mut self, now: Time, version: u16) {
+        let Some((stamp, _)) = self.time.next_stamps(&self.state) else {
+            return;
+        };
+        let entry = body::version(stamp.time, version);
+        if let Some(slot) = self.replica.propose(now, entry.clone(), &mut self.out) {
+            self.time.on_write_proposed(now, slot, &self.state);
+            self.clients.writes.on_version_proposed(slot, entry);
+        }
+    }
+}

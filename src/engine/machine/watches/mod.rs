@@ -1,0 +1,569 @@
+//! Watches of clients: each change of a range, at any node, as the node applies it.
+//!
+//! A watch is a position in the recent changes of the map and not a queue. A turn goes through its changes once and looks
+//! each key up among the ranges of the watches that know everything before ([`ranges`]). So a watch of a quiet key costs
+//! a write nothing. A watch that cannot take its changes at once, because its client reads slowly or begins in the past,
+//! falls *behind*: it keeps its position, and reads on from there when there is room. If its client knows later changes
+//! than this node, the watch is *ahead* until the node has caught up. Invariants:
+//! * `watch-without-gaps`: A watch reports each change of its range after its first revision once, in the order of the
+//!   revisions, and all changes of one revision together. If the node has forgotten one of them, the watch ends.
+//! * `watches-are-bounded`: Watches take at most [`WATCHES_BYTES_MAX`]. A turn reports at most about [`TURN_BYTES_MAX`]
+//!   to all of them, and the next turn begins with the watches that had to wait.
+//! * `watch-leaves-lost-node`: A node that is cut off ([`contact`]) or shuts down tells each watch its position and ends
+//!   it, so that its client resumes there at another node.
+//!
+//! Not here: the changes themselves (`kv::changes`), and the client that goes on at another node (`client`).
+
+mod contact;
+mod progress;
+mod ranges;
+#[cfg(test)]
+mod tests;
+
+use super::clients::not_done;
+use super::io::{Effect, RequestId};
+use crate::kv::{KeyChange, KeyChanges, Range, RangeContent, Recorded, State};
+use bytes::Bytes;
+use contact::Contact;
+use progress::Progress;
+use ranges::Ranges;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+use std::time::Duration;
+use synod_paxos::time::Time;
+use synod_proto::wire::{Code, Outcome, Reply, Served};
+
+pub use progress::PROGRESS_EVERY;
+
+/// Most memory of all watches of a node.
+const WATCHES_BYTES_MAX: usize = 64 << 20;
+/// About the memory of a watch without the bounds of its range.
+const WATCH_BYTES: usize = 512;
+/// Most bytes of the changes of one revision. A watch cannot report more at once.
+const REVISION_BYTES_MAX: usize = 5 << 19;
+/// A turn reports no further changes after this many bytes.
+const TURN_BYTES_MAX: usize = 8 << 20;
+/// Nor does it look at further changes for watches that are behind after this many. Watches with more news than that
+/// fall behind.
+const TURN_CHANGES_MAX: usize = 30_000;
+/// Limit for the progress reports in one turn.
+const TURN_PROGRESS_MAX: usize = 2_000;
+
+/// All watches of a node.
+#[derive(Debug)]
+pub(super) struct Watches {
+    watches: BTreeMap<RequestId, Watch>,
+    /// The ranges of the watches that know all changes up to `reported`.
+    ranges: Ranges,
+    reported: u64,
+    behind: BTreeSet<RequestId>,
+    /// Watches that know more than this node, by the revision that they know.
+    ahead: BTreeSet<(u64, RequestId)>,
+    progress: Progress,
+    contact: Contact,
+    /// Memory of all watches.
+    bytes: usize,
+    /// Changes for one watch end after this many bytes.
+    page_bytes: usize,
+    /// Watches that are behind could go on at once.
+    has_more: bool,
+    /// The next turn begins with this watch, if it is behind.
+    next_behind: RequestId,
+}
+
+#[derive(Debug)]
+struct Watch {
+    range: Range,
+    /// All changes up to this revision were reported. `None`: up to `reported`.
+    position: Option<u64>,
+    /// The revision that its request named.
+    begun_after: u64,
+    /// Nothing was reported yet.
+    is_new: bool,
+    /// It shows what this node applies, so it stays when the node is cut off.
+    is_pinned: bool,
+    /// When the next report of progress is due.
+    progress_at: Time,
+}
+
+/// One turn of reports: the state that they show, and how much may still be sent.
+struct Reports<'a> {
+    state: &'a State,
+    age_ms: u32,
+    effects: &'a mut Vec<Effect>,
+    has_room: &'a mut dyn FnMut(u64) -> bool,
+    /// The last connection that was asked for room, and whether it has some.
+    connection: Option<u64>,
+    is_open: bool,
+    connection_bytes: usize,
+    page_bytes: usize,
+    bytes: usize,
+    changes_left: usize,
+}
+
+/// Changes for one watch.
+#[derive(Default)]
+struct News {
+    changes: Vec<KeyChange>,
+    /// The revisions at which a key has expired.
+    expired: Vec<u64>,
+}
+
+/// What a watch that is behind does next.
+enum Next {
+    /// It has the changes up to this revision.
+    Report(News, u64),
+    /// Some of its changes are forgotten, or too large for one report. It can begin again after this revision.
+    Compacted { after: u64 },
+}
+
+impl Watches {
+    /// `page_bytes`: changes for one watch end after this many bytes.
+    pub(super) fn new(page_bytes: usize, election_timeout: Duration) -> Watches {
+        Watches {
+            watches: BTreeMap::new(),
+            ranges: Ranges::default(),
+            reported: 0,
+            behind: BTreeSet::new(),
+            ahead: BTreeSet::new(),
+            progress: Progress::default(),
+            contact: Contact::new(election_timeout),
+            bytes: 0,
+            page_bytes,
+            has_more: false,
+            next_behind: FIRST,
+        }
+    }
+
+    /// Number of watches.
+    pub(super) fn len(&self) -> usize {
+        self.watches.len()
+    }
+
+    /// Whether watches could go on at once. The next turn should not wait.
+    pub(super) fn has_more(&self) -> bool {
+        self.has_more && !self.behind.is_empty()
+    }
+
+    /// When progress is due, or the watches must leave this node.
+    pub(super) fn deadline(&self) -> Option<Time> {
+        let progress = self.progress.deadline()?;
+        Some(self.contact.deadline().map_or(progress, |lost| lost.min(progress)))
+    }
+
+    /// Begins a watch of the changes after a revision.
+    ///
+    /// # Errors
+    /// There are too many.
+    pub(super) fn begin(
+        &mut self,
+        now: Time,
+        id: RequestId,
+        (range, after): (Range, u64),
+        state: &State,
+    ) -> Result<(), Outcome> {
+        let bytes = watch_bytes(&range);
+        if self.bytes + bytes > WATCHES_BYTES_MAX {
+            return Err(not_done(Code::Busy));
+        }
+        self.end(id);
+        if self.watches.is_empty() {
+            self.reported = state.revision();
+            self.progress = Progress::begin(now, self.reported);
+        }
+        self.bytes += bytes;
+        let watch = Watch {
+            range,
+            position: Some(after),
+            begun_after: after,
+            is_new: true,
+            is_pinned: false,
+            progress_at: self.progress.schedule(now, id),
+        };
+        self.watches.insert(id, watch);
+        self.behind.insert(id);
+        Ok(())
+    }
+
+    /// Keeps a watch at this node even if the node is cut off.
+    pub(super) fn pin(&mut self, id: RequestId) {
+        if let Some(watch) = self.watches.get_mut(&id) {
+            watch.is_pinned = true;
+        }
+    }
+
+    /// Ends a watch without a reply.
+    pub(super) fn end(&mut self, id: RequestId) {
+        let Some(watch) = self.watches.remove(&id) else {
+            return;
+        };
+        match watch.position {
+            None => self.ranges.remove(&watch.range, id),
+            Some(position) => {
+                self.behind.remove(&id);
+                self.ahead.remove(&(position, id));
+            }
+        }
+        self.progress.cancel(watch.progress_at, id);
+        self.bytes -= watch_bytes(&watch.range);
+    }
+
+    /// A connection is closed.
+    pub(super) fn end_connection(&mut self, connection: u64) {
+        let (first, last) = (RequestId { connection, request: 0 }, last_of(connection));
+        let ended: Vec<RequestId> = self.watches.range(first..=last).map(|(id, _)| *id).collect();
+        ended.into_iter().for_each(|id| self.end(id));
+    }
+
+    /// Ends all watches because the node shuts down.
+    pub(super) fn shut_down(&mut self, effects: &mut Vec<Effect>) {
+        let all = self.watches.keys().copied().collect();
+        self.send_away(all, &not_done(Code::ShuttingDown), effects);
+    }
+
+    /// Ends watches after a last progress report (`watch-leaves-lost-node`). Without it a quiet watch would resume at an
+    /// older revision, which the next node may have forgotten.
+    fn send_away(&mut self, watches: Vec<RequestId>, refusal: &Outcome, effects: &mut Vec<Effect>) {
+        for id in watches {
+            let watch = &self.watches[&id];
+            let revision = watch.position.unwrap_or(self.reported);
+            if revision > watch.begun_after {
+                let progress = KeyChanges {
+                    revision,
+                    age_ms: AGE_UNKNOWN,
+                    changes: Vec::new(),
+                };
+                effects.push(answer(id, Outcome::Done(Served::Changes(progress))));
+            }
+            self.end(id);
+            effects.push(answer(id, refusal.clone()));
+        }
+    }
+
+    /// Ends all watches with this refusal.
+    pub(super) fn refuse_all(&mut self, code: Code, effects: &mut Vec<Effect>) {
+        let all = self.watches.keys().copied().collect();
+        self.refuse(all, code, effects);
+    }
+
+    /// Ends these watches with this refusal.
+    pub(super) fn refuse(&mut self, watches: Vec<RequestId>, code: Code, effects: &mut Vec<Effect>) {
+        for id in watches {
+            self.end(id);
+            effects.push(answer(id, not_done(code)));
+        }
+    }
+
+    /// All watches with their ranges.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (RequestId, &Range)> {
+        self.watches.iter().map(|(id, watch)| (*id, &watch.range))
+    }
+
+    /// Reports the changes that were applied since the last call. `age`: how old the applied state may be, if that is
+    /// known. `has_room`: whether a connection takes further output.
+    pub(super) fn report(
+        &mut self,
+        now: Time,
+        state: &State,
+        age: Option<Duration>,
+        has_room: &mut dyn FnMut(u64) -> bool,
+        effects: &mut Vec<Effect>,
+    ) {
+        self.contact.on_age(now, age);
+        if self.watches.is_empty() {
+            return;
+        }
+        let mut reports = Reports {
+            state,
+            age_ms: age.map_or(AGE_UNKNOWN, |age| {
+                u32::try_from(age.as_millis() + 1).unwrap_or(AGE_UNKNOWN)
+            }),
+            effects,
+            has_room,
+            connection: None,
+            is_open: false,
+            connection_bytes: 0,
+            page_bytes: self.page_bytes,
+            bytes: 0,
+            changes_left: TURN_CHANGES_MAX,
+        };
+        while let Some((_, id)) = self.ahead.first().filter(|(known, _)| *known <= state.revision()) {
+            self.behind.insert(*id);
+            self.ahead.pop_first();
+        }
+        if state.revision() != self.reported {
+            self.report_news(&mut reports);
+        }
+        self.has_more = false;
+        if !self.behind.is_empty() {
+            self.catch_up(&mut reports);
+        }
+        if self.contact.is_lost() {
+            let free = self.watches.iter().filter(|(_, watch)| !watch.is_pinned);
+            let free = free.map(|(id, _)| *id).collect();
+            let refusal = Outcome::NotDone {
+                code: Code::NoLeader,
+                retry_after_ms: 0,
+                detail: "this node is cut off from the majority, or far behind it".into(),
+            };
+            self.send_away(free, &refusal, reports.effects);
+        }
+        self.report_progress(now, &mut reports);
+    }
+
+    /// Reports the changes of this turn to the watches that know everything before.
+    fn report_news(&mut self, reports: &mut Reports<'_>) {
+        let before = std::mem::replace(&mut self.reported, reports.state.revision());
+        let Some(changes) = reports.state.changes_after(before) else {
+            // This state does not follow from the last one by entries. The watches will find that changes are forgotten.
+            let ids: Vec<RequestId> = self.watches.keys().copied().collect();
+            return ids.into_iter().for_each(|id| self.fall_behind(id, before));
+        };
+        let (mut news, mut count) = (BTreeMap::<RequestId, Vec<&Recorded>>::new(), 0);
+        for change in changes {
+            for id in self.ranges.candidates(change.key()) {
+                if self.watches[&id].range.contains(change.key()) {
+                    news.entry(id).or_default().push(change);
+                    count += 1;
+                }
+            }
+            if count > TURN_CHANGES_MAX {
+                let busy = std::mem::take(&mut news).into_keys();
+                busy.for_each(|id| self.fall_behind(id, before));
+                count = 0;
+            }
+        }
+        // Half of the turn is for the watches that had to wait before.
+        let bytes_max = TURN_BYTES_MAX / if self.behind.is_empty() { 1 } else { 2 };
+        for (id, changes) in news {
+            let range = &self.watches[&id].range;
+            let bytes: usize = changes.iter().map(|change| change_bytes(change, range.content)).sum();
+            if bytes <= reports.page_bytes && reports.bytes < bytes_max && reports.has_room(id.connection) {
+                let mut news = News::default();
+                changes.into_iter().for_each(|change| news.push(change, range));
+                reports.send(id, self.reported, news);
+            } else {
+                self.fall_behind(id, before);
+            }
+        }
+    }
+
+    /// A watch that knew everything keeps its position from now on.
+    fn fall_behind(&mut self, id: RequestId, position: u64) {
+        if let Some(watch) = self.watches.get_mut(&id)
+            && watch.position.is_none()
+        {
+            watch.position = Some(position);
+            self.ranges.remove(&watch.range, id);
+            self.behind.insert(id);
+        }
+    }
+
+    /// Lets the watches that are behind go on, as far as their connections and this turn have room.
+    fn catch_up(&mut self, reports: &mut Reports<'_>) {
+        let first = self.next_behind;
+        if self.catch_up_from(first, None, reports) {
+            self.catch_up_from(FIRST, Some(first), reports);
+        }
+    }
+
+    /// The same for the watches from `first` up to `end`. Returns false if the turn is over before the last one.
+    fn catch_up_from(&mut self, first: RequestId, end: Option<RequestId>, reports: &mut Reports<'_>) -> bool {
+        let mut next = Bound::Included(first);
+        while let Some(id) = self.behind.range((next, Bound::Unbounded)).next().copied()
+            && end.is_none_or(|end| id < end)
+        {
+            if reports.is_over() {
+                (self.has_more, self.next_behind) = (true, id);
+                return false;
+            }
+            if reports.has_room(id.connection) {
+                self.advance(id, reports);
+                next = Bound::Excluded(id);
+            } else {
+                self.has_more |= reports.is_open;
+                next = Bound::Excluded(last_of(id.connection));
+            }
+        }
+        true
+    }
+
+    /// Reports the next changes to a watch that is behind.
+    fn advance(&mut self, id: RequestId, reports: &mut Reports<'_>) {
+        let (watch, now_at) = (
+            self.watches.get_mut(&id).expect("it is behind"),
+            reports.state.revision(),
+        );
+        // A confirmation just before a refusal would reset the client's backoff.
+        let is_new = std::mem::take(&mut watch.is_new) && !self.contact.is_lost();
+        let position = watch.position.expect("it is behind");
+        if position > now_at {
+            self.behind.remove(&id);
+            self.ahead.insert((position, id));
+            if is_new {
+                reports.send(id, now_at, News::default()); // the client learns that the watch is set
+            }
+            return;
+        }
+        match watch.next(position, reports) {
+            Next::Compacted { after } => {
+                self.end(id);
+                reports
+                    .effects
+                    .push(answer(id, Outcome::Done(Served::Compacted { after })));
+            }
+            Next::Report(news, revision) => {
+                if revision == now_at {
+                    watch.position = None;
+                    self.ranges.insert(&watch.range, id);
+                    self.behind.remove(&id);
+                } else {
+                    watch.position = Some(revision);
+                    self.has_more = true;
+                }
+                if is_new || !news.changes.is_empty() {
+                    reports.send(id, revision, news);
+                }
+            }
+        }
+    }
+
+    /// Tells the watches whose turn it is how far they have come.
+    fn report_progress(&mut self, now: Time, reports: &mut Reports<'_>) {
+        let known_after = reports.state.changes_known_after();
+        self.progress.on_history(now, known_after, self.reported);
+        for _ in 0..TURN_PROGRESS_MAX {
+            let Some(id) = self.progress.take_due(now) else { return };
+            let watch = self.watches.get_mut(&id).expect("its progress is due");
+            watch.progress_at = if !self.behind.contains(&id) && reports.has_room(id.connection) {
+                reports.send(id, self.reported, News::default());
+                self.progress.schedule(now, id)
+            } else {
+                self.progress.postpone(now, id)
+            };
+        }
+    }
+}
+
+impl Watch {
+    /// The next changes after its position: whole revisions, up to about the size of a page.
+    fn next(&self, position: u64, reports: &mut Reports<'_>) -> Next {
+        let state = reports.state;
+        reports.changes_left = reports.changes_left.saturating_sub(1);
+        let Some(changes) = state.changes_after(position) else {
+            let after = state.changes_known_after();
+            return Next::Compacted { after };
+        };
+        let (mut found, mut bytes) = (News::default(), 0);
+        // The revision that is being read, the changes found before it, and its bytes.
+        let (mut revision, mut whole, mut revision_bytes) = (position, 0, 0);
+        for change in changes {
+            if change.revision() != revision {
+                if bytes >= reports.page_bytes || reports.changes_left == 0 {
+                    return Next::Report(found, revision);
+                }
+                (revision, whole, revision_bytes) = (change.revision(), found.changes.len(), 0);
+            }
+            reports.changes_left = reports.changes_left.saturating_sub(1);
+            if !self.range.contains(change.key()) {
+                continue;
+            }
+            let change_bytes = change_bytes(change, self.range.content);
+            (bytes, revision_bytes) = (bytes + change_bytes, revision_bytes + change_bytes);
+            if revision_bytes > REVISION_BYTES_MAX {
+                if whole == 0 {
+                    return Next::Compacted { after: revision };
+                }
+                found.changes.truncate(whole);
+                return Next::Report(found, revision - 1);
+            }
+            found.push(change, &self.range);
+        }
+        Next::Report(found, state.revision())
+    }
+}
+
+impl News {
+    fn push(&mut self, change: &Recorded, range: &Range) {
+        self.changes.push(key_change(change, range));
+        self.expired.extend(change.has_expired().then_some(change.revision()));
+    }
+}
+
+impl Reports<'_> {
+    /// Whether the rest is left to the next turn.
+    fn is_over(&self) -> bool {
+        self.changes_left == 0 || self.bytes >= TURN_BYTES_MAX
+    }
+
+    /// Whether a connection takes another list.
+    fn has_room(&mut self, connection: u64) -> bool {
+        if self.connection != Some(connection) {
+            (self.connection, self.connection_bytes) = (Some(connection), 0);
+            self.is_open = (self.has_room)(connection);
+        }
+        self.is_open && self.connection_bytes < self.page_bytes
+    }
+
+    /// Sends a list to a watch of the last connection that was asked for room.
+    fn send(&mut self, id: RequestId, revision: u64, news: News) {
+        let News { changes, expired } = news;
+        let bytes: usize = changes.iter().map(KeyChange::memory_bytes).sum();
+        self.connection_bytes += bytes;
+        self.bytes += bytes;
+        let age_ms = self.age_ms;
+        let changes = KeyChanges {
+            revision,
+            age_ms,
+            changes,
+        };
+        let (outcome, leader) = (Outcome::Done(Served::Changes(changes)), None);
+        let reply = Reply { outcome, leader };
+        self.effects.push(Effect::WatchReply { id, reply, expired });
+    }
+}
+
+/// In a list, in place of the age of the state.
+const AGE_UNKNOWN: u32 = u32::MAX;
+
+/// Before the id of any watch.
+const FIRST: RequestId = RequestId {
+    connection: 0,
+    request: 0,
+};
+
+/// After the ids of all watches of a connection.
+fn last_of(connection: u64) -> RequestId {
+    let request = u64::MAX;
+    RequestId { connection, request }
+}
+
+fn watch_bytes(range: &Range) -> usize {
+    WATCH_BYTES + 2 * (range.start.len() + range.end.len())
+}
+
+fn change_bytes(change: &Recorded, content: RangeContent) -> usize {
+    let value = change.value().filter(|_| content == RangeContent::Values);
+    size_of::<KeyChange>() + change.key().len() + value.map_or(0, Bytes::len)
+}
+
+fn key_change(change: &Recorded, range: &Range) -> KeyChange {
+    let value = change.value().map(|value| match range.content {
+        RangeContent::Values => value.clone(),
+        RangeContent::Keys | RangeContent::Count => Bytes::new(),
+    });
+    KeyChange {
+        revision: change.revision(),
+        key: Bytes::copy_from_slice(change.key()),
+        value,
+    }
+}
+
+fn answer(id: RequestId, outcome: Outcome) -> Effect {
+    let leader = None;
+    Effect::WatchReply {
+        id,
+        reply: Reply { outcome, leader },
+        expired: Vec::new(),
+    }
+}

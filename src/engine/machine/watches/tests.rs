@@ -1,0 +1,442 @@
+use super::*;
+use crate::kv::query::PAGE_BYTES;
+use crate::kv::testing::{ClientLog, put_of};
+use crate::kv::{Action, Op, Ttl, Txn};
+use fastrand::Rng;
+use synod_proto::wire::Served;
+
+const FRESH: Option<Duration> = Some(Duration::from_millis(4));
+
+fn new_watches() -> Watches {
+    Watches::new(PAGE_BYTES, Duration::from_millis(300))
+}
+
+fn id(connection: u64, request: u64) -> RequestId {
+    RequestId { connection, request }
+}
+
+/// A watcher that keeps what it was told.
+struct Watcher {
+    id: RequestId,
+    range: Range,
+    after: u64,
+    told: Vec<KeyChange>,
+    told_to: u64,
+}
+
+impl Watcher {
+    fn receive(&mut self, changes: KeyChanges) {
+        assert!(changes.revision >= self.told_to, "progress goes forward");
+        for change in &changes.changes {
+            assert!(change.revision > self.told_to && change.revision <= changes.revision);
+        }
+        self.told.extend(changes.changes);
+        self.told_to = changes.revision;
+    }
+}
+
+/// All changes of the log, one after another, as a model without watches.
+fn all_changes(state: &State) -> Vec<(u64, Bytes, Option<Bytes>)> {
+    let changes = state.changes_after(0).expect("all are remembered");
+    let copy = |change: &Recorded| {
+        let key = Bytes::copy_from_slice(change.key());
+        (change.revision(), key, change.value().cloned())
+    };
+    changes.map(copy).collect()
+}
+
+fn key(rng: &mut Rng) -> String {
+    format!(
+        "{}{}",
+        rng.choice(["a", "b", "ab", "ba"]).expect("a choice"),
+        rng.u8(0..4)
+    )
+}
+
+fn transact(log: &mut ClientLog, then: Vec<Action>) {
+    let txn = Txn { then, ..Txn::default() };
+    log.write(Op::Txn(Box::new(txn)));
+}
+
+fn write(log: &mut ClientLog, rng: &mut Rng) {
+    match rng.u8(0..4) {
+        0 => drop(log.write(Op::Del {
+            key: key(rng).into(),
+            want_previous: false,
+        })),
+        1 => {
+            let put = |rng: &mut Rng| Action::Put {
+                key: key(rng).into(),
+                value: "in a transaction".into(),
+                ttl: Ttl::Never,
+            };
+            transact(log, (0..rng.usize(2..5)).map(|_| put(rng)).collect());
+        }
+        _ => drop(log.write(put_of(key(rng), vec![b'v'; rng.usize(0..9)]))),
+    }
+}
+
+fn some_range(rng: &mut Rng) -> Range {
+    match rng.u8(0..3) {
+        0 => Range::of_key(key(rng)),
+        1 => Range::of_prefix(rng.choice(["", "a", "b", "ab"]).expect("a choice")),
+        _ => Range {
+            start: key(rng).into(),
+            end: key(rng).into(),
+            ..Range::default()
+        },
+    }
+}
+
+#[test]
+fn each_watch_reports_each_change_of_its_range_once() {
+    for seed in 0..60 {
+        let mut rng = Rng::with_seed(seed);
+        let (mut log, mut watches, mut watchers) = (ClientLog::new(), new_watches(), Vec::new());
+        for turn in 0..80 {
+            for _ in 0..rng.usize(0..4) {
+                write(&mut log, &mut rng);
+            }
+            let revision = log.state.revision();
+            if turn < 40 {
+                let after = rng.u64(0..=revision + 3);
+                let (id, range) = (id(turn % 5, turn), some_range(&mut rng));
+                let begun = watches.begin(Time::ZERO, id, (range.clone(), after), &log.state);
+                begun.expect("there is room");
+                let (told, told_to) = (Vec::new(), after);
+                watchers.push(Watcher {
+                    id,
+                    range,
+                    after,
+                    told,
+                    told_to,
+                });
+            }
+            let is_last = turn == 79;
+            let mut has_room = |_| is_last || rng.u8(0..3) > 0;
+            let mut effects = Vec::new();
+            watches.report(Time::ZERO, &log.state, None, &mut has_room, &mut effects);
+            for effect in effects {
+                let Effect::WatchReply { id, reply, .. } = effect else {
+                    panic!("{effect:?}")
+                };
+                let Outcome::Done(Served::Changes(mut changes)) = reply.outcome else {
+                    panic!("{reply:?}")
+                };
+                let watcher = watchers
+                    .iter_mut()
+                    .find(|watcher| watcher.id == id)
+                    .expect("it watches");
+                if changes.revision < watcher.told_to && changes.changes.is_empty() {
+                    changes.revision = watcher.told_to; // the node was behind
+                }
+                watcher.receive(changes);
+            }
+        }
+        let all = all_changes(&log.state);
+        for watcher in watchers {
+            let is_its = |(revision, key, _): &&(u64, Bytes, Option<Bytes>)| {
+                *revision > watcher.after && watcher.range.contains(key)
+            };
+            let expected: Vec<_> = all.iter().filter(is_its).cloned().collect();
+            let told = watcher
+                .told
+                .into_iter()
+                .map(|change| (change.revision, change.key, change.value));
+            assert_eq!(told.collect::<Vec<_>>(), expected, "seed {seed}, {:?}", watcher.range);
+        }
+    }
+}
+
+/// Reports to all, and returns what each was told.
+fn report(watches: &mut Watches, at: Time, state: &State, age: Option<Duration>) -> Vec<(u64, Served)> {
+    let mut effects = Vec::new();
+    watches.report(at, state, age, &mut |_| true, &mut effects);
+    let told = effects.into_iter().map(|effect| match effect {
+        Effect::WatchReply {
+            id,
+            reply: Reply {
+                outcome: Outcome::Done(served),
+                ..
+            },
+            ..
+        } => (id.request, served),
+        other => panic!("{other:?}"),
+    });
+    told.collect()
+}
+
+fn progress(revision: u64, age_ms: u32) -> Served {
+    let changes = Vec::new();
+    Served::Changes(KeyChanges {
+        revision,
+        age_ms,
+        changes,
+    })
+}
+
+/// Watch 7 of a key that never changes, at revision 10.
+fn quiet_watch() -> (ClientLog, Watches) {
+    let (mut log, mut watches) = (ClientLog::new(), new_watches());
+    (0..10).for_each(|_| drop(log.write(put_of("k", "v"))));
+    begin(&mut watches, id(1, 7), Range::of_key("other"), 10, &log.state);
+    let told = report(&mut watches, Time::ZERO, &log.state, FRESH);
+    assert_eq!(told, [(7, progress(10, 5))], "the watch is set");
+    (log, watches)
+}
+
+/// Each reply as its request, and its revision or code.
+fn replies(effects: Vec<Effect>) -> Vec<String> {
+    let describe = |effect| match effect {
+        Effect::WatchReply { id, reply, .. } => match reply.outcome {
+            Outcome::Done(Served::Changes(list)) => format!("{} at {}", id.request, list.revision),
+            Outcome::NotDone { code, .. } => format!("{} {}", id.request, code.name()),
+            other => panic!("{other:?}"),
+        },
+        other => panic!("{other:?}"),
+    };
+    effects.into_iter().map(describe).collect()
+}
+
+fn replies_at(watches: &mut Watches, ms: u64, state: &State, age: Option<Duration>) -> Vec<String> {
+    let mut effects = Vec::new();
+    watches.report(Time::from_millis(ms), state, age, &mut |_| true, &mut effects);
+    replies(effects)
+}
+
+#[test]
+fn progress_is_reported_at_intervals() {
+    let (mut log, mut watches) = quiet_watch();
+    let later = |times: u32| Time::ZERO + PROGRESS_EVERY * times;
+    log.write(put_of("k", "v"));
+    assert_eq!(report(&mut watches, Time::from_millis(9_999), &log.state, FRESH), []);
+    assert_eq!(
+        report(&mut watches, later(1), &log.state, FRESH),
+        [(7, progress(11, 5))]
+    );
+    assert_eq!(
+        report(&mut watches, later(2), &log.state, FRESH),
+        [(7, progress(11, 5))]
+    );
+    watches.end_connection(1);
+    assert_eq!(report(&mut watches, later(3), &log.state, FRESH), []);
+    assert!(watches.len() == 0 && watches.deadline().is_none() && watches.bytes == 0);
+}
+
+#[test]
+fn progress_that_finds_no_room_follows_soon() {
+    let (log, mut watches) = quiet_watch();
+    let mut effects = Vec::new();
+    watches.report(
+        Time::from_millis(10_000),
+        &log.state,
+        FRESH,
+        &mut |_| false,
+        &mut effects,
+    );
+    assert!(effects.is_empty());
+    assert_eq!(watches.deadline(), Some(Time::from_millis(10_500)));
+    assert_eq!(replies_at(&mut watches, 10_500, &log.state, FRESH), ["7 at 10"]);
+    assert_eq!(watches.deadline(), Some(Time::from_millis(20_500)));
+}
+
+#[test]
+fn a_quiet_watch_is_told_a_new_position_before_its_old_one_is_forgotten() {
+    let (mut log, mut watches) = quiet_watch();
+    let (large, mut position, mut reports) = (vec![b'v'; 1 << 20], 10, 0);
+    for step in 1..=60 {
+        log.write(put_of("k", large.clone()));
+        for (_, served) in report(&mut watches, Time::from_millis(100 * step), &log.state, FRESH) {
+            let Served::Changes(list) = served else {
+                panic!("{served:?}")
+            };
+            (position, reports) = (list.revision, reports + 1);
+        }
+        assert!(position >= log.state.changes_known_after(), "step {step}");
+    }
+    assert!(reports <= 6, "{reports} reports in six seconds");
+}
+
+#[test]
+fn a_node_that_shuts_down_tells_a_quiet_watch_its_position() {
+    let (mut log, mut watches) = quiet_watch();
+    log.write(put_of("k", "v"));
+    assert_eq!(report(&mut watches, Time::from_millis(1), &log.state, FRESH), []);
+    begin(&mut watches, id(1, 8), Range::of_key("k"), 3, &log.state); // it has not received its changes
+    let mut effects = Vec::new();
+    watches.shut_down(&mut effects);
+    assert_eq!(replies(effects), ["7 at 11", "7 shutting_down", "8 shutting_down"]);
+}
+
+#[test]
+fn a_node_that_is_cut_off_ends_its_watches_after_three_seconds() {
+    let (mut log, mut watches) = quiet_watch();
+    log.write(put_of("k", "v"));
+    begin(&mut watches, id(2, 8), Range::of_key("other"), 11, &log.state);
+    watches.pin(id(2, 8));
+    let at = |watches: &mut Watches, ms| replies_at(watches, ms, &log.state, Some(Duration::from_millis(ms)));
+    assert_eq!(at(&mut watches, 1_000), ["8 at 11"]);
+    assert_eq!(watches.deadline(), Some(Time::from_millis(3_000)));
+    assert!(at(&mut watches, 2_999).is_empty());
+    assert_eq!(at(&mut watches, 3_000), ["7 at 11", "7 no_leader"]);
+    assert!(watches.deadline() > Some(Time::from_millis(3_000)));
+
+    // New watches get what the node has, and no confirmation.
+    begin(&mut watches, id(1, 9), Range::of_key("other"), 11, &log.state);
+    assert_eq!(at(&mut watches, 3_001), ["9 no_leader"]);
+    begin(&mut watches, id(1, 9), Range::of_key("other"), 11, &log.state);
+    assert_eq!(replies_at(&mut watches, 3_002, &log.state, FRESH), ["9 at 11"]);
+}
+
+#[test]
+fn an_election_or_a_stall_of_the_node_ends_no_watch() {
+    let (log, mut watches) = quiet_watch();
+    let stalled = Some(Duration::from_secs(5));
+    for (ms, age) in [
+        (100, None),
+        (2_000, None),
+        (2_050, FRESH),
+        (7_050, stalled),
+        (7_100, FRESH),
+    ] {
+        assert!(replies_at(&mut watches, ms, &log.state, age).is_empty(), "at {ms} ms");
+    }
+}
+
+#[test]
+fn a_watch_ends_when_its_changes_are_forgotten() {
+    let (mut log, mut watches) = (ClientLog::new(), new_watches());
+    let begin = |watches: &mut Watches, request, after, state: &State| {
+        let range = Range::of_prefix("k");
+        watches
+            .begin(Time::ZERO, id(1, request), (range, after), state)
+            .expect("there is room");
+    };
+    begin(&mut watches, 1, 0, &log.state);
+    report(&mut watches, Time::ZERO, &log.state, None);
+    let large = vec![b'v'; 1 << 20];
+    for _ in 0..40 {
+        log.write(put_of("k", large.clone()));
+    }
+    begin(&mut watches, 2, 39, &log.state);
+    let known_after = log.state.changes_known_after();
+    assert!(known_after > 0);
+    let told = report(&mut watches, Time::ZERO, &log.state, None);
+    assert_eq!(told[0], (1, Served::Compacted { after: known_after }));
+    assert!(
+        matches!(&told[1], (2, Served::Changes(changes)) if changes.changes.len() == 1),
+        "{:?}",
+        told[1]
+    );
+    assert_eq!(watches.len(), 1);
+}
+
+#[test]
+fn a_revision_that_fits_no_frame_ends_the_watch_after_those_before_it() {
+    let (mut log, mut watches) = (ClientLog::new(), new_watches());
+    let range = Range::of_prefix("");
+    log.write(put_of("k1", vec![b'v'; 1 << 20]));
+    log.write(put_of("k2", vec![b'v'; 1 << 20]));
+    log.write(put_of("k3", vec![b'v'; 1 << 20]));
+    let append = |key: &str| Action::Append {
+        key: Bytes::copy_from_slice(key.as_bytes()),
+        suffix: Bytes::new(),
+    };
+    transact(&mut log, vec![append("k1"), append("k2"), append("k3")]);
+    watches
+        .begin(Time::ZERO, id(1, 1), (range, 2), &log.state)
+        .expect("there is room");
+    let first = report(&mut watches, Time::ZERO, &log.state, None);
+    assert!(
+        matches!(&first[..], [(1, Served::Changes(changes))] if changes.revision == 3),
+        "{first:?}"
+    );
+    assert!(watches.has_more());
+    let second = report(&mut watches, Time::ZERO, &log.state, None);
+    assert_eq!(second, [(1, Served::Compacted { after: 4 })]);
+}
+
+/// A watch of a range that begins after `after`.
+fn begin(watches: &mut Watches, id: RequestId, range: Range, after: u64, state: &State) {
+    let begun = watches.begin(Time::ZERO, id, (range, after), state);
+    begun.expect("there is room");
+}
+
+#[test]
+fn watches_of_a_closed_connection_leave_no_work() {
+    let (mut log, mut watches) = (ClientLog::new(), new_watches());
+    for _ in 0..3 {
+        log.write(put_of("k", vec![b'v'; PAGE_BYTES]));
+    }
+    begin(&mut watches, id(1, 1), Range::of_key("k"), 0, &log.state);
+    report(&mut watches, Time::ZERO, &log.state, None);
+    assert!(watches.has_more());
+    watches.end_connection(1);
+    assert!(!watches.has_more(), "the loop would never sleep again");
+}
+
+#[test]
+fn a_watch_that_begins_again_has_one_report_of_progress() {
+    let (log, mut watches) = (ClientLog::new(), new_watches());
+    for _ in 0..9 {
+        begin(&mut watches, id(1, 1), Range::of_key("k"), 0, &log.state);
+    }
+    let fresh = Some(Duration::ZERO);
+    report(&mut watches, Time::ZERO, &log.state, fresh);
+    let told = report(&mut watches, Time::ZERO + PROGRESS_EVERY, &log.state, fresh);
+    assert_eq!(told, [(1, progress(0, 1))]);
+    assert_eq!(watches.bytes, watch_bytes(&Range::of_key("k")));
+}
+
+/// Each turn has a change for all, and reports to a few.
+#[test]
+fn watches_that_had_to_wait_come_first() {
+    const WATCHES: u64 = 60;
+    let (mut log, mut watches) = (ClientLog::new(), new_watches());
+    for number in 0..WATCHES {
+        begin(&mut watches, id(number, number), Range::of_key("k"), 0, &log.state);
+    }
+    let mut served = BTreeSet::new();
+    for _ in 0..30 {
+        log.write(put_of("k", vec![b'v'; 1_000_000]));
+        let told = report(&mut watches, Time::ZERO, &log.state, None);
+        assert!(told.len() <= 9, "{} lists of a megabyte in one turn", told.len());
+        served.extend(told.into_iter().map(|(request, _)| request));
+    }
+    assert_eq!(served.len() as u64, WATCHES);
+}
+
+#[test]
+fn watches_with_much_news_fall_behind_and_others_do_not() {
+    let (mut log, mut watches) = (ClientLog::new(), new_watches());
+    for number in 0..200 {
+        begin(&mut watches, id(1, number), Range::of_prefix("many/"), 0, &log.state);
+    }
+    begin(&mut watches, id(2, 999), Range::of_key("other"), 0, &log.state);
+    report(&mut watches, Time::ZERO, &log.state, None);
+    for number in 0..400 {
+        log.write(put_of(format!("many/{number}"), "v"));
+    }
+    log.write(put_of("other", "v"));
+    let mut received = BTreeMap::<u64, usize>::new();
+    let mut turns = 0;
+    while turns == 0 || watches.has_more() {
+        let told = report(&mut watches, Time::ZERO, &log.state, None);
+        turns += 1;
+        if turns == 1 {
+            assert!(
+                told.iter().any(|(request, _)| *request == 999),
+                "it waits for the busy ones"
+            );
+        }
+        for (request, served) in told {
+            let Served::Changes(changes) = served else {
+                panic!("{served:?}")
+            };
+            *received.entry(request).or_default() += changes.changes.len();
+        }
+    }
+    assert!((2..9).contains(&turns), "{turns} turns");
+    assert_eq!(received.remove(&999), Some(1));
+    assert_eq!(received.into_values().collect::<Vec<_>>(), [400; 200]);
+}

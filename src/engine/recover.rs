@@ -1,0 +1,189 @@
+//! Recovers a node from its data directory: opens it, reads its log, and returns the turn with the resulting machine.
+//!
+//! The node and the simulator both start here, each with its own files. Damage is reported, and survived where that is
+//! safe: `docs/safety.md`, "Damage".
+
+use super::turn::Turn;
+use crate::machine::{DamageFinding, Machine, Origin, Settings};
+use crate::storage::snapshot::{Header, snapshot_name};
+use crate::storage::{self, DAMAGED_SUFFIX, Damage, Files, Identity, OpenError, Options, Storage};
+use std::fmt;
+use synod_proto::wire::Record;
+use synod_proto::wire::hello::Base;
+
+/// Why a node cannot start from a directory.
+#[derive(Debug)]
+pub enum RecoverError {
+    /// It cannot be used.
+    Directory(OpenError),
+    /// Its log is complete, but contains a chosen entry that this build cannot apply.
+    CannotApply(String),
+    /// It belongs to a node with other options.
+    OptionsMismatch(String),
+}
+
+/// What [`recover`] reports while it reads a directory.
+#[derive(Clone, Copy, Debug)]
+pub enum Progress<'a> {
+    /// A record of the log.
+    Record(&'a Record),
+    /// The log is lost, and a new one is begun. Everything that was reported before is void.
+    LogLost,
+}
+
+/// Opens `files` for a new start. A machine with `settings` and the identity of the directory restores the newest
+/// complete snapshot and recovers every record of the log; `watch` sees the records, too. [`Turn::start`] comes next.
+///
+/// If the log is damaged, the promises of this node are lost. If it has peers, the log is set aside, and a new one
+/// records the loss: the node must not vote before it has recovered from its peers (`machine::identity`).
+///
+/// # Errors
+/// [`RecoverError`]: nothing that was read may be used.
+pub fn recover<F: Files>(
+    files: F,
+    options: &Options,
+    settings: Settings,
+    mut watch: impl FnMut(Progress<'_>),
+) -> Result<(Turn<F>, Identity), RecoverError> {
+    let has_peers = settings.nodes.len() > 1;
+    let error = match recover_once(files.clone(), options, settings.clone(), &[], &mut watch) {
+        Err(RecoverError::Directory(error)) if has_peers && error.is_loss_of_memory() => error,
+        opened => return opened,
+    };
+    match storage::set_log_aside(&files, options) {
+        Ok(()) => {}
+        Err(OpenError::Missing { .. }) => return Err(RecoverError::Directory(error)), // its owner is unknown
+        Err(other) => return Err(RecoverError::Directory(other)),
+    }
+    log::error!("{}", error.finding());
+    log::error!(
+        "what this node promised is lost with its log, which is kept as *{DAMAGED_SUFFIX}: it votes again when its peers \
+         have shown it what that may have been (docs/operations.md, \"Damage\")"
+    );
+    watch(Progress::LogLost);
+    recover_once(files, options, settings, &findings(error), &mut watch)
+}
+
+fn recover_once<F: Files>(
+    files: F,
+    options: &Options,
+    settings: Settings,
+    lost: &[DamageFinding],
+    watch: &mut dyn FnMut(Progress<'_>),
+) -> Result<(Turn<F>, Identity), RecoverError> {
+    let (mut storage, identity) = Storage::open(files, options).map_err(RecoverError::Directory)?;
+    let settings = Settings {
+        incarnation: identity.incarnation,
+        start: identity.start(),
+        past_starts: identity.past_starts().to_vec(),
+        ..settings
+    };
+    let proposal_bytes = settings.window_bytes as u64;
+    let mut machine = Machine::new(settings);
+    let mut restart = storage
+        .newest_snapshot(&machine.empty_state())
+        .map_err(RecoverError::Directory)?;
+    let base = restart.slot();
+    if let Some(state) = restart.state.take() {
+        machine.restore(state);
+    }
+    let mut applied = Ok(());
+    let recovered = storage.recover_over(base, |record| {
+        watch(Progress::Record(&record));
+        if applied.is_ok() {
+            applied = machine.recover(record);
+        }
+    });
+    let survived = recovered.map_err(RecoverError::Directory)?;
+    applied.map_err(RecoverError::CannotApply)?;
+    machine
+        .identity()
+        .check_options()
+        .map_err(RecoverError::OptionsMismatch)?;
+    storage.check_reach(&restart).map_err(RecoverError::Directory)?;
+    note_origin(&mut machine, &storage, restart.header.as_ref())?;
+    let damaged = restart.damaged.drain(..).map(|(_, damage)| damage);
+    let damage = damaged.chain(survived).collect();
+    let newest = restart.header.as_ref().map(|header| header.summary);
+    let turn = Turn::new(machine, storage, newest, proposal_bytes, options.snapshot_bytes);
+    let turn = turn.map_err(|error| RecoverError::Directory(error.into()))?;
+    Ok((turn.with_scrub(options.scrub, damage, lost), identity))
+}
+
+/// The damage for which the log was set aside, under the names that the files have now.
+fn findings(error: OpenError) -> Vec<DamageFinding> {
+    match error {
+        OpenError::Damage(damage) => vec![finding(damage)],
+        OpenError::NoSnapshot { damaged, .. } => damaged.into_iter().map(finding).collect(),
+        OpenError::Missing { file, reason } => vec![DamageFinding {
+            file: format!("{file}{DAMAGED_SUFFIX}"),
+            offset: 0,
+            kind: "missing",
+            what: reason,
+        }],
+        _ => Vec::new(),
+    }
+}
+
+fn finding(damage: Damage) -> DamageFinding {
+    DamageFinding {
+        file: format!("{}{DAMAGED_SUFFIX}", damage.file),
+        offset: damage.offset,
+        kind: damage.kind.name(),
+        what: damage.what,
+    }
+}
+
+/// Tells the machine whose state the snapshot contains, after checking it against the options and the log. A directory
+/// with a snapshot of a founded cluster also contains the roster of that cluster, unless files are missing.
+fn note_origin<F: Files>(
+    machine: &mut Machine,
+    storage: &Storage<F>,
+    newest: Option<&Header>,
+) -> Result<(), RecoverError> {
+    let members = newest.map_or(&[][..], |header| &header.members);
+    machine
+        .identity()
+        .check_members(members)
+        .map_err(RecoverError::OptionsMismatch)?;
+    let Some(Header {
+        cluster_id, summary, ..
+    }) = newest
+    else {
+        return machine.begin_from(Origin::Empty).map_err(RecoverError::OptionsMismatch);
+    };
+    let file = storage.files().path(&snapshot_name(summary.slot));
+    let origin = match *cluster_id {
+        0 => Origin::Backup(Base {
+            slot: summary.slot,
+            digest: summary.digest,
+        }),
+        id => Origin::Cluster(id),
+    };
+    let is_known = *cluster_id == 0 || machine.cluster_id() != 0 || machine.has_lost_memory();
+    if !is_known {
+        let cluster_id = *cluster_id;
+        return Err(RecoverError::Directory(OpenError::StrayedSnapshot { file, cluster_id }));
+    }
+    let begun = machine.begin_from(origin);
+    begun.map_err(|words| RecoverError::OptionsMismatch(format!("{file}: {words}")))
+}
+
+impl fmt::Display for RecoverError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            RecoverError::Directory(error) => error.fmt(f),
+            RecoverError::CannotApply(reason) => write!(f, "the log cannot be applied: {reason}"),
+            RecoverError::OptionsMismatch(reason) => f.write_str(reason),
+        }
+    }
+}
+
+impl std::error::Error for RecoverError {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        match self {
+            RecoverError::Directory(error) => Some(error),
+            RecoverError::CannotApply(_) | RecoverError::OptionsMismatch(_) => None,
+        }
+    }
+}

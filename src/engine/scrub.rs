@@ -1,0 +1,171 @@
+//! The pace of the scrub: small parts of a pass between turns, within a limit of bytes per second.
+//!
+//! Not here: reading and checking files ([`crate::storage::scrub`]), the repair of damage (`snapshots`).
+
+use super::fatal::Fatal;
+use crate::storage::scrub::{Finding, Pace, SLICE_BYTES, Scrub};
+use crate::storage::{Files, Storage};
+use std::time::Duration;
+use synod_paxos::Slot;
+use synod_paxos::time::Time;
+
+/// The progress of the scrub.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ScrubView {
+    /// Most bytes that it reads per second; 0 if it is off.
+    pub bytes_per_second: u64,
+    /// The pass under way: when it began, and the bytes that it has read.
+    pub under_way: Option<(Time, u64)>,
+    /// Complete passes since the start.
+    pub passes: u64,
+    /// The last complete pass: when it ended, how long it took, and the bytes that it read.
+    pub last: Option<(Time, Duration, u64)>,
+}
+
+/// The scrub of one directory.
+#[derive(Debug)]
+pub(super) struct Scrubber<Fs: Files> {
+    pace: Pace,
+    pass: Option<Pass<Fs>>,
+    /// When the next part of a pass is due. `None`: the scrub is off, or the node has not started.
+    next_at: Option<Time>,
+    view: ScrubView,
+}
+
+#[derive(Debug)]
+struct Pass<Fs: Files> {
+    scrub: Scrub<Fs>,
+    began: Time,
+    bytes: u64,
+}
+
+impl<Fs: Files> Scrubber<Fs> {
+    /// A scrub at this pace.
+    pub(super) fn new(pace: Pace) -> Scrubber<Fs> {
+        let view = ScrubView {
+            bytes_per_second: pace.bytes_per_second,
+            ..ScrubView::default()
+        };
+        Scrubber {
+            pace,
+            pass: None,
+            // The first pass comes after a rest: the start has just read almost everything.
+            next_at: None,
+            view,
+        }
+    }
+
+    /// The node starts.
+    pub(super) fn start(&mut self, now: Time) {
+        self.next_at = (self.pace.bytes_per_second > 0).then_some(now + self.pace.rest);
+    }
+
+    /// Begins a pass now, unless one is under way.
+    pub(super) fn begin_pass(&mut self, now: Time) {
+        if self.pass.is_none() && self.pace.bytes_per_second > 0 {
+            self.next_at = Some(now);
+        }
+    }
+
+    /// When the next part is due.
+    pub(super) fn next_at(&self) -> Option<Time> {
+        self.next_at
+    }
+
+    /// The progress of the scrub.
+    pub(super) fn view(&self) -> ScrubView {
+        self.view
+    }
+
+    /// Whether the next part is due.
+    pub(super) fn is_due(&self, now: Time) -> bool {
+        self.next_at.is_some_and(|at| at <= now)
+    }
+
+    /// Does the next part, if it is due. Returns damage that it found.
+    ///
+    /// # Errors
+    /// [`Fatal`]: the loop must end.
+    pub(super) fn step(
+        &mut self,
+        now: Time,
+        storage: &Storage<Fs>,
+        snapshots: &[Slot],
+    ) -> Result<Option<Finding>, Fatal> {
+        if !self.is_due(now) {
+            return Ok(None);
+        }
+        let pass = self.pass.get_or_insert_with(|| Pass {
+            scrub: Scrub::begin(),
+            began: now,
+            bytes: 0,
+        });
+        let step = storage.scrub(&mut pass.scrub, snapshots, SLICE_BYTES);
+        let step = step.map_err(Fatal::Storage)?;
+        pass.bytes += step.bytes;
+        self.view.under_way = Some((pass.began, pass.bytes));
+        self.next_at = Some(now + time_of(step.bytes, self.pace.bytes_per_second));
+        if step.is_done {
+            self.view.passes += 1;
+            self.view.last = Some((now, now.since(pass.began), pass.bytes));
+            self.view.under_way = None;
+            self.pass = None;
+            self.next_at = Some(now + self.pace.rest);
+        }
+        Ok(step.found)
+    }
+}
+
+/// The time for `bytes` at this rate. A part that read nothing takes no time.
+fn time_of(bytes: u64, bytes_per_second: u64) -> Duration {
+    Duration::from_micros(bytes.saturating_mul(1_000_000) / bytes_per_second.max(1))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::Options;
+    use crate::storage::sim::SimDisk;
+    use synod_paxos::NodeId;
+
+    #[test]
+    fn a_pass_keeps_to_its_rate_and_the_next_one_follows_after_a_rest() {
+        let disk = SimDisk::new(1);
+        let (mut storage, _) = Storage::open(disk, &Options::new(NodeId(1), "test", 5)).unwrap();
+        storage.recover(|_| {}).unwrap();
+        let record = synod_proto::wire::Record::Peer {
+            node: NodeId(2),
+            incarnation: synod_paxos::Incarnation {
+                generation: 1,
+                token: 1,
+            },
+            start: synod_paxos::Start { counter: 1, token: 1 },
+        };
+        storage.wal_mut().append(&vec![record; 20_000]).unwrap();
+        storage.wal_mut().sync().unwrap();
+        let pace = Pace::default();
+        let mut scrubber = Scrubber::new(pace);
+        assert_eq!(scrubber.next_at(), None);
+        scrubber.start(Time::ZERO);
+        let (mut now, mut last_step) = (Time::ZERO, Time::ZERO);
+        while scrubber.view().passes == 0 {
+            assert_eq!(scrubber.step(now, &storage, &[]).unwrap(), None);
+            last_step = now;
+            now = scrubber.next_at().unwrap().max(now);
+            assert!(now < Time::ZERO + pace.rest * 3, "it ends");
+        }
+        let (ended, took, bytes) = scrubber.view().last.unwrap();
+        assert_eq!((ended, now), (last_step, last_step + pace.rest));
+        let least = Duration::from_micros(bytes * 1_000_000 / (1 << 20)) - Duration::from_millis(1);
+        assert!(bytes > 1 << 19 && took >= least, "{bytes} bytes in {took:?}");
+        scrubber.begin_pass(last_step);
+        assert_eq!(scrubber.next_at(), Some(last_step), "a requested pass begins at once");
+        let mut off = Scrubber::<SimDisk>::new(Pace {
+            bytes_per_second: 0,
+            ..pace
+        });
+        off.start(now);
+        off.begin_pass(now);
+        assert_eq!(off.next_at(), None);
+    }
+}

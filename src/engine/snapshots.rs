@@ -1,0 +1,489 @@
+//! Snapshots of the state: written in bounded parts between turns, kept two at a time, while the log is truncated
+//! before the older of them.
+//!
+//! `Snapshots::step` runs at the end of each turn. It does one thing that takes bounded time: writes some blocks,
+//! syncs, renames, cuts a retired file, or removes a segment. While there is work, the loop does not wait
+//! (`Snapshots::is_busy`). Invariants:
+//! * `named-snapshot-is-whole`: A snapshot gets its name only when all of it is synced, and the log records that no
+//!   start may use less (`snapshot-covers-prefix` of `machine::snapshot`). The turn after the one that began the
+//!   snapshot has synced that record.
+//! * `log-reaches-older-snapshot`: The log reaches back to the older of two snapshots. So a start can use the older one
+//!   if the newer is damaged.
+//! * `full-disk-never-ends-node`: A full disk does not end the node here. First the spare file is removed, then the
+//!   older snapshot; then the new one is postponed.
+//! * `snapshot-in-transfer-stays`: A snapshot that is being sent to a peer, and the log after it, are kept as long as
+//!   the disk's bound allows. Otherwise a node that loads more slowly than the log grows would never catch up.
+//! * `spare-file-has-no-name`: Only unusable files are written over: a retired snapshot loses its name for good before
+//!   it becomes spare.
+//!
+//! Disk usage (`directory-is-bounded`): two snapshots, and a third that is being written or spare. Between two of them
+//! the log grows by the larger of `--snapshot-bytes` and a quarter of a snapshot. While one is written, it grows by no
+//! more than that again before the older snapshot is removed. For a peer (`snapshot-in-transfer-stays`) it grows by no
+//! more than a snapshot and three times `--snapshot-bytes` in all. With data D and snapshot bytes S, this is below
+//! `4·D + 6·S`. A node that is behind needs more: the log of the votes above what it has applied, and everything after
+//! them until it has caught up, because no snapshot can replace these votes.
+//!
+//! * [`transfer`]: files that are sent and fetched, with `pieces` and `fetched_file`. `exchange`: what a transfer needs
+//!   of this node's snapshots. `write`: a snapshot that is being written. `retired`: files that are not needed any
+//!   more. `repair`: damage in files is repaired from memory.
+//!
+//! `exchange` and `repair` extend `Snapshots` and import it: both take, retire and name snapshots as its own steps do.
+//!
+//! Not here: the content of a snapshot (`kv::snapshot`), its file (`storage::snapshot`), records (`machine::snapshot`).
+
+mod exchange;
+mod fetched_file;
+mod info;
+mod pieces;
+mod repair;
+mod retired;
+pub mod transfer;
+mod write;
+
+pub use info::{Offer, SnapshotInfo, SnapshotView};
+
+use super::damage::DamageLog;
+use super::fatal::Fatal;
+use super::limits::{FILE_CUT_BYTES, PEER_LOG_CHECK_EVERY, SEND_TIMEOUT, SNAPSHOT_RETRY_AFTER};
+use crate::kv::State;
+use crate::kv::item::Summary;
+use crate::machine::{Effect, Machine, Note};
+use crate::storage::snapshot::{Header, SnapshotWriter, publish};
+use crate::storage::unit::Position;
+use crate::storage::{Failure, Files, Storage, StorageError};
+use repair::Repair;
+use retired::RetiredFiles;
+use synod_paxos::Slot;
+use synod_paxos::time::Time;
+use synod_proto::wire::Transfer;
+use transfer::{Remote, SnapshotTransfer, TransferContext};
+use write::{SnapshotWrite, WriteError};
+
+/// Bytes by which a snapshot may exceed the bytes of the data, for each key and each session.
+const KEY_OVERHEAD_BYTES: u64 = 32;
+const SESSION_OVERHEAD_BYTES: u64 = 128;
+/// `snapshot-in-transfer-stays`: the log that is kept for a peer is at most this many times `--snapshot-bytes` longer
+/// than a snapshot.
+const SENDING_LOG: u64 = 3;
+
+/// The snapshots of one directory.
+#[derive(Debug)]
+pub(super) struct Snapshots<Fs: Files> {
+    /// `--snapshot-bytes`.
+    snapshot_bytes: u64,
+    /// The newest first.
+    kept: Vec<SnapshotInfo>,
+    /// The end of the log when the newest was begun.
+    since: Position,
+    /// A snapshot is to be taken although the log has not grown enough.
+    is_requested: bool,
+    /// No snapshot is begun before this time: the disk was full.
+    not_before: Time,
+    write: Option<SnapshotWrite<Fs::File>>,
+    retired: RetiredFiles<Fs::File>,
+    /// A start needs a snapshot of this slot or of a later one: the log may lack earlier entries.
+    needed: Slot,
+    transfer: SnapshotTransfer<Fs::File>,
+    /// States that were replaced, to be freed in parts.
+    replaced: Vec<State>,
+    /// When to check whether the log can be truncated.
+    truncate_at: Option<Time>,
+    /// Files of the log wait to be removed.
+    has_log_files: bool,
+    repair: Repair,
+    damage: DamageLog,
+    /// The last step removed something.
+    has_removed: bool,
+    /// Bytes appended to the log for which the snapshot that is being written has not advanced yet.
+    owed_bytes: u64,
+}
+
+/// What the snapshots use of a turn.
+pub(super) struct TurnContext<'a, Fs: Files> {
+    pub(super) now: Time,
+    pub(super) storage: &'a mut Storage<Fs>,
+    pub(super) machine: &'a mut Machine,
+    pub(super) effects: &'a mut Vec<Effect>,
+    /// Messages about snapshots, to be sent in order.
+    pub(super) outgoing: &'a mut Vec<(Remote, Transfer)>,
+}
+
+impl<Fs: Files> TurnContext<'_, Fs> {
+    fn note(&mut self, note: Note) {
+        self.effects.push(Effect::Note(note));
+    }
+
+    fn transfer(&mut self) -> TransferContext<'_, Fs> {
+        TransferContext {
+            now: self.now,
+            files: self.storage.files(),
+            machine: self.machine,
+            effects: self.effects,
+            outgoing: self.outgoing,
+        }
+    }
+}
+
+impl<Fs: Files> Snapshots<Fs> {
+    /// The snapshots of a directory whose log was just read. `newest` is the snapshot that the start used.
+    ///
+    /// # Errors
+    /// [`StorageError::Failed`].
+    pub(super) fn new(
+        snapshot_bytes: u64,
+        storage: &Storage<Fs>,
+        newest: Option<Summary>,
+    ) -> Result<Snapshots<Fs>, StorageError> {
+        let Summary {
+            slot: base, content, ..
+        } = newest.unwrap_or_default();
+        let mut kept = Vec::new();
+        for slot in storage.snapshots()?.into_iter().filter(|slot| *slot <= base) {
+            let bytes = storage.snapshot_bytes(slot)?;
+            // Only the newest is ever offered, so the digests of the others do not matter.
+            kept.push(SnapshotInfo {
+                slot,
+                bytes,
+                content,
+                at: None,
+            });
+        }
+        // The others were about to be removed when the process ended, or the log does not continue from them.
+        let needed = storage.wal().needs();
+        let usable = kept.iter().take(2).take_while(|kept| kept.slot >= needed).count();
+        let unusable = kept.split_off(usable);
+        Ok(Snapshots {
+            snapshot_bytes,
+            kept,
+            since: storage.wal().place_of(base),
+            is_requested: false,
+            not_before: Time::ZERO,
+            write: None,
+            retired: RetiredFiles::new(unusable.into_iter().map(|info| info.slot)),
+            needed,
+            transfer: SnapshotTransfer::default(),
+            replaced: Vec::new(),
+            truncate_at: Some(Time::ZERO),
+            has_log_files: false,
+            repair: Repair::default(),
+            damage: DamageLog::default(),
+            has_removed: false,
+            owed_bytes: 0,
+        })
+    }
+
+    /// Takes a snapshot as soon as possible, if anything was applied since the newest.
+    pub(super) fn request(&mut self) {
+        self.is_requested = true;
+    }
+
+    /// Whether there is work that does not wait for an input or a deadline.
+    pub(super) fn is_busy(&self) -> bool {
+        self.write.is_some()
+            || !self.retired.is_empty()
+            || self.has_log_files
+            || !self.replaced.is_empty()
+            || self.transfer.is_busy()
+            || self.is_making_segment()
+    }
+
+    /// Does one bounded part of the work, after a turn that appended `appended` bytes to the log. While the disk has no
+    /// room for the records of the turn (`is_synced` is false), only files are removed.
+    ///
+    /// # Errors
+    /// [`Fatal`]: the loop must end.
+    pub(super) fn step(
+        &mut self,
+        appended: u64,
+        is_synced: bool,
+        context: &mut TurnContext<'_, Fs>,
+    ) -> Result<(), Fatal> {
+        self.transfer.tick(&mut context.transfer());
+        self.retire_discarded(context.storage.files());
+        self.owed_bytes += appended;
+        if !is_synced {
+            return self.make_room_for_log(context);
+        }
+        self.serve_pieces(context)?;
+        self.free_replaced();
+        self.clear_damage_of_lost_log(context);
+        self.continue_repair(context);
+        // To free much space takes as long as to write much, so the two alternate.
+        self.has_removed = !self.has_removed && self.has_to_remove(context.storage);
+        if self.has_removed {
+            self.remove_next(context)?;
+        } else {
+            self.load_fetched(context)?;
+            if let Some(write) = self.write.take() {
+                self.continue_write(write, context)?;
+            } else if self.retired.is_empty() && !self.transfer.is_fetching() && self.is_due(context) {
+                self.begin_write(context)?;
+            }
+        }
+        self.truncate_log(context);
+        let spare_bytes = if self.retired.has_room() { self.interval() } else { 0 };
+        context.storage.wal_mut().keep_spares(spare_bytes);
+        self.has_log_files = has_log_files(context.storage);
+        Ok(())
+    }
+
+    /// The log waits for room. Unneeded files are removed. Everything else waits as well, since
+    /// `named-snapshot-is-whole` needs a synced log.
+    fn make_room_for_log(&mut self, context: &mut TurnContext<'_, Fs>) -> Result<(), Fatal> {
+        self.set_room(false);
+        context.storage.wal_mut().keep_spares(0);
+        if self.has_to_remove(context.storage) {
+            self.remove_next(context)?;
+        }
+        Ok(())
+    }
+
+    /// Sets whether the disk has room for spare files. They are removed before anything is refused for want of room
+    /// (`full-disk-never-ends-node`).
+    pub(super) fn set_room(&mut self, has_room: bool) {
+        self.retired.set_room(has_room);
+    }
+
+    /// What `status` shows of the snapshots.
+    pub(super) fn view(&self, storage: &Storage<Fs>) -> SnapshotView {
+        let write = self.write.as_ref();
+        SnapshotView {
+            kept: self.kept.clone(),
+            under_way: write.map(|write| (write.slot(), write.written_bytes(), write.expected_bytes())),
+            log_bytes: storage.wal().bytes_from(self.since),
+        }
+    }
+
+    /// Bytes by which the log grows between two snapshots. For large snapshots this is more than `--snapshot-bytes`:
+    /// otherwise a node with much data would write little else.
+    fn interval(&self) -> u64 {
+        self.snapshot_bytes.max(self.newest_bytes() / 4)
+    }
+
+    fn newest_bytes(&self) -> u64 {
+        self.kept.first().map_or(0, |newest| newest.bytes)
+    }
+
+    fn newest_slot(&self) -> Slot {
+        self.kept.first().map_or(Slot::ZERO, |newest| newest.slot)
+    }
+
+    fn is_due(&mut self, context: &TurnContext<'_, Fs>) -> bool {
+        let is_allowed = context.machine.is_founded() && context.machine.is_sound();
+        if context.machine.state().applied() <= self.newest_slot() || !is_allowed {
+            self.is_requested = false;
+            return false;
+        }
+        let grown = context.storage.wal().bytes_from(self.since);
+        let has_grown = grown >= self.interval() && !self.waits_for_peer(context);
+        context.now >= self.not_before && (self.is_requested || has_grown)
+    }
+
+    /// `snapshot-in-transfer-stays`: whether the next snapshot waits because a present one is being sent to a peer.
+    fn waits_for_peer(&self, context: &TurnContext<'_, Fs>) -> bool {
+        let sent_at = self.transfer.sent_at();
+        let is_sent = sent_at.is_some_and(|at| context.now.since(at) < SEND_TIMEOUT);
+        let log_bytes_max = self.newest_bytes() + SENDING_LOG * self.snapshot_bytes;
+        is_sent && context.storage.wal().bytes() + self.interval() < log_bytes_max
+    }
+
+    fn begin_write(&mut self, context: &mut TurnContext<'_, Fs>) -> Result<(), Fatal> {
+        let expected_bytes = self.expected_bytes(context.machine);
+        if !self.has_room_for(expected_bytes, context)? {
+            return self.make_room(context, expected_bytes);
+        }
+        let since = context.storage.wal().end().unwrap_or(self.since);
+        let summary = context.machine.begin_snapshot(context.effects);
+        let membership = context.machine.replica().membership();
+        let header = Header {
+            cluster_id: context.machine.cluster_id(),
+            summary,
+            config: membership.number,
+            members: membership.voters().to_vec(),
+        };
+        (self.is_requested, self.owed_bytes) = (false, 0);
+        let files = context.storage.files();
+        let writer = match self.retired.take_spare() {
+            Some((slot, bytes)) => SnapshotWriter::begin_over(files, &header, slot, bytes),
+            None => SnapshotWriter::begin(files, &header),
+        };
+        match writer {
+            Ok(writer) => {
+                self.write = Some(SnapshotWrite::new(writer, context.now, since, expected_bytes));
+                Ok(())
+            }
+            Err(failure) => self.postpone(summary.slot, failure, context),
+        }
+    }
+
+    fn expected_bytes(&self, machine: &Machine) -> u64 {
+        let state = machine.state();
+        let overhead = KEY_OVERHEAD_BYTES * state.keys() as u64 + SESSION_OVERHEAD_BYTES * state.sessions() as u64;
+        self.newest_bytes().max(state.bytes() + overhead)
+    }
+
+    /// Whether the disk has room for a snapshot beside the reserve. The spare file counts as room.
+    fn has_room_for(&self, bytes: u64, context: &TurnContext<'_, Fs>) -> Result<bool, Fatal> {
+        let files = context.storage.files();
+        let free = files.free_bytes();
+        let free = free.map_err(|source| failed(Failure::new("ask", files.directory(), source)))?;
+        let wanted = bytes.saturating_add(context.machine.disk_reserve());
+        Ok(free.saturating_add(self.retired.spare_bytes()) >= wanted)
+    }
+
+    /// `full-disk-never-ends-node`: removes the spare file, or else the older of two snapshots. If only one is left,
+    /// the new one is postponed.
+    fn make_room(&mut self, context: &mut TurnContext<'_, Fs>, expected_bytes: u64) -> Result<(), Fatal> {
+        if self.retired.remove_spare() {
+            return Ok(());
+        }
+        if self.kept.len() > 1 {
+            self.retire_oldest(context);
+            return Ok(());
+        }
+        if self.not_before == Time::ZERO {
+            context.note(Note::SnapshotPutOff { bytes: expected_bytes });
+        }
+        self.not_before = context.now + SNAPSHOT_RETRY_AFTER;
+        Ok(())
+    }
+
+    fn continue_write(
+        &mut self,
+        mut write: SnapshotWrite<Fs::File>,
+        context: &mut TurnContext<'_, Fs>,
+    ) -> Result<(), Fatal> {
+        if write.is_synced() {
+            return self.publish(&write, context);
+        }
+        let before = write.written_bytes();
+        let written = write.step(self.owed_bytes, context.machine);
+        self.owed_bytes = self.owed_bytes.saturating_sub(write.written_bytes() - before);
+        match written {
+            Ok(()) => {}
+            Err(WriteError::File(failure)) => {
+                let slot = write.slot();
+                drop(write);
+                return self.postpone(slot, failure, context);
+            }
+            // No answer is better than a wrong one.
+            Err(WriteError::State(mismatch)) => {
+                return Err(Fatal::Halt(format!("the state in memory is broken: {mismatch}")));
+            }
+        }
+        // `log-reaches-older-snapshot` may cost a log of one interval, and of one more while a snapshot is written.
+        if self.kept.len() > 1 && context.storage.wal().bytes_from(write.since()) > self.interval() {
+            self.retire_oldest(context);
+        }
+        self.write = Some(write);
+        Ok(())
+    }
+
+    /// Gives a synced snapshot its name.
+    fn publish(&mut self, write: &SnapshotWrite<Fs::File>, context: &mut TurnContext<'_, Fs>) -> Result<(), Fatal> {
+        let slot = write.slot();
+        if !context.machine.is_sound() {
+            self.abandon(slot, context); // it may contain a wrong state
+            return Ok(());
+        }
+        if let Err(failure) = publish(context.storage.files(), slot) {
+            return self.postpone(slot, failure, context);
+        }
+        let bytes = write.written_bytes();
+        let info = SnapshotInfo {
+            slot,
+            bytes,
+            content: write.content(),
+            at: Some(context.now),
+        };
+        self.kept.insert(0, info);
+        self.since = write.since();
+        self.not_before = Time::ZERO;
+        let took = context.now.since(write.began());
+        context.note(Note::SnapshotTaken { slot, bytes, took });
+        if self.kept.len() > 2 {
+            self.retire_oldest(context);
+        }
+        self.retire_damaged(slot, context);
+        self.truncate_at = Some(context.now);
+        Ok(())
+    }
+
+    /// A snapshot cannot be written. If the disk is full, it is postponed (`full-disk-never-ends-node`). Any other
+    /// failure is final, as for the log.
+    fn postpone(&mut self, slot: Slot, failure: Failure, context: &mut TurnContext<'_, Fs>) -> Result<(), Fatal> {
+        if !failure.is_no_space() {
+            return Err(failed(failure));
+        }
+        log::warn!("the snapshot of slot {slot} is put off: {failure}");
+        self.abandon(slot, context);
+        self.make_room(context, 0)
+    }
+
+    fn abandon(&mut self, slot: Slot, context: &mut TurnContext<'_, Fs>) {
+        context.machine.end_snapshot();
+        self.retired.retire_unfinished(slot, context.storage.files());
+    }
+
+    fn retire_oldest(&mut self, context: &TurnContext<'_, Fs>) {
+        if let Some(oldest) = self.kept.pop() {
+            self.retired.retire(oldest.slot, false);
+            self.truncate_at = Some(context.now);
+        }
+    }
+
+    fn has_to_remove(&self, storage: &Storage<Fs>) -> bool {
+        !self.retired.is_empty() || has_log_files(storage)
+    }
+
+    /// Does one step of removing a retired snapshot, or else a segment that is no longer part of the log.
+    fn remove_next(&mut self, context: &mut TurnContext<'_, Fs>) -> Result<(), Fatal> {
+        if !self.retired.is_empty() {
+            return self.retired.step(context.storage.files()).map_err(failed);
+        }
+        if context.storage.wal().has_spares_to_drop() {
+            return context
+                .storage
+                .wal_mut()
+                .drop_spare(FILE_CUT_BYTES)
+                .map_err(Fatal::Storage);
+        }
+        if context.storage.wal_mut().remove_next().map_err(Fatal::Storage)? == Some(true) {
+            let segment = context.storage.wal().first_segment();
+            context.note(Note::LogTruncated { segment });
+        }
+        Ok(())
+    }
+
+    /// `log-reaches-older-snapshot`: truncates the log before the older snapshot, unless a peer still needs it.
+    fn truncate_log(&mut self, context: &mut TurnContext<'_, Fs>) {
+        if self.truncate_at.is_none_or(|at| context.now < at) {
+            return;
+        }
+        self.truncate_at = None;
+        let slot = match self.kept.as_slice() {
+            [_, older, ..] => older.slot,
+            // No start is possible without it, so the log before it is unusable.
+            [only] if only.slot == self.needed => only.slot,
+            _ => return,
+        };
+        let wal = context.storage.wal();
+        let wanted = context.machine.wanted_by_peers(context.now).unwrap_or(slot);
+        let segment = wal.first_to_keep(slot, wanted.min(slot), self.snapshot_bytes);
+        let is_kept_for_peer = wal.first_to_keep(slot, slot, 0) > segment;
+        let is_truncated =
+            segment <= wal.first_segment() || context.machine.write_checkpoint(segment, slot, context.effects);
+        if is_kept_for_peer || !is_truncated {
+            self.truncate_at = Some(context.now + PEER_LOG_CHECK_EVERY);
+        }
+    }
+}
+
+/// Whether the log has files to be removed.
+fn has_log_files<Fs: Files>(storage: &Storage<Fs>) -> bool {
+    storage.wal().can_remove() || storage.wal().has_spares_to_drop()
+}
+
+fn failed(failure: Failure) -> Fatal {
+    Fatal::Storage(StorageError::Failed(failure))
+}

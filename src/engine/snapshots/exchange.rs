@@ -1,0 +1,190 @@
+//! Transfers and this node's own snapshots: the snapshots are offered and sent to others, and a fetched one replaces
+//! them.
+//!
+//! This file extends [`Snapshots`], because a fetch needs the room, the spare file and the names of its snapshots.
+//!
+//! Not here: the state of a transfer ([`transfer`](super::transfer)).
+
+use super::info::{Offer, SnapshotInfo};
+use super::transfer::{FetchView, Remote};
+use super::{Snapshots, TurnContext, failed};
+use crate::fatal::Fatal;
+use crate::limits::SNAPSHOT_FREE_ITEMS;
+use crate::storage::snapshot::{publish, temporary_name};
+use crate::storage::{Failure, Files};
+use std::io::ErrorKind;
+use synod_paxos::time::Time;
+use synod_paxos::{NodeId, Slot};
+use synod_proto::wire::Transfer;
+
+impl<Fs: Files> Snapshots<Fs> {
+    /// A message about a snapshot's file.
+    ///
+    /// # Errors
+    /// [`Fatal`]: the loop must end.
+    pub(crate) fn on_transfer(
+        &mut self,
+        from: Remote,
+        message: Transfer,
+        context: &mut TurnContext<'_, Fs>,
+    ) -> Result<(), Fatal> {
+        match (from, message) {
+            (_, Transfer::Ask { slot, offset, length }) => self.transfer.request(from, slot, offset, length),
+            (Remote::Peer(from), Transfer::Offer { slot, bytes, content }) => {
+                let offer = Offer { slot, bytes, content };
+                if self.transfer.accept(from, offer, &mut context.transfer()) {
+                    return self.begin_fetch(from, offer, context);
+                }
+            }
+            (
+                Remote::Peer(from),
+                Transfer::Chunk {
+                    slot,
+                    offset,
+                    crc,
+                    bytes,
+                },
+            ) => {
+                let piece = (offset, crc, &bytes);
+                if let Err(failure) = self.transfer.on_piece(from, slot, piece, &mut context.transfer()) {
+                    return self.refuse_fetch(from, slot, failure, context);
+                }
+            }
+            (Remote::Client(_), Transfer::Offer { .. } | Transfer::Chunk { .. }) => {} // no client may send it
+        }
+        Ok(())
+    }
+
+    /// The link to a peer is up again.
+    pub(crate) fn on_link_up(&mut self, peer: NodeId, context: &mut TurnContext<'_, Fs>) {
+        self.transfer.on_link_up(peer, &mut context.transfer());
+    }
+
+    /// The process of a peer is gone.
+    pub(crate) fn on_peer_died(&mut self, peer: NodeId, context: &mut TurnContext<'_, Fs>) {
+        self.transfer.on_peer_died(peer, &mut context.transfer());
+    }
+
+    /// Offers a snapshot to a peer that requested entries from `first` on, which the log does not contain. False if
+    /// there is none for it.
+    pub(crate) fn offer(&mut self, to: NodeId, first: Slot, context: &mut TurnContext<'_, Fs>) -> bool {
+        self.transfer
+            .offer(to, first, self.kept.first(), &mut context.transfer())
+    }
+
+    /// When a piece of a fetched snapshot is overdue.
+    pub(crate) fn fetch_deadline(&self) -> Option<Time> {
+        self.transfer.deadline()
+    }
+
+    /// The progress of the snapshot that is fetched.
+    pub(crate) fn fetch_view(&self) -> Option<FetchView> {
+        self.transfer.view()
+    }
+
+    /// Sends pieces to peers and clients. If a client wants a snapshot that does not exist yet, one is taken, and the
+    /// client repeats its request.
+    pub(super) fn serve_pieces(&mut self, context: &mut TurnContext<'_, Fs>) -> Result<(), Fatal> {
+        for slot in self.transfer.serve(&self.kept, &mut context.transfer())? {
+            let is_coming = self.write.as_ref().is_some_and(|write| write.slot() >= slot);
+            if !is_coming && context.machine.state().applied() >= slot {
+                self.request();
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes the file for an accepted snapshot. A snapshot that is being written is abandoned, since it would be older,
+    /// and the spare file is removed. Nothing is fetched if the disk has no room for it beside the reserve.
+    pub(crate) fn begin_fetch(
+        &mut self,
+        from: NodeId,
+        offer: Offer,
+        context: &mut TurnContext<'_, Fs>,
+    ) -> Result<(), Fatal> {
+        let slot = offer.slot;
+        if let Some(write) = self.write.take() {
+            self.abandon(write.slot(), context);
+        }
+        self.retire_discarded(context.storage.files());
+        let has_room = self.has_room_for(offer.bytes, context)?;
+        self.retired.remove_spare();
+        self.retired.release_name(slot);
+        let (files, name) = (context.storage.files(), temporary_name(slot));
+        let made = if has_room {
+            let file = files.create(&name);
+            file.map_err(|source| Failure::new("create", files.path(&name), source))
+        } else {
+            Err(Failure::new(
+                "make room for",
+                files.path(&name),
+                ErrorKind::StorageFull.into(),
+            ))
+        };
+        match made {
+            Ok(file) => self.transfer.begin(from, offer, file, &mut context.transfer()),
+            Err(failure) => return self.refuse_fetch(from, slot, failure, context),
+        }
+        Ok(())
+    }
+
+    /// `full-disk-never-ends-node`: if the disk is full, the older snapshot is removed, and the fetch is tried again
+    /// later.
+    fn refuse_fetch(
+        &mut self,
+        from: NodeId,
+        slot: Slot,
+        failure: Failure,
+        context: &mut TurnContext<'_, Fs>,
+    ) -> Result<(), Fatal> {
+        if !failure.is_no_space() {
+            return Err(failed(failure));
+        }
+        let reason = failure.to_string();
+        self.transfer.refuse(from, slot, reason, &mut context.transfer());
+        self.retire_discarded(context.storage.files());
+        if self.kept.len() > 1 {
+            self.retire_oldest(context);
+        }
+        Ok(())
+    }
+
+    /// Does the next part of loading a fetched snapshot. Once it is complete and proven, its file gets its name, and
+    /// its state replaces the machine's.
+    pub(super) fn load_fetched(&mut self, context: &mut TurnContext<'_, Fs>) -> Result<(), Fatal> {
+        let loaded = self.transfer.load(&mut context.transfer())?;
+        self.retire_discarded(context.storage.files());
+        let Some((slot, state)) = loaded else { return Ok(()) };
+        publish(context.storage.files(), slot).map_err(failed)?;
+        while !self.kept.is_empty() {
+            self.retire_oldest(context);
+        }
+        self.kept.push(SnapshotInfo {
+            slot,
+            bytes: context.storage.snapshot_bytes(slot).map_err(Fatal::Storage)?,
+            content: state.content(),
+            at: Some(context.now),
+        });
+        self.needed = slot;
+        self.retire_damaged(slot, context);
+        self.since = context.storage.wal().end().unwrap_or(self.since);
+        let replaced = context.machine.install(context.now, state, context.effects);
+        self.replaced.push(replaced);
+        Ok(())
+    }
+
+    /// Frees a part of a replaced state: to free a large one at once takes long.
+    pub(super) fn free_replaced(&mut self) {
+        if let Some(mut state) = self.replaced.pop()
+            && state.discard(SNAPSHOT_FREE_ITEMS)
+        {
+            self.replaced.push(state);
+        }
+    }
+
+    pub(super) fn retire_discarded(&mut self, files: &Fs) {
+        for slot in self.transfer.take_discarded() {
+            self.retired.retire_unfinished(slot, files);
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! The file of a snapshot that is fetched: written piece by piece, then synced, loaded and proven.
+
+use super::info::Offer;
+use crate::kv::State;
+use crate::limits::{SNAPSHOT_LOAD_BLOCKS, SNAPSHOT_SYNC_BYTES};
+use crate::machine::Machine;
+use crate::storage::snapshot::{BLOCK_BYTES_MAX, Loading, temporary_name};
+use crate::storage::{Failure, File, Files, OpenError};
+use std::io::IoSlice;
+
+/// A file under its temporary name.
+#[derive(Debug)]
+pub(super) struct FetchedFile<F> {
+    offer: Offer,
+    file: F,
+    unsynced_bytes: u64,
+    stage: Stage<F>,
+}
+
+#[derive(Debug)]
+enum Stage<F> {
+    Receiving,
+    /// All pieces are here.
+    Syncing,
+    Loading(Box<Loading<F>>),
+    /// The state is the offered one.
+    Loaded(Box<State>),
+}
+
+/// Why a file cannot be used.
+#[derive(Debug)]
+pub(super) enum Defect {
+    /// This node's own disk failed.
+    Failed(Failure),
+    /// The bytes from `first` to `last` are damaged.
+    Damaged { first: u64, last: u64, reason: String },
+    /// It is not what was offered.
+    Wrong(String),
+}
+
+impl<F: File> FetchedFile<F> {
+    pub(super) fn new(offer: Offer, file: F) -> FetchedFile<F> {
+        FetchedFile {
+            offer,
+            file,
+            unsynced_bytes: 0,
+            stage: Stage::Receiving,
+        }
+    }
+
+    /// Whether pieces are missing.
+    pub(super) fn is_receiving(&self) -> bool {
+        matches!(self.stage, Stage::Receiving)
+    }
+
+    /// All pieces are here: [`FetchedFile::step`] loads them.
+    pub(super) fn complete(&mut self) {
+        self.stage = Stage::Syncing;
+    }
+
+    /// Writes a piece.
+    pub(super) fn write<Fs: Files<File = F>>(&mut self, offset: u64, bytes: &[u8], files: &Fs) -> Result<(), Failure> {
+        let written = self.file.write_all_at(&mut [IoSlice::new(bytes)], offset);
+        self.file.begin_write_out(offset, bytes.len() as u64);
+        self.unsynced_bytes += bytes.len() as u64;
+        written.map_err(|source| Failure::new("write to", self.path(files), source))
+    }
+
+    /// Does the next bounded part of syncing and loading. Returns the state once it is loaded and proven. After an
+    /// error, the file receives pieces again.
+    pub(super) fn step<Fs: Files<File = F>>(&mut self, files: &Fs, machine: &Machine) -> Result<Option<State>, Defect> {
+        self.sync(files)?;
+        match std::mem::replace(&mut self.stage, Stage::Receiving) {
+            Stage::Receiving => {}
+            Stage::Syncing => {
+                let loading = Loading::begin(files, &temporary_name(self.offer.slot), machine.empty_state())?;
+                self.stage = Stage::Loading(Box::new(loading));
+            }
+            Stage::Loading(loading) => self.stage = self.load(loading, machine)?,
+            Stage::Loaded(state) => return Ok(Some(*state)),
+        }
+        Ok(None)
+    }
+
+    /// Syncs the file whenever enough of it is not synced, and when all pieces are here.
+    fn sync<Fs: Files<File = F>>(&mut self, files: &Fs) -> Result<(), Defect> {
+        let is_complete = matches!(self.stage, Stage::Syncing) && self.unsynced_bytes > 0;
+        if self.unsynced_bytes >= SNAPSHOT_SYNC_BYTES || is_complete {
+            let synced = self.file.sync();
+            synced.map_err(|source| Defect::Failed(Failure::new("sync", self.path(files), source)))?;
+            self.unsynced_bytes = 0;
+        }
+        Ok(())
+    }
+
+    fn load(&self, mut loading: Box<Loading<F>>, machine: &Machine) -> Result<Stage<F>, Defect> {
+        for _ in 0..SNAPSHOT_LOAD_BLOCKS {
+            if let Some(state) = loading.step()? {
+                self.check(&state, loading.reader().header().cluster_id, machine.cluster_id())?;
+                return Ok(Stage::Loaded(Box::new(state)));
+            }
+        }
+        Ok(Stage::Loading(loading))
+    }
+
+    /// Whether the loaded state is the offered one, and of this node's cluster. An id of 0 is unknown.
+    fn check(&self, state: &State, cluster_id: u64, own_id: u64) -> Result<(), Defect> {
+        if state.content() != self.offer.content {
+            Err(Defect::Wrong("it is not the state that was offered".into()))
+        } else if cluster_id != own_id && cluster_id != 0 && own_id != 0 {
+            let reason = format!("it is of cluster {cluster_id:016x}, this is {own_id:016x}");
+            Err(Defect::Wrong(reason))
+        } else {
+            Ok(())
+        }
+    }
+
+    fn path<Fs: Files>(&self, files: &Fs) -> String {
+        files.path(&temporary_name(self.offer.slot))
+    }
+}
+
+impl From<OpenError> for Defect {
+    fn from(error: OpenError) -> Defect {
+        match error {
+            OpenError::Failed(failure) => Defect::Failed(failure),
+            OpenError::Damage(damage) => Defect::Damaged {
+                first: damage.offset,
+                last: damage.offset + BLOCK_BYTES_MAX as u64,
+                reason: damage.to_string(),
+            },
+            other => Defect::Wrong(other.to_string()),
+        }
+    }
+}

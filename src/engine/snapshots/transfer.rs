@@ -1,0 +1,557 @@
+//! Transfers of snapshot files: to peers that are too far behind, to clients that make a backup, and from a peer.
+//!
+//! A node may need entries that no log contains any more. The peer that it asked offers its newest snapshot instead.
+//! The node requests the file in pieces, proves it, loads it and continues from its state. It votes meanwhile. The
+//! sender remembers nothing about a transfer: it answers requests for pieces. Two snapshots of one slot are the same
+//! file, so a fetch that one node began to serve can continue with another.
+//!
+//! Invariants:
+//! * `snapshot-pieces-are-checked`: Few pieces are requested at once, and each is checked. A piece that is damaged or
+//!   does not arrive is requested again. So a lost connection costs no more than these pieces.
+//! * `install-only-whole-snapshot`: A fetched file keeps its temporary name, and its state is not used, until all of it
+//!   is synced, proven and loaded. So a file that a start finds under a snapshot's name is complete, however it came
+//!   there.
+//! * `no-leader-while-installing`: A node that fetches a snapshot neither leads nor campaigns: other nodes can serve
+//!   sooner.
+//!
+//! Not here: room for the file, and its final name (`snapshots`); the request for entries (`paxos::replica::catch_up`).
+
+use super::fetched_file::{Defect, FetchedFile};
+use super::info::{Offer, SnapshotInfo};
+use super::pieces::Pieces;
+use crate::fatal::Fatal;
+use crate::kv::State;
+use crate::limits::{CHUNKS_WAITING_MAX, SERVE_TURN_BYTES};
+use crate::machine::{Effect, Machine, Note};
+use crate::storage::snapshot::snapshot_name;
+use crate::storage::{Failure, File, Files, StorageError};
+use bytes::Bytes;
+use std::collections::VecDeque;
+use std::time::Duration;
+use synod_paxos::time::Time;
+use synod_paxos::{NodeId, Slot};
+use synod_proto::wire::Transfer;
+
+/// A piece that has not arrived after this many election timeouts is requested again. The next wait is twice as long.
+const PATIENCE: u32 = 3;
+/// After this many silences in a row, another node is asked.
+const SILENCES_MAX: u32 = 3;
+/// The loading of a file may find damage this often.
+const BAD_LOADS_MAX: u32 = 3;
+/// Pause after a failed fetch, for the node that sent a bad file, or for all nodes if this node could not store it.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// The other side of a transfer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Remote {
+    /// A peer.
+    Peer(NodeId),
+    /// A client that makes a backup, by the number of its connection.
+    Client(u64),
+}
+
+/// The progress of a fetch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FetchView {
+    /// The slot of the snapshot.
+    pub slot: Slot,
+    /// Bytes that have arrived.
+    pub received: u64,
+    /// Bytes of the file.
+    pub bytes: u64,
+}
+
+/// What a transfer uses of its node.
+pub struct TransferContext<'a, Fs: Files> {
+    /// The time of this turn.
+    pub now: Time,
+    /// The data directory.
+    pub files: &'a Fs,
+    /// The machine that is behind, or offers its state.
+    pub machine: &'a mut Machine,
+    /// Takes notes for the log.
+    pub effects: &'a mut Vec<Effect>,
+    /// Takes messages, to be sent in order.
+    pub outgoing: &'a mut Vec<(Remote, Transfer)>,
+}
+
+/// The transfers of one node: any number that it serves, and at most one that it fetches.
+#[derive(Debug)]
+pub struct SnapshotTransfer<F> {
+    /// Requests for pieces, oldest first. Bound for each sender: [`CHUNKS_WAITING_MAX`].
+    requests: VecDeque<Request>,
+    sent_at: Option<Time>,
+    fetch: Option<Fetch<F>>,
+    /// After a failed fetch: the node from which nothing is fetched (`None`: all nodes), and until when.
+    declined: Option<(Option<NodeId>, Time)>,
+    discarded: Vec<Slot>,
+}
+
+/// A request for a piece of a snapshot.
+#[derive(Clone, Copy, Debug)]
+struct Request {
+    from: Remote,
+    slot: Slot,
+    offset: u64,
+    length: u32,
+}
+
+/// A snapshot that is fetched.
+#[derive(Debug)]
+struct Fetch<F> {
+    offer: Offer,
+    pieces: Pieces,
+    /// The node that sends it. `None`: none does, and the missing entries are requested again.
+    source: Option<NodeId>,
+    /// Deadlines in a row at which nothing had arrived.
+    silences: u32,
+    resend_at: Time,
+    bad_loads: u32,
+    file: FetchedFile<F>,
+}
+
+impl<Fs: Files> TransferContext<'_, Fs> {
+    fn note(&mut self, note: Note) {
+        self.effects.push(Effect::Note(note));
+    }
+
+    fn send(&mut self, to: Remote, transfer: Transfer) {
+        self.outgoing.push((to, transfer));
+    }
+}
+
+impl<F> Default for SnapshotTransfer<F> {
+    fn default() -> SnapshotTransfer<F> {
+        SnapshotTransfer {
+            requests: VecDeque::new(),
+            sent_at: None,
+            fetch: None,
+            declined: None,
+            discarded: Vec::new(),
+        }
+    }
+}
+
+/// The sending side.
+impl<F: File> SnapshotTransfer<F> {
+    /// Offers the newest snapshot to a peer that requested entries from `first` on, which the log does not contain.
+    /// False if there is none for it.
+    pub fn offer<Fs: Files<File = F>>(
+        &self,
+        to: NodeId,
+        first: Slot,
+        newest: Option<&SnapshotInfo>,
+        context: &mut TransferContext<'_, Fs>,
+    ) -> bool {
+        let Some(newest) = newest.filter(|newest| newest.slot >= first) else {
+            return false;
+        };
+        if !context.machine.may_offer_snapshot(to) {
+            return false;
+        }
+        let slot = newest.slot;
+        context.note(Note::OffersSnapshot { to, slot });
+        context.send(Remote::Peer(to), offer_of(newest));
+        true
+    }
+
+    /// Queues a request for a piece, which [`SnapshotTransfer::serve`] answers. Above the bound the request is dropped,
+    /// and the other side repeats it.
+    pub fn request(&mut self, from: Remote, slot: Slot, offset: u64, length: u32) {
+        let waiting = self.requests.iter().filter(|request| request.from == from).count();
+        if waiting < CHUNKS_WAITING_MAX {
+            self.requests.push_back(Request {
+                from,
+                slot,
+                offset,
+                length,
+            });
+        }
+    }
+
+    /// Answers requests for pieces, about [`SERVE_TURN_BYTES`] in one call. `kept` are the snapshots that exist, the
+    /// newest first; where the requested one is gone, the newest is offered. Returns the slots from which on a client
+    /// wants a snapshot and none exists.
+    ///
+    /// # Errors
+    /// [`Fatal`]: a file cannot be read.
+    pub fn serve<Fs: Files<File = F>>(
+        &mut self,
+        kept: &[SnapshotInfo],
+        context: &mut TransferContext<'_, Fs>,
+    ) -> Result<Vec<Slot>, Fatal> {
+        let (mut bytes, mut wanted) = (0, Vec::new());
+        while bytes < SERVE_TURN_BYTES
+            && let Some(request) = self.requests.pop_front()
+        {
+            bytes += u64::from(request.length);
+            let Request { from, slot, offset, .. } = request;
+            if matches!(from, Remote::Client(_)) && context.machine.identity().check_belongs().is_err() {
+                continue; // a backup of the cluster must not contain foreign data
+            }
+            let mut piece = None;
+            if kept.iter().any(|kept| kept.slot == slot) {
+                self.sent_at = Some(context.now);
+                piece = read(context.files, request)?;
+            }
+            let newest = kept.first().filter(|newest| newest.slot >= slot.max(Slot(1)));
+            match (piece, from, newest) {
+                (Some(piece), ..) => context.send(from, Transfer::chunk(slot, offset, piece)),
+                (None, Remote::Peer(to), _) => {
+                    self.offer(to, slot.next(), kept.first(), context);
+                }
+                (None, Remote::Client(_), Some(newest)) => context.send(from, offer_of(newest)),
+                (None, Remote::Client(_), None) => wanted.push(slot),
+            }
+        }
+        Ok(wanted)
+    }
+
+    /// When a piece was last sent.
+    pub fn sent_at(&self) -> Option<Time> {
+        self.sent_at
+    }
+}
+
+/// The receiving side.
+impl<F: File> SnapshotTransfer<F> {
+    /// Decides about an offer. True if it is accepted and needs a file: an earlier fetch is discarded, and
+    /// [`SnapshotTransfer::begin`] or [`SnapshotTransfer::refuse`] must follow. An offer that is not accepted is
+    /// ignored, as if it had been lost.
+    pub fn accept<Fs: Files>(&mut self, from: NodeId, offer: Offer, context: &mut TransferContext<'_, Fs>) -> bool {
+        let fetch = self.fetch.as_ref();
+        let source = fetch.and_then(|fetch| fetch.source);
+        let is_known = fetch.is_some_and(|fetch| fetch.offer == offer);
+        let is_loading = fetch.is_some_and(|fetch| !fetch.file.is_receiving());
+        let is_useful = offer.slot > context.machine.replica().learner().chosen_upto() && offer.bytes > 0;
+        let is_declined = self
+            .declined
+            .is_some_and(|(node, until)| context.now < until && node.is_none_or(|node| node == from));
+        if !is_useful || is_loading || is_declined {
+            return false;
+        }
+        // It answers a request for entries, or the source no longer has the requested snapshot and offers its next one.
+        let is_next = source == Some(from) && !is_known;
+        if !is_next && (source.is_some() || !context.machine.begin_fetch(context.now, from)) {
+            return false;
+        }
+        if is_known {
+            self.continue_with(from, context);
+        } else {
+            self.discard();
+        }
+        !is_known
+    }
+
+    /// Begins to fetch an accepted snapshot into `file`, which has its temporary name.
+    pub fn begin<Fs: Files>(&mut self, from: NodeId, offer: Offer, file: F, context: &mut TransferContext<'_, Fs>) {
+        self.fetch = Some(Fetch {
+            offer,
+            pieces: Pieces::new(offer.bytes, context.machine.piece_bytes()),
+            source: None,
+            silences: 0,
+            resend_at: context.now,
+            bad_loads: 0,
+            file: FetchedFile::new(offer, file),
+        });
+        self.continue_with(from, context);
+    }
+
+    /// This node cannot store the snapshot of `slot`. For a while it fetches none.
+    pub fn refuse<Fs: Files>(
+        &mut self,
+        from: NodeId,
+        slot: Slot,
+        reason: String,
+        context: &mut TransferContext<'_, Fs>,
+    ) {
+        self.discard();
+        self.end((slot, Some(from)), None, reason, context);
+    }
+
+    /// Takes a piece of the file.
+    ///
+    /// # Errors
+    /// It cannot be written. For want of room, [`SnapshotTransfer::refuse`] follows.
+    pub fn on_piece<Fs: Files<File = F>>(
+        &mut self,
+        from: NodeId,
+        slot: Slot,
+        (offset, crc, bytes): (u64, u32, &Bytes),
+        context: &mut TransferContext<'_, Fs>,
+    ) -> Result<(), Failure> {
+        let is_requested = |fetch: &&mut Fetch<F>| fetch.source == Some(from) && fetch.offer.slot == slot;
+        let Some(fetch) = self.fetch.as_mut().filter(is_requested) else {
+            return Ok(());
+        };
+        let Some(length) = fetch.pieces.missing_length(offset) else {
+            return Ok(()); // a late or a second copy
+        };
+        if bytes.len() != length || crc32fast::hash(bytes) != crc {
+            if fetch.pieces.arrived_damaged(offset) {
+                self.repeat_requests(context);
+            } else {
+                self.give_up(Some(from), "a piece that came is not what was sent".into(), context);
+            }
+            return Ok(());
+        }
+        fetch.file.write(offset, bytes, context.files)?;
+        fetch.pieces.arrived(offset);
+        fetch.silences = 0;
+        self.request_more(context);
+        Ok(())
+    }
+
+    /// Does the next bounded part of syncing and loading. Returns its slot and state when all of it is loaded and
+    /// proven. The file has its temporary name then, and is complete and durable.
+    ///
+    /// # Errors
+    /// [`Fatal`]: this node's disk failed.
+    pub fn load<Fs: Files<File = F>>(
+        &mut self,
+        context: &mut TransferContext<'_, Fs>,
+    ) -> Result<Option<(Slot, State)>, Fatal> {
+        let Some(fetch) = &mut self.fetch else { return Ok(None) };
+        match fetch.file.step(context.files, context.machine) {
+            Ok(None) => {}
+            Ok(Some(state)) => {
+                let slot = fetch.offer.slot;
+                self.fetch = None;
+                return Ok(Some((slot, state)));
+            }
+            Err(Defect::Failed(failure)) => return Err(failed(failure)),
+            Err(Defect::Damaged { first, last, reason }) => self.on_damage(first, last, reason, context),
+            Err(Defect::Wrong(reason)) => self.give_up(None, reason, context),
+        }
+        Ok(None)
+    }
+
+    /// The loading of the file found damage: these pieces are requested again, unless that has happened too often.
+    fn on_damage<Fs: Files>(&mut self, first: u64, last: u64, reason: String, context: &mut TransferContext<'_, Fs>) {
+        let Some(fetch) = &mut self.fetch else { return };
+        fetch.bad_loads += 1;
+        if fetch.bad_loads > BAD_LOADS_MAX || fetch.source.is_none() {
+            let source = fetch.source;
+            return self.give_up(source, reason, context);
+        }
+        fetch.pieces.lose(first, last);
+        self.repeat_requests(context);
+    }
+
+    /// When a piece is overdue.
+    pub fn deadline(&self) -> Option<Time> {
+        let fetch = self.fetch.as_ref()?;
+        (fetch.source.is_some() && fetch.file.is_receiving()).then_some(fetch.resend_at)
+    }
+
+    /// Requests overdue pieces again. If the source stays silent, another node is asked for the missing entries; once
+    /// they have come from elsewhere, the file is discarded.
+    pub fn tick<Fs: Files>(&mut self, context: &mut TransferContext<'_, Fs>) {
+        let is_overdue = self.deadline().is_some_and(|due| context.now >= due);
+        let Some(fetch) = &mut self.fetch else { return };
+        if is_overdue {
+            fetch.silences += 1;
+            if fetch.silences > SILENCES_MAX {
+                self.pause(context);
+            } else {
+                self.repeat_requests(context);
+            }
+        } else if fetch.source.is_none() && fetch.offer.slot <= context.machine.replica().learner().chosen_upto() {
+            self.discard();
+        }
+    }
+
+    /// The link to a peer is up again. What was lost with the old one is requested at once. The deadline stays:
+    /// otherwise a link that fails again and again would keep this node at a peer from which nothing arrives.
+    pub fn on_link_up<Fs: Files>(&self, peer: NodeId, context: &mut TransferContext<'_, Fs>) {
+        if self.fetch.as_ref().is_some_and(|fetch| fetch.source == Some(peer)) {
+            self.request_missing(context);
+        }
+    }
+
+    /// The process of a peer is gone: another node is asked. The pieces are kept, in case that node has the same
+    /// snapshot.
+    pub fn on_peer_died<Fs: Files>(&mut self, peer: NodeId, context: &mut TransferContext<'_, Fs>) {
+        let is_served = |fetch: &Fetch<F>| fetch.source == Some(peer) && fetch.file.is_receiving();
+        if self.fetch.as_ref().is_some_and(is_served) {
+            self.pause(context);
+        }
+    }
+
+    /// Whether a snapshot is fetched.
+    pub fn is_fetching(&self) -> bool {
+        self.fetch.is_some()
+    }
+
+    /// Whether there is work that does not wait for a message or a deadline.
+    pub fn is_busy(&self) -> bool {
+        !self.requests.is_empty() || self.fetch.as_ref().is_some_and(|fetch| !fetch.file.is_receiving())
+    }
+
+    /// The progress of the fetch.
+    pub fn view(&self) -> Option<FetchView> {
+        self.fetch.as_ref().map(|fetch| FetchView {
+            slot: fetch.offer.slot,
+            received: fetch.pieces.received(),
+            bytes: fetch.offer.bytes,
+        })
+    }
+
+    /// Takes the slots whose temporary files are unusable, for the owner of the directory to remove.
+    pub fn take_discarded(&mut self) -> Vec<Slot> {
+        std::mem::take(&mut self.discarded)
+    }
+
+    fn discard(&mut self) {
+        self.discarded.extend(self.fetch.take().map(|fetch| fetch.offer.slot));
+    }
+
+    fn continue_with<Fs: Files>(&mut self, source: NodeId, context: &mut TransferContext<'_, Fs>) {
+        let Some(fetch) = &mut self.fetch else { return };
+        (fetch.source, fetch.silences) = (Some(source), 0);
+        context.note(Note::FetchesSnapshot {
+            from: source,
+            slot: fetch.offer.slot,
+            bytes: fetch.offer.bytes,
+        });
+        self.request_missing(context);
+        self.request_more(context);
+    }
+
+    /// Keeps the window full. After the last piece, the file is synced and loaded.
+    fn request_more<Fs: Files>(&mut self, context: &mut TransferContext<'_, Fs>) {
+        let Some(fetch) = &mut self.fetch else { return };
+        let Some(source) = fetch.source else { return };
+        let slot = fetch.offer.slot;
+        while let Some((offset, length)) = fetch.pieces.request_next() {
+            context.send(Remote::Peer(source), Transfer::Ask { slot, offset, length });
+        }
+        fetch.extend_deadline(context);
+        if fetch.pieces.is_complete() {
+            fetch.file.complete();
+        }
+    }
+
+    /// Requests all missing pieces again, and gives them time to arrive.
+    fn repeat_requests<Fs: Files>(&mut self, context: &mut TransferContext<'_, Fs>) {
+        self.request_missing(context);
+        if let Some(fetch) = &mut self.fetch {
+            fetch.extend_deadline(context);
+        }
+    }
+
+    fn request_missing<Fs: Files>(&self, context: &mut TransferContext<'_, Fs>) {
+        let Some(fetch) = &self.fetch else { return };
+        let Some(source) = fetch.source else { return };
+        let slot = fetch.offer.slot;
+        for (offset, length) in fetch.pieces.missing() {
+            context.send(Remote::Peer(source), Transfer::Ask { slot, offset, length });
+        }
+    }
+
+    /// No node sends the file: the machine requests entries again, from others first.
+    fn pause<Fs: Files>(&mut self, context: &mut TransferContext<'_, Fs>) {
+        let source = self.fetch.as_mut().and_then(|fetch| fetch.source.take());
+        if source.is_some() {
+            context.machine.end_fetch(context.now, source);
+        }
+    }
+
+    fn give_up<Fs: Files>(&mut self, at_fault: Option<NodeId>, reason: String, context: &mut TransferContext<'_, Fs>) {
+        let Some(fetch) = &self.fetch else { return };
+        let fetched = (fetch.offer.slot, fetch.source);
+        self.discard();
+        self.end(fetched, at_fault, reason, context);
+    }
+
+    /// A fetch has failed. The node at fault is not asked for a while; no node is, if the fault is this node's own.
+    fn end<Fs: Files>(
+        &mut self,
+        (slot, source): (Slot, Option<NodeId>),
+        at_fault: Option<NodeId>,
+        reason: String,
+        context: &mut TransferContext<'_, Fs>,
+    ) {
+        self.declined = Some((at_fault, context.now + PAUSE));
+        context.machine.end_fetch(context.now, source);
+        context.note(Note::SnapshotRefused { slot, reason });
+    }
+}
+
+impl<F: File> Fetch<F> {
+    fn extend_deadline<Fs: Files>(&mut self, context: &TransferContext<'_, Fs>) {
+        let patience = PATIENCE << self.silences;
+        self.resend_at = context.now + context.machine.election_timeout() * patience;
+    }
+}
+
+fn offer_of(kept: &SnapshotInfo) -> Transfer {
+    Transfer::Offer {
+        slot: kept.slot,
+        bytes: kept.bytes,
+        content: kept.content,
+    }
+}
+
+/// Reads a piece of a snapshot. `None` if the file ends before it.
+fn read<Fs: Files>(files: &Fs, request: Request) -> Result<Option<Bytes>, Fatal> {
+    let name = snapshot_name(request.slot);
+    let op = |source| failed(Failure::new("read", files.path(&name), source));
+    let file = files.open(&name).map_err(op)?;
+    let end = request.offset.saturating_add(request.length.into());
+    if file.length().map_err(op)? < end {
+        return Ok(None);
+    }
+    let mut bytes = vec![0; request.length as usize];
+    file.read_exact_at(&mut bytes, request.offset).map_err(op)?;
+    Ok(Some(bytes.into()))
+}
+
+fn failed(failure: Failure) -> Fatal {
+    Fatal::Storage(StorageError::Failed(failure))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::machine::Settings;
+    use crate::storage::sim::SimDisk;
+    use crate::storage::snapshot::temporary_name;
+
+    #[test]
+    fn a_silent_source_is_left_in_time_although_its_link_comes_up_again_and_again() {
+        let (source, files) = (NodeId(2), SimDisk::new(1));
+        let mut machine = Machine::new(Settings::new(NodeId(1), vec![NodeId(1), source, NodeId(3)]));
+        let timeout = machine.election_timeout();
+        let mut transfer = SnapshotTransfer::default();
+        let offer = Offer {
+            slot: Slot(5),
+            bytes: 10,
+            content: 7,
+        };
+        let (mut effects, mut outgoing) = (Vec::new(), Vec::new());
+        let now = Time::from_millis(1);
+        let file = files.create(&temporary_name(offer.slot)).unwrap();
+        let mut context = TransferContext {
+            now,
+            files: &files,
+            machine: &mut machine,
+            effects: &mut effects,
+            outgoing: &mut outgoing,
+        };
+        transfer.begin(source, offer, file, &mut context);
+        // As often as a request is repeated at all, and once more.
+        let patience = timeout * (PATIENCE << (SILENCES_MAX + 1));
+        let until = now + patience;
+        while context.now < until {
+            context.now = context.now + timeout;
+            let is_served = transfer.fetch.as_ref().is_some_and(|fetch| fetch.source.is_some());
+            transfer.on_link_up(source, &mut context);
+            let repeated = !std::mem::take(context.outgoing).is_empty();
+            assert_eq!(repeated, is_served, "lost requests are repeated at once");
+            transfer.tick(&mut context);
+        }
+        let fetch = transfer.fetch.as_ref().expect("the pieces are kept");
+        assert_eq!(fetch.source, None, "another node is asked after {patience:?}");
+    }
+}

@@ -1,0 +1,134 @@
+//! A snapshot that is being written, a bounded part in each turn.
+
+use crate::kv::item::Mismatch;
+use crate::limits::{FILE_CUT_BYTES, SNAPSHOT_SLICE_MAX_BYTES, SNAPSHOT_SYNC_BYTES};
+use crate::machine::Machine;
+use crate::storage::snapshot::{BLOCK_BYTES, SnapshotWriter};
+use crate::storage::unit::Position;
+use crate::storage::{Failure, File};
+use synod_paxos::Slot;
+use synod_paxos::time::Time;
+
+/// A snapshot that is being written.
+#[derive(Debug)]
+pub(super) struct SnapshotWrite<F> {
+    writer: SnapshotWriter<F>,
+    began: Time,
+    /// The end of the log when it began.
+    since: Position,
+    expected_bytes: u64,
+    stage: Stage,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    Writing,
+    /// The rest of the file that it is written over is removed.
+    Cutting,
+    Syncing,
+    Synced,
+}
+
+/// Why a snapshot cannot be written.
+#[derive(Debug)]
+pub(super) enum WriteError {
+    /// A file operation failed.
+    File(Failure),
+    /// The state does not have the digest that was kept for it: memory is broken.
+    State(Mismatch),
+}
+
+impl<F: File> SnapshotWrite<F> {
+    /// A snapshot of the state that the machine has now, into a file that `writer` has begun.
+    pub(super) fn new(writer: SnapshotWriter<F>, now: Time, since: Position, expected_bytes: u64) -> SnapshotWrite<F> {
+        SnapshotWrite {
+            writer,
+            began: now,
+            since,
+            expected_bytes,
+            stage: Stage::Writing,
+        }
+    }
+
+    pub(super) fn slot(&self) -> Slot {
+        self.writer.slot()
+    }
+
+    pub(super) fn began(&self) -> Time {
+        self.began
+    }
+
+    pub(super) fn since(&self) -> Position {
+        self.since
+    }
+
+    pub(super) fn written_bytes(&self) -> u64 {
+        self.writer.written()
+    }
+
+    pub(super) fn expected_bytes(&self) -> u64 {
+        self.expected_bytes.max(self.writer.written())
+    }
+
+    /// Digest of the content, once all of it is written.
+    pub(super) fn content(&self) -> u64 {
+        self.writer.content()
+    }
+
+    /// Whether all of it is on disk, under its temporary name.
+    pub(super) fn is_synced(&self) -> bool {
+        self.stage == Stage::Synced
+    }
+
+    /// Does the next part: writes blocks, about `bytes` in all, or cuts, or syncs.
+    ///
+    /// # Errors
+    /// [`WriteError`].
+    pub(super) fn step(&mut self, bytes: u64, machine: &mut Machine) -> Result<(), WriteError> {
+        match self.stage {
+            Stage::Writing => self.write_blocks(bytes, machine)?,
+            Stage::Cutting => {
+                if self.writer.cut(FILE_CUT_BYTES)? {
+                    self.stage = Stage::Syncing;
+                }
+            }
+            Stage::Syncing => {
+                self.writer.sync()?;
+                self.stage = Stage::Synced;
+            }
+            Stage::Synced => {}
+        }
+        Ok(())
+    }
+
+    fn write_blocks(&mut self, bytes: u64, machine: &mut Machine) -> Result<(), WriteError> {
+        let writer = &mut self.writer;
+        let until = writer.written() + bytes.clamp(BLOCK_BYTES as u64, SNAPSHOT_SLICE_MAX_BYTES);
+        while writer.written() < until {
+            let room = writer.room();
+            let more = machine.next_of_snapshot(room, &mut |item| writer.add(item));
+            let more = more.map_err(WriteError::State)?;
+            if !more {
+                self.stage = Stage::Cutting;
+                writer.finish()?;
+            } else if writer.room() == 0 {
+                writer.write_block()?;
+            } else {
+                break; // many keys were skipped, since they are newer than the snapshot
+            }
+            if writer.unsynced() >= SNAPSHOT_SYNC_BYTES {
+                writer.sync()?;
+            }
+            if !more {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl From<Failure> for WriteError {
+    fn from(failure: Failure) -> WriteError {
+        WriteError::File(failure)
+    }
+}

@@ -1,0 +1,276 @@
+//! Backups: the file of a snapshot outside of any data directory, verified to its last byte, and the start of a new
+//! cluster from it.
+//!
+//! A restored directory contains one snapshot and nothing else. The snapshot belongs to no cluster yet (its cluster id
+//! is 0). The first start of a node creates identity, incarnation and log, and records slot and digest of the snapshot
+//! as its base in the roster. So the new cluster gets another id than the old one. Invariants:
+//! * `restore-keeps-keys`: The keys of a restored snapshot are those of the backup, with their revisions and remaining
+//!   times to live. Log time and slot continue from there. All nodes restored from one backup have the same bytes.
+//! * `restore-raises-revision`: Nothing that the old cluster numbered looks newer than a change in the new one. From version
+//!   3 of the protocol on, the first leader raises the revision by the date (`kv::timeline`). Older backups get a fixed gap
+//!   here. The operator can set a higher minimum.
+//! * `restore-drops-sessions`: It contains no session and no record of a client. A late request from a client of the old
+//!   cluster is refused, because it names another cluster or a session that does not exist, and never runs.
+//!
+//! Not here: how a backup is fetched from a running node (`cli::backup`), and when nodes agree on a base
+//! (`machine::identity`).
+
+use super::error::{Damage, DamageKind, Failure, OpenError};
+use super::files::{File, Files};
+use super::snapshot::{Header, SnapshotReader, SnapshotWriter, publish, temporary_name};
+use crate::kv::digest::Digest;
+use crate::kv::item::{Item, Summary};
+use crate::kv::snapshot::Checker;
+use crate::kv::{REVISION_GAP, TIMELINE_VERSION};
+use synod_proto::wire::bytes::COUNT_MAX;
+
+/// The restored file is synced after each piece of this size.
+const SYNC_BYTES: u64 = 8 << 20;
+
+/// The highest minimum revision of a restore. Revisions stay below 2^53 for 7 trillion more changes, so that programs
+/// which read JSON numbers as doubles compare them correctly.
+pub const MIN_REVISION_MAX: u64 = 9_000_000_000_000_000;
+
+/// A backup that was read to its end and verified.
+#[derive(Clone, Debug)]
+pub struct Proven {
+    /// The header of the backup.
+    pub header: Header,
+    /// The header of the snapshot that the new cluster begins with.
+    beginning: Header,
+}
+
+/// Reads a backup to its end and verifies every checksum, the order and number of its items, and the digest of its
+/// content. Keeps one block in memory.
+///
+/// # Errors
+/// [`OpenError::Damage`], [`OpenError::NewerFormat`], [`OpenError::Failed`].
+pub fn prove<F: File>(file: F, path: &str) -> Result<Proven, OpenError> {
+    prove_with_min_revision(file, path, 0)
+}
+
+/// Like [`prove`], for a new cluster whose changes all have revisions above `min_revision`.
+///
+/// # Errors
+/// As [`prove`].
+pub fn prove_with_min_revision<F: File>(file: F, path: &str, min_revision: u64) -> Result<Proven, OpenError> {
+    let mut reader = SnapshotReader::over(file, path)?;
+    let header = reader.header().clone();
+    let restored = restored(header.summary, min_revision).ok_or_else(|| {
+        let what = format!("its revision {} leaves none for a new cluster", header.summary.revision);
+        reader.damage(0, what)
+    })?;
+    let (mut all, mut keys) = (Checker::new(header.summary), Checker::new(restored));
+    loop {
+        let at = reader.at();
+        let checked = match reader.next_block()? {
+            Some(block) => block.for_each(|item| {
+                let is_key = matches!(item, Item::Key { .. });
+                let alone = if is_key { keys.add(&item) } else { Ok(()) };
+                all.add(&item).and(alone).map_err(|error| error.to_string())
+            }),
+            None => {
+                all.finish().map_err(|error| reader.damage(at, error.to_string()))?;
+                let beginning = Header {
+                    cluster_id: 0,
+                    summary: keys.found(), // `restore-drops-sessions`
+                    config: 0,
+                    members: Vec::new(),
+                };
+                return Ok(Proven { header, beginning });
+            }
+        };
+        checked.map_err(|what| reader.damage(at, what))?;
+    }
+}
+
+/// The position of the new cluster in the log (`restore-raises-revision`). `None`: the revision would be too high. The
+/// digest depends on the revision, so that nodes that were restored to different revisions found no cluster.
+fn restored(backup: Summary, min_revision: u64) -> Option<Summary> {
+    let (revision, timeline) = match backup.version >= TIMELINE_VERSION {
+        true => (backup.revision, backup.timeline.restored()),
+        false => (backup.revision + REVISION_GAP, backup.timeline),
+    };
+    let revision = revision.max(min_revision);
+    let mut digest = Digest::resume(backup.digest);
+    digest.word(revision);
+    (revision <= COUNT_MAX - REVISION_GAP).then_some(Summary {
+        revision,
+        timeline,
+        digest: digest.value(),
+        ..backup
+    })
+}
+
+/// The error for a file that is whole but is not the backup that it is said to be.
+pub fn not_what_it_says(path: &str, what: String) -> OpenError {
+    OpenError::Damage(Damage {
+        file: path.to_owned(),
+        offset: 0,
+        kind: DamageKind::SnapshotHeader,
+        what,
+    })
+}
+
+/// Makes `files` the directory of a node of a new cluster, from a verified backup. The directory must be empty or
+/// missing.
+///
+/// # Errors
+/// Any [`OpenError`]; the directory must not be started after one.
+pub fn begin_cluster<F: File, Fs: Files>(file: F, path: &str, proven: &Proven, files: &Fs) -> Result<(), OpenError> {
+    let directory = files.directory();
+    let made = files.create_directory();
+    made.map_err(|source| OpenError::CannotWrite { directory, source })?;
+    let written = write_keys(file, path, proven, files);
+    if written.is_err() {
+        let half_made = temporary_name(proven.header.summary.slot);
+        // The next start would remove it as well.
+        files.remove(&half_made).unwrap_or_default();
+    }
+    written
+}
+
+fn write_keys<F: File, Fs: Files>(file: F, path: &str, proven: &Proven, files: &Fs) -> Result<(), OpenError> {
+    let mut reader = SnapshotReader::over(file, path)?;
+    let mut writer = SnapshotWriter::begin(files, &proven.beginning)?;
+    loop {
+        let at = reader.at();
+        let Some(block) = reader.next_block()? else { break };
+        let mut failed: Option<Failure> = None;
+        let given = block.for_each(|item| {
+            if matches!(item, Item::Key { .. }) {
+                writer.add(item.as_ref());
+            }
+            if writer.room() == 0
+                && let Err(failure) = writer.write_block()
+            {
+                failed = Some(failure);
+                return Err("it cannot be copied".into());
+            }
+            Ok(())
+        });
+        if let Some(failure) = failed {
+            return Err(failure.into());
+        }
+        given.map_err(|what| reader.damage(at, what))?;
+        if writer.unsynced() >= SYNC_BYTES {
+            writer.sync()?;
+        }
+    }
+    writer.finish()?;
+    writer.sync()?;
+    Ok(publish(files, writer.slot())?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::sim::SimDisk;
+    use super::super::snapshot::tests::{state, state_of_version_2, write};
+    use super::super::snapshot::{Loading, snapshot_name};
+    use super::*;
+    use crate::kv::State;
+    use synod_paxos::Slot;
+
+    fn proven(disk: &SimDisk, slot: Slot) -> Result<Proven, OpenError> {
+        prove(disk.open(&snapshot_name(slot)).unwrap(), "out.snap")
+    }
+
+    fn restore(disk: &SimDisk, slot: Slot, target: &SimDisk) -> Result<(), OpenError> {
+        let file = disk.open(&snapshot_name(slot)).unwrap();
+        begin_cluster(file, "out.snap", &proven(disk, slot)?, target)
+    }
+
+    #[test]
+    fn a_restored_directory_has_the_keys_and_no_session_and_is_of_no_cluster() {
+        for state in [state(3000, 300), state_of_version_2(3000, 300)] {
+            check_restored(state);
+        }
+    }
+
+    fn check_restored(mut state: State) {
+        let (disk, target) = (SimDisk::new(1), SimDisk::new(2));
+        let slot = write(&disk, &mut state);
+        restore(&disk, slot, &target).unwrap();
+        target.crash();
+        let loading = Loading::begin(&target, &snapshot_name(slot), State::new()).unwrap();
+        let (header, restored) = loading.finish().unwrap();
+        let Summary { sessions, clients, .. } = header.summary;
+        assert_eq!((header.cluster_id, sessions, clients), (0, 0, 0));
+        assert_eq!(restored.keys(), state.keys());
+        assert_eq!(restored.get(b"key-000001"), state.get(b"key-000001"));
+        let times = |state: &State| (state.log_time(), state.expiring_keys(), state.next_expiry());
+        assert_eq!(times(&restored), times(&state), "times to live go on");
+        assert_eq!(
+            (restored.applied(), restored.version(), restored.revision()),
+            (state.applied(), state.version(), state.revision() + REVISION_GAP)
+        );
+        assert_ne!(
+            restored.digest(),
+            state.digest(),
+            "another base than an older build makes"
+        );
+        let format = target.contents(&snapshot_name(slot)).unwrap()[11];
+        assert_eq!(u16::from(format), state.version(), "as old as the backup");
+        let again = SimDisk::new(3);
+        restore(&disk, slot, &again).unwrap();
+        let bytes = |disk: &SimDisk| disk.contents(&snapshot_name(slot));
+        assert_eq!(bytes(&target), bytes(&again), "every node begins with the same bytes");
+    }
+
+    #[test]
+    fn a_minimum_revision_only_raises_and_is_part_of_the_base() {
+        let (disk, mut state) = (SimDisk::new(1), state_of_version_2(40, 100));
+        let slot = write(&disk, &mut state);
+        let restored_with = |min_revision| {
+            let (open, target) = (|| disk.open(&snapshot_name(slot)).unwrap(), SimDisk::new(2));
+            let proven = prove_with_min_revision(open(), "out.snap", min_revision).unwrap();
+            begin_cluster(open(), "out.snap", &proven, &target).unwrap();
+            let loading = Loading::begin(&target, &snapshot_name(slot), State::new()).unwrap();
+            let (_, restored) = loading.finish().unwrap();
+            (restored.revision(), restored.digest())
+        };
+        let (plain, raised) = (restored_with(0), restored_with(MIN_REVISION_MAX));
+        assert_eq!(restored_with(5), plain);
+        assert_eq!(raised.0, MIN_REVISION_MAX);
+        assert_ne!(raised.1, plain.1, "nodes with different revisions found no cluster");
+    }
+
+    #[test]
+    fn a_backup_with_any_flipped_bit_is_refused_by_name_and_makes_nothing() {
+        let disk = SimDisk::new(1);
+        let slot = write(&disk, &mut state(40, 100));
+        let name = snapshot_name(slot);
+        let length = disk.contents(&name).unwrap().len() as u64;
+        for offset in 0..length {
+            let bad = disk.fork();
+            assert!(bad.flip_bit(&name, offset, (offset % 8) as u8));
+            match proven(&bad, slot) {
+                Err(OpenError::Damage(damage)) => assert_eq!(damage.file, "out.snap"),
+                other => panic!("flipped at {offset}: {other:?}"),
+            }
+        }
+    }
+
+    #[test]
+    fn a_crash_at_any_step_of_a_restore_leaves_a_whole_snapshot_or_none() {
+        let disk = SimDisk::new(1);
+        let slot = write(&disk, &mut state(40, 100));
+        for step in 1.. {
+            let target = SimDisk::new(step);
+            target.cut_power_after(step);
+            let done = restore(&disk, slot, &target).is_ok();
+            target.crash();
+            if let Some(bytes) = target.contents(&snapshot_name(slot)) {
+                assert!(
+                    prove(target.open(&snapshot_name(slot)).unwrap(), "it").is_ok(),
+                    "{} B",
+                    bytes.len()
+                );
+            }
+            if done {
+                assert!(step > 4, "a restore takes some operations");
+                return;
+            }
+        }
+    }
+}

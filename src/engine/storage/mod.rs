@@ -1,0 +1,364 @@
+//! The disk: a write-ahead log, snapshots and the identity of a data directory, over a small interface to files.
+//!
+//! A data directory contains `LOCK`, `IDENTITY`, the segments `wal-0000000001.log` … of the log, snapshots
+//! `snap-….snap`, and unfinished files (`*.tmp`). `docs/file-formats.md` describes every byte. Invariants:
+//! * `synced-records-survive`: Every later [`Storage::recover`] reads back what [`Wal::sync`] confirmed, or refuses the
+//!   start with the file, the offset and the next step. What was not confirmed is read back whole or not at all.
+//! * `one-process-per-directory`: An advisory lock on `LOCK` admits one process at a time.
+//! * `failed-sync-is-final`: After a failed write or sync nothing more is written, and the process ends. Only a write
+//!   that found no space is repeated.
+//! * `format-follows-version`: A directory gets format 4 when version 2 of the protocol is in force, and not before. So
+//!   an older build can open the directory until the upgrade is finished, and refuses it by name afterwards.
+//!
+//! A start calls [`Storage::open`], [`Storage::newest_snapshot`], [`Storage::recover`], which passes every record to
+//! the machine, and [`Storage::check_reach`]. Each turn then calls [`Wal::append`] and [`Wal::sync`], and at its end
+//! [`Wal::prepare_ahead`] and [`Wal::remove_next`].
+//!
+//! * [`files`]: the interface, and the real disk. [`sim`]: a simulated disk that loses, tears and fails.
+//! * [`identity`]: the owner of a directory. `replacement`: how its file is replaced on a full disk.
+//! * [`mod@unit`]: the records of one turn, as bytes. [`segment`]: the files of the log.
+//! * [`wal`]: the log in use, and its truncation. `recovery`: reading the log back. `reader`, `index`: helpers of both.
+//! * `unit_reader`: takes units apart, for `reader`, [`scrub`] and [`inspect`] alike.
+//! * [`snapshot`]: the state in a file, and the snapshots of a directory at a start. [`scrub`]: the search for damage.
+//! * [`backup`]: snapshots outside of a directory, and the start of a new cluster from one.
+//! * [`inspect`]: shows any of these files, damaged or not.
+
+pub mod backup;
+pub mod error;
+pub mod files;
+pub mod identity;
+mod index;
+pub mod inspect;
+mod reader;
+mod recovery;
+mod replacement;
+pub mod scrub;
+pub mod segment;
+pub mod sim;
+pub mod snapshot;
+pub mod state_codec;
+#[cfg(test)]
+mod testing;
+#[cfg(test)]
+mod tests;
+pub mod unit;
+mod unit_reader;
+pub mod wal;
+
+pub use error::{Damage, DamageKind, Failure, OpenError, StorageError};
+pub use files::{Disk, File, Files};
+pub use identity::Identity;
+pub use snapshot::Restart;
+pub use wal::Wal;
+
+use fastrand::Rng;
+use files::LockError;
+use synod_paxos::{Incarnation, NodeId, Slot, Start};
+use synod_proto::wire::Record;
+
+/// The newest format of a data directory that this build knows. A newer one is refused by name; see the versioning rules
+/// of `protocol.md`. 1: a log from its first segment on. 2: snapshots, and the records that truncation needs. 3: the
+/// bytes after the last unit of a segment need not be zeros. 4: entries and snapshots of version 2 of the protocol. 5:
+/// those of version 3.
+pub const DISK_FORMAT: u32 = 5;
+/// The format of a directory until version 2 of the protocol is in force ([`Storage::raise_format`]). Builds that do not
+/// know that version can open it.
+pub const DISK_FORMAT_OF_VERSION_1: u32 = 3;
+/// The format of a directory while version 2 is in force.
+pub const DISK_FORMAT_OF_VERSION_2: u32 = 4;
+
+/// How to open a data directory.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// This node.
+    pub node: NodeId,
+    /// The name of its cluster.
+    pub cluster_name: String,
+    /// Size of new segments. At most a quarter of `snapshot_bytes`, else a truncated log would keep far more than it
+    /// needs.
+    pub segment_bytes: u32,
+    /// A snapshot is taken when the log has grown by this number of bytes since the last one.
+    pub snapshot_bytes: u64,
+    /// How fast the files are read again in search of damage.
+    pub scrub: scrub::Pace,
+    /// Seed of the tokens: random for a node, derived from the seed of the run in a simulation.
+    pub seed: u64,
+}
+
+/// A data directory that this process has locked.
+#[derive(Debug)]
+pub struct Storage<Fs: Files> {
+    files: Fs,
+    wal: Wal<Fs>,
+    /// The content of `IDENTITY`.
+    identity: Identity,
+    _lock: Fs::Lock,
+}
+
+impl Options {
+    /// The defaults; `seed` must be random, except in a simulation.
+    pub fn new(node: NodeId, cluster_name: impl Into<String>, seed: u64) -> Options {
+        Options {
+            node,
+            cluster_name: cluster_name.into(),
+            segment_bytes: wal::SEGMENT_BYTES,
+            snapshot_bytes: snapshot::SNAPSHOT_BYTES,
+            scrub: scrub::Pace::default(),
+            seed,
+        }
+    }
+}
+
+impl<Fs: Files> Storage<Fs> {
+    /// Locks the directory, creates missing files, and records a new start durably. Before any other use,
+    /// [`Storage::recover`] must read the log back.
+    ///
+    /// # Errors
+    /// Any [`OpenError`]. A directory of another node, cluster or format is not changed.
+    pub fn open(files: Fs, options: &Options) -> Result<(Storage<Fs>, Identity), OpenError> {
+        let lock = take_directory(&files)?;
+        let mut rng = Rng::with_seed(options.seed);
+        let identity = Identity::read(&files)?;
+        if let Some(identity) = &identity {
+            check_owner(&files, identity, options)?;
+        }
+        remove_temporary_files(&files)?;
+        let mut identity = match identity {
+            Some(identity) => identity,
+            None => found_directory(&files, options, &mut rng)?,
+        };
+        identity.format = identity.format.max(DISK_FORMAT_OF_VERSION_1);
+        let wal = Wal::open(files.clone(), &identity, options.segment_bytes)?;
+        identity.begin_start(rng.u64(..));
+        // The sync of the directory also covers names that an earlier process may have created without a sync.
+        identity.replace(&files)?;
+        let storage = Storage {
+            files,
+            wal,
+            identity: identity.clone(),
+            _lock: lock,
+        };
+        Ok((storage, identity))
+    }
+
+    /// Reads the log back and passes every record to `give`, in order and in bounded memory. All of them are durable
+    /// afterwards.
+    ///
+    /// # Errors
+    /// [`OpenError::Damage`]. The records that were passed on must not be used then.
+    pub fn recover(&mut self, mut give: impl FnMut(Record)) -> Result<(), OpenError> {
+        self.wal.recover(Slot::ZERO, &mut give).map(|_| ())
+    }
+
+    /// Like [`Storage::recover`], with a snapshot up to slot `covered`. Damaged bodies of entries up to there are not
+    /// needed: their damage is returned, and the promise that an accepted entry implies is passed on instead.
+    ///
+    /// # Errors
+    /// As [`Storage::recover`].
+    pub fn recover_over(&mut self, covered: Slot, mut give: impl FnMut(Record)) -> Result<Vec<Damage>, OpenError> {
+        self.wal.recover(covered, &mut give)
+    }
+
+    /// `format-follows-version`: raises the directory to the format of this version of the protocol, unless it has that
+    /// format. `IDENTITY` is replaced at once, and new segments follow. A crash leaves the old file or the new one, and the
+    /// next start tries again. So does the next call if the disk has no space.
+    ///
+    /// # Errors
+    /// [`StorageError::Failed`]: final.
+    pub fn raise_format(&mut self, version: u16) -> Result<(), StorageError> {
+        let format = match version {
+            ..=1 => DISK_FORMAT_OF_VERSION_1,
+            2 => DISK_FORMAT_OF_VERSION_2,
+            3.. => DISK_FORMAT,
+        };
+        if self.identity.format >= format {
+            return Ok(());
+        }
+        let raised = Identity {
+            format,
+            ..self.identity.clone()
+        };
+        match raised.replace(&self.files) {
+            Ok(()) => {}
+            Err(failure) if failure.is_no_space() => return Ok(()),
+            Err(failure) => return Err(failure.into()),
+        }
+        log::info!(
+            "{} has format {format}: builds without version {version} of the protocol cannot open it any more",
+            self.files.directory()
+        );
+        self.wal.set_format(format);
+        self.identity = raised;
+        Ok(())
+    }
+
+    /// The files of the directory.
+    pub fn files(&self) -> &Fs {
+        &self.files
+    }
+
+    /// The write-ahead log.
+    pub fn wal(&self) -> &Wal<Fs> {
+        &self.wal
+    }
+
+    /// The write-ahead log, for appending, syncing and truncating.
+    pub fn wal_mut(&mut self) -> &mut Wal<Fs> {
+        &mut self.wal
+    }
+}
+
+/// The suffix of damaged files that were set aside for a later examination.
+pub const DAMAGED_SUFFIX: &str = ".damaged";
+
+/// Sets an unreadable log aside and begins a new one that only records the loss of this node's durable state. Snapshots
+/// stay, because chosen entries stay chosen even if a node forgets its votes.
+///
+/// A crash at any moment leaves a directory whose log is missing or belongs to another `IDENTITY`. The next start sets
+/// it aside again. So the log that `IDENTITY` names always has the record of the loss.
+///
+/// # Errors
+/// Any [`OpenError`]; [`OpenError::Missing`] if the owner of the directory is unknown.
+pub fn set_log_aside<Fs: Files>(files: &Fs, options: &Options) -> Result<(), OpenError> {
+    let _lock = take_directory(files)?;
+    let Some(mut identity) = Identity::read(files)? else {
+        let reason = "nobody can tell whose directory it is".into();
+        let file = files.path(identity::IDENTITY_NAME);
+        return Err(OpenError::Missing { file, reason });
+    };
+    check_owner(files, &identity, options)?;
+    remove_temporary_files(files)?;
+    for name in names(files)? {
+        if segment::segment_of(&name).is_some() {
+            let renamed = files.rename(&name, &format!("{name}{DAMAGED_SUFFIX}"));
+            renamed.map_err(|source| Failure::new("rename", files.path(&name), source))?;
+        }
+    }
+    let synced = files.sync_directory();
+    synced.map_err(|source| Failure::new("sync", files.directory(), source))?;
+    let mut rng = Rng::with_seed(options.seed);
+    identity.log_id = rng.u64(..);
+    identity.write(files)?;
+    // No real start has this counter. It means that no peer had to report the loss.
+    let mark = Record::Peer {
+        node: identity.node,
+        incarnation: identity.incarnation,
+        start: Start::default(),
+    };
+    Wal::create(files, &identity, options.segment_bytes, &[mark])
+}
+
+fn take_directory<Fs: Files>(files: &Fs) -> Result<Fs::Lock, OpenError> {
+    let directory = files.directory();
+    if let Err(source) = files.create_directory() {
+        return Err(OpenError::CannotWrite { directory, source });
+    }
+    match files.lock() {
+        Ok(lock) => Ok(lock),
+        Err(LockError::Held(pid)) => Err(OpenError::Locked { directory, pid }),
+        Err(LockError::Io(source)) => Err(OpenError::CannotWrite { directory, source }),
+    }
+}
+
+fn check_owner<Fs: Files>(files: &Fs, identity: &Identity, options: &Options) -> Result<(), OpenError> {
+    let directory = files.directory();
+    if identity.cluster_name != options.cluster_name {
+        let (found, expected) = (identity.cluster_name.clone(), options.cluster_name.clone());
+        return Err(OpenError::OtherCluster {
+            directory,
+            found,
+            expected,
+        });
+    }
+    if identity.node != options.node {
+        let (found, expected) = (identity.node, options.node);
+        return Err(OpenError::OtherNode {
+            directory,
+            found,
+            expected,
+        });
+    }
+    Ok(())
+}
+
+/// Removes unfinished files of an earlier process. None of them was in use.
+fn remove_temporary_files<Fs: Files>(files: &Fs) -> Result<(), Failure> {
+    let mut has_removed = false;
+    for name in names(files)? {
+        let Some(base) = name.strip_suffix(segment::TEMPORARY_SUFFIX) else {
+            continue;
+        };
+        let is_ours = base == identity::IDENTITY_NAME
+            || segment::segment_of(base).is_some()
+            || snapshot::snapshot_of(base).is_some();
+        if is_ours {
+            files
+                .remove(&name)
+                .map_err(|source| Failure::new("remove", files.path(&name), source))?;
+            has_removed = true;
+        }
+    }
+    if has_removed {
+        files
+            .sync_directory()
+            .map_err(|source| Failure::new("sync", files.directory(), source))?;
+    }
+    Ok(())
+}
+
+/// Creates the log of a new directory, and its identity in memory, which [`Storage::open`] writes with the first start.
+/// The log comes first: then an identity without a log means that the log was lost, and [`Wal::open`] refuses it.
+fn found_directory<Fs: Files>(files: &Fs, options: &Options, rng: &mut Rng) -> Result<Identity, OpenError> {
+    let log: Vec<String> = names(files)?
+        .into_iter()
+        .filter(|name| segment::segment_of(name).is_some())
+        .collect();
+    for name in log {
+        if !is_unused(files, &name)? {
+            let reason = format!("{name} is there, and in use");
+            let file = files.path(identity::IDENTITY_NAME);
+            return Err(OpenError::Missing { file, reason });
+        }
+        // An earlier process was interrupted before the identity was durable.
+        files
+            .remove(&name)
+            .map_err(|source| Failure::new("remove", files.path(&name), source))?;
+    }
+    let identity = Identity {
+        format: DISK_FORMAT_OF_VERSION_1,
+        node: options.node,
+        cluster_name: options.cluster_name.clone(),
+        incarnation: Incarnation {
+            generation: 1,
+            token: rng.u64(..),
+        },
+        log_id: rng.u64(..),
+        starts: Vec::new(),
+    };
+    Wal::create(files, &identity, options.segment_bytes, &[])?;
+    Ok(identity)
+}
+
+/// Whether a segment contains only zeros after its header.
+fn is_unused<Fs: Files>(files: &Fs, name: &str) -> Result<bool, Failure> {
+    let failed = |source| Failure::new("read", files.path(name), source);
+    let file = files.open(name).map_err(failed)?;
+    let length = file.length().map_err(failed)?;
+    let mut slice = vec![0; reader::SLICE_BYTES];
+    let mut at = u64::from(segment::UNITS_BEGIN);
+    while at < length {
+        let count = (length - at).min(slice.len() as u64) as usize;
+        file.read_exact_at(&mut slice[..count], at).map_err(failed)?;
+        if slice[..count].iter().any(|&byte| byte != 0) {
+            return Ok(false);
+        }
+        at += count as u64;
+    }
+    Ok(true)
+}
+
+fn names<Fs: Files>(files: &Fs) -> Result<Vec<String>, Failure> {
+    files
+        .list()
+        .map_err(|source| Failure::new("list", files.directory(), source))
+}

@@ -1,0 +1,197 @@
+//! Reads the log back at the start: passes on every record in order, removes a torn tail, and refuses anything else by
+//! name. A log that was only torn by a crash is undamaged, and its node starts (`sound-disk-starts`).
+//!
+//! Each unit records up to which position the log was synced before it was written. That is the end of the previous
+//! unit. So units form a chain, and the header of the next unit *proves* that a unit was synced. The records of a
+//! proven unit are passed on as they are read. Only the last unit is unproven:
+//! * If it is whole, it may exist in the page cache alone, because the process that wrote it may have died before its
+//!   sync. So it is written again, byte for byte, and synced before any of its records is used.
+//! * If it is not whole, it is a torn tail, provided that no unit header follows. An empty unit replaces it, which
+//!   proves the previous unit, and the log has a warning.
+//!
+//! Everything else is damage, with one exception. If only the body of an entry is damaged and a snapshot covers its
+//! slot, the head still has the promise, and the body is not needed. A later unit that records a sync beyond the
+//! readable log proves a loss, even of a whole segment. A whole record of an unknown kind is neither damaged nor torn:
+//! a newer build wrote it, and the directory is not changed.
+//!
+//! Any bytes may follow the last unit: zeros, or units of an earlier use of the segment (segment.rs). Only a unit
+//! header is evidence, because it names its own position. Two cases cannot be distinguished: damage within the last
+//! unit from a torn write of it, and a lost header from a missing unit. The records of a lost unit also name their
+//! positions. So each start writes zeros after the end of the log, and no unit of this process contains records of an
+//! earlier one.
+
+use super::error::{Damage, DamageKind, Failure, OpenError};
+use super::files::{File, Files};
+use super::reader::{Found, LogReader, ReadError, Segments};
+use super::segment::{beginning_of, segment_name};
+use super::unit::{Position, UnitHeader};
+use super::unit_reader::{UnitReader, find_unit};
+use std::io::IoSlice;
+use synod_paxos::Slot;
+
+/// One run of the recovery.
+pub(super) struct Recovery<'a, Fs: Files> {
+    pub(super) files: &'a Fs,
+    pub(super) reader: &'a mut LogReader<Fs>,
+    pub(super) segments: &'a Segments,
+    pub(super) log_id: u64,
+    /// A snapshot covers entries up to this slot, so a damaged body of one is not needed.
+    pub(super) covered: Slot,
+}
+
+impl<Fs: Files> Recovery<'_, Fs> {
+    /// Passes every record to `give`, in order, and returns the end of the log.
+    pub(super) fn run(&mut self, give: &mut dyn FnMut(Found)) -> Result<Position, OpenError> {
+        let mut end = self.reader.end_before_first(self.segments, self.log_id)?;
+        let mut next = self.unit_after(end)?;
+        while let Some(unit) = next {
+            next = self.unit_after(unit.end())?;
+            if next.is_none() {
+                return self.finish(unit, end, give);
+            }
+            self.walk(unit, self.covered, give)?;
+            end = unit.end();
+        }
+        self.refuse_if_lost(end)?;
+        self.clear(end)?;
+        Ok(end)
+    }
+
+    /// Handles the last unit, which no later header proves.
+    fn finish(
+        &mut self,
+        last: UnitHeader,
+        before: Position,
+        give: &mut dyn FnMut(Found),
+    ) -> Result<Position, OpenError> {
+        // In a torn unit, the head may be newer than the body. So the whole unit is checked before any record is passed
+        // on.
+        match self.walk(last, Slot::ZERO, &mut |_| {}) {
+            Ok(()) => {
+                self.refuse_if_lost(last.end())?;
+                self.rewrite(last)?;
+                self.clear(last.end())?;
+                self.walk(last, Slot::ZERO, give)?;
+                Ok(last.end())
+            }
+            // The first unit of a truncated log contains the proof that the log may begin there, and it was synced.
+            Err(ReadError::Damage(damage)) if !self.segments.contains_key(&before.segment) => Err(damage.into()),
+            Err(ReadError::Damage(damage)) => self.cut_off(last, damage),
+            Err(error @ (ReadError::Failed(_) | ReadError::Newer { .. })) => Err(error.into()),
+        }
+    }
+
+    fn unit_after(&mut self, end: Position) -> Result<Option<UnitHeader>, Failure> {
+        self.reader.unit_after(end, self.segments, self.log_id)
+    }
+
+    fn walk(&mut self, unit: UnitHeader, covered: Slot, give: &mut dyn FnMut(Found)) -> Result<(), ReadError> {
+        let mut records = UnitReader::new(unit);
+        while let Some(found) = self.reader.next_record(&mut records, covered)? {
+            give(found);
+        }
+        Ok(())
+    }
+
+    /// Writes a unit over itself. Once [`Recovery::clear`] has synced it, it is durable, whatever the earlier process
+    /// did.
+    fn rewrite(&mut self, unit: UnitHeader) -> Result<(), OpenError> {
+        let name = segment_name(unit.at.segment);
+        let failed = |source| Failure::new("write again", self.files.path(&name), source);
+        let mut file = self.files.open(&name).map_err(failed)?;
+        let mut at = unit.at;
+        while at < unit.end() {
+            let count = self.reader.slice_bytes().min((unit.end().offset - at.offset) as usize);
+            let slice = self.reader.read(at, count, 0)?;
+            file.write_all_at(&mut [IoSlice::new(slice)], at.offset.into())
+                .map_err(failed)?;
+            at = at.plus(count as u32);
+        }
+        Ok(())
+    }
+
+    /// Writes zeros from the end of the log to the end of its segment, and in the segment ahead, and syncs both. Zeros
+    /// that are already there are written again, since an earlier start may have died before its sync.
+    fn clear(&mut self, end: Position) -> Result<(), OpenError> {
+        for (&segment, &size) in self.segments.range(end.segment..) {
+            let from = end.max(beginning_of(segment)).offset;
+            let name = segment_name(segment);
+            let failed = |source| Failure::new("clear the end of", self.files.path(&name), source);
+            let mut file = self.files.open(&name).map_err(failed)?;
+            file.write_zeros(from.into(), (size - from).into()).map_err(failed)?;
+            file.sync().map_err(failed)?;
+        }
+        self.reader.forget(); // the slice may hold bytes from before the rewrite
+        Ok(())
+    }
+
+    /// Refuses the log if any unit follows `end`, where the chain of units stops.
+    fn refuse_if_lost(&mut self, end: Position) -> Result<(), OpenError> {
+        let Some(stray) = self.find_unit(end)? else {
+            return Ok(());
+        };
+        // The missing unit began at `end` or at the beginning of the next segment. The header of the unit after it
+        // shows which.
+        let next = beginning_of(end.segment + 1);
+        let is_in_next = stray.synced.segment > end.segment && self.segments.contains_key(&next.segment);
+        let at = if is_in_next { next } else { end };
+        let header = self.reader.header_at(at, self.segments[&at.segment], self.log_id)?;
+        let what = header.map_or_else(
+            |fault| fault.to_string(),
+            |_| "a unit that does not continue the log".into(),
+        );
+        Err(self
+            .reader
+            .damage(at, DamageKind::UnitHeader, proven_by(stray, &what))
+            .into())
+    }
+
+    /// Removes the last unit, which has a good header but is not whole, unless a later unit proves that it was synced.
+    /// Returns the end of the log.
+    fn cut_off(&mut self, torn: UnitHeader, mut damage: Damage) -> Result<Position, OpenError> {
+        if let Some(stray) = self.find_unit(torn.end())? {
+            damage.what = proven_by(stray, &damage.what);
+            return Err(damage.into());
+        }
+        let name = segment_name(torn.at.segment);
+        let path = self.files.path(&name);
+        let (offset, bytes) = (torn.at.offset, torn.length);
+        log::warn!(
+            "{path}: torn tail at offset {offset}: {}; {bytes} bytes that were never synced are cut off",
+            damage.what
+        );
+        let empty = UnitHeader {
+            length: 0,
+            records: 0,
+            ..torn
+        };
+        let failed = |source| Failure::new("cut the torn tail of", path.clone(), source);
+        let mut file = self.files.open(&name).map_err(failed)?;
+        file.write_all_at(&mut [IoSlice::new(&empty.encode())], offset.into())
+            .map_err(failed)?;
+        self.clear(empty.end())?;
+        Ok(empty.end())
+    }
+
+    /// The first good header, from `from` on, of a unit of this log at its own position.
+    fn find_unit(&mut self, from: Position) -> Result<Option<UnitHeader>, Failure> {
+        for (&segment, &size) in self.segments.range(from.segment..) {
+            let at = from.max(beginning_of(segment));
+            let slice_bytes = self.reader.slice_bytes();
+            if let Some(unit) = find_unit(self.reader, at, size, Some(self.log_id), slice_bytes)? {
+                return Ok(Some(unit));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// Adds to a fault the later unit that proves that the log continued there.
+fn proven_by(unit: UnitHeader, what: &str) -> String {
+    format!(
+        "{what}; yet the unit in {} offset {} says that the log was synced up to {} before it",
+        segment_name(unit.at.segment),
+        unit.at.offset,
+        unit.synced
+    )
+}

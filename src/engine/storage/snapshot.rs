@@ -1,0 +1,89 @@
+//! Snapshot files: the replicated state as of one slot, whole or refused.
+//!
+//! `snap-<slot>.snap` contains a header (cluster, members, slot, digests, counts), blocks of items (`wire::state`) with
+//! a checksum over the head and one over the items, and a trailer with the digest of the content and a checksum over
+//! everything before it. The bytes depend on the state alone: two nodes that take a snapshot at the same slot write the
+//! same file. `docs/file-formats.md` has the layout. Invariants:
+//! * `named-snapshot-is-whole`: A file with a final name is whole. It is written under a temporary name and synced
+//!   before it is renamed. So any fault in it is damage.
+//! * `snapshot-memory-is-bounded`: One block is in memory at a time, and no length is used before it is checked.
+//!
+//! [`SnapshotWriter`] writes a snapshot, [`SnapshotReader`] reads one, and [`Loading`] builds a state from it. Not
+//! here: when to take a snapshot (`node::snapshots`), and the meaning of the items (`kv::snapshot`).
+
+mod layout;
+mod load;
+mod newest;
+mod reader;
+#[cfg(test)]
+pub(super) mod tests;
+mod writer;
+
+pub use layout::{
+    BLOCK_BYTES, BLOCK_BYTES_MAX, BLOCK_HEAD_BYTES, Header, SNAPSHOT_FORMAT, SNAPSHOT_MAGIC, TRAILER_BYTES,
+};
+pub(super) use layout::{BLOCK_MAGIC, BlockHead, HEADER_BYTES_MAX, TRAILER_MAGIC, Trailer, check_header, check_prefix};
+pub use load::Loading;
+pub use newest::Restart;
+pub use reader::{Block, SnapshotReader};
+pub use writer::SnapshotWriter;
+
+use super::error::Failure;
+use super::files::Files;
+use super::segment::TEMPORARY_SUFFIX;
+use synod_paxos::Slot;
+
+/// Default growth of the log between two snapshots, bytes.
+pub const SNAPSHOT_BYTES: u64 = 64 << 20;
+
+/// The name of the snapshot up to `slot`.
+pub fn snapshot_name(slot: Slot) -> String {
+    format!("snap-{:020}.snap", slot.0)
+}
+
+/// The slot of the snapshot with this file name.
+pub fn snapshot_of(name: &str) -> Option<Slot> {
+    let slot = Slot(name.strip_prefix("snap-")?.strip_suffix(".snap")?.parse().ok()?);
+    (snapshot_name(slot) == name).then_some(slot)
+}
+
+/// The name of a snapshot that is being written, fetched or removed.
+pub fn temporary_name(slot: Slot) -> String {
+    format!("{}{TEMPORARY_SUFFIX}", snapshot_name(slot))
+}
+
+/// Gives a synced snapshot its final name (`named-snapshot-is-whole`). The name is durable afterwards.
+///
+/// # Errors
+/// [`Failure`].
+pub fn publish<Fs: Files>(files: &Fs, slot: Slot) -> Result<(), Failure> {
+    let (from, to) = (temporary_name(slot), snapshot_name(slot));
+    let renamed = files.rename(&from, &to);
+    renamed.map_err(|source| Failure::new("rename", files.path(&from), source))?;
+    let synced = files.sync_directory();
+    synced.map_err(|source| Failure::new("sync", files.directory(), source))
+}
+
+/// Gives a snapshot its temporary name back, for good. Then the file may be shortened and removed.
+///
+/// # Errors
+/// [`Failure`].
+pub fn withdraw<Fs: Files>(files: &Fs, slot: Slot) -> Result<(), Failure> {
+    let (from, to) = (snapshot_name(slot), temporary_name(slot));
+    let renamed = files.rename(&from, &to);
+    renamed.map_err(|source| Failure::new("rename", files.path(&from), source))?;
+    let synced = files.sync_directory();
+    synced.map_err(|source| Failure::new("sync", files.directory(), source))
+}
+
+/// All snapshots in a directory, the newest first, damaged ones included.
+///
+/// # Errors
+/// [`Failure`].
+pub fn list<Fs: Files>(files: &Fs) -> Result<Vec<Slot>, Failure> {
+    let names = files.list();
+    let names = names.map_err(|source| Failure::new("list", files.directory(), source))?;
+    let mut slots: Vec<Slot> = names.iter().filter_map(|name| snapshot_of(name)).collect();
+    slots.sort_unstable_by(|a, b| b.cmp(a));
+    Ok(slots)
+}

@@ -1,0 +1,129 @@
+//! The snapshots of a directory at a start: loads the newest undamaged one, and sets damaged ones aside.
+//!
+//! A node keeps two snapshots, and the log back to the older one. So a start can use the older one if the newer one is
+//! damaged. How far back the log reaches is known only after it was read ([`Storage::check_reach`]).
+
+use super::super::error::{Damage, DamageKind, Failure, OpenError, StorageError};
+use super::super::files::{File, Files};
+use super::super::{DAMAGED_SUFFIX, Storage};
+use super::{Header, Loading, list, snapshot_name, snapshot_of};
+use crate::kv::State;
+use synod_paxos::Slot;
+
+/// The snapshot that a node starts from.
+#[derive(Debug, Default)]
+pub struct Restart {
+    /// The header of the newest undamaged snapshot.
+    pub header: Option<Header>,
+    /// The state in it.
+    pub state: Option<State>,
+    /// Newer snapshots, which are damaged.
+    pub damaged: Vec<(Slot, Damage)>,
+}
+
+impl Restart {
+    /// The last slot of the snapshot. The log must continue after it.
+    pub fn slot(&self) -> Slot {
+        self.header.as_ref().map_or(Slot::ZERO, |header| header.summary.slot)
+    }
+}
+
+impl<Fs: Files> Storage<Fs> {
+    /// Loads the newest undamaged snapshot into a copy of `empty` ([`Loading::begin`]).
+    ///
+    /// # Errors
+    /// [`OpenError::NewerFormat`], [`OpenError::Failed`].
+    pub fn newest_snapshot(&self, empty: &State) -> Result<Restart, OpenError> {
+        let mut restart = Restart::default();
+        for slot in list(&self.files)? {
+            let name = snapshot_name(slot);
+            let loaded = Loading::begin(&self.files, &name, empty.clone()).and_then(Loading::finish);
+            match loaded {
+                Ok((header, _)) if header.summary.slot != slot => {
+                    let what = format!("it is the snapshot of slot {}", header.summary.slot);
+                    let file = self.files.path(&name);
+                    let kind = DamageKind::SnapshotHeader;
+                    restart.damaged.push((
+                        slot,
+                        Damage {
+                            file,
+                            offset: 0,
+                            kind,
+                            what,
+                        },
+                    ));
+                }
+                Ok((header, state)) => {
+                    (restart.header, restart.state) = (Some(header), Some(state));
+                    return Ok(restart);
+                }
+                Err(OpenError::Damage(damage)) => {
+                    log::warn!("{damage}; an older snapshot is looked for");
+                    restart.damaged.push((slot, damage));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(restart)
+    }
+
+    /// Checks, after the log was read back, that it continues where the snapshot ends. Then sets damaged snapshots
+    /// aside.
+    ///
+    /// # Errors
+    /// [`OpenError::NoSnapshot`]: entries after the snapshot are missing. The directory is not changed.
+    pub fn check_reach(&self, restart: &Restart) -> Result<(), OpenError> {
+        let (needs, newest) = (self.wal.needs(), restart.slot());
+        if newest < needs {
+            return Err(OpenError::NoSnapshot {
+                directory: self.files.directory(),
+                needs,
+                newest: restart.header.as_ref().map(|_| newest),
+                damaged: restart.damaged.iter().map(|(_, damage)| damage.clone()).collect(),
+            });
+        }
+        for (slot, _) in &restart.damaged {
+            self.set_aside(*slot)?;
+        }
+        Ok(())
+    }
+
+    /// Renames a damaged snapshot. It replaces an earlier damaged one, so that only one is kept.
+    fn set_aside(&self, slot: Slot) -> Result<(), Failure> {
+        let name = snapshot_name(slot);
+        let aside = format!("{name}{DAMAGED_SUFFIX}");
+        let failed = |source| Failure::new("rename", self.files.path(&name), source);
+        for old in self.files.list().map_err(failed)? {
+            let is_snapshot = old.strip_suffix(DAMAGED_SUFFIX).and_then(snapshot_of).is_some();
+            if is_snapshot && old != aside {
+                self.files
+                    .remove(&old)
+                    .map_err(|source| Failure::new("remove", self.files.path(&old), source))?;
+            }
+        }
+        self.files.rename(&name, &aside).map_err(failed)?;
+        self.files
+            .sync_directory()
+            .map_err(|source| Failure::new("sync", self.files.directory(), source))?;
+        log::warn!("{} was damaged, and is {aside} from now on", self.files.path(&name));
+        Ok(())
+    }
+
+    /// The slots of all snapshots in the directory, the newest first.
+    ///
+    /// # Errors
+    /// [`StorageError::Failed`].
+    pub fn snapshots(&self) -> Result<Vec<Slot>, StorageError> {
+        Ok(list(&self.files)?)
+    }
+
+    /// The size of a snapshot's file in bytes.
+    ///
+    /// # Errors
+    /// [`StorageError::Failed`].
+    pub fn snapshot_bytes(&self, slot: Slot) -> Result<u64, StorageError> {
+        let name = snapshot_name(slot);
+        let length = self.files.open(&name).and_then(|file| file.length());
+        Ok(length.map_err(|source| Failure::new("ask", self.files.path(&name), source))?)
+    }
+}

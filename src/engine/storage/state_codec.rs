@@ -1,0 +1,338 @@
+//! Layout of the replicated state in a snapshot: a sequence of items, in the blocks of the file.
+//!
+//! `kind u8`, then by kind: a session or client, a reply kept for the preceding one, or a key with its value. The order
+//! is that of [`crate::kv::snapshot`]. Format 1 of snapshots has no clients and no keys that expire. Not here: blocks,
+//! header and trailer of the file ([`crate::storage::snapshot`]).
+
+use crate::kv::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
+use crate::kv::item::{ClientHead, Item, ItemRef, Position, SessionHead};
+use crate::kv::session::IN_FLIGHT_MAX;
+use crate::kv::txn::ANSWER_BYTES_MAX;
+use crate::kv::{Done, Expiry, SessionRef};
+use synod_paxos::{LogTime, Slot};
+use synod_proto::wire::answer::{put_answer, put_versioned, take_answer, take_versioned};
+use synod_proto::wire::body::BODY_BYTES_MAX;
+use synod_proto::wire::bytes::{DecodeError, Field, Reader, Writer};
+
+const KIND_SESSION: u8 = 1;
+const KIND_REPLY: u8 = 2;
+const KIND_KEY: u8 = 3;
+const KIND_CLIENT: u8 = 4;
+const KIND_CLIENT_REPLY: u8 = 5;
+const KIND_EXPIRING_KEY: u8 = 6;
+
+/// Upper bound on the bytes of an item: the reply to a transaction, and its other fields.
+pub const ITEM_BYTES_MAX: usize = ANSWER_BYTES_MAX + 128;
+
+const _: () = assert!(
+    KEY_BYTES_MAX + VALUE_BYTES_MAX + 128 <= ITEM_BYTES_MAX,
+    "a key and a value of maximum length fit"
+);
+
+/// Bytes of the shortest item with a key. It bounds the number of keys in a given number of bytes.
+pub const KEY_ITEM_BYTES_MIN: usize = 23;
+
+const _: () = assert!(
+    ITEM_BYTES_MAX < BODY_BYTES_MAX,
+    "an item came in an entry, and is no larger"
+);
+
+/// Appends an item; returns its length in bytes.
+pub fn put_item(item: ItemRef<'_>, bytes: &mut Vec<u8>) -> usize {
+    let before = bytes.len();
+    let mut out = Writer::new(bytes);
+    match item {
+        ItemRef::Session(head) => put_session(&head, &mut out),
+        ItemRef::Client(head) => {
+            out.u8(KIND_CLIENT);
+            out.u128(head.id);
+            head.until.put(&mut out);
+            out.u64(head.low);
+            out.length16(head.replies);
+        }
+        ItemRef::Reply {
+            number,
+            valid_until,
+            done,
+        } => {
+            out.u8(if valid_until.is_some() {
+                KIND_CLIENT_REPLY
+            } else {
+                KIND_REPLY
+            });
+            out.u64(number);
+            if let Some(valid_until) = valid_until {
+                valid_until.put(&mut out);
+            }
+            done.slot.put(&mut out);
+            out.u64(done.revision);
+            put_answer(&done.answer, &mut out);
+        }
+        ItemRef::Key { key, value, expiry } => {
+            out.u8(if expiry.is_some() { KIND_EXPIRING_KEY } else { KIND_KEY });
+            out.length16(key.len());
+            out.slice(key);
+            put_versioned(value, &mut out);
+            if let Some(expiry) = expiry {
+                out.u64(expiry.word());
+            }
+        }
+    }
+    bytes.len() - before
+}
+
+fn put_session(head: &SessionHead, out: &mut Writer<'_>) {
+    out.u8(KIND_SESSION);
+    out.u128(head.session.id);
+    head.session.opened.put(out);
+    out.u64(head.opened_revision);
+    head.last.slot.put(out);
+    out.length32(head.last.index);
+    head.last_time.put(out);
+    out.u64(head.low);
+    out.length16(head.replies);
+}
+
+/// Reads the next item. Its byte strings are copies if the reader copies.
+///
+/// # Errors
+/// Any [`DecodeError`]; the bytes after it are unusable.
+pub fn take_item(from: &mut Reader<'_>) -> Result<Item, DecodeError> {
+    match from.u8("item kind")? {
+        KIND_SESSION => take_session(from).map(Item::Session),
+        KIND_CLIENT => take_client(from).map(Item::Client),
+        KIND_REPLY => take_reply(from, false),
+        KIND_CLIENT_REPLY => take_reply(from, true),
+        KIND_KEY => take_key(from, false),
+        KIND_EXPIRING_KEY => take_key(from, true),
+        byte => Err(DecodeError::Unknown {
+            field: "item kind",
+            byte,
+        }),
+    }
+}
+
+fn take_reply(from: &mut Reader<'_>, is_of_client: bool) -> Result<Item, DecodeError> {
+    Ok(Item::Reply {
+        number: from.count("reply number")?,
+        valid_until: match is_of_client {
+            true => Some(LogTime::take(from, "valid_until")?),
+            false => None,
+        },
+        done: Done {
+            slot: Slot::take(from, "reply slot")?,
+            revision: from.count("reply revision")?,
+            answer: take_answer(from)?,
+        },
+    })
+}
+
+fn take_key(from: &mut Reader<'_>, expires: bool) -> Result<Item, DecodeError> {
+    let length = usize::from(from.u16("key length")?);
+    if length == 0 || length > KEY_BYTES_MAX {
+        let (field, value) = ("key length", length as u64);
+        return Err(DecodeError::OutOfRange { field, value });
+    }
+    Ok(Item::Key {
+        key: from.slice(length, "key")?.into(),
+        value: take_versioned(from)?,
+        expiry: match expires {
+            true => Some(Expiry::from_word(from.u64("expiry")?)),
+            false => None,
+        },
+    })
+}
+
+fn take_client(from: &mut Reader<'_>) -> Result<ClientHead, DecodeError> {
+    Ok(ClientHead {
+        id: from.u128("client id")?,
+        until: LogTime::take(from, "client until")?,
+        low: from.count("client low")?,
+        replies: take_reply_count(from)?,
+    })
+}
+
+fn take_reply_count(from: &mut Reader<'_>) -> Result<usize, DecodeError> {
+    match from.u16("reply count")? {
+        count if u64::from(count) <= IN_FLIGHT_MAX => Ok(count.into()),
+        count => Err(DecodeError::OutOfRange {
+            field: "reply count",
+            value: count.into(),
+        }),
+    }
+}
+
+fn take_session(from: &mut Reader<'_>) -> Result<SessionHead, DecodeError> {
+    Ok(SessionHead {
+        session: SessionRef {
+            id: from.u128("session id")?,
+            opened: Slot::take(from, "session opened")?,
+        },
+        opened_revision: from.count("session revision")?,
+        last: Position {
+            slot: Slot::take(from, "session last slot")?,
+            index: from.u32("session last index")? as usize,
+        },
+        last_time: LogTime::take(from, "session last time")?,
+        low: from.count("session low")?,
+        replies: take_reply_count(from)?,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kv::testing::{ClientLog, put_of};
+    use crate::kv::txn::ACTIONS_MAX;
+    use crate::kv::{Action, Answer, Op, Previous, Txn, Versioned};
+    use bytes::Bytes;
+
+    proptest::proptest! {
+        #[test]
+        fn arbitrary_bytes_do_not_panic(bytes in proptest::collection::vec(proptest::num::u8::ANY, 0..300)) {
+            let _ = take_item(&mut Reader::copying(&bytes));
+        }
+    }
+
+    fn items() -> Vec<Item> {
+        let value = Versioned {
+            value: Bytes::from_static(b"v"),
+            created: 2,
+            version: 3,
+        };
+        vec![
+            Item::Session(SessionHead {
+                session: SessionRef { id: 7, opened: Slot(2) },
+                opened_revision: 1,
+                last: Position {
+                    slot: Slot(9),
+                    index: 4,
+                },
+                last_time: LogTime(1_000),
+                low: 3,
+                replies: 1,
+            }),
+            Item::Reply {
+                number: 3,
+                valid_until: None,
+                done: Done {
+                    slot: Slot(9),
+                    revision: 3,
+                    answer: Answer::Written {
+                        previous: Previous::Was(value.clone()),
+                    },
+                },
+            },
+            Item::Client(ClientHead {
+                id: 9,
+                until: LogTime(5_000),
+                low: 2,
+                replies: 1,
+            }),
+            Item::Reply {
+                number: 3,
+                valid_until: Some(LogTime(5_000)),
+                done: Done {
+                    slot: Slot(11),
+                    revision: 5,
+                    answer: Answer::Never,
+                },
+            },
+            Item::Key {
+                key: b"k".as_slice().into(),
+                value: value.clone(),
+                expiry: None,
+            },
+            Item::Key {
+                key: b"l".as_slice().into(),
+                value,
+                expiry: Some(Expiry::new(LogTime(9_000), 3)),
+            },
+        ]
+    }
+
+    fn encoded(item: &Item) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        let count = put_item(item.as_ref(), &mut bytes);
+        assert_eq!(count, bytes.len());
+        bytes
+    }
+
+    #[test]
+    fn every_item_round_trips_and_a_truncated_one_is_refused() {
+        for item in items() {
+            let bytes = encoded(&item);
+            let mut from = Reader::copying(&bytes);
+            assert_eq!(take_item(&mut from), Ok(item.clone()));
+            from.finish().expect("nothing is left over");
+            for end in 0..bytes.len() {
+                assert!(
+                    take_item(&mut Reader::copying(&bytes[..end])).is_err(),
+                    "{item:?} cut at {end}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn the_shortest_key_item_has_the_length_of_the_bound() {
+        let value = Versioned {
+            value: Bytes::new(),
+            created: 1,
+            version: 1,
+        };
+        let (key, expiry) = (Box::default(), None);
+        let item = Item::Key { key, value, expiry };
+        assert_eq!(encoded(&item).len(), KEY_ITEM_BYTES_MIN);
+    }
+
+    #[test]
+    fn the_largest_item_is_within_the_bound() {
+        let value = Versioned {
+            value: vec![0; VALUE_BYTES_MAX].into(),
+            created: 1,
+            version: 1,
+        };
+        let key = Item::Key {
+            key: vec![1; KEY_BYTES_MAX].into(),
+            value: value.clone(),
+            expiry: None,
+        };
+        let reply = Item::Reply {
+            number: 1,
+            valid_until: None,
+            done: Done {
+                slot: Slot(1),
+                revision: 1,
+                answer: Answer::CasFailed { current: Some(value) },
+            },
+        };
+        assert!(encoded(&key).len() <= ITEM_BYTES_MAX && encoded(&reply).len() <= ITEM_BYTES_MAX);
+    }
+
+    #[test]
+    fn the_largest_reply_of_a_transaction_is_within_the_bound() {
+        let mut log = ClientLog::new();
+        let key = |number: usize| Bytes::from(number.to_string());
+        for number in 0..20 {
+            log.write(put_of(key(number), vec![0; 200_000]));
+        }
+        let get = |number| Action::Get { key: key(number % 20) };
+        let txn = Txn {
+            then: (0..ACTIONS_MAX).map(get).collect(),
+            ..Txn::default()
+        };
+        let done = log.write(Op::Txn(Box::new(txn)));
+        let (number, valid_until) = (1, Some(LogTime(1)));
+        let item = Item::Reply {
+            number,
+            valid_until,
+            done,
+        };
+        let bytes = encoded(&item).len();
+        assert!(
+            (1_800_000..=ITEM_BYTES_MAX).contains(&bytes),
+            "{bytes} bytes, at most {ITEM_BYTES_MAX}"
+        );
+    }
+}

@@ -1,0 +1,556 @@
+//! The write-ahead log: appends units to segments, and syncs once a turn.
+//!
+//! A turn calls [`Wal::append`] with all its records, [`Wal::sync`] before it sends anything that claims durability,
+//! and [`Wal::prepare_ahead`] at its end. Invariants:
+//! * `only-last-unit-unproven`: When a unit is written, everything before it is synced. So only the last unit can be
+//!   torn.
+//! * `failed-sync-is-final`: After a failed write or sync, this process writes and syncs nothing more. The exception is
+//!   a write that found no space: the same unit is written to the same place again (`refused-write-repeats`).
+//! * `log-space-is-allocated`: The rest of the segment, and the segment ahead, are allocated on disk before a unit is
+//!   written there. They contain no unit that names its present position: only zeros, or old units of other segments.
+//! * `refused-write-repeats`: After a write that found no space, the next unit begins with the same records at the same
+//!   place. So a crash leaves either a torn tail or a whole unit of these records, never a mixture.
+//!
+//! One segment is created ahead. If the disk has no space for it, [`Wal::room_for`] returns false once only
+//! [`RESERVE_BYTES`] are left. The caller then drops ACCEPTs *before* it passes them to the machine, and refuses to
+//! propose. Promises and used ballots are appended without asking and use the reserve, which is enough for some hundred
+//! units.
+//!
+//! * `ahead`: creates the next segment. `read`: reads the log back. `truncate`: removes its beginning.
+//!
+//! Not here: the layout of a unit (unit.rs), and the start (recovery.rs).
+
+mod ahead;
+mod read;
+mod truncate;
+
+use super::error::{Failure, OpenError, StorageError};
+use super::files::{File, Files, ZEROS};
+use super::identity::Identity;
+use super::index::{Place, SlotIndex};
+use super::reader::{LogReader, Segments, slice_bytes};
+use super::segment::{self, NewSegment, SegmentHeader, beginning_of, segment_name};
+use super::unit::{Position, UNIT_HEADER_BYTES, UnitBuffer};
+use ahead::Ahead;
+use read::Reread;
+use std::io::IoSlice;
+use synod_paxos::Slot;
+use synod_proto::wire::Record;
+use truncate::{Spares, Truncation};
+
+/// Default size of a segment.
+pub const SEGMENT_BYTES: u32 = 16 << 20;
+/// Smallest segment size that an operator may set. Any legal entry fits into it.
+pub const SEGMENT_BYTES_MIN: u32 = 4 << 20;
+/// Largest size of the first segment, so that a new node need not write a large one before it starts.
+pub const FIRST_SEGMENT_BYTES: u32 = 4 << 20;
+/// Space that is kept for promises and used ballots when the disk is full.
+pub const RESERVE_BYTES: usize = 64 << 10;
+/// Most bytes of the segment ahead that one turn writes.
+pub const AHEAD_SLICE_BYTES: u32 = 512 << 10;
+/// The unit of reads and writes of the system.
+const PAGE_BYTES: u32 = 4096;
+
+const _: () = assert!(
+    SEGMENT_BYTES_MIN as usize - segment::UNITS_BEGIN as usize
+        >= synod_proto::wire::body::BODY_BYTES_MAX
+            + synod_proto::wire::record::HEAD_BYTES_MAX
+            + UNIT_HEADER_BYTES
+            + RESERVE_BYTES,
+    "the largest entry fits the smallest segment, and leaves the reserve"
+);
+
+/// A write-ahead log in one directory.
+#[derive(Debug)]
+pub struct Wal<Fs: Files> {
+    files: Fs,
+    log_id: u64,
+    segment_bytes: u32,
+    segments: Segments,
+    state: State<Fs::File>,
+    ahead: Ahead<Fs>,
+    buffer: UnitBuffer,
+    reader: LogReader<Fs>,
+    index: SlotIndex,
+    reread: Option<Reread>,
+    truncation: Truncation,
+    spares: Spares,
+    /// The start had a snapshot up to this slot, so the bodies of entries up to there are not needed.
+    covered: Slot,
+    /// `refused-write-repeats`: the unit of the last write, if the disk had no space for it.
+    refused: Option<Refused>,
+}
+
+/// A unit that was written in part or not at all.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Refused {
+    at: Position,
+    records: usize,
+    bytes: usize,
+}
+
+/// The durable part of the log.
+pub(super) struct Extent<'a> {
+    pub(super) segments: &'a Segments,
+    pub(super) log_id: u64,
+    /// The end of the last synced unit.
+    pub(super) synced: Position,
+}
+
+/// Whether the log can be used.
+#[derive(Debug)]
+enum State<F> {
+    /// Opened, but not read back yet.
+    Unread,
+    /// In use.
+    Open(Tip<F>),
+    /// Failed for good (`failed-sync-is-final`).
+    Broken,
+}
+
+/// The end of the log.
+#[derive(Debug)]
+struct Tip<F> {
+    /// The segment that contains `end`.
+    file: F,
+    /// The end of the last unit.
+    end: Position,
+    /// The end of the last synced unit.
+    synced: Position,
+    /// The next unit is written to the next segment, which exists.
+    is_left: bool,
+}
+
+impl<Fs: Files> Wal<Fs> {
+    /// Creates the first segment of the log of a new directory, with these records. No segment may exist. The file gets its final name
+    /// only when everything in it is durable.
+    ///
+    /// # Errors
+    /// [`OpenError::Failed`].
+    pub(super) fn create(
+        files: &Fs,
+        identity: &Identity,
+        segment_bytes: u32,
+        records: &[Record],
+    ) -> Result<(), OpenError> {
+        let (size, log_id) = (segment_bytes.min(FIRST_SEGMENT_BYTES), identity.log_id);
+        let header = SegmentHeader {
+            format: identity.format,
+            segment: 1,
+            size,
+            log_id,
+        };
+        let mut new_segment = NewSegment::begin(files, header, None)?;
+        if !records.is_empty() {
+            let mut unit = UnitBuffer::default();
+            let taken = unit.fill(records, (size - segment::UNITS_BEGIN) as usize);
+            assert!(taken == records.len(), "a new log begins with a few small records");
+            unit.place(beginning_of(1), beginning_of(1), log_id);
+            new_segment.put_unit(files, &unit)?;
+        }
+        new_segment.advance(files, size)?;
+        Ok(())
+    }
+
+    /// Checks the headers of all segments of a directory. [`Wal::recover`] must follow.
+    ///
+    /// # Errors
+    /// The name of a segment that is missing or has a bad header.
+    pub(super) fn open(files: Fs, identity: &Identity, segment_bytes: u32) -> Result<Wal<Fs>, OpenError> {
+        let log_id = identity.log_id;
+        let names = files
+            .list()
+            .map_err(|source| Failure::new("list", files.directory(), source))?;
+        let mut segments = Segments::new();
+        for number in names.iter().filter_map(|name| segment::segment_of(name)) {
+            // The first segment may have any number, since truncation removes the earlier ones. The log itself must
+            // confirm that.
+            let expected = segments.last_key_value().map_or(number, |(last, _)| last + 1);
+            if number != expected {
+                let reason = format!(
+                    "{} is there, and segments are numbered without gaps",
+                    segment_name(number)
+                );
+                let file = files.path(&segment_name(expected));
+                return Err(OpenError::Missing { file, reason });
+            }
+            segments.insert(number, segment::check_header(&files, number, log_id)?);
+        }
+        if segments.is_empty() {
+            let file = files.path(&segment_name(1));
+            let reason = "IDENTITY is there, which is written only behind it".into();
+            return Err(OpenError::Missing { file, reason });
+        }
+        Ok(Wal {
+            reader: LogReader::new(files.clone(), slice_bytes(segment_bytes)),
+            ahead: Ahead::new(files.clone(), identity, segment_bytes),
+            files,
+            log_id,
+            segment_bytes,
+            segments,
+            state: State::Unread,
+            buffer: UnitBuffer::default(),
+            index: SlotIndex::default(),
+            reread: None,
+            truncation: Truncation::default(),
+            spares: Spares::default(),
+            covered: Slot::ZERO,
+            refused: None,
+        })
+    }
+
+    /// Sets the format of segments that are begun from now on.
+    pub(super) fn set_format(&mut self, format: u32) {
+        self.ahead.set_format(format);
+    }
+
+    /// Appends `records` as one unit; [`Wal::sync`] makes them durable. Records that no segment could hold together
+    /// become several units with syncs in between (`only-last-unit-unproven`).
+    ///
+    /// Returns the number of records that were written. If some are left, the disk has no space for the next one at
+    /// present. The log is undamaged, and the next append must begin with the records that are left
+    /// (`refused-write-repeats`).
+    ///
+    /// # Errors
+    /// [`StorageError::Failed`] is final.
+    pub fn append(&mut self, records: &[Record]) -> Result<usize, StorageError> {
+        let mut done = 0;
+        while done < records.len() {
+            self.sync()?;
+            let taken = self.append_unit(&records[done..])?;
+            if taken == 0 {
+                break;
+            }
+            let written = &records[done..done + taken];
+            for record in written {
+                if let Record::Installed { slot } = record {
+                    self.index.forget_upto(*slot);
+                }
+            }
+            self.truncation.note_appended(written);
+            done += taken;
+        }
+        Ok(done)
+    }
+
+    /// Writes one unit of the first of these records, and returns their number; 0 if the disk has no space.
+    fn append_unit(&mut self, records: &[Record]) -> Result<usize, StorageError> {
+        let bytes_max = self.unit_bytes_max();
+        let records = match self.refused {
+            Some(refused) => &records[..refused.records], // `refused-write-repeats`
+            None => records,
+        };
+        let mut buffer = std::mem::take(&mut self.buffer);
+        let taken = buffer.fill(records, bytes_max);
+        let written = if taken == 0 {
+            let bytes = records[0].body().map_or(0, |body| body.len());
+            Err(StorageError::TooLarge { bytes, bytes_max })
+        } else {
+            self.write(&mut buffer)
+        };
+        buffer.clear();
+        self.buffer = buffer;
+        written.map(|is_written| if is_written { taken } else { 0 })
+    }
+
+    /// Writes a unit, and returns whether the disk had space for it.
+    fn write(&mut self, buffer: &mut UnitBuffer) -> Result<bool, StorageError> {
+        let Some(at) = self.place(buffer.length())? else {
+            return Ok(false);
+        };
+        let attempt = Refused {
+            at,
+            records: buffer.records().len(),
+            bytes: buffer.length(),
+        };
+        if let Some(refused) = self.refused {
+            assert!(
+                refused == attempt,
+                "refused-write-repeats: {attempt:?} after {refused:?}"
+            );
+        }
+        let mut next = self.open_next(at)?;
+        let size = self.segments[&at.segment];
+        let log_id = self.log_id;
+        let tip = self.tip()?;
+        let synced = tip.synced;
+        assert!(
+            tip.end == synced,
+            "only-last-unit-unproven: a unit at {at}, synced only up to {synced}"
+        );
+        buffer.place(at, synced, log_id);
+        let end = at.plus(buffer.length() as u32);
+        let mut pieces = buffer.pieces();
+        pieces.push(IoSlice::new(&ZEROS[..rest_of_page(end.offset, size)]));
+        let file = next.as_mut().unwrap_or(&mut tip.file);
+        if let Err(source) = file.write_all_at(&mut pieces, at.offset.into()) {
+            let failure = Failure::new("write to", self.files.path(&segment_name(at.segment)), source);
+            if failure.is_no_space() {
+                self.note_refused(attempt, &failure);
+                return Ok(false);
+            }
+            self.state = State::Broken;
+            return Err(failure.into());
+        }
+        if let Some(file) = next {
+            (tip.file, tip.is_left) = (file, false);
+        }
+        tip.end = end;
+        if self.refused.take().is_some() {
+            log::info!("the disk has room again: the log goes on at {at}");
+        }
+        for record in buffer.records() {
+            if let Some(slot) = record.slot {
+                let place = Place {
+                    at: at.plus(record.offset),
+                    bytes: record.length,
+                };
+                self.index.put(slot, place);
+                self.truncation.note_slot(at.segment, slot);
+            }
+        }
+        Ok(true)
+    }
+
+    /// A disk without space refuses even to overwrite allocated bytes if the file system copies on write or a quota is
+    /// exceeded.
+    fn note_refused(&mut self, attempt: Refused, failure: &Failure) {
+        if self.refused.replace(attempt).is_none() {
+            log::error!("{failure}; this node promises nothing until there is room, and tries again: make room");
+        }
+    }
+
+    /// Makes everything appended durable, with one fdatasync, or none if nothing was appended.
+    ///
+    /// # Errors
+    /// [`StorageError::Failed`]: final.
+    pub fn sync(&mut self) -> Result<(), StorageError> {
+        let tip = self.tip()?;
+        if tip.synced == tip.end {
+            return Ok(());
+        }
+        match tip.file.sync() {
+            Ok(()) => tip.synced = tip.end,
+            Err(source) => {
+                let segment = tip.end.segment;
+                return Err(self.fail(segment, "sync", source));
+            }
+        }
+        self.truncation.note_synced();
+        Ok(())
+    }
+
+    /// The position for a unit of `bytes`: after the last one, or at the beginning of the next segment if the rest of
+    /// this one is too small. `None` if the disk has no space for another segment.
+    fn place(&mut self, bytes: usize) -> Result<Option<Position>, StorageError> {
+        if bytes <= self.rest() {
+            return Ok(Some(self.tip()?.end));
+        }
+        if !self.make_ahead()? {
+            return Ok(None);
+        }
+        Ok(Some(beginning_of(self.tip()?.end.segment + 1)))
+    }
+
+    /// Opens the segment of `at`, unless it is the current one.
+    fn open_next(&mut self, at: Position) -> Result<Option<Fs::File>, StorageError> {
+        if at.segment == self.tip()?.end.segment {
+            return Ok(None);
+        }
+        let opened = self.files.open(&segment_name(at.segment));
+        match opened {
+            Ok(file) => Ok(Some(file)),
+            Err(source) => Err(self.fail(at.segment, "open", source)),
+        }
+    }
+
+    /// Records that segments up to `upto` are damaged. Returns whether no further record is written to them. The
+    /// current segment is left once the next one exists.
+    pub fn leave_segments(&mut self, upto: u32) -> bool {
+        self.spares.note_damaged(upto);
+        let has_next = self.ahead_room() > 0 && self.refused.is_none(); // `refused-write-repeats`
+        let Ok(tip) = self.tip() else { return false };
+        if tip.end.segment == upto && has_next {
+            tip.is_left = true;
+        }
+        tip.end.segment > upto || tip.is_left && tip.end.segment == upto
+    }
+
+    /// Whether the current segment is damaged and the next one is being created. Each turn continues that.
+    pub fn is_making_way(&self) -> bool {
+        let is_needed = self.end().is_some_and(|end| self.spares.is_damaged(end.segment));
+        is_needed && self.ahead_room() == 0 && !self.ahead.is_refused()
+    }
+
+    /// Creates the next segment, if it does not exist: from a spare one at once, otherwise in slices. Called once a
+    /// turn, after the sync. The next segment grows twice as fast as the current one fills. So a turn writes about as
+    /// much ahead as it appends, and no sync waits long for it. A full disk is not an error here, and is tried again
+    /// later.
+    ///
+    /// # Errors
+    /// [`StorageError::Failed`]: final.
+    pub fn prepare_ahead(&mut self) -> Result<(), StorageError> {
+        self.ahead.note_turn();
+        if self.ahead.is_paused() {
+            return Ok(());
+        }
+        match self.ahead_due()?.min(AHEAD_SLICE_BYTES) {
+            0 => Ok(()),
+            bytes => self.advance_ahead(bytes).map(|_| ()),
+        }
+    }
+
+    /// Bytes of the segment ahead that are overdue, in whole slices except for the last.
+    fn ahead_due(&mut self) -> Result<u32, StorageError> {
+        let end = self.tip()?.end;
+        if self.segments.contains_key(&(end.segment + 1)) {
+            return Ok(0);
+        }
+        Ok(match self.spares.is_damaged(end.segment) {
+            true => self.ahead.rest(), // the next write must not wait until this segment is full
+            false => self.ahead.due(end.offset, self.segments[&end.segment]),
+        })
+    }
+
+    /// Creates the whole segment ahead at once. Returns false if the disk has no space for it.
+    fn make_ahead(&mut self) -> Result<bool, StorageError> {
+        self.advance_ahead(u32::MAX)
+    }
+
+    /// Writes at most `bytes_max` of the segment ahead, and returns whether it is ready.
+    fn advance_ahead(&mut self, bytes_max: u32) -> Result<bool, StorageError> {
+        let next = self.tip()?.end.segment + 1;
+        if self.segments.contains_key(&next) {
+            return Ok(true);
+        }
+        let left = self.rest();
+        match self.ahead.advance(next, bytes_max, &mut self.spares, left) {
+            Ok(Some(size)) => {
+                self.segments.insert(next, size);
+                Ok(true)
+            }
+            Ok(None) => Ok(false),
+            Err(failure) => {
+                self.state = State::Broken;
+                Err(failure.into())
+            }
+        }
+    }
+
+    /// Whether records of this size can be appended without using the reserve. Creates the segment ahead at once if
+    /// that is the only way. Must be asked before the machine gets the input that leads to the append.
+    ///
+    /// # Errors
+    /// [`StorageError::Failed`]: final.
+    pub fn room_for(&mut self, bytes: usize) -> Result<bool, StorageError> {
+        let needed = bytes + UNIT_HEADER_BYTES + self.reserve();
+        if needed <= self.rest() {
+            return Ok(true);
+        }
+        let is_ready = !self.ahead.is_paused() && self.make_ahead()?;
+        Ok(is_ready && needed <= self.ahead_room())
+    }
+
+    /// Bytes of records that the log can still take, without the reserve: the space in its segments and, if another
+    /// segment can be created, the free space of the disk. Quotas and a lack of inodes are not part of the reported
+    /// free space. So it does not count while a segment cannot be created.
+    ///
+    /// # Errors
+    /// [`StorageError::Failed`].
+    pub fn free_bytes(&self) -> Result<u64, StorageError> {
+        let failed = |source| Failure::new("ask", self.files.directory(), source);
+        if self.refused.is_some() {
+            return Ok(0);
+        }
+        let segment = u64::from(self.segment_bytes);
+        let free = self
+            .files
+            .free_bytes()
+            .map_err(failed)?
+            .saturating_add(self.spares.count() * segment);
+        let is_usable = free >= segment && !self.ahead.is_paused();
+        Ok(self.sure_bytes().saturating_add(if is_usable { free } else { 0 }))
+    }
+
+    /// Whether the disk had no space for the last segment or write.
+    pub fn is_refused(&self) -> bool {
+        self.refused.is_some() || self.ahead.is_refused()
+    }
+
+    /// Bytes of records that the log can take in one turn without new disk space and without the reserve. A unit lies
+    /// in one segment, so this is the larger of two rests and not their sum.
+    pub fn sure_bytes(&self) -> u64 {
+        let most = self.rest().max(self.ahead_room());
+        most.saturating_sub(self.reserve() + UNIT_HEADER_BYTES) as u64
+    }
+
+    fn reserve(&self) -> usize {
+        RESERVE_BYTES.min(self.segment_bytes as usize / 4)
+    }
+
+    /// The end of the last unit.
+    pub fn end(&self) -> Option<Position> {
+        match &self.state {
+            State::Open(tip) => Some(tip.end),
+            State::Unread | State::Broken => None,
+        }
+    }
+
+    /// About how many bytes are read at once.
+    pub(super) fn slice_bytes(&self) -> usize {
+        self.reader.slice_bytes()
+    }
+
+    /// The durable part of the log; `None` while the log cannot be used.
+    pub(super) fn extent(&self) -> Option<Extent<'_>> {
+        let State::Open(tip) = &self.state else { return None };
+        Some(Extent {
+            segments: &self.segments,
+            log_id: self.log_id,
+            synced: tip.synced,
+        })
+    }
+
+    fn tip(&mut self) -> Result<&mut Tip<Fs::File>, StorageError> {
+        match &mut self.state {
+            State::Open(tip) => Ok(tip),
+            State::Broken => Err(StorageError::Broken),
+            State::Unread => panic!("the log is used before it is read back"),
+        }
+    }
+
+    fn fail(&mut self, segment: u32, op: &'static str, source: std::io::Error) -> StorageError {
+        self.state = State::Broken;
+        Failure::new(op, self.files.path(&segment_name(segment)), source).into()
+    }
+
+    /// Bytes left in this segment.
+    fn rest(&self) -> usize {
+        match &self.state {
+            State::Open(tip) if !tip.is_left => (self.segments[&tip.end.segment] - tip.end.offset) as usize,
+            _ => 0,
+        }
+    }
+
+    /// Bytes in the segment ahead, if it is ready.
+    fn ahead_room(&self) -> usize {
+        let next = self.end().and_then(|end| self.segments.get(&(end.segment + 1)));
+        next.map_or(0, |size| (size - segment::UNITS_BEGIN) as usize)
+    }
+
+    /// The largest unit for which there is or will be a place.
+    fn unit_bytes_max(&self) -> usize {
+        let new = (self.segment_bytes - segment::UNITS_BEGIN) as usize;
+        match self.ahead_room() {
+            0 => new,
+            ahead => ahead,
+        }
+        .max(self.rest())
+    }
+}
+
+/// Bytes from `offset` to the end of its page, or of a segment of `size`. They are written with a unit: of a page that
+/// is written in part the system must read the rest first, while the turn waits, if it no longer has it in memory.
+fn rest_of_page(offset: u32, size: u32) -> usize {
+    (offset.next_multiple_of(PAGE_BYTES).min(size) - offset) as usize
+}

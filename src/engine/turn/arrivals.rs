@@ -1,0 +1,85 @@
+//! What a turn has to know about its inputs before it hands them to the machine.
+
+use super::unsynced::RECORD_HEAD_BYTES;
+use crate::input::TurnInput;
+use crate::machine::Input;
+use synod_paxos::{Entry, Message};
+
+/// With at least this many requests per connection, on average, clients send without waiting for answers.
+const PIPELINED_REQUESTS: usize = 4;
+
+/// Whether the clients send without waiting for answers.
+pub(super) fn is_pipelined(inputs: &[TurnInput]) -> bool {
+    let asked = inputs.iter().filter_map(|input| match input.as_machine()? {
+        Input::Client { id, .. } => Some(id.connection),
+        _ => None,
+    });
+    let (mut requests, mut connections, mut last) = (0, 0, None);
+    for connection in asked {
+        requests += 1;
+        // The requests of one connection are adjacent.
+        connections += usize::from(last.replace(connection) != Some(connection));
+    }
+    requests > 0 && requests >= PIPELINED_REQUESTS * connections
+}
+
+/// Bytes of the entries that `input` may append to the log. Barriers do not count: they may use the reserve for promises.
+pub(super) fn entry_bytes(input: &TurnInput) -> usize {
+    let bytes = |entry: &Entry| match entry.is_unstamped() {
+        true => 0,
+        false => entry.body.len() + RECORD_HEAD_BYTES,
+    };
+    match input.as_machine() {
+        Some(Input::Paxos { message, .. }) => match message {
+            Message::Accept { entry, .. } => bytes(entry),
+            Message::Chosen { entries, .. } => entries.iter().map(bytes).sum(),
+            Message::RecoverAnswer(answer) => {
+                let shown = answer.promise.accepted.iter();
+                shown.map(|shown| bytes(&shown.entry)).sum()
+            }
+            _ => 0,
+        },
+        _ => 0,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kv::SessionRef;
+    use crate::machine::RequestId;
+    use synod_paxos::Slot;
+    use synod_proto::wire::{Request, RequestOp};
+
+    fn requests(connection: u64, count: usize) -> impl Iterator<Item = Input> {
+        (0..count as u64).map(move |request| Input::Client {
+            id: RequestId { connection, request },
+            request: Request {
+                session: SessionRef { id: 0, opened: Slot(0) },
+                deadline_ms: 0,
+                number: 0,
+                low: 0,
+                op: RequestOp::Status,
+            },
+        })
+    }
+
+    #[test]
+    fn clients_that_send_without_waiting_are_recognised_by_their_requests() {
+        // The number of requests on each connection.
+        let table: [(&[usize], bool); 6] = [
+            (&[], false),
+            (&[1, 1, 1, 1, 1, 1, 1], false),
+            (&[PIPELINED_REQUESTS - 1], false),
+            (&[PIPELINED_REQUESTS], true),
+            (&[2 * PIPELINED_REQUESTS, 1], true),
+            (&[2 * PIPELINED_REQUESTS - 2, 1], false),
+        ];
+        for (counts, expected) in table {
+            let each = counts.iter().zip(1..).flat_map(|(count, id)| requests(id, *count));
+            let inputs = std::iter::once(Input::Shutdown).chain(each);
+            let inputs: Vec<TurnInput> = inputs.map(TurnInput::from).collect();
+            assert_eq!(is_pipelined(&inputs), expected, "{counts:?}");
+        }
+    }
+}

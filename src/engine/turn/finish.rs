@@ -1,0 +1,57 @@
+//! The clean end of a node: damaged files are repaired first, and nothing stays unsynced.
+
+use super::Turn;
+use crate::env::Environment;
+use crate::fatal::Fatal;
+use crate::storage::Files;
+use std::time::Duration;
+
+/// Longest time that a clean shutdown waits for the repair of damaged files. A process that is killed meanwhile loses
+/// nothing.
+const REPAIR_BEFORE_END: Duration = Duration::from_secs(30);
+/// The same in turns, for environments whose clock does not advance.
+const REPAIR_TURNS_MAX: u32 = 100_000;
+
+impl<F: Files> Turn<F> {
+    /// Completes the repair of damaged files, which needs this process's memory, and syncs the records that the last
+    /// turn has left for the next.
+    ///
+    /// # Errors
+    /// [`Fatal`], as in a turn.
+    pub fn finish(&mut self, env: &mut impl Environment) -> Result<(), Fatal> {
+        self.finish_repair(env)?;
+        self.sync(env)
+    }
+
+    /// Runs turns until no file that a start needs is damaged, the repair cannot continue, or it takes too long.
+    fn finish_repair(&mut self, env: &mut impl Environment) -> Result<(), Fatal> {
+        if !self.snapshots.is_repairing() {
+            return Ok(());
+        }
+        log::info!("delaying shutdown until the repair finishes");
+        let until = env.now() + REPAIR_BEFORE_END;
+        for _ in 0..REPAIR_TURNS_MAX {
+            self.run(env)?;
+            if !self.snapshots.is_repairing() {
+                return Ok(());
+            }
+            if self.snapshots.repair_waits_for().is_some() || env.now() >= until {
+                break;
+            }
+        }
+        let why = self.snapshots.repair_waits_for().unwrap_or("it takes too long");
+        let files: Vec<&str> = self
+            .snapshots
+            .damage()
+            .findings()
+            .iter()
+            .map(|found| found.file.as_str())
+            .collect();
+        log::error!(
+            "{} is damaged, and was not repaired before shutdown: {why}. Start this node only while a \
+             majority of the others is up: it recovers from them. A node without peers needs a backup (docs/operations.md, \"Damage\")",
+            files.join(", ")
+        );
+        Ok(())
+    }
+}

@@ -1,0 +1,216 @@
+//! What an operation needs, and what a user was granted.
+
+use crate::command::render::quote;
+use bytes::Bytes;
+use std::fmt;
+use std::str::FromStr;
+use synod_proto::kv::Range;
+
+/// Longest part of a key in a message, bytes.
+const SHOWN_BYTES: usize = 64;
+
+/// What an operation needs of its user.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Right<'a> {
+    /// No user: the operation shows and changes nothing that needs protection.
+    Nothing,
+    /// Any user.
+    User,
+    /// To read this key.
+    Read(&'a [u8]),
+    /// To read all keys of a range.
+    ReadRange(&'a Range),
+    /// To write this key. Includes reading it, because a failed `cas` shows the value.
+    Write(&'a [u8]),
+    /// To write any key at all. For operations that belong to writes and name no key.
+    WriteSome,
+    /// Everything.
+    Admin,
+}
+
+/// One entry in the rights of a user. The text is `read`, `read=PREFIX`, `write`, `write=PREFIX` or `admin`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Grant {
+    /// To read the keys that begin with a prefix.
+    Read(Range),
+    /// To read and write them.
+    Write(Range),
+    /// To do everything.
+    Admin,
+}
+
+impl Grant {
+    /// Whether this entry alone is enough.
+    pub fn permits(&self, needed: Right<'_>) -> bool {
+        match (self, needed) {
+            (Grant::Admin, _) | (_, Right::Nothing | Right::User) => true,
+            (Grant::Read(granted) | Grant::Write(granted), Right::Read(key)) => granted.contains(key),
+            (Grant::Read(granted) | Grant::Write(granted), Right::ReadRange(range)) => covers(granted, range),
+            (Grant::Write(granted), Right::Write(key)) => granted.contains(key),
+            (Grant::Write(_), Right::WriteSome) => true,
+            (Grant::Read(_), Right::Write(_) | Right::WriteSome) | (_, Right::Admin) => false,
+        }
+    }
+}
+
+/// Whether all keys of `range` are in `granted`.
+fn covers(granted: &Range, range: &Range) -> bool {
+    let ends_within = granted.end.is_empty() || (!range.end.is_empty() && range.end <= granted.end);
+    range.start >= granted.start && ends_within
+}
+
+impl FromStr for Grant {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Grant, String> {
+        let (verb, prefix) = match text.split_once('=') {
+            None => (text, ""),
+            Some((verb, "")) => return Err(format!("{verb}= has no prefix; {verb} alone is for all keys")),
+            Some((verb, prefix)) => (verb, prefix),
+        };
+        let keys = Range::of_prefix(Bytes::copy_from_slice(prefix.as_bytes()));
+        match verb {
+            "read" => Ok(Grant::Read(keys)),
+            "write" => Ok(Grant::Write(keys)),
+            "admin" if prefix.is_empty() => Ok(Grant::Admin),
+            _ => Err(format!(
+                "{} is no right; rights are read=PREFIX, write=PREFIX, read, write and admin",
+                quote(text.as_bytes())
+            )),
+        }
+    }
+}
+
+impl fmt::Display for Grant {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (verb, keys) = match self {
+            Grant::Read(keys) => ("read", keys),
+            Grant::Write(keys) => ("write", keys),
+            Grant::Admin => return f.write_str("admin"),
+        };
+        match &keys.start[..] {
+            b"" => f.write_str(verb),
+            prefix => write!(f, "{verb}={}", String::from_utf8_lossy(prefix)),
+        }
+    }
+}
+
+/// Ends the sentence "NAME may not …".
+impl fmt::Display for Right<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Right::Nothing | Right::User => f.write_str("use this node"),
+            Right::Read(key) => write!(f, "read {}", shown(key)),
+            Right::ReadRange(range) => match (&range.start[..], &range.end[..]) {
+                (b"", b"") => f.write_str("read all keys"),
+                (start, b"") => write!(f, "read all keys from {} on", shown(start)),
+                (start, end) => write!(f, "read all keys from {} to {}", shown(start), shown(end)),
+            },
+            Right::Write(key) => write!(f, "write {}", shown(key)),
+            Right::WriteSome => f.write_str("write any key"),
+            Right::Admin => f.write_str("do this: it needs the right admin"),
+        }
+    }
+}
+
+/// A key in quotes, shortened so that refusals stay small.
+fn shown(key: &[u8]) -> String {
+    match key.get(..SHOWN_BYTES) {
+        Some(beginning) if key.len() > SHOWN_BYTES => format!("{}…", quote(beginning)),
+        _ => quote(key),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn grant(text: &str) -> Grant {
+        text.parse().unwrap_or_else(|error| panic!("{text}: {error}"))
+    }
+
+    fn range(start: &'static str, end: &'static str) -> Range {
+        Range {
+            start: start.into(),
+            end: end.into(),
+            ..Range::default()
+        }
+    }
+
+    #[test]
+    fn a_prefix_covers_the_keys_and_ranges_that_begin_with_it() {
+        let read = grant("read=app/");
+        for (key, is_covered) in [
+            ("app/", true),
+            ("app/x", true),
+            ("app", false),
+            ("apple", false),
+            ("b", false),
+        ] {
+            assert_eq!(read.permits(Right::Read(key.as_bytes())), is_covered, "{key}");
+        }
+        for (start, end, is_covered) in [
+            ("app/", "app0", true),
+            ("app/x", "app/y", true),
+            ("app/x", "app0", true),
+            ("app/", "", false),
+            ("app/", "app1", false),
+            ("app", "app0", false),
+            ("", "", false),
+        ] {
+            let range = range(start, end);
+            assert_eq!(read.permits(Right::ReadRange(&range)), is_covered, "{start} to {end}");
+            assert!(grant("read").permits(Right::ReadRange(&range)));
+        }
+        assert!(read.permits(Right::ReadRange(&Range::of_key("app/x"))));
+    }
+
+    #[test]
+    fn writing_includes_reading_and_admin_includes_everything() {
+        let all = range("", "");
+        let rights = [
+            Right::Nothing,
+            Right::User,
+            Right::Read(b"app/x"),
+            Right::ReadRange(&all),
+            Right::Write(b"app/x"),
+            Right::WriteSome,
+            Right::Admin,
+        ];
+        let permitted = |text: &str| rights.map(|right| u8::from(grant(text).permits(right)));
+        assert_eq!(permitted("read=app/"), [1, 1, 1, 0, 0, 0, 0]);
+        assert_eq!(permitted("write=app/"), [1, 1, 1, 0, 1, 1, 0]);
+        assert_eq!(permitted("write=other/"), [1, 1, 0, 0, 0, 1, 0]);
+        assert_eq!(permitted("read"), [1, 1, 1, 1, 0, 0, 0]);
+        assert_eq!(permitted("write"), [1, 1, 1, 1, 1, 1, 0]);
+        assert_eq!(permitted("admin"), [1; 7]);
+    }
+
+    #[test]
+    fn a_right_is_read_and_shown_as_it_is_written() {
+        for text in ["read", "write", "admin", "read=app/", "write=a=b c"] {
+            assert_eq!(grant(text).to_string(), text);
+        }
+        for (text, part) in [
+            ("read=", "read alone is for all keys"),
+            ("admin=app/", "is no right"),
+            ("READ", "is no right"),
+            ("all", "rights are read=PREFIX"),
+        ] {
+            let error = text.parse::<Grant>().unwrap_err();
+            assert!(error.contains(part), "{error}");
+        }
+    }
+
+    #[test]
+    fn refusals_are_short_and_name_the_keys() {
+        let long = [b'k'; 1024];
+        let words = Right::Write(&long).to_string();
+        assert!(words.starts_with("write \"kkk") && words.len() < 80, "{words}");
+        let range = range("a", "b");
+        assert_eq!(
+            Right::ReadRange(&range).to_string(),
+            "read all keys from \"a\" to \"b\""
+        );
+    }
+}

@@ -1,0 +1,417 @@
+//! The users file, and the judgement of an operation by it.
+//!
+//! Each line has a user: the name, `sha256:` and the hash of the secret (or no-secret, for a user with a certificate),
+//! and the rights. Words are split as in a shell, and `#` begins a comment. `docs/security.md` describes the file.
+
+use super::right::{Grant, Right};
+use crate::command::lexer::{self, Word};
+use ring::digest;
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::fmt::{self, Write};
+use std::str::FromStr;
+use synod_proto::wire::Secret;
+
+/// Longest name of a user, bytes.
+const NAME_BYTES_MAX: usize = 64;
+/// What a hash begins with in the file.
+const HASH_BEGINNING: &str = "sha256:";
+/// What a user without a secret has in place of the hash.
+const NO_SECRET: &str = "no-secret";
+
+/// The SHA-256 of a secret's text. The secret has 160 random bits, so nobody finds it by its hash.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SecretHash([u8; 32]);
+
+/// How the other side of a connection has shown which user it is.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Identity {
+    /// Not at all.
+    #[default]
+    Nobody,
+    /// By a secret with this hash.
+    Secret(SecretHash),
+    /// By a certificate that names the user.
+    Certificate(String),
+}
+
+/// One user.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct User {
+    /// Unique in the file.
+    pub name: String,
+    /// `None`: only a certificate identifies the user.
+    pub secret: Option<SecretHash>,
+    /// The user may do what any of these permits.
+    pub grants: Vec<Grant>,
+}
+
+/// All users of a cluster, at least one.
+#[derive(Clone, Debug)]
+pub struct Users {
+    users: BTreeMap<String, User>,
+    names: BTreeMap<SecretHash, String>,
+}
+
+/// Why a text is no users file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UsersError {
+    /// The line, from 1; 0: the whole file.
+    pub line: usize,
+    /// What is wrong with it.
+    pub what: String,
+}
+
+/// Why an operation is refused, in words for its user.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Denied(pub String);
+
+impl Users {
+    /// The users in their order.
+    pub fn iter(&self) -> impl Iterator<Item = &User> {
+        self.users.values()
+    }
+
+    /// The user with this identity.
+    pub fn user(&self, identity: &Identity) -> Option<&User> {
+        match identity {
+            Identity::Nobody => None,
+            Identity::Secret(hash) => self.users.get(self.names.get(hash)?),
+            Identity::Certificate(name) => self.users.get(name),
+        }
+    }
+
+    /// Whether the user with this identity was there before, and is gone.
+    pub fn have_lost(&self, before: &Users, identity: &Identity) -> bool {
+        before.user(identity).is_some() && self.user(identity).is_none()
+    }
+
+    /// Whether an operation that needs this right may run.
+    ///
+    /// # Errors
+    /// It may not, with the reason.
+    pub fn judge(&self, identity: &Identity, needed: Right<'_>) -> Result<(), Denied> {
+        if needed == Right::Nothing {
+            return Ok(());
+        }
+        match self.user(identity) {
+            Some(user) if user.may(needed) => Ok(()),
+            Some(user) => Err(Denied(format!("{} may not {needed}", user.name))),
+            None => Err(Denied(match identity {
+                Identity::Nobody => "this needs a user: the client has shown no secret and no certificate".into(),
+                Identity::Secret(_) => "no user of this node has the client's secret".into(),
+                Identity::Certificate(name) => {
+                    format!("the client's certificate names {name:?}, who is not in the users file of this node")
+                }
+            })),
+        }
+    }
+
+    fn add(&mut self, user: User) -> Result<(), String> {
+        if self.users.contains_key(&user.name) {
+            return Err(format!(
+                "{} has a line already; one line has all rights of a user",
+                user.name
+            ));
+        }
+        if let Some(hash) = user.secret
+            && let Some(other) = self.names.insert(hash, user.name.clone())
+        {
+            return Err(format!("{} has the secret of {other}", user.name));
+        }
+        self.users.insert(user.name.clone(), user);
+        Ok(())
+    }
+}
+
+impl FromStr for Users {
+    type Err = UsersError;
+
+    fn from_str(text: &str) -> Result<Users, UsersError> {
+        let mut users = Users {
+            users: BTreeMap::new(),
+            names: BTreeMap::new(),
+        };
+        for (line, text) in (1..).zip(text.lines()) {
+            let user = user_of_line(text).and_then(|user| user.map_or(Ok(()), |user| users.add(user)));
+            user.map_err(|what| UsersError { line, what })?;
+        }
+        if users.users.is_empty() {
+            let what = "there is no user in it; `synod user add` adds one".into();
+            return Err(UsersError { line: 0, what });
+        }
+        Ok(users)
+    }
+}
+
+/// The user in a line. `None`: it is blank or a comment.
+pub(super) fn user_of_line(line: &str) -> Result<Option<User>, String> {
+    let words = lexer::words(line).map_err(|error| format!("column {}: {}", error.column, error.fault))?;
+    let words: Vec<&str> = words.iter().map(|Word { text, .. }| text.as_str()).collect();
+    let Some((name, rest)) = words.split_first() else {
+        return Ok(None);
+    };
+    check_name(name)?;
+    let Some((secret, grants)) = rest.split_first() else {
+        return Err(format!("after {name} comes {HASH_BEGINNING}… or {NO_SECRET}"));
+    };
+    let secret = secret_of_word(name, secret)?;
+    let grants = grants
+        .iter()
+        .map(|grant| grant.parse())
+        .collect::<Result<Vec<Grant>, String>>()?;
+    User::new((*name).to_owned(), secret, grants).map(Some)
+}
+
+fn secret_of_word(name: &str, word: &str) -> Result<Option<SecretHash>, String> {
+    if word == NO_SECRET {
+        return Ok(None);
+    }
+    if let Ok(secret) = word.parse::<Secret>() {
+        let hash = SecretHash::of(&secret);
+        return Err(format!(
+            "this is the secret of {name} itself; its hash belongs here: {hash}"
+        ));
+    }
+    let hash = word.strip_prefix(HASH_BEGINNING).and_then(SecretHash::from_hex);
+    hash.map(Some)
+        .ok_or_else(|| format!("after {name} comes {HASH_BEGINNING} with 64 hexadecimal digits, or {NO_SECRET}"))
+}
+
+/// Checks that a name needs no quotes in the file, in a certificate and in a log line.
+fn check_name(name: &str) -> Result<(), String> {
+    let is_part = |byte: u8| byte.is_ascii_alphanumeric() || b"._@-".contains(&byte);
+    if !name.is_empty() && name.len() <= NAME_BYTES_MAX && name.bytes().all(is_part) {
+        return Ok(());
+    }
+    Err(format!(
+        "{name:?} is no name of a user: 1 to {NAME_BYTES_MAX} letters a to z, digits, and . _ @ -"
+    ))
+}
+
+impl User {
+    /// A user with a name and rights that the file accepts.
+    ///
+    /// # Errors
+    /// The name has a wrong character, or a right contradicts another.
+    pub fn new(name: String, secret: Option<SecretHash>, grants: Vec<Grant>) -> Result<User, String> {
+        check_name(&name)?;
+        if grants.len() > 1 && grants.contains(&Grant::Admin) {
+            return Err(format!(
+                "{name} has admin, which includes all other rights: leave them out"
+            ));
+        }
+        Ok(User { name, secret, grants })
+    }
+
+    /// Whether the user has this right.
+    pub fn may(&self, needed: Right<'_>) -> bool {
+        matches!(needed, Right::Nothing | Right::User) || self.grants.iter().any(|grant| grant.permits(needed))
+    }
+}
+
+/// The line of the users file.
+impl fmt::Display for User {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} ", self.name)?;
+        match &self.secret {
+            Some(hash) => write!(f, "{hash}")?,
+            None => f.write_str(NO_SECRET)?,
+        }
+        self.grants
+            .iter()
+            .try_for_each(|grant| write!(f, " {}", quoted(&grant.to_string())))
+    }
+}
+
+/// A word as it must be written in the file.
+fn quoted(word: &str) -> Cow<'_, str> {
+    match lexer::words(word).as_deref() {
+        Ok([Word { text, .. }]) if text == word => Cow::Borrowed(word),
+        // Only a zero byte cannot be quoted, and no argument has one.
+        _ => shlex::try_quote(word).unwrap_or_default(),
+    }
+}
+
+impl SecretHash {
+    /// The hash of a secret.
+    pub fn of(secret: &Secret) -> SecretHash {
+        SecretHash(sha256(secret.text().as_bytes()))
+    }
+
+    fn from_hex(text: &str) -> Option<SecretHash> {
+        let mut hash = [0; 32];
+        if text.len() != 2 * hash.len() || !text.bytes().all(|digit| digit.is_ascii_hexdigit()) {
+            return None;
+        }
+        for (byte, digits) in hash.iter_mut().zip(text.as_bytes().chunks_exact(2)) {
+            *byte = u8::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()?;
+        }
+        Some(SecretHash(hash))
+    }
+}
+
+/// SHA-256 of `bytes`.
+pub fn sha256(bytes: &[u8]) -> [u8; 32] {
+    let mut hash = [0; 32];
+    hash.copy_from_slice(digest::digest(&digest::SHA256, bytes).as_ref());
+    hash
+}
+
+/// As in the users file.
+impl fmt::Display for SecretHash {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(HASH_BEGINNING)?;
+        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+    }
+}
+
+impl fmt::Debug for SecretHash {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let beginning = self.0[..4].iter().fold(String::new(), |mut text, byte| {
+            let _ = write!(text, "{byte:02x}"); // writing to a String cannot fail
+            text
+        });
+        write!(f, "SecretHash({beginning}…)")
+    }
+}
+
+impl fmt::Display for UsersError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.line {
+            0 => f.write_str(&self.what),
+            line => write!(f, "line {line}: {}", self.what),
+        }
+    }
+}
+
+impl std::error::Error for UsersError {}
+
+impl fmt::Display for Denied {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn secret(byte: u8) -> Secret {
+        Secret::of_bits([byte; 20])
+    }
+
+    fn hash(byte: u8) -> SecretHash {
+        SecretHash::of(&secret(byte))
+    }
+
+    #[test]
+    fn the_hash_is_that_of_the_printed_text() {
+        let secret = Secret::of_bits(*b"twenty random bytes!");
+        // printf %s syn_or3wk3tupeqheylomrxw2idcpf2gk4zb | sha256sum
+        let hash = "sha256:b1de9e984688f05101584978c3e545ef46afe694ec5d6412ca9a5b5a028788d8";
+        assert_eq!(SecretHash::of(&secret).to_string(), hash);
+    }
+
+    #[test]
+    fn a_file_has_comments_blank_lines_and_quotes() {
+        let text = format!(
+            "# Users of the shop\n\n  alice {} read=app/ write='my app/'  # since May\nops no-secret admin\nguest {}\n",
+            hash(1),
+            hash(2)
+        );
+        let users: Users = text.parse().unwrap();
+        let names: Vec<&str> = users.iter().map(|user| user.name.as_str()).collect();
+        assert_eq!(names, ["alice", "guest", "ops"]);
+        let alice = users.user(&Identity::Secret(hash(1))).unwrap();
+        assert!(alice.may(Right::Write(b"my app/x")) && !alice.may(Right::Write(b"app/x")));
+        assert_eq!(users.user(&Identity::Certificate("alice".into())), Some(alice));
+        assert_eq!(user_of_line(&alice.to_string()), Ok(Some(alice.clone())));
+        assert!(
+            users
+                .user(&Identity::Certificate("ops".into()))
+                .unwrap()
+                .may(Right::Admin)
+        );
+        assert!(users.user(&Identity::Secret(hash(2))).unwrap().may(Right::User));
+        assert_eq!(users.user(&Identity::Secret(hash(3))), None);
+    }
+
+    #[test]
+    fn a_wrong_line_is_named() {
+        let (one, secret) = (hash(1), secret(1));
+        for (text, line, part) in [
+            (String::new(), 0, "no user"),
+            ("# nobody\n".into(), 0, "no user"),
+            ("alice\n".into(), 1, "after alice comes sha256:"),
+            ("\nalice read=app/\n".into(), 2, "64 hexadecimal digits, or no-secret"),
+            ("alice sha256:12 read\n".into(), 1, "64 hexadecimal digits"),
+            (
+                format!("alice {} read\n", secret.text()),
+                1,
+                "its hash belongs here: sha256:",
+            ),
+            (format!("alice {one} reads=app/\n"), 1, "\"reads=app/\" is no right"),
+            (format!("alice {one} read=\n"), 1, "read alone is for all keys"),
+            (format!("alice {one} admin read=app/\n"), 1, "leave them out"),
+            (
+                format!("alice {one} read\nbob {one} read\n"),
+                2,
+                "bob has the secret of alice",
+            ),
+            (
+                format!("alice {one} read\n\nalice no-secret\n"),
+                3,
+                "has a line already",
+            ),
+            ("ali/ce no-secret\n".into(), 1, "is no name of a user"),
+            (
+                "alice no-secret 'read=a\n".into(),
+                1,
+                "column 17: a quote is not closed",
+            ),
+        ] {
+            let error = text.parse::<Users>().unwrap_err();
+            assert_eq!(error.line, line, "{text:?}: {error}");
+            assert!(error.what.contains(part), "{text:?}: {error}");
+            assert!(
+                !error.to_string().contains(secret.text()),
+                "a message repeats no secret"
+            );
+        }
+    }
+
+    #[test]
+    fn a_refusal_says_who_may_not_do_what() {
+        let users: Users = format!("alice {} read=app/\n", hash(1)).parse().unwrap();
+        let judge = |identity, right| users.judge(&identity, right).map_err(|denied| denied.0);
+        assert_eq!(judge(Identity::Nobody, Right::Nothing), Ok(()));
+        assert_eq!(judge(Identity::Secret(hash(1)), Right::Read(b"app/x")), Ok(()));
+        for (identity, right, words) in [
+            (
+                Identity::Secret(hash(1)),
+                Right::Write(b"app/x"),
+                "alice may not write \"app/x\"",
+            ),
+            (
+                Identity::Secret(hash(1)),
+                Right::Admin,
+                "alice may not do this: it needs the right admin",
+            ),
+            (
+                Identity::Secret(hash(2)),
+                Right::User,
+                "no user of this node has the client's secret",
+            ),
+            (Identity::Nobody, Right::User, "this needs a user"),
+            (
+                Identity::Certificate("bob".into()),
+                Right::User,
+                "names \"bob\", who is not in the users file",
+            ),
+        ] {
+            let denied = judge(identity, right).unwrap_err();
+            assert!(denied.contains(words), "{denied}");
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! Why a line is not a command.
+
+use super::lexer::{WordError, WordFault};
+use super::render;
+use clap::error::ErrorKind;
+use std::fmt;
+use synod_proto::kv::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
+
+/// Why a line is not a valid command. Each message is a single line.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the names say it")]
+pub enum ParseError {
+    /// The line has no words.
+    Empty,
+    /// A quote is not closed, or the line ends in a backslash.
+    Quotes,
+    /// The first word is not a command.
+    UnknownCommand {
+        verb: String,
+    },
+    /// An argument is missing, unexpected or invalid.
+    Usage {
+        message: String,
+    },
+    EmptyKey,
+    /// The key has this many bytes, which is above the limit.
+    KeyTooLong {
+        bytes: usize,
+    },
+    /// The value has this many bytes, which is above the limit.
+    ValueTooLong {
+        bytes: usize,
+    },
+    /// The command as a whole is above a limit.
+    TooLarge {
+        message: String,
+    },
+}
+
+impl ParseError {
+    /// An error about an argument.
+    pub fn usage(message: impl Into<String>) -> ParseError {
+        ParseError::Usage {
+            message: message.into(),
+        }
+    }
+
+    /// The error code that the debug port sends after `ERR`.
+    pub fn code(&self) -> &'static str {
+        match self {
+            ParseError::UnknownCommand { .. } => "unknown_command",
+            ParseError::KeyTooLong { .. } | ParseError::ValueTooLong { .. } | ParseError::TooLarge { .. } => {
+                "too_large"
+            }
+            ParseError::Empty | ParseError::Quotes | ParseError::Usage { .. } | ParseError::EmptyKey => "bad_request",
+        }
+    }
+}
+
+impl fmt::Display for ParseError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            ParseError::Empty => write!(f, "no command"),
+            ParseError::Quotes => WordFault::Quotes.fmt(f),
+            ParseError::UnknownCommand { verb } => {
+                write!(f, "unknown command {}", render::quote(verb.as_bytes()))
+            }
+            ParseError::Usage { message } | ParseError::TooLarge { message } => f.write_str(message),
+            ParseError::EmptyKey => write!(f, "the key is empty: a key has 1 to {KEY_BYTES_MAX} bytes"),
+            ParseError::KeyTooLong { bytes } => {
+                write!(f, "the key has {bytes} bytes: a key has 1 to {KEY_BYTES_MAX}")
+            }
+            ParseError::ValueTooLong { bytes } => {
+                write!(f, "the value has {bytes} bytes: a value has at most {VALUE_BYTES_MAX}")
+            }
+        }
+    }
+}
+
+impl std::error::Error for ParseError {}
+
+impl From<WordError> for ParseError {
+    fn from(error: WordError) -> ParseError {
+        let message = error.fault.to_string();
+        match error.fault {
+            WordFault::Quotes => ParseError::Quotes,
+            WordFault::TooManyWords => ParseError::TooLarge { message },
+            _ => ParseError::Usage { message },
+        }
+    }
+}
+
+impl From<clap::Error> for ParseError {
+    /// Clap's error message as a single line, without usage and tips.
+    fn from(error: clap::Error) -> ParseError {
+        let text = error.to_string();
+        let said: Vec<&str> = text
+            .lines()
+            .map(str::trim)
+            .take_while(|line| !line.starts_with("Usage:") && !line.starts_with("For more information"))
+            .filter(|line| !line.is_empty() && !line.starts_with("tip:"))
+            .collect();
+        let message = said.join(" ");
+        let message = message.strip_prefix("error: ").unwrap_or(&message);
+        ParseError::Usage {
+            message: match error.kind() {
+                ErrorKind::MissingRequiredArgument => {
+                    message.replace("the following required arguments were not provided", "missing")
+                }
+                _ => message.to_string(),
+            },
+        }
+    }
+}

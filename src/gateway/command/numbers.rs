@@ -1,0 +1,69 @@
+//! Reads arguments that are numbers or times.
+
+use super::error::ParseError;
+use super::render::quote;
+use std::str::FromStr;
+use std::time::Duration;
+use synod_proto::kv::Ttl;
+use synod_proto::kv::txn::TTL_MS_MAX;
+use synod_proto::units::{UnitError, parse_positive_duration};
+
+const DAY_SECONDS: u64 = 24 * 60 * 60;
+
+/// A whole number from 0.
+pub(super) fn whole_number(word: &[u8]) -> Result<u64, ParseError> {
+    parsed(word).ok_or_else(|| ParseError::usage(format!("{} is not a whole number", quote(word))))
+}
+
+/// A whole number that may be negative.
+pub(super) fn signed_number(word: &[u8]) -> Result<i64, ParseError> {
+    parsed(word).ok_or_else(|| {
+        let (min, max) = (i64::MIN, i64::MAX);
+        ParseError::usage(format!("{} is not a whole number from {min} to {max}", quote(word)))
+    })
+}
+
+fn parsed<T: FromStr>(word: &[u8]) -> Option<T> {
+    std::str::from_utf8(word).ok()?.trim().parse().ok()
+}
+
+/// The time after which a key expires.
+pub(super) fn time_to_live(word: &[u8]) -> Result<Ttl, ParseError> {
+    let text = String::from_utf8_lossy(word);
+    let time = parse_positive_duration(&text).map_err(|error| match error {
+        UnitError::ZeroDuration => ParseError::usage("a time to live is above zero; del removes a key at once"),
+        error => ParseError::usage(error.to_string()),
+    })?;
+    let most = Duration::from_millis(TTL_MS_MAX);
+    if time > most {
+        let days = most.as_secs() / DAY_SECONDS;
+        let words = format!("{text} is longer than a key can have to live, {days} days; without a time it stays");
+        return Err(ParseError::usage(words));
+    }
+    // A fraction of a millisecond counts as a whole one.
+    let ms = time.as_nanos().div_ceil(1_000_000);
+    Ok(Ttl::After(u64::try_from(ms).unwrap_or(TTL_MS_MAX).min(TTL_MS_MAX)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_time_to_live_has_a_unit_and_bounds() {
+        for (word, ms) in [("30s", 30_000), ("5m", 300_000), ("1us", 1), ("3652days", TTL_MS_MAX)] {
+            assert_eq!(time_to_live(word.as_bytes()), Ok(Ttl::After(ms)), "{word}");
+        }
+        for (word, cause) in [
+            ("0s", "above zero; del removes"),
+            ("100years", "longer than a key can have to live, 3652 days"),
+            ("30", "not a duration"),
+            ("-1s", "not a duration"),
+            ("soon", "not a duration"),
+            ("", "not a duration"),
+        ] {
+            let error = time_to_live(word.as_bytes()).expect_err(word).to_string();
+            assert!(error.contains(cause) && !error.contains('\n'), "{word}: {error}");
+        }
+    }
+}

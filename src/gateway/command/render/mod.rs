@@ -1,0 +1,355 @@
+//! Formats answers as lines of `name value`. `json`: as JSON.
+//!
+//! Bytes are quoted and unprintable characters are escaped. So no data can be confused with the `OK` or `ERR` line that
+//! ends a reply of the debug port.
+
+mod json;
+
+pub use json::{action_json, change_json, entry_json, json, put_bytes, reply_json};
+
+use super::reply::{Reply, Shape};
+use std::borrow::Cow;
+use std::fmt::Write;
+use synod_proto::kv::query::Entry;
+use synod_proto::kv::{ActionAnswer, Answer, Done, KeyChange, Page, Previous, TxnAnswer, Versioned};
+use synod_proto::wire::Served;
+use synod_proto::wire::nodes::NodeList;
+
+/// `bytes` in double quotes, with quotes and backslashes escaped, and unprintable bytes as `\xNN`.
+pub fn quote(bytes: &[u8]) -> String {
+    let mut text = String::with_capacity(bytes.len() + 2);
+    text.push('"');
+    for chunk in bytes.utf8_chunks() {
+        for character in chunk.valid().chars() {
+            match character {
+                '"' => text.push_str("\\\""),
+                '\\' => text.push_str("\\\\"),
+                character if prints(character) => text.push(character),
+                character => escape(character.encode_utf8(&mut [0; 4]).as_bytes(), &mut text),
+            }
+        }
+        escape(chunk.invalid(), &mut text);
+    }
+    text.push('"');
+    text
+}
+
+/// `bytes` as one field of a line whose fields are separated by tabs: as they are, or quoted if they would break the line
+/// or could be taken for a quoted field.
+pub fn field(bytes: &[u8]) -> Cow<'_, [u8]> {
+    let is_plain = |text: &str| !text.starts_with('"') && text.chars().all(prints);
+    match std::str::from_utf8(bytes) {
+        Ok(text) if is_plain(text) => Cow::Borrowed(bytes),
+        _ => Cow::Owned(quote(bytes).into_bytes()),
+    }
+}
+
+/// Whether a character is visible and has no side effects: not a control character, line break or change of direction.
+fn prints(character: char) -> bool {
+    !character.is_control()
+        && !matches!(character, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}')
+}
+
+fn escape(bytes: &[u8], text: &mut String) {
+    for byte in bytes {
+        write!(text, "\\x{byte:02x}").expect("writing to a String cannot fail");
+    }
+}
+
+/// The answer's name in output and in `expect` statements.
+pub fn answer_name(served: &Served) -> &'static str {
+    match served {
+        Served::Done(done) => match done.answer {
+            Answer::Opened { .. } => "opened",
+            Answer::Closed => "closed",
+            Answer::Written { .. } => "written",
+            Answer::Exists { .. } => "exists",
+            Answer::NotFound => "not_found",
+            Answer::CasFailed { .. } => "cas_failed",
+            Answer::Found(_) => "found",
+            Answer::Txn(_) => "txn",
+            Answer::Page(_) => "page",
+            Answer::Never => "never",
+            Answer::Version(_) => "version",
+        },
+        Served::StaleDone { .. } => "page",
+        Served::Stale { found: Some(_), .. } => "found",
+        Served::Stale { found: None, .. } => "not_found",
+        Served::Status(_) => "status",
+        Served::Nodes(_) => "nodes",
+        Served::Changes(_) => "changes",
+        Served::Compacted { .. } => "compacted",
+        Served::Unwatched => "unwatched",
+    }
+}
+
+/// Whether the answer is a no: the command was executed, but its condition did not hold or the key was absent.
+pub fn is_no(served: &Served) -> bool {
+    match served {
+        Served::Done(Done {
+            answer: Answer::Txn(answer),
+            ..
+        }) => !answer.held,
+        served => matches!(answer_name(served), "exists" | "not_found" | "cas_failed"),
+    }
+}
+
+/// The name of a command's answer, as [`answer_name`].
+pub fn reply_name(reply: &Reply) -> &'static str {
+    match &reply.shape {
+        Shape::Sum(answer) => action_name(answer),
+        Shape::Plain | Shape::Ttl(_) | Shape::Keys | Shape::Removed => answer_name(&reply.served),
+    }
+}
+
+/// The answer of a command as lines of `name value`.
+pub fn reply_lines(reply: &Reply) -> Vec<String> {
+    let Served::Done(Done { slot, revision, answer }) = &reply.served else {
+        return lines(&reply.served);
+    };
+    let mut lines = match (&reply.shape, answer) {
+        (Shape::Sum(answer), _) => vec![action_line(answer)],
+        (Shape::Ttl(None), _) => vec!["ttl_ms none".into()],
+        (Shape::Ttl(Some(ttl_ms)), _) => vec![format!("ttl_ms {ttl_ms}")],
+        (Shape::Keys, Answer::Page(page)) => page_lines(page, false),
+        (Shape::Plain | Shape::Keys | Shape::Removed, answer) => answer_lines(answer),
+    };
+    lines.push(format!("slot {slot}"));
+    lines.push(format!("revision {revision}"));
+    lines
+}
+
+/// The answer as lines of `name value`, as the debug port sends them before `OK` or `ERR`.
+pub fn lines(served: &Served) -> Vec<String> {
+    match served {
+        Served::Done(Done { slot, revision, answer }) => {
+            let mut lines = answer_lines(answer);
+            lines.push(format!("slot {slot}"));
+            lines.push(format!("revision {revision}"));
+            lines
+        }
+        Served::Stale {
+            slot,
+            revision,
+            age_ms,
+            found,
+        } => {
+            let mut lines = found
+                .as_ref()
+                .map_or_else(Vec::new, |found| versioned_lines("value", found));
+            lines.push(format!("slot {slot}"));
+            lines.push(format!("revision {revision}"));
+            lines.push(age_line(*age_ms));
+            lines
+        }
+        Served::StaleDone { done, age_ms } => {
+            let mut lines = lines(&Served::Done(done.clone()));
+            lines.push(age_line(*age_ms));
+            lines
+        }
+        Served::Status(text) => vec![text.clone()],
+        Served::Nodes(list) => node_lines(list),
+        Served::Changes(changes) => changes.changes.iter().map(change_line).collect(),
+        Served::Compacted { after } => vec![format!("after {after}")],
+        Served::Unwatched => Vec::new(),
+    }
+}
+
+/// `put` or `del`.
+pub fn change_name(change: &KeyChange) -> &'static str {
+    match change.value {
+        Some(_) => "put",
+        None => "del",
+    }
+}
+
+/// One change of a watched key.
+pub fn change_line(change: &KeyChange) -> String {
+    let value = change.value.as_ref().map(|value| format!(" value={}", quote(value)));
+    format!(
+        "{} {}{} revision={}",
+        change_name(change),
+        quote(&change.key),
+        value.unwrap_or_default(),
+        change.revision
+    )
+}
+
+fn node_lines(list: &NodeList) -> Vec<String> {
+    let nodes = list.nodes.iter().map(|node| {
+        let or_none = |address: &str| {
+            if address.is_empty() {
+                "-".into()
+            } else {
+                address.to_owned()
+            }
+        };
+        let (role, advertise, debug) = (node.role.name(), or_none(&node.advertise), or_none(&node.debug));
+        let redis = match node.redis.is_empty() {
+            true => String::new(),
+            false => format!(" redis {}", node.redis),
+        };
+        format!("node {} {role} {advertise} debug {debug}{redis}", node.node.0)
+    });
+    let head = [
+        format!("protocol {}", list.version),
+        format!("log_time_ms {}", list.log_time.0),
+        format!("config {}", list.config),
+    ];
+    head.into_iter().chain(nodes).collect()
+}
+
+fn age_line(age_ms: u32) -> String {
+    match age_ms {
+        u32::MAX => "age_ms unknown".into(),
+        age_ms => format!("age_ms {age_ms}"),
+    }
+}
+
+fn answer_lines(answer: &Answer) -> Vec<String> {
+    match answer {
+        Answer::Opened { opened } => vec![format!("opened {opened}")],
+        Answer::Closed | Answer::NotFound => Vec::new(),
+        Answer::Written { previous } => match previous {
+            Previous::NotAsked => Vec::new(),
+            Previous::Absent => vec!["previous absent".into()],
+            Previous::Was(was) => versioned_lines("previous", was),
+        },
+        Answer::Exists { current } => versioned_lines("current", current),
+        Answer::CasFailed { current: None } => vec!["current absent".into()],
+        Answer::CasFailed { current: Some(current) } => versioned_lines("current", current),
+        Answer::Found(found) => versioned_lines("value", found),
+        Answer::Txn(answer) => txn_lines(answer),
+        Answer::Page(page) => page_lines(page, true),
+        Answer::Never => vec!["never".into()],
+        Answer::Version(version) => vec![format!("protocol {version}")],
+    }
+}
+
+fn txn_lines(answer: &TxnAnswer) -> Vec<String> {
+    let held = if answer.held { "held true" } else { "held false" };
+    let answers = answer.answers.iter().map(action_line);
+    [held.into()].into_iter().chain(answers).collect()
+}
+
+/// The answer of one action, as one line.
+pub fn action_line(answer: &ActionAnswer) -> String {
+    match answer {
+        ActionAnswer::Done | ActionAnswer::Absent => action_name(answer).into(),
+        ActionAnswer::Found { value, .. } => format!("value {}", quote(&value.value)),
+        ActionAnswer::Number(number) => format!("number {number}"),
+        ActionAnswer::Decimal(text) => format!("number {}", String::from_utf8_lossy(text)),
+        ActionAnswer::Length(length) => format!("length {length}"),
+        ActionAnswer::Failed(error) => format!("failed {}: {error}", error.name()),
+    }
+}
+
+/// The name of the answer of one action.
+fn action_name(answer: &ActionAnswer) -> &'static str {
+    match answer {
+        ActionAnswer::Done => "done",
+        ActionAnswer::Absent => "not_found",
+        ActionAnswer::Found { .. } => "found",
+        ActionAnswer::Number(_) | ActionAnswer::Decimal(_) => "number",
+        ActionAnswer::Length(_) => "length",
+        ActionAnswer::Failed(_) => "failed",
+    }
+}
+
+/// A row for each key, with its value unless that was left out.
+fn page_lines(page: &Page, has_values: bool) -> Vec<String> {
+    let row = |entry: &Entry| {
+        let value = has_values.then(|| format!(" value={}", quote(&entry.value.value)));
+        let ttl = entry.ttl_ms.map(|ttl_ms| format!(" ttl_ms={ttl_ms}"));
+        format!(
+            "entry {}{} version={} created={}{}",
+            quote(&entry.key),
+            value.unwrap_or_default(),
+            entry.value.version,
+            entry.value.created,
+            ttl.unwrap_or_default()
+        )
+    };
+    let count = [format!("count {}", page.count)];
+    let next = page.next.iter().map(|next| format!("next {}", quote(next)));
+    page.entries.iter().map(row).chain(count).chain(next).collect()
+}
+
+fn versioned_lines(name: &str, versioned: &Versioned) -> Vec<String> {
+    vec![
+        format!("{name} {}", quote(&versioned.value)),
+        format!("version {}", versioned.version),
+        format!("created {}", versioned.created),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use bytes::Bytes;
+    use serde_json::Value;
+    use synod_paxos::Slot;
+
+    fn found(value: &'static [u8]) -> Served {
+        Served::Done(Done {
+            slot: Slot(7),
+            revision: 5,
+            answer: Answer::Found(Versioned {
+                value: Bytes::from_static(value),
+                created: 3,
+                version: 4,
+            }),
+        })
+    }
+
+    #[test]
+    fn bytes_are_quoted_so_that_no_line_breaks_out() {
+        for (bytes, text) in [
+            (&b"blue"[..], r#""blue""#),
+            (b"", r#""""#),
+            (b"a\nOK", r#""a\x0aOK""#),
+            (b"\"\\", r#""\"\\""#),
+            (b"\xff\x00", r#""\xff\x00""#),
+            ("grün".as_bytes(), "\"grün\""),
+            ("\u{202e}".as_bytes(), r#""\xe2\x80\xae""#),
+        ] {
+            assert_eq!(quote(bytes), text);
+        }
+    }
+
+    #[test]
+    fn text_stands_as_text_and_other_bytes_as_marked_base64() {
+        assert_eq!(
+            json(&found(b"blue")).to_string(),
+            r#"{"outcome":"done","answer":"found","value":"blue","version":4,"created":3,"slot":7,"revision":5}"#
+        );
+        assert_eq!(json(&found(b"\xff\x01"))["value_base64"], "/wE=");
+        assert_eq!(json(&found(b"\xff\x01"))["value"], Value::Null);
+    }
+
+    #[test]
+    fn no_is_an_answer() {
+        assert!(!is_no(&found(b"x")));
+        let served = Served::Done(Done {
+            slot: Slot(7),
+            revision: 5,
+            answer: Answer::CasFailed { current: None },
+        });
+        assert!(is_no(&served));
+        assert_eq!(lines(&served), ["current absent", "slot 7", "revision 5"]);
+        assert_eq!(json(&served)["current"], Value::Null);
+    }
+
+    #[test]
+    fn a_stale_answer_says_how_old_it_may_be() {
+        let stale = |age_ms| Served::Stale {
+            slot: Slot(7),
+            revision: 5,
+            age_ms,
+            found: None,
+        };
+        assert_eq!(lines(&stale(40))[2], "age_ms 40");
+        assert_eq!(json(&stale(40))["age_ms"], 40);
+        assert_eq!(json(&stale(u32::MAX))["age_ms"], Value::Null);
+    }
+}

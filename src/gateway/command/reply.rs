@@ -1,0 +1,160 @@
+//! What the answer to a command means, whichever request it became.
+
+use super::render;
+use super::request::Form;
+use bytes::Bytes;
+use synod_proto::kv::{ActionAnswer, Answer, Done, Previous, TxnAnswer, Versioned};
+use synod_proto::wire::Served;
+
+/// The answer of a command.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reply {
+    /// As the cluster answered, or as it would have answered a command of version 1 with the same meaning.
+    pub served: Served,
+    /// What is shown of it.
+    pub shape: Shape,
+    /// If the command was executed, but a condition did not hold or a key was absent: the name of that.
+    pub no: Option<&'static str>,
+}
+
+/// What is shown of an answer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Shape {
+    /// All of it.
+    Plain,
+    /// Keys without values, which were not asked for.
+    Keys,
+    /// Whether each of several keys was there when it was removed.
+    Removed,
+    /// The sum of an `incr`, or why there is none.
+    Sum(ActionAnswer),
+    /// The time that a key has to live, in milliseconds; `None`: it does not expire.
+    Ttl(Option<u64>),
+}
+
+impl Form {
+    /// The meaning of an answer in this form.
+    pub fn read(&self, served: Served) -> Reply {
+        let (served, shape) = match served {
+            Served::Done(Done { slot, revision, answer }) => {
+                let (answer, shape) = self.read_answer(answer);
+                (Served::Done(Done { slot, revision, answer }), shape)
+            }
+            served => (served, Shape::Plain),
+        };
+        Reply {
+            no: self.no(&served, &shape),
+            served,
+            shape,
+        }
+    }
+
+    fn read_answer(&self, answer: Answer) -> (Answer, Shape) {
+        let answer = match (self, answer) {
+            (Form::Put { prev }, Answer::Txn(answer)) => put_answer(answer, *prev),
+            (Form::Cas { prev }, Answer::Txn(answer)) => match put_answer(answer, *prev) {
+                Answer::Exists { current } => Answer::CasFailed { current: Some(current) },
+                answer => answer,
+            },
+            (Form::Expire, Answer::Txn(answer)) if answer.answers == [ActionAnswer::Absent] => Answer::NotFound,
+            (Form::Expire, Answer::Txn(_)) => written(Previous::NotAsked),
+            (Form::Incr, Answer::Txn(mut answer)) => {
+                let sum = answer.answers.pop().map_or(Shape::Plain, Shape::Sum);
+                return (written(Previous::NotAsked), sum);
+            }
+            (Form::Ttl(key), Answer::Page(page)) => {
+                match page.entries.into_iter().next().filter(|entry| entry.key == *key) {
+                    Some(entry) => return (Answer::Found(entry.value), Shape::Ttl(entry.ttl_ms)),
+                    None => Answer::NotFound,
+                }
+            }
+            (Form::Keys, answer) => return (answer, Shape::Keys),
+            (Form::Del, answer) => return (answer, Shape::Removed),
+            (_, answer) => answer,
+        };
+        (answer, Shape::Plain)
+    }
+
+    fn no(&self, served: &Served, shape: &Shape) -> Option<&'static str> {
+        if let Shape::Sum(ActionAnswer::Failed(error)) = shape {
+            return Some(error.name());
+        }
+        let (Served::Done(done) | Served::StaleDone { done, .. }) = served else {
+            return render::is_no(served).then(|| render::answer_name(served));
+        };
+        match (self, &done.answer) {
+            (Form::Get(keys), Answer::Page(page)) => (page.next.is_none() && page.count < *keys).then_some("not_found"),
+            (Form::Del, Answer::Txn(answer)) => answer.answers.contains(&ActionAnswer::Absent).then_some("not_found"),
+            (_, Answer::Txn(answer)) => (!answer.held).then_some("not_held"),
+            (_, Answer::Never) => Some("never"),
+            _ => render::is_no(served).then(|| render::answer_name(served)),
+        }
+    }
+}
+
+impl Reply {
+    /// The value in the answer, as a script's `$value`: the value that was found, or a number. Of several, the last one.
+    pub fn value(&self) -> Option<Bytes> {
+        match &self.shape {
+            Shape::Sum(answer) => return value_of(answer),
+            Shape::Ttl(ttl_ms) => return Some(ttl_ms.map_or(Bytes::from_static(b"never"), number)),
+            Shape::Plain | Shape::Keys | Shape::Removed => {}
+        }
+        if let Served::Changes(changes) = &self.served {
+            return changes.changes.last()?.value.clone();
+        }
+        match self.answer() {
+            Some(Answer::Txn(answer)) => answer.answers.iter().rev().find_map(value_of),
+            Some(Answer::Page(page)) => Some(number(page.count)),
+            _ => self.versioned().map(|found| found.value.clone()),
+        }
+    }
+
+    /// The value with its version, in the answer of a command on one key.
+    pub fn versioned(&self) -> Option<&Versioned> {
+        match &self.served {
+            Served::Stale { found, .. } => found.as_ref(),
+            _ => self.answer()?.carried(),
+        }
+    }
+
+    fn answer(&self) -> Option<&Answer> {
+        match &self.served {
+            Served::Done(done) | Served::StaleDone { done, .. } => Some(&done.answer),
+            _ => None,
+        }
+    }
+}
+
+fn value_of(answer: &ActionAnswer) -> Option<Bytes> {
+    match answer {
+        ActionAnswer::Found { value, .. } => Some(value.value.clone()),
+        ActionAnswer::Number(number) => Some(Bytes::from(number.to_string())),
+        ActionAnswer::Decimal(text) => Some(text.clone()),
+        ActionAnswer::Length(length) => Some(number(*length)),
+        ActionAnswer::Done | ActionAnswer::Absent | ActionAnswer::Failed(_) => None,
+    }
+}
+
+fn number(number: u64) -> Bytes {
+    Bytes::from(number.to_string())
+}
+
+fn written(previous: Previous) -> Answer {
+    Answer::Written { previous }
+}
+
+/// The answer of version 1 to the same `put`.
+fn put_answer(answer: TxnAnswer, wants_previous: bool) -> Answer {
+    let found = answer.answers.into_iter().find_map(|answer| match answer {
+        ActionAnswer::Found { value, .. } => Some(value),
+        _ => None,
+    });
+    match (answer.held, found) {
+        (false, Some(current)) => Answer::Exists { current },
+        (false, None) => Answer::CasFailed { current: None },
+        (_, Some(was)) => written(Previous::Was(was)),
+        (_, None) if wants_previous => written(Previous::Absent),
+        (_, None) => written(Previous::NotAsked),
+    }
+}

@@ -1,0 +1,336 @@
+//! The request that each command becomes.
+//!
+//! What version 1 of the protocol has is sent in its form, so that it works with every cluster. The other commands are
+//! transactions or queries; [`Form`] says how their answers are read.
+
+use super::data::{DataCommand, Part};
+use super::error::ParseError;
+use super::numbers::{time_to_live, whole_number};
+use super::txn::actions_of;
+use bytes::Bytes;
+use synod_paxos::Slot;
+use synod_proto::kv::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
+use synod_proto::kv::query::end_of_prefix;
+use synod_proto::kv::{Action, Condition, Expect, Op, Query, Range, RangeContent, Test, Txn};
+use synod_proto::wire::{Code, RequestOp};
+
+/// What the answer to a command's request means.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Form {
+    /// What it says.
+    #[default]
+    Plain,
+    /// `put --ttl`: a transaction that puts, after a `get` for `--prev`.
+    Put {
+        /// Whether the answer shows the previous value.
+        prev: bool,
+    },
+    /// `cas --ttl`: the same with a condition.
+    Cas {
+        /// Whether the answer shows the previous value.
+        prev: bool,
+    },
+    /// `expire`: a transaction of one action.
+    Expire,
+    /// `incr`: a transaction of one action.
+    Incr,
+    /// `del` of several keys: a transaction.
+    Del,
+    /// `get` of this number of keys: a query.
+    Get(u64),
+    /// `list` without values.
+    Keys,
+    /// `ttl` of this key: a query of the first key from it on.
+    Ttl(Bytes),
+}
+
+impl DataCommand {
+    /// The request that a client sends for this command, and the form of its answer. Of `list`: the first page.
+    ///
+    /// # Errors
+    /// [`ParseError`] if an argument is not valid, or if the command is more than one request.
+    pub fn into_request(mut self) -> Result<(RequestOp, Form), ParseError> {
+        self.each_word(&mut |part, word| check_word(part, word))?;
+        let (op, form) = match self {
+            DataCommand::Put {
+                key,
+                value,
+                if_absent,
+                prev,
+                ttl: None,
+            } => plain(Op::Put {
+                key,
+                value,
+                if_absent,
+                want_previous: prev,
+            }),
+            DataCommand::Put {
+                key,
+                value,
+                if_absent,
+                prev,
+                ttl: Some(ttl),
+            } => {
+                let test = if_absent.then_some(Test::Absent);
+                (put_for_a_time(key, value, test, prev, &ttl)?, Form::Put { prev })
+            }
+            DataCommand::Get {
+                key,
+                more,
+                stale,
+                at_least,
+            } => get(key, more, stale, at_least)?,
+            DataCommand::Del {
+                key: Some(key),
+                more,
+                prev,
+                ..
+            } if more.is_empty() => plain(Op::Del {
+                key,
+                want_previous: prev,
+            }),
+            DataCommand::Del { key: Some(_), .. } => (transaction(self)?, Form::Del),
+            DataCommand::Del { key: None, .. } => {
+                let words =
+                    "del --prefix takes several transactions, which only the command line runs; name the keys here";
+                return Err(ParseError::usage(words));
+            }
+            DataCommand::Cas {
+                key,
+                old,
+                version,
+                new,
+                prev,
+                ttl: None,
+            } => plain(Op::Cas {
+                key,
+                expect: expected(old, version)?,
+                value: new,
+                want_previous: prev,
+            }),
+            DataCommand::Cas {
+                key,
+                old,
+                version,
+                new,
+                prev,
+                ttl: Some(ttl),
+            } => {
+                let test = match expected(old, version)? {
+                    Expect::Value(old) => Test::Value(old),
+                    Expect::Version(version) => Test::Version(version),
+                };
+                (put_for_a_time(key, new, Some(test), prev, &ttl)?, Form::Cas { prev })
+            }
+            DataCommand::Incr { .. } => (transaction(self)?, Form::Incr),
+            DataCommand::Expire { .. } => (transaction(self)?, Form::Expire),
+            DataCommand::Ttl { key } => {
+                // A range leaves out the value, which may be large.
+                let range = Range {
+                    start: key.clone(),
+                    limit: 1,
+                    content: RangeContent::Keys,
+                    ..Range::default()
+                };
+                (RequestOp::Query(Query::Range(range)), Form::Ttl(key))
+            }
+            DataCommand::List { values, .. } => {
+                let form = if values { Form::Plain } else { Form::Keys };
+                (RequestOp::Query(Query::Range(range_of(self)?)), form)
+            }
+            DataCommand::Watch { initial: true, .. } => {
+                let words =
+                    "only the command line has --initial: list shows the present keys, and its revision is for --from";
+                return Err(ParseError::usage(words));
+            }
+            DataCommand::Watch { ref command, .. } if !command.is_empty() => {
+                return Err(ParseError::usage(
+                    "only the command line runs a command for each change",
+                ));
+            }
+            DataCommand::Watch { .. } => {
+                let (range, after) = watched(self)?;
+                let after = after.unwrap_or_default();
+                (RequestOp::Watch { range, after }, Form::Plain)
+            }
+            DataCommand::Txn { lines, .. } => plain(Op::Txn(Box::new(lines.into_txn()?))),
+            DataCommand::FinishUpgrade => (RequestOp::FinishUpgrade, Form::Plain),
+            DataCommand::Settle { .. } => {
+                let words = "settle decides a write of another process, which a script has not; run it by itself";
+                return Err(ParseError::usage(words));
+            }
+        };
+        op.check().map_err(|(code, message)| match code {
+            Code::TooLarge => ParseError::TooLarge { message },
+            _ => ParseError::Usage { message },
+        })?;
+        Ok((op, form))
+    }
+
+    /// The request alone.
+    ///
+    /// # Errors
+    /// As [`DataCommand::into_request`].
+    pub fn into_request_op(self) -> Result<RequestOp, ParseError> {
+        self.into_request().map(|(op, _)| op)
+    }
+
+    /// Checks the arguments, also of commands that are more than one request.
+    ///
+    /// # Errors
+    /// [`ParseError`] names the first invalid one.
+    pub fn check(&self) -> Result<(), ParseError> {
+        match self {
+            DataCommand::Del {
+                prefix: Some(prefix), ..
+            } if prefix.is_empty() => {
+                let words = "the prefix is empty, and every key begins with that: remove keys by longer prefixes";
+                Err(ParseError::usage(words))
+            }
+            DataCommand::Del {
+                prefix: Some(prefix), ..
+            } => check_word(Part::Bound, prefix),
+            DataCommand::Watch { .. } => watched(self.clone()).map(drop),
+            DataCommand::Settle { .. } => Ok(()),
+            DataCommand::Txn { file, .. } if !file.is_empty() => Ok(()),
+            command => command.clone().into_request().map(drop),
+        }
+    }
+}
+
+fn plain(op: Op) -> (RequestOp, Form) {
+    (RequestOp::Write(op), Form::Plain)
+}
+
+/// A command that consists of actions without conditions.
+fn transaction(command: DataCommand) -> Result<RequestOp, ParseError> {
+    let txn = Txn {
+        then: actions_of(command)?,
+        ..Txn::default()
+    };
+    Ok(RequestOp::Write(Op::Txn(Box::new(txn))))
+}
+
+/// A transaction that puts a key if a condition holds, and otherwise gets it.
+fn put_for_a_time(
+    key: Bytes,
+    value: Bytes,
+    test: Option<Test>,
+    prev: bool,
+    ttl: &[u8],
+) -> Result<RequestOp, ParseError> {
+    let get = Action::Get { key: key.clone() };
+    let ttl = time_to_live(ttl)?;
+    let shows_previous = prev && test != Some(Test::Absent);
+    let otherwise = test.is_some().then(|| get.clone());
+    let condition = test.map(|test| Condition { key: key.clone(), test });
+    let put = Action::Put { key, value, ttl };
+    Ok(RequestOp::Write(Op::Txn(Box::new(Txn {
+        conditions: condition.into_iter().collect(),
+        then: shows_previous.then_some(get).into_iter().chain([put]).collect(),
+        otherwise: otherwise.into_iter().collect(),
+    }))))
+}
+
+fn get(key: Bytes, more: Vec<Bytes>, stale: bool, at_least: Option<Bytes>) -> Result<(RequestOp, Form), ParseError> {
+    let at_least = at_least.map_or(Ok(0), |slot| whole_number(&slot)).map(Slot)?;
+    if more.is_empty() {
+        let op = match stale {
+            true => RequestOp::GetStale { key, at_least },
+            false => RequestOp::Get { key },
+        };
+        return Ok((op, Form::Plain));
+    }
+    let keys: Vec<Bytes> = [key].into_iter().chain(more).collect();
+    let form = Form::Get(keys.len() as u64);
+    let query = Query::Keys(keys);
+    let op = match stale {
+        true => RequestOp::QueryStale { query, at_least },
+        false => RequestOp::Query(query),
+    };
+    Ok((op, form))
+}
+
+/// The range of a `list`.
+///
+/// # Errors
+/// [`ParseError`] if a bound or the limit is not valid.
+pub fn range_of(list: DataCommand) -> Result<Range, ParseError> {
+    let DataCommand::List {
+        prefix,
+        from,
+        to,
+        values,
+        limit,
+        reverse,
+        count,
+    } = list
+    else {
+        return Err(ParseError::usage("only list has a range"));
+    };
+    if let (Some(from), Some(to)) = (&from, &to)
+        && from > to
+        && !to.is_empty()
+    {
+        let words = "--from is above --to, so no key is between them; --from is the lower bound, with --reverse, too";
+        return Err(ParseError::usage(words));
+    }
+    let limit = limit.map(|limit| whole_number(&limit)).transpose()?;
+    if limit == Some(0) {
+        return Err(ParseError::usage(
+            "a limit is above zero; without it, all keys are shown",
+        ));
+    }
+    let prefix = prefix.unwrap_or_default();
+    // An empty end is no bound, so the least of the others counts.
+    let ends = [end_of_prefix(&prefix), to.unwrap_or_default()];
+    Ok(Range {
+        start: from.unwrap_or_default().max(prefix),
+        end: ends.into_iter().filter(|end| !end.is_empty()).min().unwrap_or_default(),
+        limit: limit.map_or(0, |limit| u32::try_from(limit).unwrap_or(u32::MAX)),
+        content: match (count, values) {
+            (true, _) => RangeContent::Count,
+            (false, true) => RangeContent::Values,
+            (false, false) => RangeContent::Keys,
+        },
+        reverse,
+    })
+}
+
+/// The range of a `watch`, and the revision after which it begins. `None`: the present one.
+///
+/// # Errors
+/// [`ParseError`] if the key, the prefix or the revision is not valid.
+pub fn watched(mut watch: DataCommand) -> Result<(Range, Option<u64>), ParseError> {
+    watch.each_word(&mut |part, word| check_word(part, word))?;
+    let DataCommand::Watch { key, prefix, from, .. } = watch else {
+        return Err(ParseError::usage("only watch has a range to watch"));
+    };
+    let range = match (key, prefix) {
+        (Some(key), None) => Range::of_key(key),
+        (None, Some(prefix)) => Range::of_prefix(prefix),
+        (Some(_), Some(_)) | (None, None) => {
+            return Err(ParseError::usage("watch needs one of KEY and --prefix PREFIX"));
+        }
+    };
+    Ok((range, from.map(|from| whole_number(&from)).transpose()?))
+}
+
+/// Checks the size of an argument.
+pub(super) fn check_word(part: Part, word: &Bytes) -> Result<(), ParseError> {
+    match (part, word.len()) {
+        (Part::Key, 0) => Err(ParseError::EmptyKey),
+        (Part::Key | Part::Bound, bytes) if bytes > KEY_BYTES_MAX => Err(ParseError::KeyTooLong { bytes }),
+        (Part::Value, bytes) if bytes > VALUE_BYTES_MAX => Err(ParseError::ValueTooLong { bytes }),
+        _ => Ok(()),
+    }
+}
+
+/// The condition of a cas. Clap guarantees that exactly one is given, but a command can also be built by other code.
+fn expected(old: Option<Bytes>, version: Option<Bytes>) -> Result<Expect, ParseError> {
+    match (old, version) {
+        (Some(old), None) => Ok(Expect::Value(old)),
+        (None, Some(version)) => Ok(Expect::Version(whole_number(&version)?)),
+        (Some(_), Some(_)) | (None, None) => Err(ParseError::usage("cas needs one of --old VALUE and --version N")),
+    }
+}

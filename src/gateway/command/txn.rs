@@ -1,0 +1,306 @@
+//! The language of transactions: `if` conditions, then commands, then `else` and further commands.
+//!
+//! In a file, each line is one clause. On a line of the debug port, semicolons separate them.
+
+use super::data::{DataCommand, Part};
+use super::error::ParseError;
+use super::lexer::{self, Token};
+use super::numbers::{signed_number, time_to_live, whole_number};
+use super::request::check_word;
+use super::words::{arguments, check_one_command, split_clauses};
+use bytes::Bytes;
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::OsStrExt;
+use synod_proto::kv::txn::ACTIONS_MAX;
+use synod_proto::kv::{Action, Condition, Test, Ttl, Txn};
+
+const IF_FORMS: &str = "`if KEY absent`, `if KEY exists`, `if KEY = VALUE` or `if KEY version N`";
+const COMMAND_FORMS: &str = "put, get, del, incr, expire";
+
+/// The clauses of a transaction.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TxnLines {
+    conditions: Vec<If>,
+    then: Vec<DataCommand>,
+    otherwise: Option<Vec<DataCommand>>,
+    /// Number of actions in both branches: one for each key of a command.
+    actions: usize,
+}
+
+/// Returns the content of the file with this name, or a message.
+pub type ReadFile<'a> = &'a mut dyn FnMut(&[u8]) -> Result<Vec<u8>, String>;
+
+/// A condition, with its arguments as words.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct If {
+    key: Bytes,
+    test: IfTest,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum IfTest {
+    Absent,
+    Exists,
+    Value(Bytes),
+    Version(Bytes),
+}
+
+impl TxnLines {
+    /// Parses a text with one clause a line. With `read_file`, a value that begins with an unquoted `@` names a file.
+    ///
+    /// # Errors
+    /// [`ParseError`], which names the line.
+    pub fn parse_text(text: &str, mut read_file: Option<ReadFile<'_>>) -> Result<TxnLines, ParseError> {
+        let at_line = |line, error: ParseError| ParseError::usage(format!("line {line}: {error}"));
+        let mut lines = TxnLines::default();
+        for statement in lexer::statements(text.as_bytes()) {
+            let tokens = statement.map_err(|error| at_line(error.line, error.into()))?;
+            let added = lines.add_typed(&tokens, &mut read_file);
+            added.map_err(|error| at_line(tokens[0].line, error))?;
+        }
+        lines.clone().into_txn()?;
+        Ok(lines)
+    }
+
+    /// Parses a line whose clauses are separated by semicolons.
+    ///
+    /// # Errors
+    /// [`ParseError`], which is a single line.
+    pub fn parse_line(line: &[u8]) -> Result<TxnLines, ParseError> {
+        let mut lines = TxnLines::default();
+        for clause in split_clauses(line)? {
+            lines.add(&clause)?;
+        }
+        lines.clone().into_txn()?;
+        Ok(lines)
+    }
+
+    /// Adds a clause of a text, and checks its arguments.
+    fn add_typed(&mut self, tokens: &[Token], read_file: &mut Option<ReadFile<'_>>) -> Result<(), ParseError> {
+        check_one_command(tokens)?;
+        self.add(&arguments(tokens))?;
+        if let (Some(read_file), Some(value)) = (read_file, self.last_value(&tokens[0].bytes))
+            // The key may have the same bytes, and comes first.
+            && let Some(token) = tokens.iter().rfind(|token| token.bytes == *value)
+            && token.unquoted().starts_with(b"@")
+            && token.bytes.len() > 1
+        {
+            *value = read_file(&token.bytes[1..]).map_err(ParseError::usage)?.into();
+        }
+        self.check_last()
+    }
+
+    /// The value in the clause that was added last, which has this verb.
+    fn last_value(&mut self, verb: &[u8]) -> Option<&mut Bytes> {
+        match verb {
+            b"if" => match &mut self.conditions.last_mut()?.test {
+                IfTest::Value(value) => Some(value),
+                _ => None,
+            },
+            b"put" => {
+                let commands = self.otherwise.as_mut().unwrap_or(&mut self.then);
+                commands.last_mut()?.values_mut().pop()
+            }
+            _ => None,
+        }
+    }
+
+    /// Adds a clause. Its arguments are not checked.
+    ///
+    /// # Errors
+    /// [`ParseError`], which is a single line.
+    pub fn add(&mut self, words: &[OsString]) -> Result<(), ParseError> {
+        let verb = words.first().ok_or(ParseError::Empty)?;
+        if verb == "if" {
+            return self.add_condition(&words[1..]);
+        }
+        if verb == "else" {
+            return match (&self.otherwise, words.len()) {
+                (None, 1) => {
+                    self.otherwise = Some(Vec::new());
+                    Ok(())
+                }
+                (None, _) => Err(ParseError::usage("`else` stands alone; its commands follow it")),
+                (Some(_), _) => Err(ParseError::usage("a transaction has one `else`")),
+            };
+        }
+        let command = DataCommand::parse(words).map_err(|error| match error {
+            ParseError::UnknownCommand { .. } => {
+                let words = format!("{error}; a transaction has conditions (if), {COMMAND_FORMS}, and else");
+                ParseError::usage(words)
+            }
+            error => error,
+        })?;
+        check_form(&command)?;
+        self.actions += match &command {
+            DataCommand::Get { more, .. } | DataCommand::Del { more, .. } => 1 + more.len(),
+            _ => 1,
+        };
+        check_count("actions", self.actions)?;
+        self.otherwise.as_mut().unwrap_or(&mut self.then).push(command);
+        Ok(())
+    }
+
+    fn add_condition(&mut self, words: &[OsString]) -> Result<(), ParseError> {
+        if !self.then.is_empty() || self.otherwise.is_some() {
+            return Err(ParseError::usage("conditions come before all commands"));
+        }
+        let bytes = |word: &OsStr| Bytes::copy_from_slice(word.as_bytes());
+        let unknown = || ParseError::usage(format!("unknown condition: write {IF_FORMS}"));
+        let [key, test, rest @ ..] = words else {
+            return Err(unknown());
+        };
+        let test = match (test.to_str(), rest) {
+            (Some("absent"), []) => IfTest::Absent,
+            (Some("exists"), []) => IfTest::Exists,
+            (Some("=" | "=="), [value]) => IfTest::Value(bytes(value)),
+            (Some("version"), [version]) => IfTest::Version(bytes(version)),
+            _ => return Err(unknown()),
+        };
+        self.conditions.push(If { key: bytes(key), test });
+        check_count("conditions", self.conditions.len())
+    }
+
+    /// Checks the arguments of the clause that was added last.
+    fn check_last(&self) -> Result<(), ParseError> {
+        match (
+            self.otherwise.as_ref().unwrap_or(&self.then).last(),
+            self.conditions.last(),
+        ) {
+            (Some(command), _) => actions_of(command.clone()).map(drop),
+            (None, Some(condition)) => condition.clone().into_condition().map(drop),
+            (None, None) => Ok(()),
+        }
+    }
+
+    /// The transaction.
+    ///
+    /// # Errors
+    /// An argument is not valid, or the transaction is empty or above its bounds.
+    pub fn into_txn(self) -> Result<Txn, ParseError> {
+        if self.conditions.is_empty() && self.otherwise.is_some() {
+            return Err(ParseError::usage("`else` needs a condition: add an `if` line"));
+        }
+        let conditions: Result<_, _> = self.conditions.into_iter().map(If::into_condition).collect();
+        let actions = |commands: Vec<DataCommand>| -> Result<Vec<Action>, ParseError> {
+            let actions: Result<Vec<_>, _> = commands.into_iter().map(actions_of).collect();
+            Ok(actions?.into_iter().flatten().collect())
+        };
+        let txn = Txn {
+            conditions: conditions?,
+            then: actions(self.then)?,
+            otherwise: actions(self.otherwise.unwrap_or_default())?,
+        };
+        if txn.conditions.is_empty() && txn.then.is_empty() {
+            return Err(ParseError::usage("the transaction is empty"));
+        }
+        Ok(txn)
+    }
+
+    /// As [`DataCommand::each_word`].
+    pub(super) fn each_word<E>(&mut self, visit: &mut dyn FnMut(Part, &mut Bytes) -> Result<(), E>) -> Result<(), E> {
+        for condition in &mut self.conditions {
+            visit(Part::Key, &mut condition.key)?;
+            match &mut condition.test {
+                IfTest::Absent | IfTest::Exists => {}
+                IfTest::Value(value) => visit(Part::Value, value)?,
+                IfTest::Version(version) => visit(Part::Number, version)?,
+            }
+        }
+        let commands = self.then.iter_mut().chain(self.otherwise.iter_mut().flatten());
+        for command in commands {
+            command.each_word(visit)?;
+        }
+        Ok(())
+    }
+}
+
+impl If {
+    fn into_condition(self) -> Result<Condition, ParseError> {
+        check_word(Part::Key, &self.key)?;
+        let test = match self.test {
+            IfTest::Absent => Test::Absent,
+            IfTest::Exists => Test::Exists,
+            IfTest::Value(value) => {
+                check_word(Part::Value, &value)?;
+                Test::Value(value)
+            }
+            IfTest::Version(version) => match whole_number(&version)? {
+                // No key has version 0. It is how etcd says that a key is absent.
+                0 => Test::Absent,
+                version => Test::Version(version),
+            },
+        };
+        Ok(Condition { key: self.key, test })
+    }
+}
+
+/// Checked with each clause, so that the rest of a long input is not parsed.
+fn check_count(what: &str, count: usize) -> Result<(), ParseError> {
+    match count <= ACTIONS_MAX {
+        true => Ok(()),
+        false => Err(ParseError::TooLarge {
+            message: format!("{count} {what}, at most {ACTIONS_MAX}"),
+        }),
+    }
+}
+
+/// Checks that a transaction can contain a command with these flags.
+fn check_form(command: &DataCommand) -> Result<(), ParseError> {
+    let refused = match command {
+        DataCommand::Put { if_absent: true, .. } => "--if-absent: write a line `if KEY absent`",
+        DataCommand::Put { prev: true, .. } | DataCommand::Del { prev: true, .. } => {
+            "--prev: write a line `get KEY` before it"
+        }
+        DataCommand::Get { stale: true, .. } => "--stale",
+        DataCommand::Del { prefix: Some(_), .. } => "del --prefix: name the keys",
+        DataCommand::Cas { .. } => "cas: write a line `if KEY = VALUE`, and put",
+        DataCommand::Ttl { .. } => "ttl",
+        DataCommand::List { .. } => "list",
+        DataCommand::Watch { .. } => "watch",
+        DataCommand::Txn { .. } => "another one",
+        DataCommand::Settle { .. } => "settle",
+        DataCommand::FinishUpgrade => "finish-upgrade",
+        DataCommand::Put { .. }
+        | DataCommand::Get { .. }
+        | DataCommand::Del { .. }
+        | DataCommand::Incr { .. }
+        | DataCommand::Expire { .. } => return Ok(()),
+    };
+    Err(ParseError::usage(format!("a transaction cannot contain {refused}")))
+}
+
+/// The actions of a command in a transaction: one for each key.
+pub(super) fn actions_of(mut command: DataCommand) -> Result<Vec<Action>, ParseError> {
+    command.each_word(&mut |part, word| check_word(part, word))?;
+    Ok(match command {
+        DataCommand::Put { key, value, ttl, .. } => vec![Action::Put {
+            key,
+            value,
+            ttl: ttl.map_or(Ok(Ttl::Never), |ttl| time_to_live(&ttl))?,
+        }],
+        DataCommand::Get { key, more, .. } => {
+            let keys = [key].into_iter().chain(more);
+            keys.map(|key| Action::Get { key }).collect()
+        }
+        DataCommand::Del { key, more, .. } => {
+            let keys = key.into_iter().chain(more);
+            keys.map(|key| Action::Del { key }).collect()
+        }
+        DataCommand::Incr { key, by } => vec![Action::Add {
+            key,
+            by: signed_number(&by)?,
+        }],
+        DataCommand::Expire { key, ttl } => vec![Action::Expire {
+            key,
+            ttl: match ttl.as_ref() {
+                b"never" => Ttl::Never,
+                _ => time_to_live(&ttl)?,
+            },
+        }],
+        other => {
+            check_form(&other)?;
+            Vec::new()
+        }
+    })
+}

@@ -1,0 +1,182 @@
+//! A view of the cluster in the words of a Redis Sentinel: clients ask it for the address of a node that serves them.
+//!
+//! Every node serves every command, so there are no replicas and no votes here. `view`: which node clients are sent to.
+//! `switches`: when subscribers are told to move.
+//!
+//! Not here: commands on the connection itself, which are those of `session`.
+
+mod answers;
+mod switches;
+#[cfg(test)]
+mod tests;
+mod view;
+
+pub use switches::{Switch, Switches};
+pub use view::{Place, View};
+
+use super::error::Error;
+use super::glob;
+use super::resp::{Protocol, Reply};
+use super::session::{Context, Session};
+use bytes::{Bytes, BytesMut};
+use std::collections::BTreeSet;
+use synod_paxos::time::Time;
+use view::host_and_port;
+
+/// The channel with the messages about another address.
+const SWITCH_CHANNEL: &str = "+switch-master";
+/// Most channels and patterns of one connection.
+const SUBSCRIPTIONS_MAX: usize = 100;
+/// Longest name of a channel, bytes.
+const CHANNEL_BYTES_MAX: usize = 256;
+
+/// One connection.
+#[derive(Debug)]
+pub struct Sentinel {
+    session: Session,
+    channels: BTreeSet<Bytes>,
+    patterns: BTreeSet<Bytes>,
+}
+
+impl Sentinel {
+    /// A new connection, with its number and the address of the client.
+    pub fn new(id: u64, address: String, now: Time) -> Sentinel {
+        let mut session = Session::new(id, address, now);
+        session.is_sentinel = true;
+        Sentinel {
+            session,
+            channels: BTreeSet::new(),
+            patterns: BTreeSet::new(),
+        }
+    }
+
+    /// The settings of the connection.
+    pub fn session(&self) -> &Session {
+        &self.session
+    }
+
+    /// Answers all whole requests in the input.
+    pub fn receive(&mut self, input: &mut BytesMut, view: &View, context: &mut Context<'_>) {
+        while let Some(words) = self.session.next_words(input, context) {
+            self.run(&words, view, context);
+        }
+    }
+
+    /// The message that clients go to another address from now on, if the client has subscribed to it.
+    pub fn announce(&self, service: &str, from: &str, to: &str) -> Vec<u8> {
+        let ((old_host, old_port), (host, port)) = (host_and_port(from), host_and_port(to));
+        let text = format!("{service} {old_host} {old_port} {host} {port}");
+        let mut out = Vec::new();
+        let mut push = |words: &[&[u8]]| {
+            let words = words.iter().map(|word| Reply::Bulk(Bytes::copy_from_slice(word)));
+            Reply::Push(words.collect()).write(self.session.protocol(), &mut out);
+        };
+        if self.channels.contains(SWITCH_CHANNEL.as_bytes()) {
+            push(&[b"message", SWITCH_CHANNEL.as_bytes(), text.as_bytes()]);
+        }
+        let matching = self.patterns.iter();
+        for pattern in matching.filter(|pattern| glob::matches(pattern, SWITCH_CHANNEL.as_bytes())) {
+            push(&[b"pmessage", pattern, SWITCH_CHANNEL.as_bytes(), text.as_bytes()]);
+        }
+        out
+    }
+
+    fn run(&mut self, words: &[Bytes], view: &View, context: &mut Context<'_>) {
+        let name = words[0].to_ascii_lowercase();
+        let is_limited = self.subscriptions() > 0 && self.session.protocol() == Protocol::Resp2;
+        match &name[..] {
+            b"ping" if is_limited => {
+                let message = words.get(1).cloned().unwrap_or_default();
+                let pong = vec![Reply::text("pong"), Reply::Bulk(message)];
+                return self.session.reply(&Reply::Array(pong), context);
+            }
+            b"subscribe" | b"psubscribe" | b"unsubscribe" | b"punsubscribe" | b"quit" | b"reset" | b"ping" => {}
+            _ if is_limited => {
+                let error = Error::new(format!(
+                    "ERR Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in \
+                     this context",
+                    String::from_utf8_lossy(&name[..name.len().min(CHANNEL_BYTES_MAX)])
+                ));
+                return self.session.reply(&error.into(), context);
+            }
+            _ => {}
+        }
+        let is_for_users = matches!(
+            &name[..],
+            b"sentinel" | b"info" | b"role" | b"subscribe" | b"psubscribe" | b"unsubscribe" | b"punsubscribe"
+        );
+        if is_for_users && context.needs_login() {
+            let error = context.deny(&String::from_utf8_lossy(&name), "this needs a user");
+            return self.session.reply(&error.into(), context);
+        }
+        let arguments = &words[1..];
+        let reply = match &name[..] {
+            b"sentinel" => answers::sentinel(arguments, view, &context.node.facts()),
+            b"info" => answers::info(view, &context.node.facts(), arguments),
+            b"role" => Reply::Array(vec![
+                Reply::text("sentinel"),
+                Reply::Array(vec![Reply::text(view.service.clone())]),
+            ]),
+            b"subscribe" | b"psubscribe" if arguments.is_empty() => {
+                Error::arity(&String::from_utf8_lossy(&name)).into()
+            }
+            b"subscribe" | b"psubscribe" | b"unsubscribe" | b"punsubscribe" => {
+                return self.subscribe(&name, arguments, context);
+            }
+            b"reset" => {
+                (self.channels, self.patterns) = Default::default();
+                return self.session.run_own(words, context);
+            }
+            _ => return self.session.run_own(words, context),
+        };
+        self.session.reply(&reply, context);
+    }
+
+    fn subscriptions(&self) -> usize {
+        self.channels.len() + self.patterns.len()
+    }
+
+    /// Each channel has a reply of its own, with the number of subscriptions after it.
+    fn subscribe(&mut self, command: &[u8], names: &[Bytes], context: &mut Context<'_>) {
+        let (is_pattern, is_new) = (command.starts_with(b"p"), !command.ends_with(b"unsubscribe"));
+        let all: Vec<Bytes> = match is_pattern {
+            true => self.patterns.iter().cloned().collect(),
+            false => self.channels.iter().cloned().collect(),
+        };
+        // UNSUBSCRIBE alone ends all subscriptions, and has a reply even if there is none.
+        let names = match names.is_empty() {
+            false => names.iter().cloned().map(Some).collect(),
+            true if all.is_empty() => vec![None],
+            true => all.into_iter().map(Some).collect(),
+        };
+        for name in names {
+            let has_room = self.subscriptions() < SUBSCRIPTIONS_MAX;
+            if is_new
+                && name
+                    .as_ref()
+                    .is_some_and(|name| name.len() > CHANNEL_BYTES_MAX || !has_room)
+            {
+                let error = Error::new("ERR too many channels, or the name of one is too long");
+                self.session.reply(&error.into(), context);
+                continue;
+            }
+            let set = if is_pattern {
+                &mut self.patterns
+            } else {
+                &mut self.channels
+            };
+            match &name {
+                // A copy, so that it does not keep the rest of the request.
+                Some(name) if is_new => set.insert(Bytes::copy_from_slice(name)),
+                Some(name) => set.remove(name),
+                None => false,
+            };
+            let reply = Reply::Push(vec![
+                Reply::Bulk(Bytes::copy_from_slice(command)),
+                Reply::optional(name),
+                Reply::count(self.subscriptions()),
+            ]);
+            self.session.reply(&reply, context);
+        }
+    }
+}

@@ -1,0 +1,473 @@
+//! Explains a request in plain sentences: where it spent its time, why it was refused, or why its outcome is unknown.
+//!
+//! An entry is chosen when a majority has it on disk, so the slowest nodes do not matter. The explanation follows the vote
+//! that completed the majority, and compares each long step with what is usual there.
+//!
+//! Not here: the steps themselves (`join`).
+
+use super::joined::{Delivery, Micros, Node, Request, Stage, Trace};
+use super::report::is_read;
+use crate::command::render::quote;
+use std::cmp::Reverse;
+use synod_paxos::NodeId;
+
+/// Most steps that get a sentence of their own.
+const STEPS_MAX: usize = 3;
+/// A step is worth a sentence if it took this part of the time.
+const PART_MIN: i64 = 10;
+/// Earlier attempts belong to a request if the next one followed within this time.
+const ATTEMPTS_WITHIN_US: Micros = 5_000_000;
+
+/// Why a request was refused, and what to do next.
+struct Refusal {
+    code: &'static str,
+    why: &'static str,
+    next: &'static str,
+}
+
+const REFUSALS: &[Refusal] = &[
+    refusal(
+        "not_leader",
+        "the node to which it was forwarded no longer led",
+        "Try again: a leader is found by then.",
+    ),
+    refusal(
+        "no_leader",
+        "the node knew no leader",
+        "Try again. If it stays so, less than a majority of the nodes is up or connected.",
+    ),
+    refusal(
+        "no_quorum",
+        "the node reached no majority of the nodes",
+        "Try another node, start the missing ones, or repair the network.",
+    ),
+    refusal(
+        "not_founded",
+        "the cluster waits for nodes that have never been up",
+        "Start every listed node once.",
+    ),
+    refusal(
+        "busy",
+        "a queue was full, the leader was not ready for it, or it reached the leader too late",
+        "Wait a moment and try again, or use fewer clients.",
+    ),
+    refusal(
+        "too_large",
+        "a key, a value or the request is above its limit",
+        "Send less at once.",
+    ),
+    refusal("bad_request", "the request makes no sense", "Correct it."),
+    refusal(
+        "session_expired",
+        "the session of the client had ended",
+        "Try again with a new session.",
+    ),
+    refusal(
+        "number_forgotten",
+        "its number is below what the client still waits for",
+        "Try again under a new number.",
+    ),
+    refusal(
+        "expired",
+        "its deadline passed before it was proposed",
+        "Try again, with a later deadline if the cluster is slow.",
+    ),
+    refusal(
+        "no_space",
+        "the disks of a majority are nearly full",
+        "Make room on them, or delete keys.",
+    ),
+    refusal("shutting_down", "the node was shutting down", "Try another node."),
+    refusal(
+        "not_caught_up",
+        "the node had not applied the slot that the client has seen",
+        "Try again, or read without --stale.",
+    ),
+    refusal(
+        "diverged",
+        "the data of the node differs from that of others",
+        "Try another node, and see `synod verify`.",
+    ),
+    refusal(
+        "not_supported",
+        "the cluster does not use the version of the protocol that has this request",
+        "Finish the upgrade.",
+    ),
+    refusal(
+        "too_late",
+        "the time until which it could run had passed",
+        "Try again: it has not run, and never will.",
+    ),
+    refusal(
+        "number_reused",
+        "the client has used its number for another write",
+        "Use a new number for each write.",
+    ),
+    refusal(
+        "too_early",
+        "the time until which it could run is too far from the leader's clock",
+        "Let the client read the time of the cluster again.",
+    ),
+    refusal(
+        "forbidden",
+        "the user may not do that",
+        "Ask an admin for the right to the key.",
+    ),
+];
+
+/// Outcomes that leave open whether a write takes effect.
+const UNKNOWN: [(&str, &str); 2] = [
+    ("leader_lost", "the leader was lost while the write was on its way"),
+    ("deadline_passed", "the deadline passed while the write was on its way"),
+];
+
+const fn refusal(code: &'static str, why: &'static str, next: &'static str) -> Refusal {
+    Refusal { code, why, next }
+}
+
+/// A part of the time of a request.
+struct Part {
+    from_us: Micros,
+    took_us: Micros,
+    /// A sentence about it.
+    text: String,
+}
+
+/// Explains the last write of `key`, or of any key. If a key was only read, its last read is explained.
+pub fn explain(trace: &Trace, key: Option<&[u8]>) -> Vec<String> {
+    let of_key = |request: &&Request| key.is_none_or(|key| request.key.as_deref() == Some(key));
+    let mut requests = trace.requests.iter().filter(of_key).rev();
+    let write = requests.clone().find(|request| !is_read(&request.op));
+    match write.or_else(|| requests.next()) {
+        Some(request) => explain_request(trace, request),
+        None => vec![nothing_known(trace, key)],
+    }
+}
+
+/// Explains one request of the trace.
+pub fn explain_request(trace: &Trace, request: &Request) -> Vec<String> {
+    let explainer = Explainer { trace, request };
+    let mut lines = vec![explainer.summary()];
+    lines.extend(explainer.earlier_attempts());
+    let code = &*request.outcome;
+    if let Some(refusal) = REFUSALS.iter().find(|refusal| refusal.code == code) {
+        lines.push(format!("Nothing was done, because {}. {}", refusal.why, refusal.next));
+    } else if let Some((_, why)) = UNKNOWN.iter().find(|(unknown, _)| *unknown == code) {
+        lines.push(format!(
+            "Its outcome is unknown: {why}. It may have taken effect, or may yet."
+        ));
+        lines.push(
+            "What is safe now: read the key, or let `synod settle TOKEN` decide the write, with the token that the command \
+             showed. A client that repeats it under the same number does it once."
+                .into(),
+        );
+    } else if code != "done" {
+        lines.push(format!("Its outcome was {code}, which this build does not know."));
+    } else {
+        lines.extend(explainer.majority());
+        lines.extend(explainer.long_parts());
+    }
+    lines.extend(explainer.circumstances());
+    lines
+}
+
+fn nothing_known(trace: &Trace, key: Option<&[u8]>) -> String {
+    let what = key.map_or("No request".into(), |key| format!("No request for {}", quote(key)));
+    let oldest = trace.requests.first().map(|request| trace.now_us - request.at_us);
+    let reach = match oldest {
+        Some(age) => format!("The oldest that the nodes remember arrived {} ago.", short_time(age)),
+        None => "The nodes remember none since their start.".into(),
+    };
+    let silent: Vec<String> = trace
+        .nodes
+        .iter()
+        .filter(|node| node.problem.is_some())
+        .map(name_of)
+        .collect();
+    match &silent[..] {
+        [] => format!("{what} is in the trace. {reach}"),
+        _ => format!(
+            "{what} is in the trace, but {} did not answer. {reach}",
+            silent.join(" and ")
+        ),
+    }
+}
+
+struct Explainer<'a> {
+    trace: &'a Trace,
+    request: &'a Request,
+}
+
+impl Explainer<'_> {
+    fn node(&self, id: NodeId) -> Option<&Node> {
+        self.trace.nodes.iter().find(|node| node.id == id)
+    }
+
+    fn when(&self, node: NodeId, what: Stage) -> Option<Micros> {
+        let mut steps = self.request.steps.iter();
+        steps
+            .find(|step| step.node == node && step.what == what)
+            .map(|step| step.at_us)
+    }
+
+    /// The node that proposed it, and when.
+    fn leader(&self) -> Option<(NodeId, Micros)> {
+        let mut steps = self.request.steps.iter();
+        steps
+            .find(|step| step.what == Stage::AcceptSent)
+            .map(|step| (step.node, step.at_us))
+    }
+
+    fn summary(&self) -> String {
+        let Request { node, op, took_us, .. } = self.request;
+        let key = self
+            .request
+            .key
+            .as_ref()
+            .map_or(String::new(), |key| format!(" {}", quote(key)));
+        let more = match self.request.keys {
+            0 | 1 => String::new(),
+            keys => format!(" (and {} more)", keys - 1),
+        };
+        let age = short_time(self.trace.now_us - self.request.at_us);
+        let took = short_time(*took_us as Micros);
+        let times = self
+            .node(*node)
+            .map(|node| if is_read(op) { node.read_us } else { node.write_us });
+        let usual = times.and_then(|times| times.p50).map_or(String::new(), |usual| {
+            let kind = if is_read(op) { "reads" } else { "writes" };
+            format!("; the median of {kind} there is {}", short_time(usual as Micros))
+        });
+        format!(
+            "{op}{key}{more} reached node {} {age} ago, and was answered after {took}{usual}.",
+            node.0
+        )
+    }
+
+    /// The attempts of the client before this one.
+    fn earlier_attempts(&self) -> Option<String> {
+        let mut next_us = self.request.at_us;
+        let mut codes: Vec<&str> = Vec::new();
+        let is_same = |other: &&Request| other.op == self.request.op && other.key == self.request.key;
+        let before = self.trace.requests.iter().rev().filter(is_same);
+        for other in before.skip_while(|other| *other != self.request).skip(1) {
+            let is_done = other.outcome == "done";
+            if is_done && (other.node, other.connection) != (self.request.node, self.request.connection) {
+                continue; // of another client
+            }
+            let answered_us = other.at_us + other.took_us as Micros;
+            if is_done || next_us - answered_us > ATTEMPTS_WITHIN_US {
+                break;
+            }
+            next_us = other.at_us;
+            codes.push(&other.outcome);
+        }
+        let count = codes.len();
+        codes.sort_unstable();
+        codes.dedup();
+        let waited = short_time(self.request.at_us - next_us);
+        match count {
+            0 => None,
+            1 => Some(format!("An attempt {waited} earlier ended as {}.", codes.join(", "))),
+            _ => Some(format!(
+                "{count} attempts in the {waited} before ended as {}.",
+                codes.join(", ")
+            )),
+        }
+    }
+
+    /// The votes in the order in which they counted.
+    fn votes(&self) -> Vec<(Micros, NodeId)> {
+        let Some((leader, _)) = self.leader() else {
+            return Vec::new();
+        };
+        let counts = |node: NodeId, what| {
+            let is_own = node == leader;
+            (is_own && what == Stage::Synced) || (!is_own && what == Stage::VoteReceived)
+        };
+        let steps = self.request.steps.iter().filter(|step| counts(step.node, step.what));
+        let mut votes: Vec<(Micros, NodeId)> = steps.map(|step| (step.at_us, step.node)).collect();
+        votes.sort_unstable();
+        votes
+    }
+
+    /// The vote that completed the majority.
+    fn decisive(&self) -> Option<(Micros, NodeId)> {
+        self.votes().get(self.trace.nodes.len() / 2).copied()
+    }
+
+    fn majority(&self) -> Option<String> {
+        let (leader, proposed_us) = self.leader()?;
+        let (chosen_us, last) = self.decisive()?;
+        let (all, needed) = (self.trace.nodes.len(), self.trace.nodes.len() / 2 + 1);
+        let slot = self
+            .request
+            .slot
+            .map_or(String::new(), |slot| format!(" in slot {slot}"));
+        let proposed = short_time(proposed_us - self.request.at_us);
+        let chosen = short_time(chosen_us - proposed_us);
+        let by = match leader == last {
+            true => "its own disk".to_string(),
+            false => format!("node {}", last.0),
+        };
+        Some(format!(
+            "Node {} proposed it{slot} after {proposed}. {needed} of {all} nodes had to store it, which took {chosen}: the last \
+             that was needed was {by}.",
+            leader.0
+        ))
+    }
+
+    /// The parts of its time, in order.
+    fn parts(&self) -> Vec<Part> {
+        let mut parts = Vec::new();
+        let mut part = |from: Option<Micros>, to: Option<Micros>, text: &dyn Fn(String) -> String| {
+            if let Some((from_us, to_us)) = from.zip(to) {
+                let took_us = to_us - from_us;
+                parts.push(Part {
+                    from_us,
+                    took_us,
+                    text: text(short_time(took_us)),
+                });
+            }
+        };
+        let Request {
+            node, at_us, took_us, ..
+        } = self.request;
+        let answered_us = at_us + *took_us as Micros;
+        let (Some((leader, proposed_us)), Some((chosen_us, voter))) = (self.leader(), self.decisive()) else {
+            return parts;
+        };
+        let wait = |took| match leader == *node {
+            true => format!("It waited {took} until node {} proposed it.", node.0),
+            false => format!(
+                "It took {took} from node {} to the leader, node {}, and until that proposed it.",
+                node.0, leader.0
+            ),
+        };
+        part(Some(*at_us), Some(proposed_us), &wait);
+        let synced_us = self.when(voter, Stage::Synced);
+        if voter == leader {
+            part(Some(proposed_us), synced_us, &|took| self.sync(voter, &took));
+        } else {
+            let accepted_us = self.when(voter, Stage::AcceptReceived);
+            part(Some(proposed_us), accepted_us, &|took| {
+                self.way("ACCEPT", leader, voter, &took)
+            });
+            part(accepted_us, synced_us, &|took| self.sync(voter, &took));
+            part(synced_us, Some(chosen_us), &|took| {
+                self.way("ACCEPTED", voter, leader, &took)
+            });
+        }
+        part(Some(chosen_us), Some(answered_us), &|took| {
+            format!("After it was chosen, it took {took} to apply it and to answer the client.")
+        });
+        parts
+    }
+
+    fn sync(&self, node: NodeId, took: &str) -> String {
+        let usual = self.node(node).and_then(|node| node.sync_us.p50);
+        let usual = usual.map_or(String::new(), |usual| {
+            format!(", its median is {}", short_time(usual as Micros))
+        });
+        format!("Node {} took {took} to sync{usual}.", node.0)
+    }
+
+    fn way(&self, kind: &str, from: NodeId, to: NodeId, took: &str) -> String {
+        let links = self.node(from).into_iter().flat_map(|node| &node.links);
+        let usual = links.filter(|link| link.to == to).find_map(|link| link.round_trip_us);
+        let usual = usual.map_or(String::new(), |usual| {
+            format!(
+                "; the fastest messages between them need {} there and back",
+                short_time(usual as Micros)
+            )
+        });
+        format!("{kind} took {took} from node {} to node {}{usual}.", from.0, to.0)
+    }
+
+    /// The longest parts, in order of time.
+    fn long_parts(&self) -> Vec<String> {
+        let total_us = self.request.took_us as Micros;
+        let mut parts = self.parts();
+        parts.retain(|part| part.took_us.saturating_mul(PART_MIN) >= total_us && part.took_us > 0);
+        parts.sort_by_key(|part| Reverse(part.took_us));
+        parts.truncate(STEPS_MAX);
+        parts.sort_by_key(|part| part.from_us);
+        parts.into_iter().map(|part| part.text).collect()
+    }
+
+    /// What else happened at that time: lost messages, missing nodes, elections, long syncs, injected faults.
+    fn circumstances(&self) -> Vec<String> {
+        let (from_us, to_us) = (self.request.at_us, self.request.at_us + self.request.took_us as Micros);
+        let mut lines = Vec::new();
+        for node in &self.trace.nodes {
+            if let Some(problem) = &node.problem {
+                lines.push(format!("Node {} gave no report: {problem}.", node.id.0));
+            }
+            let faults = node.status.get("faults").and_then(|faults| faults.as_array());
+            for fault in faults.into_iter().flatten().filter_map(|fault| fault.as_str()) {
+                lines.push(format!("Node {} has an injected fault now: {fault}.", node.id.0));
+            }
+        }
+        let about_it = self.trace.messages.iter().filter(|message| {
+            message.state == Delivery::Lost && message.slot.is_some() && message.slot == self.request.slot
+        });
+        for message in about_it
+            .filter(|message| message.kind == "ACCEPT" || message.kind == "ACCEPTED")
+            .take(STEPS_MAX)
+        {
+            let reason = message
+                .reason
+                .as_ref()
+                .map_or(String::new(), |reason| format!(": {reason}"));
+            lines.push(format!(
+                "{} from node {} to node {} was lost{reason}.",
+                message.kind, message.from.0, message.to.0
+            ));
+        }
+        if self.leader().is_none() {
+            let long = self.trace.syncs.iter().filter(|sync| {
+                let overlap = sync.to_us.min(to_us) - sync.from_us.max(from_us);
+                sync.node == self.request.node && overlap * 2 > to_us - from_us
+            });
+            lines.extend(long.take(1).map(|sync| {
+                let took = short_time(sync.to_us - sync.from_us);
+                format!("Node {} was busy with a sync of {took} at that time.", sync.node.0)
+            }));
+        }
+        let notes = self
+            .trace
+            .notes
+            .iter()
+            .filter(|note| (from_us..=to_us).contains(&note.at_us));
+        lines.extend(notes.take(STEPS_MAX).map(|note| {
+            let after = short_time(note.at_us - from_us);
+            format!("After {after}, node {} reported: {}.", note.node.0, note.text)
+        }));
+        lines
+    }
+}
+
+fn name_of(node: &Node) -> String {
+    format!("node {}", node.id.0)
+}
+
+/// A duration with two or three digits: `180 µs`, `2.1 ms`, `1.8 s`.
+pub fn short_time(us: Micros) -> String {
+    let us = us.max(0) as f64;
+    let (value, unit) = match us {
+        ..999.5 => (us, "µs"),
+        ..999.5e3 => (us / 1e3, "ms"),
+        ..120e6 => (us / 1e6, "s"),
+        ..7200e6 => (us / 60e6, "min"),
+        _ => (us / 3600e6, "h"),
+    };
+    let rounded = if value < 9.95 {
+        (value * 10.0).round() / 10.0
+    } else {
+        value.round()
+    };
+    format!("{rounded} {unit}")
+}
+
+#[cfg(test)]
+mod tests;

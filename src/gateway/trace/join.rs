@@ -1,0 +1,327 @@
+//! Joins the reports of several nodes to one trace.
+//!
+//! Not here: matching messages ([`messages`](super::messages)), clocks ([`clock`](super::clock)), collecting the reports.
+
+use super::clock::{Bounds, Clock};
+use super::event::What;
+use super::joined::{
+    Link, Message, Micros, Node, Note, Progress, Request, SlotView, Stage, Step, Sync, Trace, UNKNOWN_ENTRY,
+};
+use super::messages::Messages;
+use super::report::{self, Report, SlotTimes, Times};
+use std::collections::BTreeMap;
+use synod_paxos::{NodeId, Slot};
+
+impl Trace {
+    /// Joins reports. All times will be on the clock of `viewpoint` or, without its report, of the first node that has
+    /// one. Of several reports of one node, the last counts.
+    pub fn join(reports: &[Report], viewpoint: NodeId) -> Trace {
+        let by_node: BTreeMap<NodeId, &Report> = reports.iter().map(|report| (report.node, report)).collect();
+        let present: Vec<&Report> = by_node
+            .values()
+            .copied()
+            .filter(|report| report.problem.is_none())
+            .collect();
+        let viewpoint = present
+            .iter()
+            .find(|report| report.node == viewpoint)
+            .or(present.first());
+        let Some(viewpoint) = viewpoint.copied() else {
+            let nodes = by_node.values().map(|report| missing(report)).collect();
+            return Trace {
+                nodes,
+                ..Trace::default()
+            };
+        };
+        let mut joiner = Joiner::new(&present, viewpoint);
+        let messages = joiner.messages.join(&joiner.clocks, &joiner.covered_from());
+        joiner.index_forwards(&messages);
+        let mut trace = Trace {
+            viewpoint: viewpoint.node,
+            now_us: viewpoint.now_us as Micros,
+            from_us: joiner.complete_from(),
+            nodes: by_node.values().map(|report| joiner.node(report)).collect(),
+            messages,
+            syncs: joiner.syncs(),
+            requests: joiner.requests(),
+            slots: joiner.slots(),
+            notes: joiner.notes(),
+        };
+        let from_us = trace.from_us;
+        let is_whole = |sent: Option<Micros>, received: Option<Micros>| sent.is_some() && received.is_some();
+        trace
+            .messages
+            .retain(|message| message.at_us() >= from_us || is_whole(message.sent_us, message.received_us));
+        trace
+    }
+}
+
+/// The reports with their clocks.
+struct Joiner<'a> {
+    reports: &'a [&'a Report],
+    messages: Messages<'a>,
+    clocks: BTreeMap<NodeId, Clock>,
+    bounds: Bounds,
+    /// When each FORWARD was sent and received, by its sender and its number.
+    forwards: BTreeMap<(NodeId, u64), (Option<Micros>, Option<Micros>)>,
+}
+
+impl<'a> Joiner<'a> {
+    fn new(reports: &'a [&'a Report], viewpoint: &Report) -> Joiner<'a> {
+        let messages = Messages::of(reports);
+        let nodes: Vec<NodeId> = reports.iter().map(|report| report.node).collect();
+        // Without messages, the time of day has to do.
+        let start = |report: &Report| report.unix_us as Micros - report.now_us as Micros;
+        let by_day = |node: NodeId| {
+            let report = reports.iter().find(|report| report.node == node);
+            report.map_or(0, |report| start(viewpoint) - start(report))
+        };
+        let (clocks, bounds) = messages.clocks(viewpoint.node, &nodes, by_day);
+        Joiner {
+            reports,
+            messages,
+            clocks,
+            bounds,
+            forwards: BTreeMap::new(),
+        }
+    }
+
+    fn index_forwards(&mut self, messages: &[Message]) {
+        let forwards = messages.iter().filter(|message| message.kind == "FORWARD");
+        let identified = forwards.filter_map(|message| Some((message, message.request?)));
+        let times = identified.map(|(message, relay)| ((message.from, relay), (message.sent_us, message.received_us)));
+        self.forwards = times.collect();
+    }
+
+    /// A time of a node on the clock of the viewpoint.
+    fn time(&self, node: NodeId, at_us: u64) -> Micros {
+        at_us as Micros - self.clocks.get(&node).map_or(0, |clock| clock.offset_us)
+    }
+
+    /// From when on each node has all events of its process.
+    fn covered_from(&self) -> BTreeMap<NodeId, Micros> {
+        let from = |report: &&Report| (report.node, self.time(report.node, report.events_from_us));
+        self.reports.iter().map(from).collect()
+    }
+
+    /// The events of a process that is younger than the trace are complete, too.
+    fn complete_from(&self) -> Micros {
+        let cut = self.reports.iter().filter(|report| report.events_missed > 0);
+        let latest = cut.map(|report| self.time(report.node, report.events_from_us)).max();
+        latest
+            .or_else(|| self.covered_from().into_values().min())
+            .unwrap_or_default()
+    }
+
+    fn node(&self, report: &Report) -> Node {
+        if report.problem.is_some() {
+            return missing(report);
+        }
+        let up = report.status.get("peers_up").and_then(|peers| peers.as_array());
+        let is_up = |peer: NodeId| up.is_some_and(|up| up.iter().any(|id| id.as_u64() == Some(peer.0.into())));
+        let known = self.reports.iter().map(|other| other.node);
+        let listed = up.into_iter().flatten().filter_map(super::json::node);
+        let mut peers: Vec<NodeId> = known.chain(listed).filter(|peer| *peer != report.node).collect();
+        peers.sort_unstable();
+        peers.dedup();
+        let links = peers.into_iter().map(|to| Link {
+            to,
+            up: is_up(to),
+            round_trip_us: self.bounds.round_trip(report.node, to),
+        });
+        Node {
+            id: report.node,
+            problem: None,
+            clock_error_us: self.clocks.get(&report.node).and_then(|clock| clock.error_us),
+            status: report.status.clone(),
+            events_from_us: self.time(report.node, report.events_from_us),
+            events_missed: report.events_missed,
+            sync_us: report.sync_us,
+            rates: report.rates.clone(),
+            latency_us: times(report, |_| true),
+            read_us: times(report, |request| {
+                request.outcome == "done" && report::is_read(&request.op)
+            }),
+            write_us: times(report, |request| {
+                request.outcome == "done" && !report::is_read(&request.op)
+            }),
+            links: links.collect(),
+            page: None,
+        }
+    }
+
+    fn syncs(&self) -> Vec<Sync> {
+        let mut syncs = Vec::new();
+        for report in self.reports {
+            syncs.extend(report.events.iter().filter_map(|event| match event.what {
+                What::Synced { records, took_us, .. } => Some(Sync {
+                    node: report.node,
+                    from_us: self.time(report.node, event.at_us) - took_us as Micros,
+                    to_us: self.time(report.node, event.at_us),
+                    records,
+                }),
+                _ => None,
+            }));
+        }
+        syncs.sort_by_key(|sync| sync.from_us);
+        syncs
+    }
+
+    fn notes(&self) -> Vec<Note> {
+        let mut notes = Vec::new();
+        for report in self.reports {
+            notes.extend(report.events.iter().filter_map(|event| {
+                let text = match &event.what {
+                    What::Note(text) => text.clone(),
+                    What::LinkUp(peer) => format!("link to {peer} up"),
+                    What::LinkDown(peer) => format!("link to {peer} down"),
+                    What::Died(peer) => format!("{peer} is gone"),
+                    _ => return None,
+                };
+                let at_us = self.time(report.node, event.at_us);
+                Some(Note {
+                    node: report.node,
+                    at_us,
+                    text,
+                })
+            }));
+        }
+        notes.sort_by_key(|note| note.at_us);
+        notes
+    }
+
+    fn requests(&self) -> Vec<Request> {
+        let mut requests = Vec::new();
+        for report in self.reports {
+            let mut all: Vec<&report::Request> = report.requests.iter().chain(&report.slowest).collect();
+            let identity = |request: &&report::Request| (request.at_us, request.connection, request.request);
+            all.sort_by_key(identity);
+            all.dedup_by_key(|request| identity(&&**request));
+            requests.extend(all.into_iter().map(|request| self.request(report.node, request)));
+        }
+        requests.sort_by_key(|request| request.at_us);
+        requests
+    }
+
+    fn request(&self, node: NodeId, request: &report::Request) -> Request {
+        let at_us = self.time(node, request.at_us);
+        Request {
+            node,
+            at_us,
+            took_us: request.took_us,
+            connection: request.connection,
+            request: request.request,
+            op: request.op.clone(),
+            key: request.key.clone(),
+            keys: request.keys,
+            outcome: request.outcome.clone(),
+            slot: request.slot,
+            forwarded_to: request.forwarded_to,
+            steps: self.steps(node, request),
+        }
+    }
+
+    fn steps(&self, node: NodeId, request: &report::Request) -> Vec<Step> {
+        let at_us = self.time(node, request.at_us);
+        let answered_us = at_us + request.took_us as Micros;
+        let step = |at_us, node, what| Step { at_us, node, what };
+        let mut steps = vec![
+            step(at_us, node, Stage::Received),
+            step(answered_us, node, Stage::Answered),
+        ];
+        if let Some((sent_us, received_us)) = request.relay.and_then(|relay| self.forwards.get(&(node, relay))) {
+            steps.extend(sent_us.map(|at_us| step(at_us, node, Stage::Forwarded)));
+            let leader = request.forwarded_to.zip(*received_us);
+            steps.extend(leader.map(|(leader, at_us)| step(at_us, leader, Stage::ForwardReceived)));
+        }
+        for (place, times) in request
+            .slot
+            .into_iter()
+            .flat_map(|slot| self.slot_times(slot, node, request))
+        {
+            let accept = if times.leader {
+                Stage::AcceptSent
+            } else {
+                Stage::AcceptReceived
+            };
+            let own = [
+                (times.accept_us, accept),
+                (times.synced_us, Stage::Synced),
+                (times.chosen_us, Stage::Chosen),
+                (times.applied_us, Stage::Applied),
+            ];
+            let own = own.into_iter().filter_map(|(at_us, what)| Some((at_us?, place, what)));
+            let votes = times
+                .votes
+                .iter()
+                .map(|(voter, at_us)| (*at_us, *voter, Stage::VoteReceived));
+            steps.extend(
+                own.chain(votes)
+                    .map(|(at, node, what)| step(self.time(place, at), node, what)),
+            );
+        }
+        // A read, and a write that is repeated, name a slot whose first steps were earlier. A read waits only for its own
+        // node.
+        let is_read = report::is_read(&request.op);
+        steps.retain(|step| step.at_us >= at_us && (!is_read || (step.node == node && step.at_us <= answered_us)));
+        steps.sort_by_key(|step| (step.at_us, step.what));
+        steps
+    }
+
+    /// The times of a slot at each node that remembers it. For a slow request, its own node remembers them longer.
+    fn slot_times<'b>(
+        &'b self,
+        slot: Slot,
+        node: NodeId,
+        request: &'b report::Request,
+    ) -> impl Iterator<Item = (NodeId, &'b SlotTimes)> {
+        self.reports.iter().filter_map(move |report| {
+            let found = report.slots.binary_search_by_key(&slot, |times| times.slot);
+            let kept = request.slot_times.as_ref().filter(|_| report.node == node);
+            let times = found.map_or(kept, |place| Some(&report.slots[place]))?;
+            Some((report.node, times))
+        })
+    }
+
+    fn slots(&self) -> Vec<SlotView> {
+        let mut slots: BTreeMap<Slot, SlotView> = BTreeMap::new();
+        for report in self.reports {
+            for times in &report.slots {
+                let view = slots.entry(times.slot).or_insert_with(|| SlotView {
+                    slot: times.slot,
+                    entry: UNKNOWN_ENTRY,
+                    ballot: None,
+                    taken_over: false,
+                    nodes: BTreeMap::new(),
+                });
+                if times.ballot >= view.ballot {
+                    (view.ballot, view.entry) = (times.ballot, times.entry.clone());
+                }
+                view.taken_over |= times.taken_over;
+                let progress = match times {
+                    SlotTimes {
+                        applied_us: Some(_), ..
+                    } => Progress::Applied,
+                    SlotTimes { chosen_us: Some(_), .. } => Progress::Chosen,
+                    _ => Progress::Accepted,
+                };
+                view.nodes.insert(report.node, progress);
+            }
+        }
+        slots.into_values().collect()
+    }
+}
+
+/// How long those of the last requests of a node took that `is_counted`.
+fn times(report: &Report, is_counted: impl Fn(&report::Request) -> bool) -> Times {
+    let counted = report.requests.iter().filter(|request| is_counted(request));
+    Times::of(counted.map(|request| request.took_us).collect())
+}
+
+fn missing(report: &Report) -> Node {
+    Node {
+        id: report.node,
+        problem: report.problem.clone(),
+        ..Node::default()
+    }
+}

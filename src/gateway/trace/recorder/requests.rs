@@ -1,0 +1,273 @@
+//! The last requests of clients, and the slowest ones.
+//!
+//! A request is *open* until its reply. Its record then moves to the ring of the last requests, and takes the place of
+//! the oldest one, whose memory the next request uses.
+
+use super::slots::{SlotRecord, Slots};
+use crate::trace::report::{self, at_us, micros};
+use foldhash::fast::FixedState;
+#[expect(clippy::disallowed_types, reason = "requests are looked up, and never listed")]
+use hashbrown::HashTable;
+use hashbrown::hash_table::Entry;
+use std::borrow::Cow;
+use std::collections::VecDeque;
+use std::hash::BuildHasher;
+use std::time::Duration;
+use synod_engine::machine::RequestId;
+use synod_paxos::time::Time;
+use synod_paxos::{NodeId, Slot};
+use synod_proto::kv::{Done, Op, Query};
+use synod_proto::wire::{Outcome, Reply, RequestOp, Served};
+
+/// Answered requests that are remembered.
+pub const REQUESTS_MAX: usize = 1000;
+/// The slowest requests that are remembered for longer.
+pub const SLOWEST_MAX: usize = 100;
+/// Open requests that are remembered. More can only wait on an overloaded node.
+pub const OPEN_MAX: usize = 16_384;
+/// How long a slow request is remembered.
+const SLOW_FOR: Duration = Duration::from_secs(3600);
+/// The memory for a longer key is freed with its request.
+const KEY_BYTES_KEPT: usize = 64;
+
+/// A request.
+#[derive(Debug)]
+struct RequestRecord {
+    id: RequestId,
+    at: Time,
+    took: Duration,
+    op: &'static str,
+    outcome: &'static str,
+    /// Empty: it names none.
+    key: Vec<u8>,
+    keys: u32,
+    slot: Option<Slot>,
+    /// The leader to which it was forwarded, and its number there.
+    forwarded: Option<(NodeId, u64)>,
+}
+
+/// A slow request, with the times of its slot.
+#[derive(Debug, Default)]
+struct SlowRecord {
+    request: RequestRecord,
+    slot: Option<SlotRecord>,
+}
+
+#[derive(Debug, Default)]
+#[expect(clippy::disallowed_types, reason = "requests are looked up, and never listed")]
+pub(super) struct Requests {
+    /// Open requests, and unused places.
+    open: Vec<RequestRecord>,
+    /// Places in `open` by id.
+    places: HashTable<u32>,
+    unused: Vec<u32>,
+    hasher: FixedState,
+    last: VecDeque<RequestRecord>,
+    slowest: Vec<SlowRecord>,
+    /// A faster request is not among the slowest, while there are [`SLOWEST_MAX`].
+    slow_from: Duration,
+    /// When the oldest of the slowest is forgotten.
+    forget_at: Time,
+}
+
+impl Default for RequestRecord {
+    fn default() -> RequestRecord {
+        RequestRecord {
+            id: NO_ID,
+            at: Time::ZERO,
+            took: Duration::ZERO,
+            op: "",
+            outcome: "",
+            key: Vec::new(),
+            keys: 0,
+            slot: None,
+            forwarded: None,
+        }
+    }
+}
+
+const NO_ID: RequestId = RequestId {
+    connection: 0,
+    request: 0,
+};
+
+impl RequestRecord {
+    fn report(&self) -> report::Request {
+        report::Request {
+            at_us: at_us(self.at),
+            took_us: micros(self.took),
+            connection: self.id.connection,
+            request: self.id.request,
+            op: Cow::Borrowed(self.op),
+            key: Some(self.key.clone()).filter(|key| !key.is_empty()),
+            keys: self.keys.into(),
+            outcome: Cow::Borrowed(self.outcome),
+            slot: self.slot,
+            forwarded_to: self.forwarded.map(|(node, _)| node),
+            relay: self.forwarded.map(|(_, relay)| relay),
+            slot_times: None,
+        }
+    }
+}
+
+impl Requests {
+    pub(super) fn begin(&mut self, at: Time, id: RequestId, op: &RequestOp) {
+        let Some((key, keys)) = keys_of(op) else { return };
+        let hash = hash(&self.hasher, id);
+        let open = &mut self.open;
+        let rehash = |place: &u32| hash_of(&self.hasher, open, *place);
+        let entry = self.places.entry(hash, |place| open[*place as usize].id == id, rehash);
+        let Entry::Vacant(entry) = entry else { return };
+        let place = match self.unused.pop() {
+            Some(place) => place,
+            None if open.len() == OPEN_MAX => return,
+            None => {
+                open.push(RequestRecord::default());
+                (open.len() - 1) as u32
+            }
+        };
+        entry.insert(place);
+        let record = &mut open[place as usize];
+        let mut buffer = std::mem::take(&mut record.key);
+        buffer.clear();
+        buffer.extend_from_slice(key);
+        *record = RequestRecord {
+            id,
+            at,
+            op: op.name(),
+            key: buffer,
+            keys: u32::try_from(keys).unwrap_or(u32::MAX),
+            ..RequestRecord::default()
+        };
+    }
+
+    fn find(&self, id: RequestId) -> Option<u32> {
+        let is_it = |place: &u32| self.open[*place as usize].id == id;
+        self.places.find(hash(&self.hasher, id), is_it).copied()
+    }
+
+    pub(super) fn forwarded(&mut self, id: RequestId, to: NodeId, relay: u64) {
+        if let Some(place) = self.find(id) {
+            self.open[place as usize].forwarded = Some((to, relay));
+        }
+    }
+
+    pub(super) fn end(&mut self, at: Time, id: RequestId, reply: &Reply, outcome: &'static str, slots: &Slots) {
+        let open = &mut self.open;
+        let found = self
+            .places
+            .find_entry(hash(&self.hasher, id), |place| open[*place as usize].id == id);
+        let Ok(found) = found else { return };
+        let (place, _) = found.remove();
+        self.unused.push(place);
+        // The oldest of the last requests makes room, and leaves its memory.
+        let oldest = match self.last.len() {
+            REQUESTS_MAX => self.last.pop_front(),
+            _ => None,
+        };
+        let mut spare = oldest.unwrap_or_default();
+        if spare.key.capacity() > KEY_BYTES_KEPT {
+            spare.key = Vec::new();
+        }
+        let mut record = std::mem::replace(&mut open[place as usize], spare);
+        record.took = at.since(record.at);
+        record.outcome = outcome;
+        record.slot = slot_of(reply);
+        let is_slow = self.slowest.len() < SLOWEST_MAX || record.took > self.slow_from;
+        if is_slow || at >= self.forget_at {
+            let slot = record.slot.and_then(|slot| slots.get(slot));
+            self.keep_slow(at, &record, slot);
+        }
+        self.last.push_back(record);
+    }
+
+    /// Keeps a request among the slowest, in the place of one that is forgotten or faster.
+    fn keep_slow(&mut self, now: Time, request: &RequestRecord, slot: Option<&SlotRecord>) {
+        if self.slowest.len() < SLOWEST_MAX {
+            self.slowest.push(SlowRecord::default());
+        }
+        // An unused place has the time of the start, and took no time.
+        let rank = |slow: &SlowRecord| (!is_over(slow, now), slow.request.took);
+        let Some(place) = self.slowest.iter_mut().min_by_key(|slow| rank(slow)) else {
+            return;
+        };
+        let mut key = std::mem::take(&mut place.request.key);
+        key.clone_from(&request.key);
+        place.request = RequestRecord { key, ..*request };
+        match (&mut place.slot, slot) {
+            (Some(kept), Some(slot)) => kept.copy_from(slot),
+            (kept, slot) => *kept = slot.cloned(),
+        }
+        let slowest = self.slowest.iter().map(|slow| &slow.request);
+        self.slow_from = slowest.clone().map(|request| request.took).min().unwrap_or_default();
+        let oldest = slowest.map(|request| request.at + request.took).min();
+        self.forget_at = oldest.unwrap_or_default() + SLOW_FOR;
+    }
+
+    pub(super) fn last(&self) -> Vec<report::Request> {
+        self.last.iter().map(RequestRecord::report).collect()
+    }
+
+    pub(super) fn slowest(&self, now: Time, node: NodeId) -> Vec<report::Request> {
+        let kept = self.slowest.iter().filter(|slow| !is_over(slow, now));
+        let mut slowest: Vec<report::Request> = kept
+            .map(|slow| report::Request {
+                slot_times: slow.slot.as_ref().map(|slot| slot.report(node)),
+                ..slow.request.report()
+            })
+            .collect();
+        slowest.sort_by_key(|request| std::cmp::Reverse(request.took_us));
+        slowest
+    }
+}
+
+fn is_over(slow: &SlowRecord, now: Time) -> bool {
+    slow.request.at + slow.request.took + SLOW_FOR <= now
+}
+
+fn hash(hasher: &FixedState, id: RequestId) -> u64 {
+    hasher.hash_one((id.connection, id.request))
+}
+
+fn hash_of(hasher: &FixedState, open: &[RequestRecord], place: u32) -> u64 {
+    hash(hasher, open[place as usize].id)
+}
+
+/// The first key that an operation names, and the number of keys that it names. `None`: it is not about keys, so it is
+/// not recorded.
+fn keys_of(op: &RequestOp) -> Option<(&[u8], usize)> {
+    match op {
+        RequestOp::Write(op) | RequestOp::WriteOnce { op, .. } => {
+            let key = op.key().map_or(&[][..], |key| key);
+            let keys = match op {
+                Op::Txn(txn) => txn.then.len().max(txn.otherwise.len()),
+                _ => usize::from(!key.is_empty()),
+            };
+            Some((key, keys))
+        }
+        RequestOp::Get { key } | RequestOp::GetStale { key, .. } => Some((key, 1)),
+        RequestOp::Query(query) | RequestOp::QueryStale { query, .. } => match query {
+            Query::Keys(keys) => Some((keys.first().map_or(&[][..], |key| key), keys.len())),
+            Query::Range(_) | Query::Changes { .. } => Some((&[], 0)),
+        },
+        RequestOp::Status
+        | RequestOp::FinishUpgrade
+        | RequestOp::Nodes
+        | RequestOp::Watch { .. }
+        | RequestOp::Unwatch { .. } => None,
+    }
+}
+
+fn slot_of(reply: &Reply) -> Option<Slot> {
+    match &reply.outcome {
+        Outcome::Done(
+            Served::Done(Done { slot, .. })
+            | Served::StaleDone {
+                done: Done { slot, .. },
+                ..
+            },
+        ) => Some(*slot),
+        Outcome::Done(Served::Stale { slot, .. }) => Some(*slot),
+        _ => None,
+    }
+}

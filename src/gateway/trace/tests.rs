@@ -1,0 +1,175 @@
+//! Joins the reports of a real cluster of three nodes.
+
+use super::joined::{Delivery, Message, Stage};
+use super::{Report, Trace, explain};
+use serde_json::Value;
+use synod_paxos::{NodeId, Slot};
+
+/// `json report` of each node of a young cluster. Node 1 leads. A put at node 2 is forwarded; a put at node 1 waits for
+/// slow disks; then node 1 is cut off with a put on its way, node 3 takes over, and node 1 comes back.
+const THREE_NODES: &str = include_str!("three_nodes.json");
+
+fn reports() -> Vec<Report> {
+    let all: Value = serde_json::from_str(THREE_NODES).unwrap();
+    let reports = all["reports"].as_array().unwrap().iter();
+    reports.map(|report| Report::from_json(report).unwrap()).collect()
+}
+
+/// The time of a message on its way, and the errors of both clocks.
+fn way(trace: &Trace, message: &Message) -> Option<(i64, i64)> {
+    let error = |node: NodeId| {
+        let node = trace.nodes.iter().find(|known| known.id == node)?;
+        i64::try_from(node.clock_error_us?).ok()
+    };
+    let way = message.received_us? - message.sent_us?;
+    Some((way, error(message.from)? + error(message.to)?))
+}
+
+#[test]
+fn a_report_survives_json() {
+    let all: Value = serde_json::from_str(THREE_NODES).unwrap();
+    for (report, json) in reports().iter().zip(all["reports"].as_array().unwrap()) {
+        assert_eq!(report.to_json(), *json);
+    }
+    let missing = Report::missing(NodeId(3), "no answer".into());
+    assert_eq!(Report::from_json(&missing.to_json()).unwrap(), missing);
+}
+
+#[test]
+fn a_text_that_is_no_report_is_refused_with_the_name_of_its_field() {
+    for (text, field) in [
+        ("[]", "the report"),
+        ("{}", "node"),
+        (r#"{"node":0}"#, "node"),
+        (r#"{"node":1,"events":{}}"#, "events"),
+        (r#"{"node":1,"events":[{"event":"to","ballot":"7"}]}"#, "ballot"),
+        (r#"{"node":1,"slots":[{"votes":[3]}]}"#, "votes"),
+    ] {
+        let error = Report::from_json(&serde_json::from_str(text).unwrap()).expect_err(text);
+        assert_eq!(error.field, field, "{text}: {error}");
+    }
+}
+
+#[test]
+fn the_reports_of_three_nodes_become_one_trace() {
+    let reports = reports();
+    for viewpoint in [1, 2, 3].map(NodeId) {
+        let trace = Trace::join(&reports, viewpoint);
+        assert_eq!((trace.viewpoint, trace.nodes.len()), (viewpoint, 3));
+        let matched = trace.messages.iter().filter(|message| message.state == Delivery::Ok);
+        assert!(
+            matched.count() * 10 > trace.messages.len() * 8,
+            "most messages have both ends"
+        );
+        for message in &trace.messages {
+            if let Some((way, error)) = way(&trace, message) {
+                assert!(way >= -error, "{message:?} goes back in time by more than {error} µs");
+            }
+        }
+        let accepts = trace.messages.iter().filter(|message| message.kind == "ACCEPT");
+        let accepts: Vec<&Message> = accepts.filter(|message| message.slot == Some(Slot(2))).collect();
+        assert_eq!(accepts.len(), 2, "one to each follower: {accepts:#?}");
+        assert!(accepts.iter().all(|message| message.state == Delivery::Ok));
+    }
+}
+
+#[test]
+fn a_forwarded_write_is_followed_from_its_client_to_its_reply() {
+    let trace = Trace::join(&reports(), NodeId(1));
+    let request = trace
+        .requests
+        .iter()
+        .find(|request| request.slot == Some(Slot(2)))
+        .unwrap();
+    assert_eq!((request.node, request.forwarded_to), (NodeId(2), Some(NodeId(1))));
+    let expected = [
+        (2, Stage::Received),
+        (2, Stage::Forwarded),
+        (1, Stage::ForwardReceived),
+        (1, Stage::AcceptSent),
+        (1, Stage::Chosen),
+        (1, Stage::Applied),
+        (2, Stage::Answered),
+    ];
+    let mut steps = request.steps.iter();
+    for (node, what) in expected {
+        let is_next = steps.any(|step| (step.node, step.what) == (NodeId(node), what));
+        assert!(
+            is_next,
+            "{what:?} at {node} is missing or too early: {:#?}",
+            request.steps
+        );
+    }
+}
+
+#[test]
+fn messages_of_a_leader_that_is_cut_off_are_lost() {
+    let trace = Trace::join(&reports(), NodeId(2));
+    let accepts = trace
+        .messages
+        .iter()
+        .filter(|message| message.kind == "ACCEPT" && message.from == NodeId(1));
+    let in_vain: Vec<&Message> = accepts.filter(|message| message.slot == Some(Slot(4))).collect();
+    assert!(in_vain.len() >= 2);
+    for message in in_vain {
+        assert_eq!(
+            (message.state, message.reason.as_deref()),
+            (Delivery::Lost, Some("fault"))
+        );
+        assert_eq!(message.received_us, None);
+    }
+    let slot = trace.slots.iter().find(|view| view.slot == Slot(4)).unwrap();
+    assert_eq!(
+        slot.ballot.map(|ballot| ballot.node),
+        Some(NodeId(3)),
+        "the new leader filled it"
+    );
+}
+
+#[test]
+fn the_slow_write_and_the_one_with_many_attempts_are_explained() {
+    let trace = Trace::join(&reports(), NodeId(1));
+    let slow = explain(&trace, Some(b"size"));
+    let is_reason = |line: &String| line.starts_with("Node 2 took 270 ms to sync, its median is");
+    assert!(slow.iter().any(is_reason), "{slow:#?}");
+    let repeated = explain(&trace, Some(b"color"));
+    assert_eq!(
+        repeated[1], "8 attempts in the 1.5 s before ended as leader_lost, no_leader.",
+        "{repeated:#?}"
+    );
+}
+
+#[test]
+fn a_long_report_is_cut_to_its_newest_half_until_it_fits() {
+    let report = reports().swap_remove(0);
+    let newest = report.events.last().cloned();
+    let text = report.clone().to_text(40_000);
+    assert!(text.len() <= 40_000);
+    let cut = Report::from_json(&serde_json::from_str(&text).unwrap()).unwrap();
+    assert_eq!(cut.events.last(), newest.as_ref());
+    assert_eq!(cut.events_missed as usize + cut.events.len(), report.events.len());
+    assert_eq!(cut.events_from_us, cut.events[0].at_us);
+    assert!(!report.to_text(10).is_empty(), "the rest does not shrink");
+}
+
+#[test]
+fn a_node_without_a_report_is_named_with_the_reason() {
+    let mut reports = reports();
+    reports[2] = Report::missing(NodeId(3), "no answer within 1 s".into());
+    let trace = Trace::join(&reports, NodeId(3));
+    assert_eq!(trace.viewpoint, NodeId(1), "the first node that has a report");
+    assert_eq!(trace.nodes[2].problem.as_deref(), Some("no answer within 1 s"));
+    let to_missing = trace.messages.iter().filter(|message| message.to == NodeId(3));
+    let states: Vec<Delivery> = to_missing.map(|message| message.state).collect();
+    assert!(!states.is_empty() && !states.contains(&Delivery::Ok));
+    assert!(!trace.nodes[1].links.is_empty());
+    assert_eq!(Trace::join(&[], NodeId(1)), Trace::default());
+}
+
+#[test]
+fn names_in_a_report_are_escaped() {
+    let name = "a\"b\\c";
+    let mut report = reports().remove(0);
+    report.rates.insert(name.into(), 7.into());
+    assert_eq!(report.to_json()["rates"][name], 7);
+}

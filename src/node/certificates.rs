@@ -1,0 +1,345 @@
+//! The TLS files of a node while it runs: taken again when they change, and watched for their end.
+
+use super::file_watch::FileWatch;
+use super::flags::{Config, TlsConfig, TlsMode};
+use super::limits::{CERTIFICATE_NOTE_AHEAD, CERTIFICATE_NOTE_EVERY};
+use crate::console::counted;
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::time::{Duration, SystemTime};
+use synod_client::tls::{ChainPosition, Credentials, Expected, Files, LoadError, Validity, date, is_key_of};
+use synod_paxos::NodeId;
+use synod_paxos::time::Time;
+use synod_proto::name::{Name, Who};
+
+/// In the mode of a file.
+const READABLE_BY_OTHERS: u32 = 0o004;
+
+/// The credentials of a node, with their files.
+#[derive(Debug)]
+pub struct Certificates {
+    /// `--tls-mode`.
+    pub mode: TlsMode,
+    files: Files,
+    own_name: Name,
+    credentials: Credentials,
+    watch: FileWatch,
+    /// Why the present files are not in use.
+    problem: Option<String>,
+    next_note: Time,
+}
+
+impl Certificates {
+    /// Reads the files of `--tls-cert`, `--tls-key` and `--tls-ca`. `None`: there are none.
+    ///
+    /// # Errors
+    /// A sentence that names the file and the cause.
+    pub fn open(config: &Config, now: Time) -> Result<Option<Certificates>, String> {
+        let Some(TlsConfig { files, mode }) = &config.tls else {
+            return Ok(None);
+        };
+        let own_name = Name {
+            cluster: config.cluster_name.clone(),
+            who: Who::Node(config.node),
+        };
+        let watched = files.own.iter().flat_map(|(certificate, key)| [certificate, key]);
+        let watch = FileWatch::new(watched.chain([&files.ca]).cloned().collect(), now);
+        let credentials = load(files, &own_name).map_err(|error| error.to_string())?;
+        warn_of_exposed_keys(files);
+        Ok(Some(Certificates {
+            mode: *mode,
+            files: files.clone(),
+            own_name,
+            credentials,
+            watch,
+            problem: None,
+            next_note: now,
+        }))
+    }
+
+    /// The credentials in use.
+    pub fn credentials(&self) -> &Credentials {
+        &self.credentials
+    }
+
+    /// Who must answer a dial to `node`.
+    pub fn expected(&self, node: NodeId) -> Expected {
+        let cluster = self.own_name.cluster.clone();
+        Expected::Node { cluster, node }
+    }
+
+    /// What an operator must know: why changed files are not in use, or that the certificate ends soon.
+    pub fn problem(&self, now: SystemTime) -> Option<String> {
+        self.problem.clone().or_else(|| end_note(&self.credentials, now))
+    }
+
+    /// Whether the present files were refused, so that older ones are in use.
+    pub fn are_refused(&self) -> bool {
+        self.problem.is_some()
+    }
+
+    /// When [`Certificates::refresh`] is due.
+    pub fn due_at(&self) -> Time {
+        self.watch.due_at().min(self.next_note)
+    }
+
+    /// Takes changed files, and logs once a day that the certificate ends soon. Returns whether other credentials are in
+    /// use now. `is_asked`: the files are taken at once.
+    pub fn refresh(&mut self, now: Time, date: SystemTime, is_asked: bool) -> bool {
+        let is_changed = (is_asked || self.watch.have_changed(now)) && self.reload(now, is_asked);
+        if now >= self.next_note || is_changed {
+            self.next_note = match end_note(&self.credentials, date) {
+                Some(note) => {
+                    log::warn!("{note}");
+                    now + CERTIFICATE_NOTE_EVERY
+                }
+                // The warning period of a short-lived certificate may be less than a day.
+                None => self.watch.due_at(),
+            };
+        }
+        is_changed
+    }
+
+    fn reload(&mut self, now: Time, is_asked: bool) -> bool {
+        self.watch.take(now);
+        match load(&self.files, &self.own_name) {
+            Ok(credentials) => {
+                let expires = credentials.expires().map(date).unwrap_or_default();
+                log::info!("the TLS files were taken; the certificate is valid until {expires}");
+                (self.credentials, self.problem) = (credentials, None);
+                true
+            }
+            Err(why) => {
+                if matches!(why, LoadError::Unreadable { .. }) {
+                    self.watch.retry();
+                }
+                let problem = Some(format!("the old TLS files are in use: {why}"));
+                if is_asked || self.problem != problem {
+                    log::error!("the TLS files have changed and cannot be used, so the old ones stay in use: {why}");
+                }
+                self.problem = problem;
+                false
+            }
+        }
+    }
+}
+
+fn load(files: &Files, own_name: &Name) -> Result<Credentials, LoadError> {
+    let credentials = Credentials::load(files)?;
+    match (credentials.name(), &files.own) {
+        (Some(name), Some((certificate, _))) if name != own_name => Err(LoadError::Unfit {
+            file: certificate.clone(),
+            reason: format!("is for {name}, and this node is {own_name}"),
+        }),
+        _ => Ok(credentials),
+    }
+}
+
+/// A sentence if a certificate of the chain is not valid now, or not for much longer.
+fn end_note(credentials: &Credentials, now: SystemTime) -> Option<String> {
+    let chain = credentials.chain();
+    if let Some(early) = chain.iter().find(|validity| now < validity.from) {
+        let (which, from) = (early.position, date(early.from));
+        return Some(format!(
+            "{which} is valid from {from}: the clock of this machine may be wrong"
+        ));
+    }
+    let ending = chain
+        .iter()
+        .filter(|validity| now + warning_period(validity) > validity.until);
+    let first = ending.min_by_key(|validity| validity.until)?;
+    let (which, at) = (first.position, date(first.until));
+    let advice = match which {
+        ChainPosition::Leaf => "renew it (synod certs renew)",
+        ChainPosition::Intermediate => "get a new chain for --tls-cert from your CA",
+        ChainPosition::Root => "replace the CA (synod certs renew --new-ca)",
+    };
+    let refusal = match which {
+        ChainPosition::Root => "clients that check its dates refuse",
+        _ => "clients refuse",
+    };
+    Some(match first.until.duration_since(now) {
+        Ok(left) => format!("{which} expires in {}, at {at}: {advice}", rounded(left)),
+        Err(_) => {
+            format!("{which} has expired at {at}: nodes still accept each other, and {refusal} this node; {advice}")
+        }
+    })
+}
+
+/// For how long the expiry of a certificate is announced. Tools renew a short-lived one when a third of its lifetime is
+/// left, so there is no warning until they have failed to.
+fn warning_period(validity: &Validity) -> Duration {
+    match (validity.position, validity.until.duration_since(validity.from)) {
+        (ChainPosition::Leaf, Ok(lifetime)) => CERTIFICATE_NOTE_AHEAD.min(lifetime / 4),
+        _ => CERTIFICATE_NOTE_AHEAD,
+    }
+}
+
+/// A duration in days, hours or minutes, rounded down.
+fn rounded(span: Duration) -> String {
+    let minutes = span.as_secs() / 60;
+    match minutes / 60 {
+        0..2 => counted(minutes, "minute"),
+        hours @ 2..48 => counted(hours, "hour"),
+        hours => counted(hours / 24, "day"),
+    }
+}
+
+/// Warns of a key that everybody on this machine can read, and of the key of the CA beside the certificate.
+fn warn_of_exposed_keys(files: &Files) {
+    let Some((certificate, key)) = &files.own else { return };
+    if fs::metadata(key).is_ok_and(|found| found.permissions().mode() & READABLE_BY_OTHERS != 0) {
+        log::warn!(
+            "every user of this machine can read the key {}: chmod 600 helps",
+            key.display()
+        );
+    }
+    let directory = certificate
+        .parent()
+        .filter(|directory| !directory.as_os_str().is_empty());
+    for found in fs::read_dir(directory.unwrap_or(Path::new(".")))
+        .into_iter()
+        .flatten()
+        .flatten()
+    {
+        let path = found.path();
+        if is_key_of(&path, &files.ca) {
+            log::warn!(
+                "{} is the key of the CA: whoever reads it can become any node and any user; keep it on the machine where \
+                 you make certificates, and delete it here",
+                path.display()
+            );
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::flags::Flags;
+    use crate::limits::FILES_LOOKED_AT_EVERY;
+    use crate::test_ca::Authority;
+    use clap::Parser;
+    use std::time::UNIX_EPOCH;
+
+    const DAY: Duration = Duration::from_secs(24 * 3600);
+
+    fn config(authority: &Authority, name: &str) -> Config {
+        let file = |name: String| authority.path(&name).display().to_string();
+        let files = [
+            file("ca.crt".into()),
+            file(format!("{name}.crt")),
+            file(format!("{name}.key")),
+        ];
+        let words = [
+            "synodd",
+            "--id",
+            "1",
+            "--cluster",
+            "1=127.0.0.1:7001",
+            "--data-dir",
+            "d",
+            "--cluster-name",
+            "test",
+        ];
+        let [ca, certificate, key] = &files;
+        let tls = ["--tls-ca", ca, "--tls-cert", certificate, "--tls-key", key];
+        Flags::try_parse_from(words.into_iter().chain(tls))
+            .unwrap()
+            .check()
+            .unwrap()
+    }
+
+    #[test]
+    fn a_node_needs_its_own_certificate() {
+        let authority = Authority::new();
+        for (name, uri) in [
+            ("two", "synod://test/node/2"),
+            ("user", "synod://test/user/1"),
+            ("other", "synod://other/node/1"),
+        ] {
+            authority.issue(name, &[uri], |_| {});
+            let error = Certificates::open(&config(&authority, name), Time::ZERO).unwrap_err();
+            assert!(
+                error.contains(uri) && error.contains("this node is synod://test/node/1"),
+                "{error}"
+            );
+        }
+    }
+
+    #[test]
+    fn changed_files_are_taken_together_or_not_at_all() {
+        let authority = Authority::new();
+        authority.issue("one", &["synod://test/node/1"], |_| {});
+        let config = config(&authority, "one");
+        let mut certificates = Certificates::open(&config, Time::ZERO).unwrap().unwrap();
+        let at = |looks: u32| Time::ZERO + FILES_LOOKED_AT_EVERY * looks;
+        let date = UNIX_EPOCH + DAY * 20_000;
+        let mut refresh = |looks| {
+            let is_changed = certificates.refresh(at(looks), date, false);
+            (is_changed, certificates.problem(date).is_some())
+        };
+        assert_eq!(refresh(1), (false, false));
+        let old = fs::read(authority.path("one.key")).unwrap();
+        authority.issue("one", &["synod://test/node/1"], |_| {});
+        let new = fs::read(authority.path("one.key")).unwrap();
+        fs::write(authority.path("one.key"), old).unwrap();
+        assert_eq!(refresh(2), (false, false), "they have just changed");
+        assert_eq!(refresh(3), (false, true), "the key is still the old one");
+        fs::write(authority.path("one.key"), new).unwrap();
+        assert_eq!(refresh(4), (false, true));
+        assert_eq!(refresh(5), (true, false));
+        assert_eq!(refresh(6), (false, false));
+    }
+
+    #[test]
+    fn the_end_of_a_certificate_is_announced() {
+        let authority = Authority::new();
+        let files = authority.issue("one", &["synod://test/node/1"], |params| {
+            params.not_before = rcgen::date_time_ymd(2020, 1, 1);
+            params.not_after = rcgen::date_time_ymd(2022, 1, 1);
+        });
+        let credentials = Credentials::load(&files).unwrap();
+        let (from, expires) = (credentials.valid_from().unwrap(), credentials.expires().unwrap());
+        for (date, words) in [
+            (from - DAY, Some("valid from 2020-01-01")),
+            (from + DAY, None),
+            (expires - DAY * 31, None),
+            (expires - DAY * 29, Some("expires in 29 days, at 2022-01-01")),
+            (expires + DAY, Some("has expired at 2022-01-01")),
+        ] {
+            let note = end_note(&credentials, date);
+            let fits = note
+                .as_ref()
+                .map(|note| words.is_some_and(|words| note.contains(words)));
+            assert_eq!(fits, words.map(|_| true), "{note:?}");
+        }
+    }
+
+    #[test]
+    fn a_certificate_for_one_day_is_announced_in_its_last_hours() {
+        let authority = Authority::new();
+        let files = authority.issue("one", &["synod://test/node/1"], |params| {
+            params.not_before = rcgen::date_time_ymd(2020, 1, 1);
+            params.not_after = rcgen::date_time_ymd(2020, 1, 2);
+        });
+        let credentials = Credentials::load(&files).unwrap();
+        let note = |left| end_note(&credentials, credentials.expires().unwrap() - left);
+        assert_eq!(note(DAY / 3), None);
+        assert!(note(DAY / 8).unwrap().contains("expires in 3 hours"));
+        assert!(note(DAY / 48).unwrap().contains("expires in 30 minutes"));
+    }
+
+    #[test]
+    fn the_note_names_the_ca_that_expires_first() {
+        for (root, intermediate, which) in [(2200, 2100, "intermediate CA"), (2100, 2200, "CA")] {
+            let authority = Authority::until(root);
+            let files = authority.issue_chain("one", "synod://test/node/1", intermediate);
+            let credentials = Credentials::load(&files).unwrap();
+            let note = end_note(&credentials, credentials.expires().unwrap() - DAY * 2).unwrap();
+            let words = format!("the certificate of the {which} expires in 2 days, at 2100-01-01");
+            assert!(note.starts_with(&words), "{note}");
+        }
+    }
+}

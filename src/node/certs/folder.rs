@@ -1,0 +1,602 @@
+//! The folder with all certificates of a cluster.
+//!
+//! ```text
+//! cluster.json            name of the cluster, and the addresses of its nodes
+//! ca/ca.key               signs all certificates; no node and no client needs it
+//! ca/ca.crt               the certificate of the CA; two during a change of the CA
+//! node-1/ca.crt           a copy
+//! node-1/tls.crt, tls.key
+//! user-admin/…            the same three files
+//! ```
+//!
+//! New folders are written under a temporary name and renamed, so a folder is complete or absent.
+
+use super::issue::{Authority, Pair};
+use crate::cluster_list::{ClusterList, split_port};
+use crate::file_replace::Replacement;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use serde_json::{Value, json};
+use std::fmt;
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+use synod_client::tls::{Credentials, Files};
+use synod_paxos::NodeId;
+
+/// Describes the cluster.
+const CLUSTER: &str = "cluster.json";
+/// Folder of the CA.
+const CA: &str = "ca";
+const CA_KEY: &str = "ca.key";
+const CA_CERTIFICATE: &str = "ca.crt";
+const CERTIFICATE: &str = "tls.crt";
+const KEY: &str = "tls.key";
+/// Around each certificate of a file.
+const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
+const END: &str = "-----END CERTIFICATE-----";
+/// The mode of a file that everybody may read.
+const PUBLIC: u32 = 0o644;
+/// The mode of a key.
+const SECRET: u32 = 0o600;
+/// Longest name of a user, in bytes.
+const USER_BYTES_MAX: usize = 64;
+
+/// Why certificates were not made.
+#[derive(Debug)]
+pub enum CertsError {
+    /// The files do not allow it. The text says what to do.
+    Refused(String),
+    /// A file or directory could not be read or written.
+    File {
+        /// The file or directory.
+        path: PathBuf,
+        /// The error of the system.
+        source: io::Error,
+    },
+}
+
+/// The owner of a certificate.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[expect(missing_docs, reason = "the names say it")]
+pub enum Holder {
+    Node(NodeId),
+    User(String),
+}
+
+/// The certificates of one cluster.
+#[derive(Debug)]
+pub struct Folder {
+    path: PathBuf,
+    cluster: String,
+    nodes: ClusterList,
+}
+
+impl fmt::Display for CertsError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            CertsError::Refused(why) => f.write_str(why),
+            CertsError::File { path, source } => write!(f, "{}: {source}", path.display()),
+        }
+    }
+}
+
+impl std::error::Error for CertsError {}
+
+impl From<rcgen::Error> for CertsError {
+    fn from(error: rcgen::Error) -> CertsError {
+        CertsError::Refused(format!("a certificate cannot be made: {error}"))
+    }
+}
+
+impl Holder {
+    /// The name of the holder's folder.
+    pub fn folder(&self) -> String {
+        match self {
+            Holder::Node(node) => format!("node-{}", node.0),
+            Holder::User(user) => format!("user-{user}"),
+        }
+    }
+}
+
+impl Folder {
+    /// Makes the CA, a certificate for each node, and one for the user `admin`.
+    ///
+    /// # Errors
+    /// The folder exists and has files, or it cannot be written. Nothing is left then.
+    pub fn create(path: &Path, cluster: &str, nodes: ClusterList, now: SystemTime) -> Result<Folder, CertsError> {
+        if fs::read_dir(path).is_ok_and(|mut files| files.next().is_some()) {
+            return Err(CertsError::Refused(format!(
+                "{} has files already; `synod certs renew` renews certificates, and `synod certs user` adds a user",
+                path.display()
+            )));
+        }
+        let folder = Folder {
+            path: path.into(),
+            cluster: cluster.into(),
+            nodes,
+        };
+        let (authority, pair) = Authority::create(cluster, now)?;
+        create_whole(path, |path| {
+            write(&path.join(CLUSTER), &folder.description(), PUBLIC)?;
+            make_directory(&path.join(CA))?;
+            write(&path.join(CA).join(CA_CERTIFICATE), &pair.certificate, PUBLIC)?;
+            write(&path.join(CA).join(CA_KEY), &pair.key, SECRET)?;
+            for holder in folder.nodes().chain([Holder::User("admin".into())]) {
+                let place = path.join(holder.folder());
+                make_directory(&place)?;
+                let own = folder.issue(&authority, &holder, now)?;
+                write_holder(&place, &pair.certificate, &own)?;
+            }
+            Ok(())
+        })?;
+        Ok(folder)
+    }
+
+    /// Opens a folder that [`Folder::create`] made.
+    ///
+    /// # Errors
+    /// It is another folder, or cannot be read.
+    pub fn open(path: &Path) -> Result<Folder, CertsError> {
+        let file = path.join(CLUSTER);
+        let text = match fs::read_to_string(&file) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                return Err(CertsError::Refused(format!(
+                    "{} has no certificates of a cluster; `synod certs init` makes them",
+                    path.display()
+                )));
+            }
+            text => text.map_err(at(&file))?,
+        };
+        let wrong = |why: &str| CertsError::Refused(format!("{}: {why}", file.display()));
+        let value: Value = serde_json::from_str(&text).map_err(|error| wrong(&error.to_string()))?;
+        let text = |name: &str| value[name].as_str().ok_or_else(|| wrong(&format!("{name} is missing")));
+        Ok(Folder {
+            path: path.into(),
+            cluster: text("cluster_name")?.into(),
+            nodes: text("nodes")?.parse().map_err(|error: String| wrong(&error))?,
+        })
+    }
+
+    /// The name of the cluster.
+    pub fn cluster(&self) -> &str {
+        &self.cluster
+    }
+
+    /// The nodes of the cluster.
+    pub fn list(&self) -> &ClusterList {
+        &self.nodes
+    }
+
+    /// The files that a node or a client needs.
+    pub fn files(&self, holder: &Holder) -> Files {
+        let place = self.path.join(holder.folder());
+        Files {
+            ca: place.join(CA_CERTIFICATE),
+            own: Some((place.join(CERTIFICATE), place.join(KEY))),
+        }
+    }
+
+    /// Commands for a shell whose `synod` connects as this holder.
+    pub fn exports(&self, holder: &Holder) -> String {
+        let Files { ca, own } = self.files(holder);
+        let (certificate, key) = own.unzip();
+        let files = [
+            ("SYNOD_TLS_CA", Some(ca)),
+            ("SYNOD_TLS_CERT", certificate),
+            ("SYNOD_TLS_KEY", key),
+        ];
+        let line = |(name, file): (&str, Option<PathBuf>)| {
+            let file = file?;
+            let file = std::path::absolute(&file).unwrap_or(file);
+            // Quoting fails only for a NUL byte, which no path has.
+            let quoted = shlex::try_quote(&file.to_string_lossy()).ok()?.into_owned();
+            Some(format!("  export {name}={quoted}\n"))
+        };
+        files.into_iter().filter_map(line).collect()
+    }
+
+    /// When the certificate of a node or user expires.
+    ///
+    /// # Errors
+    /// Its files cannot be used.
+    pub fn expires(&self, holder: &Holder) -> Result<SystemTime, CertsError> {
+        let credentials = Credentials::load(&self.files(holder));
+        let credentials = credentials.map_err(|error| CertsError::Refused(error.to_string()))?;
+        Ok(credentials.expires().unwrap_or(SystemTime::UNIX_EPOCH))
+    }
+
+    /// All nodes and users with a folder.
+    ///
+    /// # Errors
+    /// The folder cannot be read.
+    pub fn holders(&self) -> Result<Vec<Holder>, CertsError> {
+        let mut holders: Vec<Holder> = self.nodes().collect();
+        let mut users = Vec::new();
+        for entry in fs::read_dir(&self.path).map_err(at(&self.path))? {
+            let name = entry.map_err(at(&self.path))?.file_name();
+            if let Some(user) = name.to_str().and_then(|name| name.strip_prefix("user-"))
+                && is_user(user)
+            {
+                users.push(Holder::User(user.into()));
+            }
+        }
+        users.sort();
+        holders.append(&mut users);
+        Ok(holders)
+    }
+
+    /// Makes the certificate of a user, and returns the user.
+    ///
+    /// # Errors
+    /// The name is taken or cannot be one, or the CA's key is missing.
+    pub fn add_user(&self, user: &str, now: SystemTime) -> Result<Holder, CertsError> {
+        if !is_user(user) {
+            return Err(CertsError::Refused(format!(
+                "{user:?} is no name of a user: 1 to {USER_BYTES_MAX} letters a to z, digits, and . _ @ -"
+            )));
+        }
+        let holder = Holder::User(user.into());
+        let place = self.path.join(holder.folder());
+        if place.exists() {
+            return Err(CertsError::Refused(format!(
+                "user {user} has a certificate: {}. To replace a lost key, remove that folder first. A stolen one stays valid: \
+                 remove the user from the users file, and give the next one another name",
+                place.display()
+            )));
+        }
+        let (authority, trusted) = (self.authority()?, self.trusted()?);
+        let pair = self.issue(&authority, &holder, now)?;
+        create_whole(&place, |place| write_holder(place, &trusted, &pair))?;
+        Ok(holder)
+    }
+
+    /// Replaces the certificates and keys of all nodes and users. The replaced ones stay beside them, with names that end
+    /// in `.old`. Returns the holders.
+    ///
+    /// # Errors
+    /// The CA's key is missing, or files cannot be written. The remaining holders keep what they have.
+    pub fn renew(&self, now: SystemTime) -> Result<Vec<Holder>, CertsError> {
+        let (authority, trusted) = (self.authority()?, self.trusted()?);
+        let holders = self.holders()?;
+        for holder in &holders {
+            let place = self.path.join(holder.folder());
+            let pair = self.issue(&authority, holder, now)?;
+            if !place.exists() {
+                create_whole(&place, |place| write_holder(place, &trusted, &pair))?; // a node that was added to the list
+                continue;
+            }
+            replace(&place.join(CA_CERTIFICATE), &trusted, PUBLIC)?;
+            keep_old(&place.join(KEY))?;
+            keep_old(&place.join(CERTIFICATE))?;
+            replace(&place.join(KEY), &pair.key, SECRET)?;
+            replace(&place.join(CERTIFICATE), &pair.certificate, PUBLIC)?;
+        }
+        Ok(holders)
+    }
+
+    /// Begins to replace the CA: makes a new one, which signs all certificates from now on, and lets all holders trust
+    /// both. Needs only the certificate of the old one.
+    ///
+    /// # Errors
+    /// Another change of the CA has not ended, or files cannot be written.
+    pub fn begin_ca(&self, now: SystemTime) -> Result<Vec<Holder>, CertsError> {
+        let old = self.trusted()?;
+        if certificates(&old).count() > 1 {
+            return Err(CertsError::Refused(
+                "a change of the CA has begun already: go on with `synod certs renew`, then `--drop-old-ca`".into(),
+            ));
+        }
+        let (_, pair) = Authority::create(&self.cluster, now)?;
+        // Trust comes first: whatever is signed meanwhile is accepted.
+        let holders = self.trust(&format!("{}{old}", pair.certificate))?;
+        let key = self.path.join(CA).join(CA_KEY);
+        keep_old(&key)?;
+        replace(&key, &pair.key, SECRET)?;
+        Ok(holders)
+    }
+
+    /// Ends a change of the CA: nobody trusts the old one any more.
+    ///
+    /// # Errors
+    /// There is only one CA, or the old one has signed a certificate that is still in use.
+    pub fn end_ca(&self) -> Result<Vec<Holder>, CertsError> {
+        let (authority, trusted) = (self.authority()?, self.trusted()?);
+        let signer = authority.name();
+        let own: Vec<String> = certificates(&trusted).filter(|text| is_of(text, &signer)).collect();
+        if own.len() != 1 || certificates(&trusted).count() < 2 {
+            return Err(CertsError::Refused("there is no old CA to drop".into()));
+        }
+        for holder in self.holders()? {
+            let file = self.path.join(holder.folder()).join(CERTIFICATE);
+            if !is_of(&fs::read_to_string(&file).map_err(at(&file))?, &signer) {
+                return Err(CertsError::Refused(format!(
+                    "{} is signed by the old CA: run `synod certs renew` first, and copy the new certificates",
+                    file.display()
+                )));
+            }
+        }
+        let holders = self.trust(&own[0])?;
+        let old_key = old_name(&self.path.join(CA).join(CA_KEY));
+        match fs::remove_file(&old_key) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(at(&old_key)(error)),
+            _ => Ok(holders),
+        }
+    }
+
+    /// Gives every holder these CA certificates.
+    fn trust(&self, certificates: &str) -> Result<Vec<Holder>, CertsError> {
+        replace(&self.path.join(CA).join(CA_CERTIFICATE), certificates, PUBLIC)?;
+        let holders = self.holders()?;
+        for holder in &holders {
+            replace(
+                &self.path.join(holder.folder()).join(CA_CERTIFICATE),
+                certificates,
+                PUBLIC,
+            )?;
+        }
+        Ok(holders)
+    }
+
+    fn nodes(&self) -> impl Iterator<Item = Holder> {
+        self.nodes.members().iter().map(|member| Holder::Node(member.node))
+    }
+
+    fn issue(&self, authority: &Authority, holder: &Holder, now: SystemTime) -> Result<Pair, CertsError> {
+        Ok(match holder {
+            Holder::User(user) => authority.user(user, now)?,
+            Holder::Node(node) => {
+                let address = self.nodes.member(*node).map_or("", |member| &member.address);
+                let host = split_port(address).map_or(address, |(host, _)| host);
+                authority.node(*node, host, now)?
+            }
+        })
+    }
+
+    fn authority(&self) -> Result<Authority, CertsError> {
+        let file = self.path.join(CA).join(CA_KEY);
+        let key = match fs::read_to_string(&file) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                return Err(CertsError::Refused(format!(
+                    "{} is missing. Bring it back, or replace the CA with `synod certs renew --new-ca`",
+                    file.display()
+                )));
+            }
+            key => key.map_err(at(&file))?,
+        };
+        let authority = Authority::from_key(&self.cluster, &key)
+            .map_err(|error| CertsError::Refused(format!("{}: {error}", file.display())))?;
+        let signer = authority.name();
+        match certificates(&self.trusted()?).any(|text| is_of(&text, &signer)) {
+            true => Ok(authority),
+            false => Err(CertsError::Refused(format!(
+                "{} does not belong to {CA_CERTIFICATE} beside it",
+                file.display()
+            ))),
+        }
+    }
+
+    /// The CA certificates that all holders trust.
+    fn trusted(&self) -> Result<String, CertsError> {
+        let file = self.path.join(CA).join(CA_CERTIFICATE);
+        fs::read_to_string(&file).map_err(at(&file))
+    }
+
+    fn description(&self) -> String {
+        let members = self.nodes.members().iter();
+        let nodes: Vec<String> = members
+            .map(|member| format!("{}={}", member.node.0, member.address))
+            .collect();
+        format!(
+            "{:#}\n",
+            json!({ "cluster_name": self.cluster, "nodes": nodes.join(",") })
+        )
+    }
+}
+
+/// Whether a user can have this name, which is part of a file name.
+fn is_user(name: &str) -> bool {
+    let is_part = |byte: u8| byte.is_ascii_alphanumeric() || b"._@-".contains(&byte);
+    (1..=USER_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_part)
+}
+
+/// The certificates in a PEM file.
+fn certificates(text: &str) -> impl Iterator<Item = String> {
+    text.split(BEGIN).skip(1).filter_map(|rest| {
+        let (body, _) = rest.split_once(END)?;
+        Some(format!("{BEGIN}{body}{END}\n"))
+    })
+}
+
+/// Whether a certificate is that of a CA, or signed by it.
+fn is_of(certificate: &str, authority: &str) -> bool {
+    CertificateDer::from_pem_slice(certificate.as_bytes()).is_ok_and(|certificate| {
+        let mut parts = certificate.windows(authority.len());
+        parts.any(|part| part == authority.as_bytes())
+    })
+}
+
+fn at(path: &Path) -> impl Fn(io::Error) -> CertsError {
+    |source| CertsError::File {
+        path: path.into(),
+        source,
+    }
+}
+
+fn make_directory(path: &Path) -> Result<(), CertsError> {
+    DirBuilder::new().mode(0o755).create(path).map_err(at(path))
+}
+
+/// Makes a directory with everything that `fill` writes, or leaves nothing.
+fn create_whole(path: &Path, fill: impl FnOnce(&Path) -> Result<(), CertsError>) -> Result<(), CertsError> {
+    let parent = match path.parent() {
+        Some(parent) if !parent.as_os_str().is_empty() => parent,
+        _ => Path::new("."),
+    };
+    fs::create_dir_all(parent).map_err(at(parent))?;
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let temporary = parent.join(format!(".{name}.{:08x}", fastrand::u32(..)));
+    make_directory(&temporary)?;
+    let made = fill(&temporary).and_then(|()| fs::rename(&temporary, path).map_err(at(path)));
+    if made.is_err() {
+        let _ = fs::remove_dir_all(&temporary); // the first error is the one to report
+    }
+    made
+}
+
+fn write_holder(place: &Path, trusted: &str, own: &Pair) -> Result<(), CertsError> {
+    write(&place.join(CA_CERTIFICATE), trusted, PUBLIC)?;
+    write(&place.join(KEY), &own.key, SECRET)?;
+    write(&place.join(CERTIFICATE), &own.certificate, PUBLIC)
+}
+
+/// Writes a file that does not exist yet.
+fn write(path: &Path, text: &str, mode: u32) -> Result<(), CertsError> {
+    let mut options = OpenOptions::new();
+    let file = options.write(true).create_new(true).mode(mode).open(path);
+    let write = |mut file: File| file.write_all(text.as_bytes()).and_then(|()| file.sync_all());
+    file.and_then(write).map_err(at(path))
+}
+
+/// Writes a file that may exist, and then keeps its owner and mode. Readers find the old text or the new one.
+fn replace(path: &Path, text: &str, mode: u32) -> Result<(), CertsError> {
+    let replacement = Replacement::prepare(path, text.as_bytes(), mode);
+    replacement.and_then(Replacement::commit).map_err(at(path))
+}
+
+/// The name under which a replaced file is kept.
+fn old_name(path: &Path) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(".old");
+    name.into()
+}
+
+/// Keeps a copy of a file that is about to be replaced.
+fn keep_old(path: &Path) -> Result<(), CertsError> {
+    match fs::read_to_string(path) {
+        Ok(text) => replace(&old_name(path), &text, SECRET),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(at(path)(error)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::fs::PermissionsExt;
+    use std::time::Duration;
+
+    fn now() -> SystemTime {
+        SystemTime::UNIX_EPOCH + Duration::from_secs(1_800_000_000)
+    }
+
+    fn folder() -> (tempfile::TempDir, Folder) {
+        let place = tempfile::tempdir().unwrap();
+        let nodes = "1=db1.example:7001,2=10.0.0.2:7001".parse().unwrap();
+        let folder = Folder::create(&place.path().join("certs"), "test", nodes, now()).unwrap();
+        (place, folder)
+    }
+
+    fn read(folder: &Folder, name: &str) -> String {
+        fs::read_to_string(folder.path.join(name)).unwrap()
+    }
+
+    #[test]
+    fn a_folder_is_made_once_and_only_its_owner_reads_keys() {
+        let (_place, folder) = folder();
+        for name in ["ca/ca.key", "node-1/tls.key", "node-2/tls.key", "user-admin/tls.key"] {
+            let mode = fs::metadata(folder.path.join(name)).unwrap().permissions().mode();
+            assert_eq!(mode & 0o777, 0o600, "{name}");
+        }
+        let before = read(&folder, "ca/ca.key");
+        let again = Folder::create(&folder.path, "test", folder.nodes.clone(), now());
+        assert!(again.unwrap_err().to_string().contains("has files already"));
+        assert_eq!(read(&folder, "ca/ca.key"), before);
+        assert_eq!(
+            fs::read_dir(folder.path.parent().unwrap()).unwrap().count(),
+            1,
+            "nothing else"
+        );
+    }
+
+    #[test]
+    fn a_user_is_added_once_and_needs_the_key_of_the_ca() {
+        let (_place, folder) = folder();
+        let folder = Folder::open(&folder.path).unwrap();
+        let alice = folder.add_user("alice", now()).unwrap();
+        let days = folder.expires(&alice).unwrap().duration_since(now()).unwrap().as_secs() / 86_400;
+        assert_eq!(days, 799, "it began a day ago");
+        assert!(
+            folder
+                .add_user("alice", now())
+                .unwrap_err()
+                .to_string()
+                .contains("has a certificate")
+        );
+        for name in ["", "../x", "a b", "é", &"a".repeat(65)] {
+            assert!(folder.add_user(name, now()).is_err(), "{name:?}");
+        }
+        fs::remove_file(folder.path.join("ca/ca.key")).unwrap();
+        assert!(
+            folder
+                .add_user("bob", now())
+                .unwrap_err()
+                .to_string()
+                .contains("--new-ca")
+        );
+        let names: Vec<String> = folder.holders().unwrap().iter().map(Holder::folder).collect();
+        assert_eq!(names, ["node-1", "node-2", "user-admin", "user-alice"]);
+    }
+
+    /// Both sides check the files as a running node does.
+    #[test]
+    fn the_files_name_their_holders() {
+        let (_place, folder) = folder();
+        for (holder, name) in [
+            (Holder::Node(NodeId(2)), "synod://test/node/2"),
+            (Holder::User("admin".into()), "synod://test/user/admin"),
+        ] {
+            let credentials = Credentials::load(&folder.files(&holder)).unwrap();
+            assert_eq!(credentials.name().map(ToString::to_string).as_deref(), Some(name));
+        }
+    }
+
+    #[test]
+    fn a_renewal_keeps_the_old_files_and_a_ca_is_replaced_in_three_rounds() {
+        let (_place, folder) = folder();
+        let (old_ca, old) = (read(&folder, "ca/ca.crt"), read(&folder, "node-1/tls.crt"));
+        folder.renew(now()).unwrap();
+        assert_eq!(read(&folder, "node-1/tls.crt.old"), old);
+        assert_ne!(read(&folder, "node-1/tls.crt"), old);
+        assert!(folder.end_ca().is_err(), "there is one CA");
+
+        fs::remove_file(folder.path.join("ca/ca.key")).unwrap(); // a lost key
+        folder.begin_ca(now()).unwrap();
+        let both = read(&folder, "user-admin/ca.crt");
+        assert!(both.ends_with(&old_ca) && certificates(&both).count() == 2);
+        assert!(folder.begin_ca(now()).is_err(), "one change at a time");
+        assert!(
+            folder
+                .end_ca()
+                .unwrap_err()
+                .to_string()
+                .contains("signed by the old CA")
+        );
+        folder.renew(now()).unwrap();
+        folder.end_ca().unwrap();
+        let new_ca = read(&folder, "node-2/ca.crt");
+        assert!(certificates(&new_ca).count() == 1 && both.starts_with(&new_ca));
+        folder.add_user("bob", now()).unwrap();
+    }
+
+    #[test]
+    fn a_key_that_a_group_may_read_stays_so_after_a_renewal() {
+        let (_place, folder) = folder();
+        let key = folder.path.join("node-1/tls.key");
+        fs::set_permissions(&key, fs::Permissions::from_mode(0o640)).unwrap();
+        folder.renew(now()).unwrap();
+        assert_eq!(fs::metadata(&key).unwrap().permissions().mode() & 0o777, 0o640);
+    }
+}

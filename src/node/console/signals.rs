@@ -1,0 +1,171 @@
+//! Signals that end a command.
+//!
+//! A shell ends its loop on Ctrl-C only if the command died by the signal. A command that handles the signal to clean
+//! up therefore ends with [`die`].
+//!
+//! Not here: the signals of a node (`node::signals`).
+
+use signal_hook::consts::{SIGCHLD, SIGINT, SIGTERM};
+use signal_hook::iterator::Signals;
+use signal_hook::iterator::backend::SignalDelivery;
+use signal_hook::iterator::exfiltrator::WithRawSiginfo;
+use signal_hook::{flag, low_level};
+use std::io::{self, Read};
+use std::os::fd::{AsFd, BorrowedFd};
+use std::os::unix::net::UnixStream;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, LazyLock};
+use std::thread;
+use synod_platform::{is_signal_from_kernel, is_signal_ignored};
+
+/// The last signal received, of those that are handled; 0: none.
+static CAUGHT: LazyLock<Arc<AtomicUsize>> = LazyLock::new(Arc::default);
+
+/// Lets [`die`] end the process by `signal`, which the caller handles.
+///
+/// # Errors
+/// The system refuses the handler.
+pub fn remember(signal: i32) -> io::Result<()> {
+    let number = usize::try_from(signal).unwrap_or_default();
+    flag::register_usize(signal, CAUGHT.clone(), number).map(|_| ())
+}
+
+/// Returns a flag that the first SIGINT or SIGTERM sets. The second one ends the process immediately.
+///
+/// # Errors
+/// The system refuses the handler.
+pub fn interrupt_flag() -> io::Result<Arc<AtomicBool>> {
+    let interrupted = Arc::new(AtomicBool::new(false));
+    for signal in [SIGINT, SIGTERM] {
+        remember(signal)?;
+        // The order matters: on the first signal, the default action must still see the flag unset.
+        flag::register_conditional_default(signal, interrupted.clone())?;
+        flag::register(signal, interrupted.clone())?;
+    }
+    Ok(interrupted)
+}
+
+/// Returns a flag that each SIGINT sets. The process goes on.
+///
+/// # Errors
+/// The system refuses the handler.
+pub fn interrupts() -> io::Result<Arc<AtomicBool>> {
+    let interrupted = Arc::new(AtomicBool::new(false));
+    flag::register(SIGINT, interrupted.clone())?;
+    Ok(interrupted)
+}
+
+/// Lets SIGINT and SIGTERM run `clean_up` on a thread of its own before they end the process.
+///
+/// # Errors
+/// The system refuses the handler or the thread.
+pub fn clean_up_with(clean_up: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    let (mut reader, writer) = UnixStream::pair()?;
+    for signal in [SIGINT, SIGTERM] {
+        remember(signal)?;
+        low_level::pipe::register(signal, writer.try_clone()?)?;
+    }
+    let wait = move || {
+        if reader.read_exact(&mut [0]).is_ok() {
+            clean_up();
+            die();
+        }
+    };
+    thread::Builder::new().name("signals".into()).spawn(wait)?;
+    Ok(())
+}
+
+/// Calls `on_signal` for each of these signals, on a thread of its own. They no longer end the process. Signals that the
+/// process ignores since its start stay ignored.
+///
+/// # Errors
+/// The system refuses a handler or the thread.
+pub fn on_each(signals: &[i32], on_signal: impl FnMut(i32) + Send + 'static) -> io::Result<()> {
+    let mut received = Signals::new(signals.iter().filter(|signal| !is_signal_ignored(**signal)))?;
+    let wait = move || received.forever().for_each(on_signal);
+    thread::Builder::new().name("signals".into()).spawn(wait)?;
+    Ok(())
+}
+
+/// Signals that a process catches while it has a child to look after, and that end it as usual at other times. Its
+/// descriptor is readable when [`Catcher::take`] has something new.
+#[derive(Debug)]
+pub struct Catcher {
+    delivery: SignalDelivery<UnixStream, WithRawSiginfo>,
+    is_fatal: Arc<AtomicBool>,
+    has_caught: Arc<AtomicBool>,
+}
+
+/// A signal that a [`Catcher`] has caught.
+#[derive(Clone, Copy, Debug)]
+pub struct Caught {
+    /// Its number.
+    pub signal: i32,
+    /// Whether the kernel sent it, as for Ctrl-C, and not another process. `None`: the system does not say.
+    pub is_from_kernel: Option<bool>,
+}
+
+impl Catcher {
+    /// Installs the handlers; nothing is caught before [`Catcher::catch`]. Signals that the process ignores since its
+    /// start stay ignored, also in its children. SIGCHLD does not: the system would discard their exit statuses.
+    pub fn new(signals: &[i32]) -> io::Result<Catcher> {
+        let signals: Vec<i32> = signals.iter().copied().filter(|it| !is_signal_ignored(*it)).collect();
+        let (is_fatal, has_caught) = (Arc::new(AtomicBool::new(true)), Arc::<AtomicBool>::default());
+        let (reader, writer) = UnixStream::pair()?;
+        for signal in &signals {
+            flag::register_conditional_default(*signal, is_fatal.clone())?;
+            flag::register(*signal, has_caught.clone())?;
+        }
+        flag::register(SIGCHLD, Arc::default())?;
+        Ok(Catcher {
+            delivery: SignalDelivery::with_pipe(reader, writer, WithRawSiginfo, signals)?,
+            is_fatal,
+            has_caught,
+        })
+    }
+
+    /// Makes the descriptor readable also when a child ends.
+    pub fn wake_for_children(&self) -> io::Result<()> {
+        self.delivery.handle().add_signal(SIGCHLD)
+    }
+
+    /// Begins or stops catching. While it is off, the signals end the process.
+    pub fn catch(&self, is_on: bool) {
+        self.is_fatal.store(!is_on, Ordering::SeqCst);
+    }
+
+    /// A flag that the first caught signal sets.
+    pub fn flag(&self) -> Arc<AtomicBool> {
+        self.has_caught.clone()
+    }
+
+    /// The signals that were caught since the last call.
+    pub fn take(&mut self) -> Vec<Caught> {
+        let pending = self.delivery.pending().filter(|info| info.si_signo != SIGCHLD);
+        let caught = pending.map(|info| Caught {
+            signal: info.si_signo,
+            is_from_kernel: is_signal_from_kernel(info.si_code),
+        });
+        caught.collect()
+    }
+}
+
+impl AsFd for Catcher {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.delivery.get_read().as_fd()
+    }
+}
+
+/// Ends the process by the signal that was received. Returns if there was none.
+pub fn die() {
+    let signal = i32::try_from(CAUGHT.load(Ordering::SeqCst)).unwrap_or_default();
+    if signal != 0 {
+        die_by(signal);
+    }
+}
+
+/// Ends the process as this signal does without a handler.
+pub fn die_by(signal: i32) {
+    // This fails only for an unknown signal number.
+    let _ = low_level::emulate_default_handler(signal);
+}

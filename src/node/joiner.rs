@@ -1,0 +1,60 @@
+//! Joins the reports of all nodes to a trace, in steps that each fit into a turn.
+//!
+//! A step reads one report, or joins what was read. So a trace delays no heartbeat and no write by more than one step.
+//!
+//! Not here: collecting the reports ([`collector`](super::collector)), joining them ([`trace`](synod_gateway::trace)).
+
+use super::collector::Answer;
+use super::debug::{self, TraceForm};
+use super::limits::QUESTIONS_MAX;
+use std::collections::{BTreeMap, VecDeque};
+use synod_gateway::trace::Report;
+use synod_paxos::NodeId;
+
+/// Reports to join.
+#[derive(Debug)]
+struct Job {
+    /// The connection that waits for the trace.
+    connection: u64,
+    /// The replies that were not read yet.
+    answers: BTreeMap<NodeId, Answer>,
+    reports: Vec<Report>,
+    form: TraceForm,
+}
+
+/// The traces that are under way, at most [`QUESTIONS_MAX`].
+#[derive(Debug, Default)]
+pub struct Joiner(VecDeque<Job>);
+
+impl Joiner {
+    /// Begins a trace for a connection. Returns `false` if too many are under way.
+    pub fn begin(&mut self, connection: u64, answers: BTreeMap<NodeId, Answer>, form: TraceForm) -> bool {
+        if self.0.len() >= QUESTIONS_MAX {
+            return false;
+        }
+        self.0.push_back(Job {
+            connection,
+            answers,
+            reports: Vec::new(),
+            form,
+        });
+        true
+    }
+
+    /// Whether a step is left, so that the next turn must not wait.
+    pub fn is_busy(&self) -> bool {
+        !self.0.is_empty()
+    }
+
+    /// Does one step. Returns a trace that is complete, with the connection that waits for it. All times are on the clock
+    /// of `viewpoint`.
+    pub fn step(&mut self, viewpoint: NodeId) -> Option<(u64, String)> {
+        let job = self.0.front_mut()?;
+        if let Some((node, answer)) = job.answers.pop_first() {
+            job.reports.push(debug::read_report(node, &answer));
+            return None;
+        }
+        let job = self.0.pop_front()?;
+        Some((job.connection, debug::join(&job.reports, viewpoint, &job.form)))
+    }
+}

@@ -1,0 +1,297 @@
+//! The log on standard error: lines of env_logger in UTC with milliseconds, with a limit on repeated messages.
+//!
+//! Logging never blocks the event loop: see [`LogQueue`].
+
+use super::limits::{LAST_LINES_TIMEOUT, REFUSAL_LINES_PER_SECOND, REFUSAL_REPEATED_AFTER};
+use super::log_queue::{Blocking, LogQueue};
+use env_logger::fmt::Formatter;
+use env_logger::fmt::style::{AnsiColor, Style};
+use env_logger::{Builder, Env, Logger, Target, WriteStyle};
+use log::{Level, Log, Metadata, Record};
+use std::backtrace::{Backtrace, BacktraceStatus};
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, IsTerminal, Write};
+use std::os::fd::AsFd;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, SystemTime};
+use synod_paxos::NodeId;
+use synod_paxos::time::Time;
+
+/// Refused nodes have arbitrary ids, so their number is bounded. At the limit all are forgotten.
+const REPEATS_MAX: usize = 1024;
+
+/// The queue of this process, after [`start`] was called.
+static QUEUE: OnceLock<Arc<LogQueue>> = OnceLock::new();
+
+/// Two loggers, whose lines may use different parts of the queue.
+struct QueuedLog {
+    urgent: Logger,
+    ordinary: Logger,
+    queue: Arc<LogQueue>,
+}
+
+/// The output of an env_logger, which writes each line with one call.
+struct Lines {
+    queue: Arc<LogQueue>,
+    is_urgent: bool,
+}
+
+/// Starts the log. `RUST_LOG` filters it (default `info`). Colours are used only on a terminal, and never with
+/// `NO_COLOR`. Panics are logged, too.
+///
+/// # Errors
+/// The operating system refuses another file descriptor or thread.
+pub fn start() -> io::Result<()> {
+    // A separate file descriptor, because a write that blocks must not hold the lock of `io::stderr`.
+    let out = File::from(io::stderr().as_fd().try_clone_to_owned()?);
+    let queue = LogQueue::start(Blocking(out), |dropped| {
+        log::warn!("{dropped} lines of this log were dropped: they were not read in time");
+    })?;
+    let log = QueuedLog {
+        urgent: logger(&queue, true),
+        ordinary: logger(&queue, false),
+        queue: Arc::clone(&queue),
+    };
+    let level = log.ordinary.filter();
+    if log::set_boxed_logger(Box::new(log)).is_ok() {
+        log::set_max_level(level);
+    }
+    let _ = QUEUE.set(queue);
+    std::panic::set_hook(Box::new(|panic| {
+        let trace = Backtrace::capture();
+        let thread = std::thread::current().name().unwrap_or("unnamed").to_owned();
+        let trace = match trace.status() {
+            BacktraceStatus::Captured => format!("\n{trace}"),
+            _ => String::new(),
+        };
+        write_last_message(&format!("thread '{thread}' {panic}{trace}"));
+    }));
+    Ok(())
+}
+
+/// Writes the last message of the process, whatever the filter. Lines that wait before it are written only if that
+/// takes less than `LAST_LINES_TIMEOUT`. Returns false if the log was not started.
+pub fn write_last_message(words: &str) -> bool {
+    let Some(queue) = QUEUE.get() else { return false };
+    if !queue.flush(LAST_LINES_TIMEOUT) {
+        queue.clear();
+    }
+    queue.push(format!("{words}\n").as_bytes(), true);
+    queue.flush(LAST_LINES_TIMEOUT);
+    true
+}
+
+fn logger(queue: &Arc<LogQueue>, is_urgent: bool) -> Logger {
+    let queue = Arc::clone(queue);
+    // env_logger detects a terminal only for its own standard targets.
+    let is_plain = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty())
+        || std::env::var_os("TERM").is_some_and(|value| value == "dumb")
+        || !io::stderr().is_terminal();
+    let style = if is_plain {
+        WriteStyle::Never
+    } else {
+        WriteStyle::Always
+    };
+    Builder::new()
+        .write_style(style)
+        .parse_env(Env::default().default_filter_or("info"))
+        .target(Target::Pipe(Box::new(Lines { queue, is_urgent })))
+        .format(write_line)
+        .build()
+}
+
+/// env_logger's own format, with the time from the crate that also reads durations.
+#[expect(clippy::disallowed_methods, reason = "people read these times")]
+fn write_line(out: &mut Formatter, record: &Record<'_>) -> io::Result<()> {
+    let time = humantime::format_rfc3339_millis(SystemTime::now());
+    let level = record.level();
+    let level_style = out.default_level_style(level);
+    let is_plain = level_style == Style::new();
+    let dim = if is_plain {
+        Style::new()
+    } else {
+        AnsiColor::BrightBlack.on_default()
+    };
+    let text = record.args().to_string().replace('\n', "\n    ");
+    writeln!(
+        out,
+        "{dim}[{dim:#}{time} {level_style}{level:<5}{level_style:#}{dim}]{dim:#} {text}"
+    )
+}
+
+/// Converts a target to the module's public path, so that filters such as `RUST_LOG=synod::node=debug` work.
+fn public_target(target: &str) -> Cow<'_, str> {
+    const TOP_LEVEL: [&str; 8] = [
+        "access", "certs", "command", "kv", "machine", "redis", "storage", "trace",
+    ];
+    let Some(path) = target.strip_prefix("synod_") else {
+        return Cow::Borrowed(target);
+    };
+    Cow::Owned(match path.split_once("::") {
+        Some(("engine" | "gateway" | "node", module)) => match TOP_LEVEL.iter().any(|top| module.starts_with(top)) {
+            true => format!("synod::{module}"),
+            false => format!("synod::node::{module}"),
+        },
+        _ => format!("synod::{path}"),
+    })
+}
+
+impl Log for QueuedLog {
+    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
+        let target = public_target(metadata.target());
+        let metadata = Metadata::builder().level(metadata.level()).target(&target).build();
+        self.ordinary.enabled(&metadata)
+    }
+
+    fn log(&self, record: &Record<'_>) {
+        let target = public_target(record.target());
+        let record = Record::builder()
+            .args(*record.args())
+            .level(record.level())
+            .target(&target)
+            .build();
+        if record.level() <= Level::Warn {
+            self.urgent.log(&record);
+        } else {
+            self.ordinary.log(&record);
+        }
+    }
+
+    fn flush(&self) {
+        self.queue.flush(LAST_LINES_TIMEOUT);
+    }
+}
+
+impl Write for Lines {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        self.queue.push(line, self.is_urgent);
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Limits repeated log lines: a few of each kind are written per second, and the others are counted.
+#[derive(Debug, Default)]
+pub struct LogLimiter {
+    kinds: BTreeMap<&'static str, Window>,
+    /// By kind, node, and checksum of the reason.
+    repeats: BTreeMap<(&'static str, NodeId, u32), Time>,
+}
+
+#[derive(Debug, Default)]
+struct Window {
+    began: Time,
+    shown: u32,
+    held: u64,
+}
+
+impl LogLimiter {
+    /// Whether a message of this kind about this node may be repeated.
+    pub fn allow_repeat(&mut self, kind: &'static str, node: NodeId, now: Time) -> bool {
+        self.allow_reason(kind, node, "", now)
+    }
+
+    /// The same for a message with this reason: another one is news.
+    pub fn allow_reason(&mut self, kind: &'static str, node: NodeId, reason: &str, now: Time) -> bool {
+        if self.repeats.len() >= REPEATS_MAX {
+            self.repeats.clear();
+        }
+        let key = (kind, node, crc32fast::hash(reason.as_bytes()));
+        let said = self.repeats.get(&key);
+        if said.is_some_and(|at| now.since(*at) < REFUSAL_REPEATED_AFTER) {
+            return false;
+        }
+        self.repeats.insert(key, now);
+        true
+    }
+
+    /// Whether a line of `kind` may be written now. Returns the number of suppressed lines of that kind before it.
+    pub fn allow(&mut self, kind: &'static str, now: Time) -> Option<u64> {
+        let window = self.kinds.entry(kind).or_default();
+        if now.since(window.began) >= Duration::from_secs(1) {
+            window.began = now;
+            window.shown = 0;
+        }
+        if window.shown == REFUSAL_LINES_PER_SECOND {
+            window.held += 1;
+            return None;
+        }
+        window.shown += 1;
+        Some(std::mem::take(&mut window.held))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::fs::FileExt;
+
+    #[test]
+    fn a_flood_of_one_kind_is_counted_and_hides_no_other_kind() {
+        let mut log_limiter = LogLimiter::default();
+        let now = Time::from_millis(10_000);
+        let shown = (0..100)
+            .filter(|_| log_limiter.allow("bad_magic", now).is_some())
+            .count();
+        assert_eq!(shown, REFUSAL_LINES_PER_SECOND as usize);
+        assert_eq!(log_limiter.allow("bad_length", now), Some(0));
+        assert_eq!(log_limiter.allow("bad_magic", Time::from_millis(11_000)), Some(95));
+    }
+
+    #[test]
+    fn the_same_of_the_same_node_is_said_now_and_then() {
+        let mut log_limiter = LogLimiter::default();
+        let mut may = |node, ms| log_limiter.allow_repeat("wrong_cluster", NodeId(node), Time::from_millis(ms));
+        assert!(may(2, 1000) && !may(2, 2000) && may(3, 2000));
+        assert!(may(2, 1000 + REFUSAL_REPEATED_AFTER.as_millis() as u64));
+        let mut may = |reason| log_limiter.allow_reason("tls", NodeId(2), reason, Time::from_millis(1000));
+        assert!(may("expired") && !may("expired") && may("of another cluster"));
+    }
+
+    /// One line of the log, without the digits of its time.
+    fn line(style: WriteStyle) -> String {
+        let file = tempfile::tempfile().expect("a file");
+        let target = file.try_clone().expect("the same file");
+        let logger = Builder::new()
+            .write_style(style)
+            .parse_filters("info")
+            .target(Target::Pipe(Box::new(target)))
+            .format(write_line)
+            .build();
+        let record = Record::builder()
+            .level(Level::Warn)
+            .args(format_args!("first\nsecond"))
+            .build();
+        logger.log(&record);
+        let mut text = vec![0; 200];
+        let length = file.read_at(&mut text, 0).expect("what was written");
+        let text = String::from_utf8_lossy(&text[..length]).into_owned();
+        let time = text.find("20").expect("a year")..text.find("Z ").expect("the time in UTC");
+        assert_eq!(time.len(), "2026-01-31T12:00:00.000".len(), "{text}");
+        text.replacen(&text[time], "TIME", 1)
+    }
+
+    #[test]
+    fn a_line_has_time_level_and_text_and_colour_only_where_it_is_wanted() {
+        assert_eq!(line(WriteStyle::Never), "[TIMEZ WARN ] first\n    second\n");
+        let coloured = "\x1b[90m[\x1b[0mTIMEZ \x1b[33mWARN \x1b[0m\x1b[90m]\x1b[0m first\n    second\n";
+        assert_eq!(line(WriteStyle::Always), coloured);
+    }
+
+    #[test]
+    fn a_filter_names_modules_by_their_public_path() {
+        let filter = Builder::new().parse_filters("warn,synod::node=debug").build();
+        let is_shown = |target| {
+            let target = public_target(target);
+            filter.enabled(&Metadata::builder().level(Level::Debug).target(&target).build())
+        };
+        assert!(is_shown(module_path!()));
+        assert!(is_shown("synod_engine::turn") && is_shown("synod_gateway::admission"));
+        assert!(!is_shown("synod_paxos::replica") && !is_shown("synod_engine::storage::wal") && !is_shown("mio"));
+    }
+}

@@ -1,0 +1,106 @@
+//! How a node divides the memory that it may use between its buffers and its data.
+
+use synod_engine::machine::Quota;
+
+/// Smallest `--queue-bytes`: the largest request must fit.
+pub(super) const QUEUE_BYTES_MIN: u64 = 4 << 20;
+/// Smallest `--buffer-bytes`: the largest frame must fit in each direction.
+pub(super) const BUFFER_BYTES_MIN: u64 = 8 << 20;
+/// Memory for everything without a flag: the program, open slots, and the recent changes for watches.
+const OTHER_BYTES: u64 = 64 << 20;
+
+/// The sizes that an operator has set, bytes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Given {
+    pub(super) buffer: Option<u64>,
+    pub(super) queue: Option<u64>,
+    pub(super) cache: Option<u64>,
+    pub(super) quota: Option<u64>,
+}
+
+/// All sizes, bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Sizes {
+    pub(super) buffer: u64,
+    pub(super) queue: u64,
+    pub(super) cache: u64,
+    pub(super) quota: Quota,
+}
+
+impl Given {
+    /// Adds the defaults for a process that may use `memory` bytes; `None`: the system does not say.
+    pub(super) fn with_defaults(self, memory: Option<u64>) -> Sizes {
+        let share = memory.map_or(u64::MAX, |memory| memory / 8);
+        let buffer = self.buffer.unwrap_or(share.clamp(BUFFER_BYTES_MIN, 256 << 20));
+        let queue = self.queue.unwrap_or(share.clamp(QUEUE_BYTES_MIN, 64 << 20));
+        let cache = self.cache.unwrap_or(share.min(64 << 20));
+        let default = memory.map_or(Quota::NONE.bytes, |memory| {
+            let left = [buffer, queue, cache, OTHER_BYTES]
+                .into_iter()
+                .fold(memory, u64::saturating_sub);
+            (left / 2).max(memory / 16) // a snapshot may copy all data
+        });
+        let quota = Quota {
+            bytes: self.quota.unwrap_or(default),
+            is_explicit: self.quota.is_some(),
+        };
+        Sizes {
+            buffer,
+            queue,
+            cache,
+            quota,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    fn mebibytes(given: Given, memory: u64) -> [u64; 4] {
+        let sizes = given.with_defaults(Some(memory * MIB));
+        [sizes.buffer, sizes.queue, sizes.cache, sizes.quota.bytes].map(|bytes| bytes / MIB)
+    }
+
+    #[test]
+    fn defaults_follow_the_memory() {
+        assert_eq!(mebibytes(Given::default(), 8192), [256, 64, 64, 3872]);
+        assert_eq!(mebibytes(Given::default(), 256), [32, 32, 32, 48]);
+        assert_eq!(mebibytes(Given::default(), 16), [8, 4, 2, 1]);
+        assert_eq!(Given::default().with_defaults(None).quota, Quota::NONE);
+    }
+
+    #[test]
+    fn given_sizes_are_kept_and_reduce_the_default_quota() {
+        let (buffer, quota) = (Some(100 * MIB), Some(900 * MIB));
+        assert_eq!(
+            mebibytes(
+                Given {
+                    buffer,
+                    ..Given::default()
+                },
+                512
+            ),
+            [100, 64, 64, 110]
+        );
+        let cache = Some(u64::MAX);
+        assert_eq!(
+            mebibytes(
+                Given {
+                    cache,
+                    ..Given::default()
+                },
+                512
+            )[3],
+            32
+        );
+        let given = Given {
+            quota,
+            ..Given::default()
+        };
+        assert_eq!(mebibytes(given, 512)[3], 900);
+        assert!(given.with_defaults(None).quota.is_explicit);
+    }
+}

@@ -1,0 +1,98 @@
+//! Whether a node can serve requests, in three parts with reasons: `ready` at the debug port, `/livez` and `/readyz`.
+
+use synod_engine::machine::{Machine, Status};
+use synod_paxos::time::Time;
+use synod_proto::wire::Code;
+
+/// One part of readiness: whether it holds, and the reason.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Part {
+    /// Whether it holds.
+    pub holds: bool,
+    /// Why it holds, or does not. One line.
+    pub reason: String,
+}
+
+/// The readiness of a node at one time.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Readiness {
+    /// Its event loop runs, and it is not shutting down.
+    pub alive: Part,
+    /// A leader: a quorum has answered within the election timeout. Other nodes: they hear their leader.
+    pub has_quorum: Part,
+    /// As far as it knows, a write that arrives now would be proposed or forwarded.
+    pub can_write: Part,
+}
+
+impl Readiness {
+    /// The readiness of the node with this machine and `status`.
+    pub fn of(machine: &Machine, status: &Status, now: Time) -> Readiness {
+        let is_ending = machine.is_ending();
+        let obstacle = machine.write_obstacle(now);
+        let quorum = machine.replica().membership().quorum(status.first_open);
+        Readiness {
+            alive: Part {
+                holds: !is_ending,
+                reason: if is_ending {
+                    "it is shutting down"
+                } else {
+                    "its event loop runs"
+                }
+                .into(),
+            },
+            has_quorum: Part {
+                holds: status.has_quorum,
+                reason: quorum_reason(status, quorum),
+            },
+            can_write: Part {
+                holds: obstacle.is_none(),
+                reason: write_reason(status, obstacle),
+            },
+        }
+    }
+
+    /// Whether all parts hold.
+    pub fn is_ready(&self) -> bool {
+        self.parts().iter().all(|part| part.holds)
+    }
+
+    /// The first part that does not hold, or the last one.
+    pub fn decisive(&self) -> &Part {
+        let parts = self.parts();
+        parts.into_iter().find(|part| !part.holds).unwrap_or(&self.can_write)
+    }
+
+    fn parts(&self) -> [&Part; 3] {
+        [&self.alive, &self.has_quorum, &self.can_write]
+    }
+}
+
+fn quorum_reason(status: &Status, quorum: usize) -> String {
+    let leader = status.leader.map_or_else(String::new, |leader| leader.to_string());
+    match (status.role, status.has_quorum) {
+        ("leader", true) => format!("it leads, and heard {quorum} or more nodes within the election timeout"),
+        ("leader", false) => format!("it leads, but has not heard {quorum} nodes within the election timeout"),
+        (_, true) => format!("it is in contact with the leader, {leader}"),
+        (_, false) if !status.founded => "the cluster is not founded yet".into(),
+        (role, false) => format!("it is not in contact with a leader (role: {role})"),
+    }
+}
+
+fn write_reason(status: &Status, obstacle: Option<Code>) -> String {
+    let Some(code) = obstacle else {
+        return match status.role {
+            "leader" => "it leads, and a quorum has enough disk space".into(),
+            _ => "it forwards to the leader".into(),
+        };
+    };
+    let words = match code {
+        Code::NotFounded => "the cluster is not founded yet",
+        Code::ShuttingDown => "it is shutting down",
+        Code::Busy => "its queues are full",
+        Code::NoQuorum => "too few nodes can be reached",
+        Code::NoSpace => "too few nodes have enough disk space",
+        Code::Diverged => "its state differs from another node's",
+        _ => "no leader is known and reachable",
+    };
+    format!("{code}: {words}", code = code.name())
+}

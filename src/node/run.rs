@@ -1,0 +1,244 @@
+//! A node from start to end: combines directory, sockets and machine, and runs turns until it is asked to stop.
+
+use super::flags::Config;
+use super::limits::SHUTDOWN_TIMEOUT;
+use super::rlimit;
+use super::server::{Server, ServerError};
+use super::signals::Signals;
+use std::fmt;
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+use synod_engine::env::Environment;
+use synod_engine::fatal::Fatal;
+use synod_engine::machine::{Machine, Settings};
+use synod_engine::recover::{self, Progress, RecoverError};
+use synod_engine::storage::scrub::Pace;
+use synod_engine::storage::{Disk, OpenError, Options};
+use synod_engine::turn::{Flow, Turn};
+use synod_paxos::rules::Rules;
+use synod_paxos::{NodeId, Slot};
+use synod_proto::units::round_size;
+
+/// Longest time that an ending node waits for its sockets to accept the last replies.
+const LAST_REPLIES_TIMEOUT: Duration = Duration::from_millis(200);
+/// Pause between two attempts to write them.
+const LAST_REPLIES_PAUSE: Duration = Duration::from_millis(5);
+
+/// One node in this process.
+pub struct Node {
+    turn: Turn<Disk>,
+    server: Server,
+}
+
+/// Why a node could not start.
+#[derive(Debug)]
+pub enum StartError {
+    /// The data directory cannot be used.
+    Directory(OpenError),
+    /// The sockets cannot be used.
+    Server(ServerError),
+    /// The system provides no random numbers, which identities need.
+    Randomness(getrandom::Error),
+    /// The log is complete, but contains a chosen entry that this build cannot apply.
+    CannotApply(String),
+    /// The directory belongs to a node with other options.
+    OptionsMismatch(String),
+    /// The machine stopped at its start.
+    Fatal(Fatal),
+}
+
+/// A node above its quota starts all the same, so that keys can be deleted.
+fn log_quota(machine: &Machine) {
+    let quota = machine.quota();
+    let (used, own) = (round_size(quota.usage), round_size(quota.own));
+    match quota.usage > quota.own {
+        true => log::warn!("the data takes {used}, above the memory quota of {own}: delete keys, or raise --quota"),
+        false => log::info!("the data takes {used} of the memory quota of {own}"),
+    }
+}
+
+impl Node {
+    /// Opens the addresses and the directory, and recovers from the log. The first turn may follow.
+    ///
+    /// # Errors
+    /// [`StartError`]: nothing is left running.
+    pub fn start(mut config: Config) -> Result<Node, StartError> {
+        let wanted = config.max_connections;
+        let room = rlimit::raise(wanted);
+        config.max_connections = room.clients;
+        if room.clients < wanted {
+            let cut = room.clients;
+            log::warn!("--max-connections {wanted} is reduced to {cut} by the open file limit");
+        }
+        // The addresses come first: a node that cannot listen must not use up a start of its directory.
+        let mut server = Server::new(&config, room.sockets).map_err(StartError::Server)?;
+        let seed = getrandom::u64().map_err(StartError::Randomness)?;
+        let mut turn = open_directory(&config, seed)?;
+        log_quota(turn.machine());
+        turn.start(&mut server).map_err(StartError::Fatal)?;
+        Ok(Node { turn, server })
+    }
+
+    /// Handles the signals of this process. For `synodd`, not for tests.
+    ///
+    /// # Errors
+    /// [`StartError::Server`].
+    pub fn take_signals(&mut self, signals: Signals) -> Result<(), StartError> {
+        self.server.take_signals(signals).map_err(StartError::Server)
+    }
+
+    /// The address for peers and clients.
+    ///
+    /// # Errors
+    /// The system's error.
+    pub fn local_address(&self) -> std::io::Result<SocketAddr> {
+        self.server.local_address()
+    }
+
+    /// The sockets.
+    pub fn server(&self) -> &Server {
+        &self.server
+    }
+
+    #[cfg(test)]
+    pub(super) fn server_mut(&mut self) -> &mut Server {
+        &mut self.server
+    }
+
+    /// The machine.
+    pub fn machine(&self) -> &Machine {
+        self.turn.machine()
+    }
+
+    /// Requests a clean end, as SIGTERM does.
+    pub fn end(&mut self, why: &str) {
+        self.server.end(why);
+    }
+
+    /// Runs one turn of the loop. True if it was the last.
+    ///
+    /// # Errors
+    /// [`Fatal`]: the process must end.
+    pub fn turn(&mut self) -> Result<bool, Fatal> {
+        let flow = self.turn.run(&mut self.server)?;
+        let ending_since = self.server.ending_since();
+        let overdue = ending_since.is_some_and(|since| self.server.now().since(since) >= SHUTDOWN_TIMEOUT);
+        Ok(flow == Flow::Finished || overdue)
+    }
+
+    /// Runs turns until a requested clean end is complete. Everything that was written is synced then.
+    ///
+    /// # Errors
+    /// [`Fatal`]: the process must end, non-zero.
+    pub fn run(mut self) -> Result<(), Fatal> {
+        while !self.turn()? {}
+        self.send_last_replies()
+    }
+
+    /// Sends the last replies. The turns that this takes also sync the remaining records.
+    fn send_last_replies(&mut self) -> Result<(), Fatal> {
+        let until = self.server.now() + LAST_REPLIES_TIMEOUT;
+        loop {
+            self.server.flush();
+            if self.server.is_flushed() || self.server.now() >= until {
+                self.turn.finish(&mut self.server)?;
+                log::info!("ended");
+                return Ok(());
+            }
+            std::thread::sleep(LAST_REPLIES_PAUSE);
+            self.turn.run(&mut self.server)?;
+        }
+    }
+}
+
+/// Opens the directory and recovers a machine from it.
+#[expect(clippy::disallowed_methods, reason = "the duration of a start is logged")]
+fn open_directory(config: &Config, seed: u64) -> Result<Turn<Disk>, StartError> {
+    let options = Options {
+        segment_bytes: u32::try_from(config.segment_bytes).unwrap_or(u32::MAX),
+        snapshot_bytes: config.snapshot_bytes,
+        scrub: Pace {
+            bytes_per_second: config.scrub_bytes_per_second,
+            ..Pace::default()
+        },
+        ..Options::new(config.node, config.cluster_name.clone(), seed)
+    };
+    let disk = Disk::new(&config.data_dir);
+    let settings = Settings {
+        seed,
+        rules: Rules::KEPT, // a node that serves clients never breaks a rule
+        ..config.settings()
+    };
+    let (mut records, began): (u64, _) = (0, Instant::now());
+    let opened = recover::recover(disk, &options, settings, |reading| match reading {
+        Progress::Record(_) => records += 1,
+        Progress::LogLost => records = 0,
+    });
+    let (turn, identity) = opened.map_err(|why| match why {
+        RecoverError::Directory(error) => StartError::Directory(error),
+        RecoverError::CannotApply(reason) => StartError::CannotApply(reason),
+        RecoverError::OptionsMismatch(reason) => StartError::OptionsMismatch(reason),
+    })?;
+    let NodeId(id) = config.node;
+    log::info!(
+        "synodd {} node {id} of cluster {:?}, incarnation {}, start {}",
+        env!("CARGO_PKG_VERSION"),
+        config.cluster_name,
+        identity.incarnation,
+        identity.start().counter
+    );
+    let machine = turn.machine();
+    let snapshot = match machine.restored() {
+        Slot::ZERO => "no snapshot".into(),
+        slot => format!("the snapshot of slot {slot}"),
+    };
+    log::info!(
+        "{} keys up to slot {} read back from {} in {} ms: {snapshot} and {records} records",
+        machine.state().keys(),
+        machine.state().applied(),
+        config.data_dir.display(),
+        began.elapsed().as_millis()
+    );
+    Ok(turn)
+}
+
+impl StartError {
+    /// The exit code of `synodd`; `--help` lists them.
+    pub fn exit_code(&self) -> u8 {
+        match self {
+            StartError::Server(
+                ServerError::DebugNotLoopback { .. }
+                | ServerError::Parent(_)
+                | ServerError::Certificates(_)
+                | ServerError::Users(_),
+            ) => 2,
+            StartError::Directory(_) | StartError::CannotApply(_) | StartError::OptionsMismatch(_) => 3,
+            StartError::Server(_) | StartError::Randomness(_) => 4,
+            StartError::Fatal(_) => 1,
+        }
+    }
+}
+
+impl fmt::Display for StartError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            StartError::Directory(error) => error.fmt(f),
+            StartError::Server(error) => error.fmt(f),
+            StartError::Randomness(error) => write!(f, "the system gives no random numbers: {error}"),
+            StartError::CannotApply(reason) => write!(f, "the log cannot be applied: {reason}"),
+            StartError::OptionsMismatch(reason) => f.write_str(reason),
+            StartError::Fatal(error) => error.fmt(f),
+        }
+    }
+}
+
+impl std::error::Error for StartError {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        match self {
+            StartError::Directory(error) => Some(error),
+            StartError::Server(error) => Some(error),
+            StartError::Fatal(error) => Some(error),
+            StartError::Randomness(_) | StartError::CannotApply(_) | StartError::OptionsMismatch(_) => None,
+        }
+    }
+}

@@ -1,0 +1,507 @@
+//! The [`Environment`] of a real node: output of a turn goes to sockets, the log and the event log.
+
+use super::{Protocol, Role, Server};
+use crate::connection::Connection;
+use crate::debug;
+use crate::faults::Delivery;
+use crate::limits::{DELAYED_FRAMES_MAX, PEER_BULK_MAX_BYTES, PEER_OUTPUT_MAX_BYTES, PEER_RELAYED_HIGH_BYTES};
+use crate::link::{HttpStage, Link};
+use crate::metrics::outcome_name;
+use crate::output::Flush;
+use bytes::Bytes;
+use rustix::time::{ClockId, clock_gettime};
+use std::collections::BTreeMap;
+use std::io;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use synod_engine::env::{Environment, StorageStatus};
+use synod_engine::event::{Event, FrameSummary, Place};
+use synod_engine::input::TurnInput;
+use synod_engine::machine::{Machine, RequestId, busy_for};
+use synod_paxos::time::{Boottime, Time};
+use synod_paxos::{Message, NodeId, Slot};
+use synod_proto::wire::message::ErrorCode;
+use synod_proto::wire::{Frame, Record, Reply, Transfer, frame};
+
+/// Frames that an injected fault delays, by the time at which they continue. Beyond [`DELAYED_FRAMES_MAX`] frames are
+/// lost, as on a network whose queue is full.
+#[derive(Debug, Default)]
+pub(super) struct Delayed {
+    frames: BTreeMap<(Time, u64), Held>,
+    count: u64,
+}
+
+#[derive(Debug)]
+enum Held {
+    In(Box<TurnInput>),
+    Out(HeldFrame),
+}
+
+/// An encoded frame for a peer.
+#[derive(Debug)]
+struct HeldFrame {
+    /// Number of the connection.
+    link: u64,
+    to: NodeId,
+    summary: FrameSummary,
+    bytes: Bytes,
+}
+
+impl Delayed {
+    pub(super) fn next(&self) -> Option<Time> {
+        self.frames.keys().next().map(|(at, _)| *at)
+    }
+
+    pub(super) fn hold_input(&mut self, at: Time, input: TurnInput) {
+        self.hold(at, Held::In(Box::new(input)));
+    }
+
+    fn hold(&mut self, at: Time, held: Held) {
+        if self.frames.len() < DELAYED_FRAMES_MAX {
+            self.count += 1;
+            self.frames.insert((at, self.count), held);
+        }
+    }
+}
+
+impl Environment for Server {
+    fn now(&mut self) -> Time {
+        self.read_clock()
+    }
+
+    fn boottime(&mut self) -> Boottime {
+        Boottime(u64::try_from(synod_platform::boottime().as_nanos()).unwrap_or(u64::MAX))
+    }
+
+    fn unix_ms(&mut self) -> u64 {
+        unix_ms()
+    }
+
+    fn gather(&mut self, machine: &Machine, wait: Option<Duration>, inputs: &mut Vec<TurnInput>) -> io::Result<()> {
+        self.gather_inputs(machine, wait)?;
+        self.move_inputs(inputs);
+        Ok(())
+    }
+
+    fn has_postponed_clients(&self) -> bool {
+        !self.ready_clients.is_empty()
+    }
+
+    fn gather_more(&mut self, machine: &Machine, inputs: &mut Vec<TurnInput>) -> io::Result<()> {
+        self.poll_and_read_peers(machine, Some(Duration::ZERO))?;
+        self.read_clients(machine);
+        self.move_inputs(inputs);
+        Ok(())
+    }
+
+    fn send(&mut self, to: NodeId, request_id: u64, frame: Frame) {
+        let now = self.clock;
+        let summary = FrameSummary::of(&frame, request_id);
+        let number = match self.link_for(to, &frame) {
+            Ok(number) => number,
+            Err(why) => return self.drop_frame(now, to, summary, why),
+        };
+        match self.faults.on_send(now, to) {
+            Delivery::Drop => self.drop_frame(now, to, summary, "fault"),
+            Delivery::Delay(span) => {
+                let held = HeldFrame {
+                    link: number,
+                    to,
+                    summary: FrameSummary {
+                        delayed: span,
+                        ..summary
+                    },
+                    bytes: self.encode_once(request_id, frame),
+                };
+                self.delayed.hold(now + span, Held::Out(held));
+            }
+            Delivery::Pass => self.push_or_hold((number, to), request_id, frame, summary),
+        }
+    }
+
+    fn reply(&mut self, id: RequestId, reply: Reply) {
+        self.answer(id, reply, self.clock);
+    }
+
+    fn has_room(&mut self, connection: u64) -> bool {
+        let has_room = !self.is_crowded() && self.links.get(connection).is_some_and(Link::takes_changes);
+        if !has_room {
+            self.watch_waits_at = Some(self.outgoing());
+        }
+        has_room
+    }
+
+    fn reply_to_watch(&mut self, id: RequestId, reply: Reply, expired: &[u64]) {
+        let RequestId { connection, request } = id;
+        match self.links.get(connection).map(|link| &link.protocol) {
+            Some(Protocol::Debug(_)) => self.show_changes(id, &reply),
+            Some(Protocol::Frames(_)) => self.push_frame(connection, request, &Frame::Reply(reply)),
+            Some(Protocol::Redis(_)) => self.report_to_redis(id, &reply, expired),
+            Some(Protocol::Http { .. } | Protocol::Closing { .. }) | None => {}
+        }
+    }
+
+    fn hand(&mut self, connection: u64, transfer: Transfer) {
+        if self.is_full() {
+            // A client cannot be told to repeat a single piece, so its connection is closed.
+            let detail = "no room for a piece of a snapshot: other connections hold all of --buffer-bytes";
+            return self.refuse_link(connection, ErrorCode::SlowReader, detail, None, self.clock);
+        }
+        self.push_frame(connection, 0, &Frame::Transfer(transfer));
+    }
+
+    fn refuse(&mut self, peer: NodeId, code: ErrorCode, detail: &str) {
+        let now = self.clock;
+        let Some(state) = self.connections.peers().get(&peer) else {
+            return;
+        };
+        for number in [state.incoming, state.outgoing].into_iter().flatten() {
+            self.refuse_link(number, code, detail, None, now);
+        }
+    }
+
+    fn report_storage(&mut self, status: StorageStatus) {
+        self.storage = status;
+    }
+
+    fn flush(&mut self) {
+        let now = self.clock;
+        self.send_events();
+        if self.dirty.is_empty() {
+            return;
+        }
+        let mut dirty = std::mem::take(&mut self.taken);
+        self.dirty.take(&mut dirty);
+        for number in &dirty {
+            self.flush_link(*number, now);
+        }
+        self.taken = dirty;
+    }
+
+    fn before_sync(&mut self, records: &[Record]) {
+        self.event_log.recorder.append(records);
+        let delay = self.faults.sync_delay(self.clock);
+        if !delay.is_zero() {
+            std::thread::sleep(delay);
+        }
+    }
+
+    fn sliced(&mut self, took: Duration) {
+        self.metrics.sliced(took);
+    }
+
+    fn progress(&mut self, at: Time, chosen: Slot, applied: Slot) {
+        self.event_log.recorder.progress(at, chosen, applied);
+    }
+
+    fn forwarded(&mut self, id: RequestId, to: NodeId, relay: u64) {
+        self.event_log.recorder.forwarded(id, to, relay);
+    }
+
+    fn event(&mut self, at: Time, what: Event) {
+        match &what {
+            Event::Note(note) if note.is_alarm() => log::error!("{note}"),
+            Event::Note(note) => log::info!("{note}"),
+            Event::Synced { records, took, .. } => self.metrics.synced(*records, *took),
+            _ => {}
+        }
+        self.event_log.push(at, what);
+    }
+}
+
+/// Unix time in milliseconds.
+pub(super) fn unix_ms() -> u64 {
+    unix_us() / 1_000
+}
+
+/// Unix time in microseconds.
+pub(super) fn unix_us() -> u64 {
+    let now = clock_gettime(ClockId::Realtime);
+    let (seconds, nanos) = (now.tv_sec.unsigned_abs(), now.tv_nsec.unsigned_abs());
+    seconds.saturating_mul(1_000_000).saturating_add(nanos / 1_000)
+}
+
+/// The same, for the dates of certificates.
+pub(super) fn unix_time() -> SystemTime {
+    UNIX_EPOCH + Duration::from_millis(unix_ms())
+}
+
+impl Server {
+    fn move_inputs(&mut self, inputs: &mut Vec<TurnInput>) {
+        self.metrics.inputs += self.inputs.len() as u64;
+        if inputs.is_empty() {
+            std::mem::swap(inputs, &mut self.inputs);
+        } else {
+            inputs.append(&mut self.inputs);
+        }
+    }
+
+    /// The connection for a frame to a peer, or the reason why the frame is dropped.
+    fn link_for(&self, to: NodeId, frame: &Frame) -> Result<u64, &'static str> {
+        let number = self.connections.peers().get(&to).and_then(|peer| peer.link_for(frame));
+        let number = number.ok_or("no link")?;
+        let link = self.links.get(number).ok_or("no link")?;
+        // Bulk data must not delay heartbeats and votes. Catch-up sends it again later.
+        let is_bulk = matches!(
+            frame,
+            Frame::Paxos(
+                Message::Accept { .. } | Message::Chosen { .. } | Message::Promise(_) | Message::RecoverAnswer(_)
+            ) | Frame::Transfer(Transfer::Chunk { .. })
+        );
+        if is_bulk && link.connection.output_len() > PEER_BULK_MAX_BYTES {
+            return Err("the peer is slow");
+        }
+        Ok(number)
+    }
+
+    /// The place of the frame that was just taken from a connection with a peer, or queued on it. `last`: its number.
+    pub(super) fn place_of(&self, number: u64, last: fn(&Connection) -> u64) -> Option<Place> {
+        let link = self.links.get(number)?;
+        let dialled_by = match link.role()? {
+            Role::From(peer) => peer,
+            _ => self.config.node,
+        };
+        Some(Place {
+            dialled_by,
+            number: last(&link.connection),
+        })
+    }
+
+    fn drop_frame(&mut self, now: Time, to: NodeId, summary: FrameSummary, why: &'static str) {
+        self.metrics.frame_dropped(summary.name);
+        self.event_log.push(now, Event::Dropped(to, summary, why));
+    }
+
+    /// The bytes of a frame. An ACCEPT that goes to several peers in a row is encoded once.
+    fn encode_once(&mut self, request_id: u64, frame: Frame) -> Bytes {
+        if let Some((last, bytes)) = &self.encoded
+            && is_same_accept(last, &frame)
+        {
+            return bytes.clone();
+        }
+        let bytes = frame::encode_to_bytes(&frame, request_id);
+        if is_accept(&frame) {
+            self.encoded = Some((frame, bytes.clone()));
+        }
+        bytes
+    }
+
+    /// Queues a frame for a peer. Relayed requests and replies may be many and large, so they wait in a queue of their
+    /// own until there is room in the output. Their order relative to other frames does not matter.
+    fn push_or_hold(&mut self, (number, to): (u64, NodeId), request_id: u64, frame: Frame, summary: FrameSummary) {
+        let is_relayed = matches!(frame, Frame::Forward { .. } | Frame::ForwardReply(_));
+        match self.links.get_mut(number) {
+            Some(link) if is_relayed => {
+                link.relayed.push_back((request_id, frame));
+                self.push_relayed(number);
+            }
+            _ if is_accept(&frame) => {
+                let bytes = self.encode_once(request_id, frame);
+                self.push_to_peer((number, to), summary, |connection| connection.push(bytes));
+            }
+            _ => self.push_to_peer((number, to), summary, |connection| {
+                connection.push_frame(&frame, request_id)
+            }),
+        }
+    }
+
+    /// Encodes waiting relayed frames of a link while there is room in its output.
+    fn push_relayed(&mut self, number: u64) {
+        while let Some(link) = self.links.get_mut(number)
+            && !link.relayed.is_empty()
+            && link.connection.output_len() <= PEER_RELAYED_HIGH_BYTES
+            && let Some(to) = link.peer()
+            && let Some((request_id, frame)) = link.relayed.pop_front()
+        {
+            let summary = FrameSummary::of(&frame, request_id);
+            self.push_to_peer((number, to), summary, |connection| {
+                connection.push_frame(&frame, request_id)
+            });
+        }
+    }
+
+    /// Appends a frame to the output of a connection with a peer. `push` returns the number of bytes that it appended.
+    fn push_to_peer(
+        &mut self,
+        (number, to): (u64, NodeId),
+        summary: FrameSummary,
+        push: impl FnOnce(&mut Connection) -> usize,
+    ) {
+        let Some(link) = self.links.get_mut(number) else {
+            return self.drop_frame(self.clock, to, summary, "no link");
+        };
+        // With other output queued it is dirty already, or its socket reports when it accepts more.
+        if link.connection.output_len() == 0 {
+            self.dirty.note(number);
+        }
+        self.queued += push(&mut link.connection);
+        let is_full = link.connection.output_len() > PEER_OUTPUT_MAX_BYTES;
+        let place = self.place_of(number, Connection::last_frame_out);
+        self.metrics.frame_out(summary.name);
+        self.event_log
+            .push(self.time(), Event::Sent(to, FrameSummary { place, ..summary }));
+        if is_full {
+            let now = self.clock;
+            self.count_error(number, None, ErrorCode::SlowReader, "its queue is full", now);
+            self.close(number, "its queue is full", now);
+        }
+    }
+
+    /// Continues delivery of frames whose injected delay has ended.
+    pub(super) fn release_delayed(&mut self, now: Time) {
+        while self.delayed.next().is_some_and(|at| at <= now) {
+            match self.delayed.frames.pop_first() {
+                Some((_, Held::In(input))) => self.inputs.push(*input),
+                Some((_, Held::Out(held))) => {
+                    let bytes = held.bytes;
+                    self.push_to_peer((held.link, held.to), held.summary, |connection| connection.push(bytes));
+                }
+                None => return,
+            }
+        }
+    }
+
+    /// Queues the reply to a request of a client or of the debug port.
+    pub(super) fn answer(&mut self, id: RequestId, mut reply: Reply, now: Time) {
+        let RequestId { connection, request } = id;
+        if self.must_refuse_answer(connection, request, &reply) {
+            reply.outcome = busy_for(Duration::ZERO);
+        }
+        self.metrics.reply(&reply);
+        let outcome = outcome_name(&reply);
+        self.event_log.recorder.reply(now, id, &reply, outcome);
+        self.event_log.push(
+            now,
+            Event::Reply {
+                connection,
+                request,
+                outcome,
+            },
+        );
+        let Some(link) = self.links.get_mut(connection) else {
+            if !self.answer_command(id, &reply, now) {
+                self.metrics.replies_dropped += 1;
+            }
+            return;
+        };
+        let was_paused = link.paused;
+        match &mut link.protocol {
+            Protocol::Frames(state) if state.role() == Role::Client => {
+                if let Some(arrival) = link.in_flight.arrival(request) {
+                    self.metrics.answered(arrival, now);
+                }
+                let at_once = link.take_answer(request, reply);
+                self.budget.count(link);
+                if let Some(reply) = at_once {
+                    self.push_frame(connection, request, &Frame::Reply(reply));
+                }
+            }
+            Protocol::Debug(session) => {
+                let mut out = Vec::new();
+                let asked = debug::answer(session, now, request, &reply, &mut out);
+                link.text_bytes = 0;
+                self.budget.count(link);
+                self.submit(connection, asked, now);
+                self.push_bytes(connection, out.into());
+                self.arm(connection);
+            }
+            Protocol::Redis(_) => self.answer_redis(id, reply, now),
+            _ => self.metrics.replies_dropped += 1,
+        }
+        if was_paused {
+            self.resume(connection);
+        }
+    }
+
+    /// Encodes waiting replies while there is room in the output.
+    fn encode_answers(&mut self, number: u64) {
+        while let Some(link) = self.links.get_mut(number)
+            && let Some((request, reply)) = link.next_answer()
+        {
+            self.budget.count(link);
+            self.push_frame(number, request, &Frame::Reply(reply));
+        }
+    }
+
+    pub(super) fn flush_link(&mut self, number: u64, now: Time) {
+        let Some(link) = self.links.get_mut(number) else {
+            return;
+        };
+        if !link.connection.may_write() {
+            return;
+        }
+        match link.connection.flush(now) {
+            Ok((written, flush)) => {
+                self.queued -= written;
+                self.metrics.bytes_out += written as u64;
+                self.on_flushed(number, flush, now);
+                self.arm(number);
+            }
+            Err(error) => self.close(number, &error.to_string(), now),
+        }
+    }
+
+    fn on_flushed(&mut self, number: u64, flush: Flush, now: Time) {
+        let Some(link) = self.links.get_mut(number) else {
+            return;
+        };
+        match flush {
+            Flush::Budget => {
+                self.dirty.note(number);
+            }
+            Flush::Empty
+                if matches!(
+                    link.protocol,
+                    Protocol::Http {
+                        stage: HttpStage::Answered,
+                        ..
+                    } | Protocol::Closing { .. }
+                ) =>
+            {
+                link.connection.shut_write();
+                if link.ended {
+                    return self.close(number, "", now);
+                }
+            }
+            Flush::Empty if link.is_over() => {
+                link.connection.shut_write();
+                return self.close(number, "", now);
+            }
+            Flush::Empty | Flush::Blocked => {}
+        }
+        self.push_relayed(number);
+        self.encode_answers(number);
+        self.resume(number);
+    }
+}
+
+fn is_accept(frame: &Frame) -> bool {
+    matches!(frame, Frame::Paxos(Message::Accept { .. }))
+}
+
+/// Whether two frames are the same ACCEPT, and so have the same bytes.
+fn is_same_accept(a: &Frame, b: &Frame) -> bool {
+    let (
+        Frame::Paxos(Message::Accept {
+            ballot,
+            config,
+            slot,
+            chosen_upto,
+            entry,
+        }),
+        Frame::Paxos(Message::Accept {
+            ballot: other_ballot,
+            config: other_config,
+            slot: other_slot,
+            chosen_upto: other_chosen_upto,
+            entry: other_entry,
+        }),
+    ) = (a, b)
+    else {
+        return false;
+    };
+    // The pointer comparison is exact, and does not read the bytes.
+    let is_same_entry = entry.crc == other_entry.crc
+        && entry.body.as_ptr() == other_entry.body.as_ptr()
+        && entry.body.len() == other_entry.body.len();
+    is_same_entry && (ballot, config, slot, chosen_upto) == (other_ballot, other_config, other_slot, other_chosen_upto)
+}

@@ -1,0 +1,196 @@
+//! Handshakes over sockets: reports events to [`Connections`](synod_engine::connections::Connections), and carries out
+//! its actions.
+
+use super::{Protocol, Role, Server};
+use crate::http::Response;
+use bytes::Bytes;
+use std::io::{self, ErrorKind};
+use synod_engine::connections::{Action, Channel, DialFailure, Refusal, error_follows};
+use synod_engine::event::Event;
+use synod_engine::machine::{Input, Machine};
+use synod_paxos::time::Time;
+use synod_proto::wire::Hello;
+use synod_proto::wire::message::ErrorCode;
+
+impl Server {
+    pub(super) fn on_hello(&mut self, number: u64, hello: Hello, machine: &Machine, now: Time) {
+        self.identify(number, &hello);
+        let Some(link) = self.links.get_mut(number) else { return };
+        let Protocol::Frames(state) = &mut link.protocol else {
+            return;
+        };
+        let mut actions = Vec::new();
+        let hello = (hello, error_follows(&link.connection.input));
+        self.connections
+            .on_hello(now, (number, state), hello, machine.identity(), &mut actions);
+        if state.role() == Role::Client {
+            link.connection.keep_input();
+        }
+        if *state.channel() == Channel::Plain {
+            self.tls.plain_seen = Some(now);
+        }
+        self.arm(number);
+        actions.into_iter().for_each(|action| self.carry_out(action, now));
+    }
+
+    /// A deadline of the protocol has passed.
+    pub(super) fn on_protocol_deadline(&mut self, number: u64, machine: &Machine, now: Time) {
+        if let Some(Role::Securing(peer)) = self.links.get(number).and_then(|link| link.role()) {
+            self.note_tls_failure(peer, "the handshake took too long", false, now);
+        }
+        let Some(link) = self.links.get_mut(number) else { return };
+        if let Protocol::Frames(state) = &mut link.protocol {
+            let received_at = link.connection.received_at();
+            let action = self
+                .connections
+                .on_deadline(now, (number, state), received_at, machine.identity());
+            action.into_iter().for_each(|action| self.carry_out(action, now));
+        }
+    }
+
+    fn carry_out(&mut self, action: Action, now: Time) {
+        match action {
+            Action::Deliver(input) => self.deliver(input, "", now),
+            Action::Write(number, frame) => self.push_frame(number, 0, &frame),
+            Action::Refuse(number, refusal) => self.refuse_with(number, refusal, now),
+            Action::Close(number, why) => self.close(number, why, now),
+        }
+    }
+
+    /// Hands an input about a peer to the machine, and records what it means for the link. `why`: the reason of a
+    /// close.
+    pub(super) fn deliver(&mut self, input: Input, why: &str, now: Time) {
+        match &input {
+            Input::LinkUp { peer } => {
+                self.note_link_security(*peer);
+                if let Some(address) = self.addresses.get_mut(peer) {
+                    address.reached();
+                }
+                self.event_log.push(now, Event::LinkUp(*peer));
+                log::info!("link to {peer} up");
+            }
+            Input::LinkDown { peer } => {
+                self.event_log.push(now, Event::LinkDown(*peer));
+                log::info!("link to {peer} down: {why}");
+            }
+            Input::Died { peer } => {
+                self.event_log.push(now, Event::PeerDied(*peer));
+                log::info!("{peer} is gone: its connection closed and a new one was refused");
+            }
+            _ => {}
+        }
+        self.inputs.push(input.into());
+    }
+
+    /// Refuses what the other side did: counts and logs it, and closes the connection once the reason is written.
+    /// `machine` makes the HELLO that must be the first frame; only a connection that has none yet needs it.
+    pub(super) fn refuse_link(
+        &mut self,
+        number: u64,
+        code: ErrorCode,
+        detail: &str,
+        machine: Option<&Machine>,
+        now: Time,
+    ) {
+        let role = self.links.get(number).and_then(|link| link.role());
+        let machine = machine.filter(|_| role == Some(Role::Fresh));
+        let refusal = Refusal {
+            hello: machine.map(|machine| machine.identity().hello_to(None)),
+            ..Refusal::of(None, code, detail.to_string())
+        };
+        self.refuse_with(number, refusal, now);
+    }
+
+    fn refuse_with(&mut self, number: u64, refusal: Refusal, now: Time) {
+        let Refusal { code, detail, .. } = &refusal;
+        self.metrics.refused += u64::from(*code == ErrorCode::TooManyConnections);
+        match code {
+            // Routine: the peer has dialled again.
+            ErrorCode::Replaced => self.metrics.error(*code),
+            _ => self.count_error(number, refusal.peer, *code, detail, now),
+        }
+        let Some(link) = self.links.get(number) else { return };
+        let words = match &link.protocol {
+            Protocol::Debug(_) => Bytes::from(format!("ERR {code} {detail}\n")),
+            Protocol::Redis(_) => Bytes::from(format!("-ERR {detail}\r\n")),
+            Protocol::Http { .. } => Bytes::from(Response::unavailable(detail).encode(false)),
+            Protocol::Frames(_) | Protocol::Closing { .. } => refusal.encode(),
+        };
+        self.close_after(number, words, now);
+    }
+
+    /// Sends HELLO on a dialled connection that is established by now. False if it is not, or failed.
+    pub(super) fn connected(&mut self, number: u64, machine: &Machine, now: Time) -> bool {
+        let Some(link) = self.links.get_mut(number) else {
+            return false;
+        };
+        let Protocol::Frames(state) = &mut link.protocol else {
+            return true;
+        };
+        if !matches!(state.role(), Role::Dialling(_)) {
+            return true;
+        }
+        match look_at_dial(link.connection.stream()) {
+            Ok(true) if link.connection.is_handshaking() => {
+                self.connections.securing(now, state);
+                self.arm(number);
+                self.dirty.note(number);
+                true
+            }
+            Ok(true) => {
+                let hello = self.connections.connected(now, state, machine.identity());
+                self.arm(number);
+                hello.iter().for_each(|hello| self.push_frame(number, 0, hello));
+                true
+            }
+            Ok(false) => false,
+            Err(error) => {
+                self.dial_failed(number, dial_failure(&error), &error.to_string(), now);
+                false
+            }
+        }
+    }
+}
+
+/// Whether a dialled socket is connected; an error if it never will be.
+fn look_at_dial(stream: &mio::net::TcpStream) -> io::Result<bool> {
+    if let Some(error) = stream.take_error()? {
+        return Err(error);
+    }
+    let remote = match stream.peer_addr() {
+        Ok(remote) => remote,
+        Err(error) if error.kind() == ErrorKind::NotConnected => return Ok(false),
+        Err(error) => return Err(error),
+    };
+    // The system may give a dial to an unused port of this machine that very port, and connect it to itself.
+    if stream.local_addr()? == remote {
+        return Err(ErrorKind::ConnectionRefused.into());
+    }
+    Ok(true)
+}
+
+pub(super) fn dial_failure(error: &io::Error) -> DialFailure {
+    match error.kind() {
+        ErrorKind::ConnectionRefused => DialFailure::Refused,
+        _ => DialFailure::Other,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use socket2::{Domain, Socket, Type};
+    use std::net::SocketAddr;
+
+    #[test]
+    fn a_dial_that_connects_to_itself_counts_as_refused() {
+        let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+        socket.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();
+        // As when the system gives a dial the very port that it dials.
+        socket.connect(&socket.local_addr().unwrap()).unwrap();
+        socket.set_nonblocking(true).unwrap();
+        let stream = mio::net::TcpStream::from_std(socket.into());
+        let error = look_at_dial(&stream).unwrap_err();
+        assert_eq!(dial_failure(&error), DialFailure::Refused);
+    }
+}

@@ -1,0 +1,320 @@
+//! Tests of a node in this process, with clients over real sockets. Tests move the node's clock instead of waiting for
+//! its timers.
+
+mod clients;
+mod http;
+mod peers;
+mod tls;
+mod users;
+
+use super::*;
+use crate::cluster_list::Member;
+use crate::flags::DebugListen;
+use crate::limits::{CLIENT_OUTPUT_HIGH_BYTES, FRAME_TIMEOUT, LINGER, RESERVED_CONNECTIONS, SLOW_READER_TIMEOUT};
+use crate::run::Node;
+use bytes::BytesMut;
+use std::io::{IoSlice, Read, Write};
+use std::net::{Shutdown, TcpStream};
+use std::sync::mpsc;
+use std::thread::JoinHandle;
+use synod_client::tls::Session;
+use synod_engine::event::Event;
+use synod_engine::limits::HELLO_TIMEOUT;
+use synod_paxos::Slot;
+use synod_proto::kv::{Answer, Done, Op, Previous, Range, SessionRef};
+use synod_proto::wire::frame::{self, FRAME_BYTES_MAX};
+use synod_proto::wire::{Code, Hello, HelloKind, Outcome, Reply, Request, RequestOp, Served, hello};
+
+/// The minimum of `--buffer-bytes`.
+const BUFFER_BYTES: usize = 8 << 20;
+
+type Errand = Box<dyn FnOnce(&mut Node) + Send>;
+
+/// A node that runs on its own thread.
+struct OneNode {
+    address: SocketAddr,
+    debug: SocketAddr,
+    http: SocketAddr,
+    errands: mpsc::Sender<Option<Errand>>,
+    thread: Option<JoinHandle<()>>,
+    _directory: tempfile::TempDir,
+}
+
+impl OneNode {
+    fn start(max_connections: usize) -> OneNode {
+        OneNode::start_among(max_connections, Vec::new())
+    }
+
+    /// Starts node 1 of a cluster with `others`.
+    fn start_among(max_connections: usize, others: Vec<Member>) -> OneNode {
+        OneNode::start_with(max_connections, others, |_| {})
+    }
+
+    fn start_with(max_connections: usize, others: Vec<Member>, change: impl FnOnce(&mut Config)) -> OneNode {
+        let directory = tempfile::tempdir().unwrap();
+        let own = Member {
+            node: NodeId(1),
+            address: "127.0.0.1:1".into(),
+        };
+        let mut config = Config {
+            node: NodeId(1),
+            members: [vec![own], others].concat(),
+            cluster_name: "test".into(),
+            data_dir: directory.path().join("data"),
+            listen: "127.0.0.1:0".into(),
+            advertise: "127.0.0.1:1".into(),
+            debug: DebugListen::At("127.0.0.1:0".into()),
+            debug_allow_remote: false,
+            http_listen: Some("127.0.0.1:0".into()),
+            http_hosts: Vec::new(),
+            redis_listen: Some("127.0.0.1:0".into()),
+            sentinel_listen: None,
+            redis_advertise: Default::default(),
+            tls: None,
+            users: None,
+            heartbeat: Duration::from_millis(50),
+            election_timeout: Duration::from_millis(300),
+            read_lease: Duration::ZERO,
+            clock_rate_bound_ppm: 0,
+            count_downtime: true,
+            request_timeout: Duration::from_secs(5),
+            max_connections,
+            segment_bytes: 64 << 20,
+            scrub_bytes_per_second: 0,
+            snapshot_bytes: 64 << 20,
+            disk_reserve: 1 << 20,
+            quota: synod_engine::machine::Quota::NONE,
+            queue_bytes: 64 << 20,
+            buffer_bytes: BUFFER_BYTES,
+            cache_bytes: 64 << 20,
+            allow_faults: false,
+            acceptor_failures: None,
+            exit_with_parent: false,
+        };
+        change(&mut config);
+        let mut node = Node::start(config).unwrap();
+        let (address, debug) = (node.local_address().unwrap(), node.server().debug_address().unwrap());
+        let http = node.server().http_address().unwrap();
+        let (errands, inbox) = mpsc::channel::<Option<Errand>>();
+        let thread = std::thread::spawn(move || {
+            loop {
+                match inbox.try_recv() {
+                    Ok(Some(errand)) => errand(&mut node),
+                    Ok(None) | Err(mpsc::TryRecvError::Disconnected) => return,
+                    Err(mpsc::TryRecvError::Empty) => {}
+                }
+                node.turn().unwrap();
+            }
+        });
+        OneNode {
+            address,
+            debug,
+            http,
+            errands,
+            thread: Some(thread),
+            _directory: directory,
+        }
+    }
+
+    /// Runs `question` on the node's thread, between two turns, and returns the result.
+    fn ask<T: Send + 'static>(&self, question: impl FnOnce(&mut Node) -> T + Send + 'static) -> T {
+        let (answers, inbox) = mpsc::channel();
+        let errand: Errand = Box::new(move |node| answers.send(question(node)).unwrap());
+        self.errands.send(Some(errand)).unwrap();
+        let _wake = TcpStream::connect(self.debug).unwrap();
+        inbox.recv_timeout(Duration::from_secs(10)).expect("the node answers")
+    }
+
+    fn errors(&self, code: ErrorCode) -> u64 {
+        self.ask(move |node| node.server().metrics().errors(code))
+    }
+
+    fn move_clock(&self, span: Duration) {
+        self.ask(move |node| {
+            let server = node.server_mut();
+            server.origin = server.origin.checked_sub(span).unwrap();
+        });
+    }
+
+    fn connect(&self) -> Client {
+        Client::new(TcpStream::connect(self.address).unwrap())
+    }
+
+    /// Connects a client and completes its handshake.
+    fn client(&self) -> Client {
+        let mut client = self.connect();
+        client.send(0, &client_hello("test"));
+        assert!(matches!(client.receive(), Some((0, Frame::Hello(_)))));
+        client
+    }
+
+    /// Checks that a client that follows the protocol can write and read.
+    fn assert_serves(&self) {
+        let mut client = self.client();
+        let session = client.open();
+        let put = client.ask(1, put(session, 1, b"key", b"value"));
+        assert!(
+            matches!(
+                &put.outcome,
+                Outcome::Done(Served::Done(Done {
+                    answer: Answer::Written {
+                        previous: Previous::NotAsked
+                    },
+                    ..
+                }))
+            ),
+            "{put:?}"
+        );
+        let get = client.ask(2, get(b"key"));
+        let Outcome::Done(Served::Done(Done {
+            answer: Answer::Found(found),
+            ..
+        })) = get.outcome
+        else {
+            panic!("{get:?}")
+        };
+        assert_eq!(&found.value[..], b"value");
+    }
+}
+
+impl Drop for OneNode {
+    fn drop(&mut self) {
+        let _ = self.errands.send(None);
+        let _wake = TcpStream::connect(self.debug);
+        let ended = self.thread.take().is_none_or(|thread| thread.join().is_ok());
+        assert!(ended || std::thread::panicking(), "the node's thread panicked");
+    }
+}
+
+/// The client's end of a connection. Reads and writes block.
+struct Client {
+    stream: TcpStream,
+    tls: Option<Session>,
+    input: BytesMut,
+}
+
+impl Client {
+    fn new(stream: TcpStream) -> Client {
+        stream.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
+        Client {
+            stream,
+            tls: None,
+            input: BytesMut::new(),
+        }
+    }
+
+    fn send(&mut self, id: u64, frame: &Frame) {
+        let bytes = frame::encode_to_bytes(frame, id);
+        match &mut self.tls {
+            None => self.stream.write_all(&bytes).unwrap(),
+            Some(session) => {
+                let written = session.write_vectored(&mut self.stream, &[IoSlice::new(&bytes)]);
+                assert_eq!(written.unwrap(), bytes.len());
+            }
+        }
+    }
+
+    /// The next frame; `None` at the end of the stream.
+    fn receive(&mut self) -> Option<(u64, Frame)> {
+        loop {
+            if let Some((header, body)) = frame::next_frame(&mut self.input, FRAME_BYTES_MAX).unwrap() {
+                return Some((header.request_id, frame::decode(header, body).unwrap()));
+            }
+            let mut chunk = [0; 4096];
+            let read = match &mut self.tls {
+                None => self.stream.read(&mut chunk),
+                Some(session) => session.read(&mut self.stream, &mut chunk),
+            };
+            match read.unwrap() {
+                0 => return None,
+                count => self.input.extend_from_slice(&chunk[..count]),
+            }
+        }
+    }
+
+    fn ask(&mut self, id: u64, request: Request) -> Reply {
+        self.send(id, &Frame::Request(request));
+        match self.receive() {
+            Some((answered, Frame::Reply(reply))) if answered == id => reply,
+            other => panic!("{other:?} instead of a reply"),
+        }
+    }
+
+    /// Opens a session. Repeats the request while the node is not the leader yet.
+    fn open(&mut self) -> SessionRef {
+        let id = fastrand::u128(1..);
+        for _ in 0..200 {
+            let request = Request {
+                session: SessionRef { id, opened: Slot::ZERO },
+                op: RequestOp::Write(Op::Open),
+                ..get(b"")
+            };
+            let reply = self.ask(7, request);
+            if let Outcome::Done(Served::Done(Done {
+                answer: Answer::Opened { opened },
+                ..
+            })) = reply.outcome
+            {
+                return SessionRef { id, opened };
+            }
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        panic!("no leader within two seconds");
+    }
+
+    /// Reads to the end of the stream. Returns the last error that the node sent.
+    fn error(mut self) -> Option<ErrorCode> {
+        let mut said = None;
+        while let Some((_, frame)) = self.receive() {
+            if let Frame::Error { code, .. } = frame {
+                said = Some(code);
+            }
+        }
+        said
+    }
+
+    fn text(mut self) -> String {
+        let mut text = String::new();
+        self.stream.read_to_string(&mut text).unwrap();
+        text
+    }
+}
+
+fn client_hello(cluster_name: &str) -> Frame {
+    Frame::Hello(Hello {
+        version_min: hello::PROTOCOL_VERSION_MIN,
+        version_max: hello::PROTOCOL_VERSION_MAX,
+        features: 0,
+        kind: HelloKind::Client { secret: None },
+        cluster_name: cluster_name.into(),
+        cluster_id: 0,
+    })
+}
+
+fn get(key: &'static [u8]) -> Request {
+    Request {
+        deadline_ms: 5000,
+        session: SessionRef::default(),
+        number: 0,
+        low: 0,
+        op: RequestOp::Get {
+            key: Bytes::from_static(key),
+        },
+    }
+}
+
+fn put(session: SessionRef, number: u64, key: &'static [u8], value: &[u8]) -> Request {
+    let op = Op::Put {
+        key: Bytes::from_static(key),
+        value: Bytes::copy_from_slice(value),
+        if_absent: false,
+        want_previous: false,
+    };
+    Request {
+        session,
+        number,
+        low: number,
+        op: RequestOp::Write(op),
+        ..get(b"")
+    }
+}

@@ -1,0 +1,478 @@
+//! Connections between nodes. The test plays one of the peers.
+
+use super::*;
+use crate::limits::{PEER_BULK_MAX_BYTES, TRACE_TIMEOUT, UNSENT_BYTES_MAX};
+use synod_engine::env::Environment;
+use synod_engine::event::{FrameSummary, Place};
+use synod_paxos::{Ballot, Message};
+use synod_proto::wire::Transfer;
+
+/// The features of a played peer. Regular reports would come between the frames that a test expects.
+const FEATURES: u64 = hello::FEATURES & !hello::FEATURE_PROGRESS;
+
+/// Starts node 1 of three. The test plays node 2 and listens at its address. Nothing listens at the address of node 3.
+fn node_with_a_played_peer() -> (OneNode, std::net::TcpListener) {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let others = [
+        (2, listener.local_addr().unwrap().to_string()),
+        (3, "127.0.0.1:1".into()),
+    ];
+    let others = others.map(|(node, address)| Member {
+        node: NodeId(node),
+        address,
+    });
+    (OneNode::start_among(100, others.into()), listener)
+}
+
+/// The HELLO of node 2 before it has met any node.
+fn hello_of_two(node: &OneNode) -> Frame {
+    let mut hello = node.ask(|node| node.machine().hello_to(None));
+    if let HelloKind::Node(own) = &mut hello.kind {
+        own.node = NodeId(2);
+        own.incarnation.token ^= 1;
+        own.start.token ^= 1;
+    }
+    Frame::Hello(hello)
+}
+
+/// Accepts the connection that the node opens to node 2, and completes its handshake.
+fn take_dialled(node: &OneNode, listener: &std::net::TcpListener) -> Client {
+    take_dialled_with(node, listener, FEATURES)
+}
+
+/// The same for a build of node 2 with these features.
+fn take_dialled_with(node: &OneNode, listener: &std::net::TcpListener, features: u64) -> Client {
+    let mut link = Client::new(listener.accept().unwrap().0);
+    assert!(
+        matches!(link.receive(), Some((_, Frame::Hello(_)))),
+        "the dialler speaks first"
+    );
+    let Frame::Hello(mut hello) = hello_of_two(node) else {
+        unreachable!()
+    };
+    hello.features = features;
+    link.send(0, &Frame::Hello(hello));
+    while !node.ask(|node| node.server().connections.peers()[&NodeId(2)].is_up()) {
+        std::thread::sleep(Duration::from_millis(1));
+    }
+    link
+}
+
+fn happened(node: &OneNode, what: Event) -> bool {
+    places_of(node, what).next().is_some()
+}
+
+/// The place of each frame with this event, which `what` does not name.
+fn places_of(node: &OneNode, what: Event) -> impl Iterator<Item = Option<Place>> {
+    let places = node.ask(move |node| {
+        let event_log = &node.server().event_log;
+        let (_, events) = event_log.since(event_log.last(1000));
+        let places = events.filter_map(|logged| {
+            let mut event = logged.event.clone();
+            let place = match &mut event {
+                Event::Received(_, summary) | Event::Sent(_, summary) => summary.place.take(),
+                _ => None,
+            };
+            (event == what).then_some(place)
+        });
+        places.collect::<Vec<Option<Place>>>()
+    });
+    places.into_iter()
+}
+
+#[test]
+fn both_sides_give_a_frame_the_same_number() {
+    let (node, listener) = node_with_a_played_peer();
+    let mut dialled = take_dialled(&node, &listener);
+    let answer = |round| {
+        let [ballot, promised] = [1, round].map(|round| Ballot { round, node: NodeId(2) });
+        Frame::Paxos(Message::Nack { ballot, promised })
+    };
+    // HELLO was the first frame in both directions.
+    for number in [2, 3] {
+        dialled.send(0, &answer(number));
+    }
+    dialled.send(0, &Frame::Ping { nonce: 5 });
+    while dialled.receive().expect("a PONG").1 != (Frame::Pong { nonce: 5 }) {}
+    let received = Event::Received(NodeId(2), FrameSummary::of(&answer(2), 0));
+    let places: Vec<Option<Place>> = places_of(&node, received).collect();
+    let expected = [2, 3].map(|number| {
+        Some(Place {
+            dialled_by: NodeId(1),
+            number,
+        })
+    });
+    assert_eq!(places, expected);
+}
+
+#[test]
+fn a_peers_newer_connection_replaces_its_older_one() {
+    let (node, _listener) = node_with_a_played_peer();
+    let hello = hello_of_two(&node);
+    let mut links: Vec<Client> = (0..2)
+        .map(|_| {
+            let mut link = node.connect();
+            link.send(0, &hello);
+            assert!(matches!(link.receive(), Some((_, Frame::Hello(_)))));
+            link
+        })
+        .collect();
+    let newer = links.pop().unwrap();
+    assert_eq!(links.pop().unwrap().error(), Some(ErrorCode::Replaced));
+    let mut newer = newer;
+    newer.send(0, &Frame::Ping { nonce: 77 });
+    assert_eq!(
+        newer.receive(),
+        Some((0, Frame::Pong { nonce: 77 })),
+        "pong on the same connection"
+    );
+}
+
+#[test]
+fn a_short_answer_goes_back_where_the_question_came_from_if_the_peer_takes_it_there() {
+    let (node, listener) = node_with_a_played_peer();
+    let mut dialled = take_dialled(&node, &listener);
+    let promised = |round| {
+        let [ballot, promised] = [1, round].map(|round| Ballot { round, node: NodeId(2) });
+        Frame::Paxos(Message::Nack { ballot, promised })
+    };
+    for (features, round) in [(FEATURES, 7), (FEATURES & !hello::FEATURE_ANSWERS, 8)] {
+        let Frame::Hello(mut hello) = hello_of_two(&node) else {
+            unreachable!()
+        };
+        hello.features = features;
+        let mut accepted = node.connect();
+        accepted.send(0, &Frame::Hello(hello));
+        assert!(matches!(accepted.receive(), Some((_, Frame::Hello(_)))));
+        let answer = promised(round);
+        node.ask(move |node| node.server_mut().send(NodeId(2), 0, answer));
+        let asked_on = if round == 7 { &mut accepted } else { &mut dialled };
+        assert_eq!(asked_on.receive(), Some((0, promised(round))));
+    }
+    // On a connection that the node opened, the peer may send answers, but no requests.
+    let (answer, question) = (
+        promised(9),
+        Frame::Paxos(Message::Fetch {
+            from: Slot(1),
+            to: Slot(1),
+        }),
+    );
+    dialled.send(0, &answer);
+    dialled.send(0, &question);
+    assert_eq!(dialled.error(), Some(ErrorCode::NotAllowed));
+    assert!(happened(
+        &node,
+        Event::Received(NodeId(2), FrameSummary::of(&answer, 0))
+    ));
+    assert!(!happened(
+        &node,
+        Event::Received(NodeId(2), FrameSummary::of(&question, 0))
+    ));
+}
+
+#[test]
+fn a_closed_link_is_redialled_at_once_and_a_refused_redial_is_a_death() {
+    let (node, listener) = node_with_a_played_peer();
+    let link = take_dialled(&node, &listener);
+    drop(link);
+    let link = take_dialled(&node, &listener);
+    assert!(
+        !happened(&node, Event::PeerDied(NodeId(2))),
+        "it was redialled and answered"
+    );
+    drop(listener);
+    drop(link);
+    for _ in 0..2000 {
+        if happened(&node, Event::PeerDied(NodeId(2))) {
+            assert!(
+                !happened(&node, Event::PeerDied(NodeId(3))),
+                "who was never met cannot die"
+            );
+            return;
+        }
+        std::thread::sleep(Duration::from_millis(1));
+    }
+    panic!("the refused redial was not noticed");
+}
+
+#[test]
+fn a_peer_that_answers_no_ping_is_dialled_anew() {
+    let (node, listener) = node_with_a_played_peer();
+    let _silent = take_dialled(&node, &listener);
+    for _ in 0..5 {
+        node.move_clock(Duration::from_secs(1));
+        node.ask(|_| ());
+    }
+    let _again = take_dialled(&node, &listener);
+    assert!(happened(&node, Event::LinkDown(NodeId(2))));
+    assert!(!happened(&node, Event::PeerDied(NodeId(2))), "silence is no death");
+}
+
+#[test]
+fn a_dialled_node_that_is_another_or_refuses_does_not_come_up() {
+    let (node, listener) = node_with_a_played_peer();
+    let mut wrong = Client::new(listener.accept().unwrap().0);
+    let Frame::Hello(mut hello) = hello_of_two(&node) else {
+        unreachable!()
+    };
+    if let HelloKind::Node(of_two) = &mut hello.kind {
+        of_two.node = NodeId(3);
+    }
+    wrong.send(0, &Frame::Hello(hello));
+    assert_eq!(wrong.error(), Some(ErrorCode::UnknownNode));
+
+    let mut refusing = Client::new(listener.accept().unwrap().0);
+    let refusal = Frame::Error {
+        code: ErrorCode::WrongIncarnation,
+        detail: "you have lost your memory".into(),
+    };
+    let words = [
+        frame::encode_to_bytes(&hello_of_two(&node), 0),
+        frame::encode_to_bytes(&refusal, 0),
+    ]
+    .concat();
+    refusing.stream.write_all(&words).unwrap();
+    let _next = listener.accept().unwrap();
+    assert!(
+        !happened(&node, Event::LinkUp(NodeId(2))),
+        "a refused link was taken for up"
+    );
+}
+
+#[test]
+fn a_hundred_large_answers_at_once_go_to_a_peer_one_behind_the_other() {
+    let (node, listener) = node_with_a_played_peer();
+    let mut link = take_dialled(&node, &listener);
+    let reply = Reply {
+        outcome: Outcome::Done(Served::Done(Done {
+            slot: Slot(9),
+            revision: 9,
+            answer: Answer::Found(synod_proto::kv::command::Versioned {
+                value: Bytes::from(vec![b'v'; 1 << 20]),
+                created: 1,
+                version: 1,
+            }),
+        })),
+        leader: None,
+    };
+    let expected = reply.clone();
+    // This happens when a hundred clients of node 2 read a value of 1 MiB, and one round confirms all reads.
+    node.ask(move |node| {
+        for relay in 1..=100 {
+            node.server_mut()
+                .send(NodeId(2), relay, Frame::ForwardReply(reply.clone()));
+        }
+    });
+    let mut relay = 1;
+    while relay <= 100 {
+        match link.receive() {
+            Some((id, Frame::ForwardReply(reply))) => {
+                assert!(id == relay && reply == expected, "answer {id} instead of {relay}");
+                relay += 1;
+            }
+            Some((_, Frame::Ping { nonce })) => link.send(0, &Frame::Pong { nonce }),
+            Some(_) => {}
+            None => panic!("the link was closed before answer {relay}"),
+        }
+    }
+}
+
+#[test]
+fn a_peer_that_does_not_read_misses_bulk_and_keeps_its_link_and_its_heartbeats() {
+    let (node, listener) = node_with_a_played_peer();
+    let mut link = take_dialled(&node, &listener);
+    let piece = Frame::Transfer(Transfer::chunk(Slot(1), 0, Bytes::from(vec![7; 256 << 10])));
+    let (ballot, promised) = Default::default();
+    let small = Frame::Paxos(Message::Nack { ballot, promised });
+    let last = small.clone();
+    node.ask(move |node| {
+        for _ in 0..400 {
+            node.server_mut().send(NodeId(2), 0, piece.clone());
+        }
+        node.server_mut().send(NodeId(2), 77, last);
+    });
+    let waits = node.ask(|node| node.server().queued);
+    assert!(waits <= PEER_BULK_MAX_BYTES + (1 << 20), "{waits} bytes");
+    let mut pieces = 0;
+    loop {
+        match link.receive().expect("the link stays") {
+            (77, frame) => break assert_eq!(frame, small),
+            (_, Frame::Transfer(_)) => pieces += 1,
+            (_, Frame::Ping { nonce }) => link.send(0, &Frame::Pong { nonce }),
+            _ => {}
+        }
+    }
+    assert!((1..400).contains(&pieces), "{pieces} pieces came");
+}
+
+#[test]
+fn a_host_name_that_no_server_answers_for_hinders_nobody() {
+    let (node, listener) = node_with_a_played_peer();
+    let (questions, asked) = mpsc::channel();
+    let (answers, answer) = mpsc::channel::<io::Result<Vec<SocketAddr>>>();
+    node.ask(move |node| {
+        let server = node.server_mut();
+        let waker = Waker::new(server.poll.registry(), RESOLVER).unwrap();
+        let look_up = move |name: &str| {
+            questions.send(name.to_owned()).unwrap();
+            answer
+                .recv()
+                .unwrap_or_else(|_| Err(io::Error::other("the test is over")))
+        };
+        server.resolver = Some(Resolver::with(waker, look_up).unwrap());
+        server.addresses.insert(NodeId(3), Address::new("three.test:7003"));
+        server.connections.add_peer(NodeId(3), server.clock);
+    });
+    assert_eq!(asked.recv_timeout(Duration::from_secs(10)).unwrap(), "three.test:7003");
+    // The lookup blocks from now on. Other peers can still connect.
+    let _link = take_dialled(&node, &listener);
+    let three = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    answers.send(Ok(vec![three.local_addr().unwrap()])).unwrap();
+    let mut dialled = Client::new(three.accept().unwrap().0);
+    assert!(matches!(dialled.receive(), Some((_, Frame::Hello(_)))));
+}
+
+#[test]
+fn the_system_looks_after_machines_that_vanish_on_every_connection() {
+    let (node, listener) = node_with_a_played_peer();
+    let _dialled = take_dialled(&node, &listener);
+    let _client = node.client();
+    let _debug = TcpStream::connect(node.debug).unwrap();
+    while node.ask(|node| node.server().debug_links) == 0 {}
+    let options = node.ask(|node| {
+        let server = node.server_mut();
+        let numbers = FIRST_CONNECTION..server.links.next_number();
+        let of = |number| {
+            let link = server.links.get_mut(number)?;
+            let is_program = !matches!(link.protocol, Protocol::Debug(_));
+            let socket = socket2::SockRef::from(&*link.connection.stream());
+            let is_kept_alive = socket.keepalive().unwrap();
+            // Without the limit, a slow reader looks for a long time like one that hangs.
+            let is_limited = socket.tcp_notsent_lowat().unwrap() == UNSENT_BYTES_MAX;
+            Some((is_kept_alive, is_limited == is_program))
+        };
+        numbers.filter_map(of).collect::<Vec<(bool, bool)>>()
+    });
+    assert!(
+        options.len() >= 3 && options.iter().all(|has| *has == (true, true)),
+        "{options:?}"
+    );
+}
+
+/// The problems of the other nodes in the trace that the node shows now.
+fn problems(trace: &str) -> Vec<Option<String>> {
+    let trace: serde_json::Value = serde_json::from_str(trace.strip_suffix("\nOK\n").unwrap()).unwrap();
+    let reports = trace["reports"].as_array().unwrap();
+    assert_eq!(reports.len(), 3, "{trace}");
+    let problem = |report: &serde_json::Value| report["problem"].as_str().map(String::from);
+    reports[1..].iter().map(problem).collect()
+}
+
+/// The next DEBUG on a connection, with its request id.
+fn next_question(link: &mut Client) -> (u64, Bytes) {
+    loop {
+        match link.receive() {
+            Some((question, Frame::Debug { line })) => return (question, line),
+            Some((_, Frame::Ping { .. })) => {}
+            other => panic!("{other:?} is no question"),
+        }
+    }
+}
+
+#[test]
+fn a_trace_asks_no_older_build_and_names_who_did_not_report() {
+    let (node, listener) = node_with_a_played_peer();
+    let debug = node.debug;
+    let trace = || std::thread::spawn(move || clients::say(debug, &[b"json trace 5\n"]));
+    let no_connection = || Some("no connection".to_string());
+    let older = take_dialled_with(&node, &listener, FEATURES & !hello::FEATURE_DEBUG);
+    let found = problems(&trace().join().unwrap());
+    assert!(
+        found[0].as_ref().is_some_and(|why| why.contains("older build")),
+        "{found:?}"
+    );
+    assert_eq!(found[1], no_connection());
+    older.stream.set_read_timeout(Some(Duration::from_millis(1))).unwrap();
+    let unread = (&older.stream).read(&mut [0; 1]).map_err(|error| error.kind());
+    assert_eq!(unread, Err(ErrorKind::WouldBlock), "it was sent something");
+    drop(older);
+
+    let mut link = take_dialled(&node, &listener);
+    let asked = trace();
+    let (question, line) = next_question(&mut link);
+    assert!(line.starts_with(b"json "), "{line:?}");
+    let text = Bytes::from_static(b"ERR busy try again\n");
+    // The second answer is for a question that nobody asked.
+    link.send(question, &Frame::DebugReply { text: text.clone() });
+    link.send(question + 9, &Frame::DebugReply { text });
+    assert_eq!(
+        problems(&asked.join().unwrap()),
+        [Some("ERR busy try again".into()), no_connection()]
+    );
+
+    let asked = trace();
+    next_question(&mut link);
+    node.move_clock(TRACE_TIMEOUT);
+    let found = problems(&asked.join().unwrap());
+    assert_eq!(found[0], Some("no answer within 1s".into()));
+    let asked = trace();
+    next_question(&mut link);
+    drop(link);
+    let found = problems(&asked.join().unwrap());
+    assert!(found[0].as_ref().is_some_and(|why| why.contains("closed")), "{found:?}");
+}
+
+#[test]
+fn a_peer_may_ask_for_a_few_commands_only() {
+    let (node, _listener) = node_with_a_played_peer();
+    let hello = hello_of_two(&node);
+    let mut link = node.connect();
+    link.send(0, &hello);
+    assert!(matches!(link.receive(), Some((_, Frame::Hello(_)))));
+    for (line, end) in [
+        ("json status", "}\nOK\n"),
+        ("slots", "slots none\nOK\n"),
+        ("fault isolate", "ERR faults_off"),
+        ("config", "ERR forbidden"),
+        ("tail -f", "ERR forbidden"),
+        ("trace", "ERR forbidden"),
+        ("watch key", "ERR forbidden"),
+        ("snapshot", "ERR forbidden"),
+        ("quit", "ERR forbidden"),
+        ("nonsense", "ERR unknown_command"),
+        ("", "ERR bad_request"),
+    ] {
+        let question = Bytes::from_static(line.as_bytes());
+        link.send(7, &Frame::Debug { line: question });
+        let Some((7, Frame::DebugReply { text })) = link.receive() else {
+            panic!("{line}: no reply")
+        };
+        let text = String::from_utf8(text.to_vec()).unwrap();
+        assert!(text.contains(end), "{line}: {text}");
+    }
+}
+
+#[test]
+fn a_report_for_another_node_has_as_much_as_fits() {
+    let (node, _listener) = node_with_a_played_peer();
+    let mut client = node.client();
+    let key = Bytes::from(vec![0xff; 1024]);
+    for request in 0..1000 {
+        let op = RequestOp::Get { key: key.clone() };
+        client.ask(request, Request { op, ..get(b"") });
+    }
+    let hello = hello_of_two(&node);
+    let mut link = node.connect();
+    link.send(0, &hello);
+    assert!(matches!(link.receive(), Some((_, Frame::Hello(_)))));
+    let line = Bytes::from_static(b"json report 4096");
+    link.send(7, &Frame::Debug { line });
+    let Some((7, Frame::DebugReply { text })) = link.receive() else {
+        panic!("no reply")
+    };
+    assert!(
+        text.ends_with(b"}\nOK\n") && text.len() > 1 << 19,
+        "{} bytes",
+        text.len()
+    );
+}

@@ -1,0 +1,307 @@
+//! A node with a users file, over all ports.
+
+use super::clients::say;
+use super::*;
+use crate::limits::{FILES_LOOKED_AT_EVERY, FILES_SETTLE_TIME, USER_TIMEOUT};
+use std::fs;
+use std::path::PathBuf;
+use synod_gateway::access::SecretHash;
+use synod_proto::wire::Secret;
+
+/// A node whose users are `reader`, `writer` and `admin`. Their secrets are bits of 1, 2 and 3.
+struct Guarded {
+    node: OneNode,
+    path: PathBuf,
+    _directory: tempfile::TempDir,
+}
+
+fn secret(byte: u8) -> Secret {
+    Secret::of_bits([byte; 20])
+}
+
+fn users(rights: [&str; 3]) -> String {
+    let names = ["reader", "writer", "admin"];
+    let lines = (1..).zip(names).zip(rights).filter(|(_, rights)| !rights.is_empty());
+    let line = |((byte, name), rights)| format!("{name} {} {rights}\n", SecretHash::of(&secret(byte)));
+    lines.map(line).collect()
+}
+
+impl Guarded {
+    fn start() -> Guarded {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("users");
+        fs::write(&path, users(["read=app/", "write=app/", "admin"])).unwrap();
+        Guarded {
+            node: OneNode::start_with(100, Vec::new(), |config| config.users = Some(path.clone())),
+            path,
+            _directory: directory,
+        }
+    }
+
+    /// Changes the file, and lets the node look twice.
+    fn change(&self, rights: [&str; 3]) {
+        fs::write(&self.path, users(rights)).unwrap();
+        for _ in 0..2 {
+            self.node.move_clock(FILES_LOOKED_AT_EVERY.max(FILES_SETTLE_TIME));
+            self.node.ask(|_| ());
+        }
+    }
+
+    fn client_of(&self, version_max: u16, secret: Option<Secret>) -> Client {
+        let mut client = self.node.connect();
+        let hello = Hello {
+            version_max,
+            ..Hello::of_client("test".into(), 0)
+        };
+        client.send(0, &Frame::Hello(hello.with_secret(secret)));
+        assert!(matches!(client.receive(), Some((0, Frame::Hello(_)))));
+        client
+    }
+
+    fn client(&self, byte: u8) -> Client {
+        self.client_of(2, Some(secret(byte)))
+    }
+}
+
+fn op(op: RequestOp) -> Request {
+    Request::without_session(op)
+}
+
+fn status() -> Request {
+    op(RequestOp::Status)
+}
+
+/// The code and the text of a refusal.
+fn refusal(reply: Reply) -> (Code, String) {
+    match reply.outcome {
+        Outcome::NotDone { code, detail, .. } => (code, detail),
+        other => panic!("{other:?} is no refusal"),
+    }
+}
+
+#[test]
+fn a_request_without_the_right_to_it_never_reaches_the_store() {
+    let guarded = Guarded::start();
+    let mut writer = guarded.client(2);
+    let session = writer.open();
+    let done = writer.ask(1, put(session, 1, b"app/x", b"1"));
+    assert!(matches!(done.outcome, Outcome::Done(_)), "{done:?}");
+
+    let begun = |node: &mut Node| {
+        let log = &node.server().event_log;
+        let events = log.since(log.last(1000)).1;
+        events
+            .filter(|logged| matches!(logged.event, Event::Request { .. }))
+            .count()
+    };
+    let before = guarded.node.ask(begun);
+    let forbidden = |client: &mut Client, request: Request, words: &str| {
+        let (code, detail) = refusal(client.ask(5, request));
+        assert!(code == Code::Forbidden && detail.contains(words), "{code:?} {detail}");
+    };
+    forbidden(
+        &mut writer,
+        put(session, 2, b"other", b"1"),
+        "writer may not write \"other\"",
+    );
+    forbidden(
+        &mut guarded.client(1),
+        put(session, 2, b"app/x", b"2"),
+        "reader may not write",
+    );
+    forbidden(&mut guarded.client(1), get(b"other"), "reader may not read \"other\"");
+    forbidden(
+        &mut guarded.client(9),
+        get(b"app/x"),
+        "no user of this node has the client's secret",
+    );
+    let mut stranger = guarded.client_of(2, None);
+    forbidden(&mut stranger, get(b"app/x"), "this needs a user");
+    forbidden(&mut stranger, status(), "this needs a user");
+    let range = Range::default();
+    forbidden(
+        &mut writer,
+        op(RequestOp::Watch { range, after: 0 }),
+        "may not read all keys",
+    );
+    stranger.send(0, &Frame::Ping { nonce: 4 });
+    assert_eq!(stranger.receive(), Some((0, Frame::Pong { nonce: 4 })));
+
+    let mut old = guarded.client_of(1, None);
+    assert_eq!(refusal(old.ask(1, get(b"app/x"))).0, Code::BadRequest);
+    assert_eq!(guarded.node.ask(begun), before, "the node has begun none of them");
+
+    writer.send(
+        0,
+        &Frame::Transfer(synod_proto::wire::Transfer::Ask {
+            slot: Slot(1),
+            offset: 0,
+            length: 1,
+        }),
+    );
+    assert_eq!(writer.error(), Some(ErrorCode::NotAllowed), "a backup has all keys");
+}
+
+#[test]
+fn who_is_no_user_holds_no_connection_for_ever() {
+    let guarded = Guarded::start();
+    let (mut reader, stranger, unknown) = (guarded.client(1), guarded.client_of(2, None), guarded.client(9));
+    let silent = Client::new(TcpStream::connect(guarded.node.debug).unwrap());
+    for _ in 0..2 {
+        guarded.node.move_clock(USER_TIMEOUT);
+        let reply = reader.ask(1, status());
+        assert!(matches!(reply.outcome, Outcome::Done(_)), "{reply:?}");
+    }
+    for client in [stranger, unknown] {
+        assert_eq!(client.error(), Some(ErrorCode::TooSlow));
+    }
+    assert_eq!(silent.text(), "ERR too_slow showed no user in time\n");
+}
+
+#[test]
+fn only_admins_see_digests_and_counts_in_the_status() {
+    let guarded = Guarded::start();
+    let status_of = |byte| match guarded.client(byte).ask(1, status()).outcome {
+        Outcome::Done(Served::Status(text)) => text,
+        other => panic!("{other:?}"),
+    };
+    let (reader, admin) = (status_of(1), status_of(3));
+    for name in ["\"digest\"", "\"keys\"", "\"users_problem\""] {
+        assert!(
+            !reader.contains(name) && admin.contains(name),
+            "{name}: {reader}\n{admin}"
+        );
+    }
+    assert!(reader.contains("\"role\"") && reader.contains("\"users\""), "{reader}");
+}
+
+#[test]
+fn the_debug_port_takes_a_secret_and_http_a_bearer_token() {
+    let guarded = Guarded::start();
+    let (debug, http) = (guarded.node.debug, guarded.node.http);
+    let run = |byte: Option<u8>, command: &str| {
+        let auth = byte
+            .map(|byte| format!("auth {}\n", secret(byte).text()))
+            .unwrap_or_default();
+        say(debug, &[format!("{auth}{command}\n").as_bytes()])
+    };
+    assert_eq!(run(None, "ping"), "OK pong\n");
+    assert!(run(None, "status").starts_with("ERR forbidden this needs a user"));
+    assert!(
+        run(Some(9), "ping").starts_with("ERR forbidden no user"),
+        "{}",
+        run(Some(9), "ping")
+    );
+    assert!(run(Some(2), "config").starts_with("OK writer\nERR forbidden writer may not do this"));
+    assert!(run(Some(3), "config").starts_with("OK admin\nid 1\n"));
+    assert!(run(Some(2), "put other 1").contains("\nERR forbidden writer may not write \"other\""));
+    assert!(
+        run(Some(2), "put app/x 1").ends_with("OK\n"),
+        "{}",
+        run(Some(2), "put app/x 1")
+    );
+    assert!(
+        run(Some(2), "watch other").contains("\nERR forbidden writer may not read"),
+        "{}",
+        run(Some(2), "watch other")
+    );
+    assert!(run(None, "tail -f").starts_with("ERR forbidden"));
+
+    let get_as = |port: SocketAddr, path: &str, header: &str| {
+        let request = format!("GET {path} HTTP/1.1\r\nHost: {port}\r\n{header}\r\n");
+        say(port, &[request.as_bytes()])[9..12].to_owned()
+    };
+    let bearer = |byte| format!("Authorization: Bearer {}\r\n", secret(byte).text());
+    assert_eq!(get_as(debug, "/livez", ""), "200");
+    assert_eq!(get_as(debug, "/metrics", ""), "401");
+    assert_eq!(get_as(debug, "/metrics", &bearer(9)), "401");
+    assert_eq!(get_as(debug, "/metrics", &bearer(2)), "403");
+    assert_eq!(get_as(debug, "/metrics", &bearer(3)), "200");
+    assert_eq!(get_as(http, "/metrics", ""), "200", "this port is open to machines");
+}
+
+#[test]
+fn everybody_gets_the_page_and_only_admins_its_data() {
+    let guarded = Guarded::start();
+    let port = guarded.node.debug;
+    let ask = |line: &str, byte: Option<u8>, body: &str| {
+        let bearer = byte.map(|byte| format!("Authorization: Bearer {}\r\n", secret(byte).text()));
+        let (bearer, length) = (bearer.unwrap_or_default(), body.len());
+        let head =
+            format!("{line} HTTP/1.1\r\nHost: {port}\r\nX-Synod: page\r\nContent-Length: {length}\r\n{bearer}\r\n");
+        let response = say(port, &[format!("{head}{body}").as_bytes()]);
+        response[9..12].parse::<u16>().unwrap()
+    };
+    for (line, body, codes) in [
+        ("GET /", "", [200; 4]),
+        ("GET /trace.json", "", [401, 401, 403, 200]),
+        // The node has no --allow-faults, and only an admin learns that.
+        ("POST /do", "1 put app/x 1", [401, 401, 403, 403]),
+    ] {
+        let found = [None, Some(9), Some(2), Some(3)].map(|byte| ask(line, byte, body));
+        assert_eq!(found, codes, "{line}");
+    }
+}
+
+#[test]
+fn a_changed_users_file_ends_what_it_no_longer_permits() {
+    let guarded = Guarded::start();
+    let (mut reader, mut writer, mut admin) = (guarded.client(1), guarded.client(2), guarded.client(3));
+    let session = writer.open();
+    let watch = |client: &mut Client| {
+        let range = Range::of_prefix("app/");
+        client.send(7, &Frame::Request(op(RequestOp::Watch { range, after: 0 })));
+        let first = client.receive();
+        assert!(
+            matches!(
+                &first,
+                Some((
+                    7,
+                    Frame::Reply(Reply {
+                        outcome: Outcome::Done(_),
+                        ..
+                    })
+                ))
+            ),
+            "{first:?}"
+        );
+    };
+    watch(&mut reader);
+    watch(&mut admin);
+
+    // The reader loses the right to its keys, and the writer is gone.
+    guarded.change(["read=other/", "", "admin"]);
+    let ended = match reader.receive() {
+        Some((7, Frame::Reply(reply))) => refusal(reply).0,
+        other => panic!("{other:?}"),
+    };
+    assert_eq!(ended, Code::Forbidden);
+    assert_eq!(refusal(reader.ask(8, get(b"app/x"))).0, Code::Forbidden);
+    assert!(
+        matches!(reader.ask(9, get(b"other/x")).outcome, Outcome::Done(_)),
+        "the connection stays"
+    );
+    assert_eq!(writer.receive(), None, "closed");
+    let done = admin.ask(8, put(session, 1, b"app/x", b"1"));
+    assert!(matches!(done.outcome, Outcome::Done(_)), "{done:?}");
+    let change = admin.receive();
+    assert!(
+        matches!(change, Some((7, Frame::Reply(_)))),
+        "other watches go on: {change:?}"
+    );
+}
+
+#[test]
+fn a_metric_shows_a_refused_users_file() {
+    let guarded = Guarded::start();
+    for (rights, value) in [("raed", 1), ("read", 0)] {
+        guarded.change([rights, "", "admin"]);
+        let mut stream = TcpStream::connect(guarded.node.http).unwrap();
+        stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
+        let metrics = Client::new(stream).text();
+        assert!(
+            metrics.contains(&format!("\nsynod_users_file_refused {value}\n")),
+            "{metrics}"
+        );
+    }
+}

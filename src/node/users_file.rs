@@ -1,0 +1,229 @@
+//! The users file of a node: checked at a start, and taken again when it has changed.
+//!
+//! A file that is wrong stops a start. A running node keeps the users that it has, and reports the reason.
+
+use super::file_watch::FileWatch;
+use std::fs::{self, File, Metadata};
+use std::io::{self, Read};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use synod_gateway::access::users::sha256;
+use synod_gateway::access::{Denied, Identity, Right, Users};
+use synod_gateway::text;
+use synod_paxos::time::Time;
+
+/// Largest users file.
+pub const FILE_BYTES_MAX: u64 = 16 << 20;
+/// Bytes of a file's SHA-256 by which nodes are compared: Prometheus represents numbers of this size exactly.
+const HASH_BYTES: usize = 6;
+/// The bits of a file's mode that let others than its owner write it.
+const WRITABLE_BY_OTHERS: u32 = 0o022;
+
+/// The users in force, and the file that they come from.
+#[derive(Debug)]
+pub struct UsersFile {
+    path: PathBuf,
+    users: Users,
+    /// The beginning of the file's SHA-256, by which nodes can be compared.
+    hash: u64,
+    /// Why the present file is not in force.
+    problem: Option<String>,
+    watch: FileWatch,
+}
+
+impl UsersFile {
+    /// Reads the file.
+    ///
+    /// # Errors
+    /// One line that names the file and what is wrong with it.
+    pub fn open(path: &Path, now: Time) -> Result<UsersFile, String> {
+        let watch = FileWatch::new(vec![path.to_owned()], now);
+        let (users, hash) = parse(path, read(path)?)?;
+        Ok(UsersFile {
+            path: path.to_owned(),
+            users,
+            hash,
+            problem: None,
+            watch,
+        })
+    }
+
+    /// The users in force.
+    pub fn users(&self) -> &Users {
+        &self.users
+    }
+
+    /// The beginning of the SHA-256 of the file in force.
+    pub fn hash(&self) -> u64 {
+        self.hash
+    }
+
+    /// Why the present file is not in force.
+    pub fn problem(&self) -> Option<&str> {
+        self.problem.as_deref()
+    }
+
+    /// When [`UsersFile::take_again`] must be called.
+    pub fn due_at(&self) -> Time {
+        self.watch.due_at()
+    }
+
+    /// Takes the file again if it has changed, or `at_once`. Returns the previous users, if they were replaced.
+    pub fn take_again(&mut self, now: Time, at_once: bool) -> Option<Users> {
+        if !at_once && !self.watch.have_changed(now) {
+            return None;
+        }
+        self.watch.take(now);
+        let bytes = read(&self.path).inspect_err(|_| self.watch.retry());
+        match bytes.and_then(|bytes| parse(&self.path, bytes)) {
+            Err(problem) => {
+                if at_once || self.problem.as_ref() != Some(&problem) {
+                    log::error!("{problem}; the previous users stay in force");
+                }
+                self.problem = Some(problem);
+                None
+            }
+            Ok((users, hash)) => {
+                let was_refused = self.problem.take().is_some();
+                if std::mem::replace(&mut self.hash, hash) == hash && !was_refused {
+                    return None;
+                }
+                log::info!(
+                    "users file {}: {} users are in force",
+                    self.path.display(),
+                    users.iter().count()
+                );
+                Some(std::mem::replace(&mut self.users, users))
+            }
+        }
+    }
+
+    /// Whether an operation that needs this right may run.
+    ///
+    /// # Errors
+    /// It may not, with the reason.
+    pub fn judge(&self, identity: &Identity, needed: Right<'_>) -> Result<(), Denied> {
+        self.users.judge(identity, needed)
+    }
+}
+
+/// Checks that only its owner can write a users file.
+///
+/// # Errors
+/// Others can, and so make themselves users.
+pub fn check_mode(path: &Path, status: &Metadata) -> io::Result<()> {
+    if status.mode() & WRITABLE_BY_OTHERS == 0 {
+        return Ok(());
+    }
+    Err(io::Error::other(format!(
+        "others than its owner can write it; `chmod go-w {}` changes that",
+        path.display()
+    )))
+}
+
+fn read(path: &Path) -> Result<Vec<u8>, String> {
+    read_safe(path).map_err(|error| format!("users file {}: {error}", path.display()))
+}
+
+/// The users in the bytes of a file, and the beginning of their SHA-256.
+fn parse(path: &Path, bytes: Vec<u8>) -> Result<(Users, u64), String> {
+    let name = format!("users file {}", path.display());
+    let hash = sha256(&bytes)[..HASH_BYTES]
+        .iter()
+        .fold(0, |hash, byte| (hash << 8) | u64::from(*byte));
+    let text = text::decode(bytes).map_err(|error| format!("{name}: {error}"))?;
+    let users = text.parse().map_err(|error| format!("{name}: {error}"))?;
+    Ok((users, hash))
+}
+
+/// The bytes of a file that only its owner can write.
+fn read_safe(path: &Path) -> io::Result<Vec<u8>> {
+    // Opening a pipe would wait for somebody who writes to it.
+    if !fs::metadata(path)?.is_file() {
+        return Err(io::Error::other("this is no file"));
+    }
+    let mut file = File::open(path)?;
+    let status = file.metadata()?;
+    check_mode(path, &status)?;
+    if status.len() > FILE_BYTES_MAX {
+        return Err(io::Error::other("it is larger than 16 MiB"));
+    }
+    let mut bytes = Vec::new();
+    file.by_ref().take(FILE_BYTES_MAX).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::limits::FILES_LOOKED_AT_EVERY;
+    use std::fs::Permissions;
+    use std::os::unix::fs::PermissionsExt;
+
+    #[test]
+    fn a_start_needs_a_file_that_is_right_and_safe() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("users");
+        let error = || UsersFile::open(&path, Time::ZERO).unwrap_err();
+        assert!(error().contains("users: No such file"), "{}", error());
+        fs::write(&path, "").unwrap();
+        assert!(error().contains("there is no user in it"), "{}", error());
+        fs::write(&path, "alice no-secret\nbob\n").unwrap();
+        assert!(error().contains("users: line 2: after bob"), "{}", error());
+        fs::write(&path, "alice no-secret\n").unwrap();
+        for mode in [0o666, 0o620, 0o602] {
+            fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
+            assert!(error().contains("chmod go-w"), "{}", error());
+        }
+        fs::set_permissions(&path, Permissions::from_mode(0o644)).unwrap();
+        assert!(UsersFile::open(&path, Time::ZERO).is_ok());
+        let error = UsersFile::open(directory.path(), Time::ZERO).unwrap_err();
+        assert!(error.contains("this is no file"), "{error}");
+    }
+
+    #[test]
+    fn a_running_node_keeps_its_users_until_the_file_is_right() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("users");
+        let write = |text: &str| {
+            fs::write(&path, text).unwrap();
+            fs::set_permissions(&path, Permissions::from_mode(0o644)).unwrap();
+        };
+        write("alice no-secret read\n");
+        let mut file = UsersFile::open(&path, Time::ZERO).unwrap();
+        let hash = file.hash();
+        let alice = Identity::Certificate("alice".into());
+        write("alice no-secret raed\n");
+        assert!(file.take_again(Time::ZERO, true).is_none());
+        assert!(file.problem().unwrap().contains("line 1"), "{:?}", file.problem());
+        assert_eq!(file.judge(&alice, Right::Read(b"k")), Ok(()));
+        write("bob no-secret read\n");
+        let before = file.take_again(Time::ZERO, true).unwrap();
+        assert!(before.user(&alice).is_some() && file.judge(&alice, Right::User).is_err());
+        assert!(file.problem().is_none() && file.hash() != hash);
+        assert!(file.take_again(Time::ZERO, true).is_none(), "the same users");
+    }
+
+    #[test]
+    fn a_file_that_was_refused_for_its_mode_is_loaded_after_a_chmod() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("users");
+        let chmod = |mode| fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
+        fs::write(&path, "alice no-secret\nbob no-secret\n").unwrap();
+        chmod(0o644);
+        let mut file = UsersFile::open(&path, Time::ZERO).unwrap();
+        let mut now = Time::ZERO;
+        let mut look_twice = || {
+            for _ in 0..2 {
+                now = now + FILES_LOOKED_AT_EVERY;
+                file.take_again(now, false);
+            }
+            (file.users().iter().count(), file.problem().is_some())
+        };
+        fs::write(&path, "alice no-secret\n").unwrap();
+        chmod(0o664);
+        assert_eq!(look_twice(), (2, true));
+        chmod(0o644);
+        assert_eq!(look_twice(), (1, false));
+    }
+}

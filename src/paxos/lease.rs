@@ -1,0 +1,221 @@
+//! Leases: for a while a leader knows without asking that no other node leads, because acceptors have promised to wait.
+//!
+//! After Gray and Cheriton, "Leases" (SOSP 1989), and for Paxos Chandra et al., "Paxos Made Live" (2007), section 5.2.
+//! With each answer to a heartbeat an acceptor grants the leader a lease. Its length was fixed when the cluster was
+//! founded. Until it ends, the acceptor answers no PREPARE of another node, nor of its own. So a leader that was
+//! confirmed by a quorum is the only node that can choose anything for that length, counted from before its heartbeats
+//! were sent. Invariants:
+//! * `lease-binds-acceptor`: A grant ends when its length has passed on the acceptor's clock, which also counts
+//!   suspension, or when its holder has left the ballot and released it.
+//! * `wait-for-leases`: An acceptor that restarted, or recovered its state, does not know what it granted. It answers
+//!   no PREPARE for one length. The same holds after the machine was suspended: the clock may be off by more than ρ
+//!   then.
+//! * `lease-from-sending`: The holder counts from before anything of its round is sent, and for less than the length.
+//!   Each of two clocks counts a second in 1 − ρ to 1 + ρ seconds, so the term is length × (1 − 2ρ), which is below
+//!   length × (1 − ρ) / (1 + ρ).
+//!
+//! Time is an input, [`Grants::tick`]: one reading for each turn, after all input was read. That is after the arrival
+//! of the reads that a lease answers, and before anything of the turn is sent.
+//!
+//! Not here: rounds and their answers (`rounds`), which reads use a lease (`machine`), where the length is stored
+//! (`machine`).
+
+use super::{Ballot, NodeId};
+use crate::rules::Rules;
+use crate::time::Boottime;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// One million.
+const MILLION: u32 = 1_000_000;
+
+/// The leases that this node's acceptor has granted.
+#[derive(Clone, Debug, Default)]
+pub struct Grants {
+    /// Zero: the cluster has no leases, and nothing here blocks a PREPARE.
+    length: Duration,
+    /// The last reading. `None`: no reading since the start, and PREPARE is blocked.
+    clock: Option<Boottime>,
+    /// At most one grant for each node.
+    to: BTreeMap<NodeId, Grant>,
+    /// The end of the wait after a restart (`wait-for-leases`). `None`: the wait began before the first reading.
+    bound_until: Option<Boottime>,
+    rules: Rules,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Grant {
+    ballot: Ballot,
+    until: Boottime,
+}
+
+/// The lease for which an acceptor does not answer a PREPARE.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BlockingLease {
+    /// `None`: unknown since the restart.
+    pub holder: Option<NodeId>,
+    /// How long it still lasts.
+    pub left: Duration,
+}
+
+impl Grants {
+    /// No grants, under these rules.
+    pub fn under(rules: Rules) -> Grants {
+        Grants {
+            rules,
+            ..Grants::default()
+        }
+    }
+
+    /// The length of every lease; zero: the cluster has no leases.
+    pub fn length(&self) -> Duration {
+        self.length
+    }
+
+    /// Sets the length of all leases. A node that learns the length does not know what it granted before, so it waits.
+    pub fn set_length(&mut self, length: Duration) {
+        if self.length != length {
+            self.length = length;
+            self.restart();
+        }
+    }
+
+    /// Takes a reading of the clock that counts suspension. It never goes back.
+    pub fn tick(&mut self, clock: Boottime) {
+        self.clock = self.clock.max(Some(clock));
+        if self.bound_until.is_none() {
+            self.restart();
+        }
+        self.to.retain(|_, grant| grant.until > clock);
+    }
+
+    /// The last reading of that clock.
+    pub fn clock(&self) -> Option<Boottime> {
+        self.clock
+    }
+
+    /// Forgets all grants, and waits for them.
+    pub fn restart(&mut self) {
+        let wait = if self.rules.wait_for_leases {
+            self.length
+        } else {
+            Duration::ZERO
+        };
+        self.to.clear();
+        self.bound_until = self.clock.map(|clock| clock + wait);
+    }
+
+    /// Grants the leader of `ballot` a lease from now on. True for the first lease at this ballot.
+    pub fn grant(&mut self, ballot: Ballot) -> bool {
+        let Some(clock) = self.clock.filter(|_| !self.length.is_zero()) else {
+            return false; // before the first reading it is bound to everybody
+        };
+        let until = clock + self.length;
+        let before = self.to.insert(ballot.node, Grant { ballot, until });
+        before.is_none_or(|before| before.ballot != ballot)
+    }
+
+    /// The leader of `ballot` has left it and no longer reads by a lease. Ends its grants at that ballot and below; a
+    /// grant at a higher ballot stays.
+    pub fn release(&mut self, ballot: Ballot) {
+        if self.to.get(&ballot.node).is_some_and(|grant| grant.ballot <= ballot) {
+            self.to.remove(&ballot.node);
+        }
+    }
+
+    /// The lease that keeps this acceptor from answering a PREPARE of `asker`, if there is one; the longest.
+    pub fn blocking(&self, asker: NodeId) -> Option<BlockingLease> {
+        if self.length.is_zero() {
+            return None;
+        }
+        let (Some(clock), Some(bound_until)) = (self.clock, self.bound_until) else {
+            let (holder, left) = (None, self.length);
+            return Some(BlockingLease { holder, left });
+        };
+        let others = self.to.iter().filter(|(node, _)| **node != asker);
+        let others = others.map(|(node, grant)| (grant.until, Some(*node)));
+        let (until, holder) = others.fold((bound_until, None), |longest, other| longest.max(other));
+        (until > clock).then(|| BlockingLease {
+            holder,
+            left: until.since(clock),
+        })
+    }
+}
+
+/// How long a leader may rely on a lease, counted from before its round was sent.
+pub fn term(length: Duration, rate_bound_ppm: u32) -> Duration {
+    length * MILLION.saturating_sub(2 * rate_bound_ppm) / MILLION
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::ballot;
+
+    const LENGTH: Duration = Duration::from_millis(500);
+
+    fn at(ms: u64) -> Boottime {
+        Boottime(ms * 1_000_000)
+    }
+
+    fn granting() -> Grants {
+        let mut grants = Grants::default();
+        grants.set_length(LENGTH);
+        grants.tick(at(1_000));
+        grants.tick(at(1_500));
+        grants
+    }
+
+    #[test]
+    fn a_grant_binds_against_all_but_its_holder_until_its_length_has_passed() {
+        let mut grants = granting();
+        assert_eq!(grants.blocking(NodeId(2)), None, "the wait of the start is over");
+        assert!(grants.grant(ballot(1, 1)));
+        assert!(!grants.grant(ballot(1, 1)), "renewed");
+        assert_eq!(grants.blocking(NodeId(1)), None);
+        let bound = grants.blocking(NodeId(2)).expect("bound to n1");
+        assert_eq!((bound.holder, bound.left), (Some(NodeId(1)), LENGTH));
+        grants.tick(at(1_999));
+        assert!(grants.blocking(NodeId(2)).is_some());
+        grants.tick(at(1_800)); // a clock does not go back
+        grants.tick(at(2_000));
+        assert_eq!(grants.blocking(NodeId(2)), None);
+    }
+
+    #[test]
+    fn what_was_given_up_at_an_older_ballot_does_not_end_a_newer_grant() {
+        let mut grants = granting();
+        grants.grant(ballot(3, 1));
+        grants.release(ballot(2, 1));
+        assert!(grants.blocking(NodeId(2)).is_some());
+        grants.release(ballot(3, 1));
+        assert_eq!(grants.blocking(NodeId(2)), None);
+    }
+
+    #[test]
+    fn a_restart_binds_against_everybody_for_the_length() {
+        let mut grants = Grants::default();
+        grants.set_length(LENGTH);
+        assert!(grants.blocking(NodeId(1)).is_some(), "before the clock was read");
+        assert!(!grants.grant(ballot(1, 1)));
+        grants.tick(at(7_000));
+        assert!(grants.grant(ballot(1, 1)));
+        grants.tick(at(7_200));
+        grants.restart();
+        grants.tick(at(7_600));
+        let bound = grants.blocking(NodeId(1)).expect("also against peer it had granted");
+        assert_eq!((bound.holder, bound.left), (None, Duration::from_millis(100)));
+        grants.tick(at(7_700));
+        assert_eq!(grants.blocking(NodeId(2)), None);
+        assert_eq!(Grants::default().blocking(NodeId(2)), None, "no leases, no wait");
+    }
+
+    #[test]
+    fn the_holders_term_ends_before_any_grant_whatever_the_clocks_do_within_the_bound() {
+        for ppm in [0_u32, 200, 10_000, 100_000] {
+            let rate = f64::from(ppm) / 1e6;
+            let term = term(LENGTH, ppm).as_secs_f64();
+            assert!(term / (1.0 - rate) <= LENGTH.as_secs_f64() / (1.0 + rate), "{ppm} ppm");
+        }
+    }
+}

@@ -1,0 +1,408 @@
+//! The proposer: one phase 1 for all slots that are not chosen, then phase 2 slot by slot.
+//!
+//! Source: "Paxos Made Simple", sections 2.2 (phases 1a and 2a) and 3 (one phase 1 for all slots, no-ops for gaps). A
+//! proposer may propose an entry only if no other entry can have been chosen at a lower ballot. Phase 1 makes sure of
+//! that:
+//! * `use-ballots-once`: A ballot is durable as used before PREPARE is sent. A proposer that leaves a ballot never
+//!   returns to it.
+//! * `highest-ballot-wins`: A slot takes the entry that the quorum's promises report at the highest ballot. Only a slot
+//!   without a reported entry takes a no-op or a new entry.
+//! * `never-propose-over-chosen`: Nothing is proposed up to the highest `chosen_upto` of the quorum. Acceptors have
+//!   forgotten their votes there, so these slots look empty and are not.
+//! * `chosen-needs-quorum`: An entry is chosen once a quorum has accepted it at this ballot, durably.
+//! * `one-entry-per-ballot`: `open` keeps the one entry of a slot until it is chosen, and a retry sends the same bytes.
+//!
+//! Not here: durability, time, elections (`election`), the clients that wait for an entry.
+
+pub use super::promises::QuorumReport;
+
+use super::promises::Promises;
+use super::{Ballot, Entry, Membership, NodeId, Slot, VoterSet, message};
+use crate::rules::Rules;
+use crate::time::Time;
+use std::collections::BTreeMap;
+
+/// Phase 1 of one ballot: collects promises.
+#[derive(Clone, Debug)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Phase1 {
+    pub ballot: Ballot,
+    /// Counts how often PREPARE was sent at this ballot. Parts of answers to different attempts are not combined.
+    pub attempt: u32,
+    /// The first slot that this node did not know as chosen when it began.
+    pub from_slot: Slot,
+    /// Whether the ballot is durable as used. PREPARE waits for that.
+    pub is_durable: bool,
+    /// When to send PREPARE again to nodes whose promise is incomplete.
+    pub resend_at: Time,
+    promises: Promises,
+}
+
+impl Phase1 {
+    /// Begins phase 1 of `ballot` for all slots from `from_slot` on.
+    pub fn new(ballot: Ballot, from_slot: Slot, resend_at: Time) -> Phase1 {
+        Phase1 {
+            ballot,
+            attempt: 1,
+            from_slot,
+            is_durable: false,
+            resend_at,
+            promises: Promises::new(from_slot),
+        }
+    }
+
+    /// Takes one part of a promise. True once a quorum has promised completely. A part may answer an earlier attempt,
+    /// as it does over a slow link: the ballot is the same.
+    pub fn add(&mut self, members: &Membership, from: NodeId, part: message::Promise) -> bool {
+        let is_ours = part.ballot == self.ballot && (1..=self.attempt).contains(&part.attempt);
+        is_ours && self.promises.add(members, from, part) && members.is_quorum(self.from_slot, self.promises.whole_of())
+    }
+
+    /// Nodes whose promise is incomplete.
+    pub fn missing<'a>(&'a self, members: &'a Membership) -> impl Iterator<Item = NodeId> + 'a {
+        self.promises.missing(members)
+    }
+
+    /// Begins another attempt, for the nodes whose promise is incomplete.
+    pub fn next_attempt(&mut self) {
+        self.attempt += 1;
+    }
+
+    /// Drops the promise of `node`, which lost the state that gave it.
+    pub fn forget(&mut self, members: &Membership, node: NodeId) {
+        self.promises.forget(members, node);
+    }
+
+    /// Nodes whose promise is complete.
+    pub fn promised_by(&self) -> VoterSet {
+        self.promises.whole_of()
+    }
+
+    /// Whether the promise of `node` reports a vote for `slot` at `ballot` or above, or knows the slot as chosen.
+    pub fn remembers(&self, node: NodeId, ballot: Ballot, slot: Slot) -> bool {
+        self.promises.show(node, ballot, slot)
+    }
+
+    /// What the complete promises report together.
+    pub fn report(&self, members: &Membership, rules: Rules) -> QuorumReport {
+        self.promises.report(members, rules)
+    }
+}
+
+/// Phase 2 of one ballot: the slots that are proposed and not chosen yet.
+#[derive(Clone, Debug)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Phase2 {
+    pub ballot: Ballot,
+    /// The first slot that is free for a new entry.
+    pub next_slot: Slot,
+    /// The last slot that phase 1 reported. The watermark may lack acknowledged writes until it is chosen.
+    pub recovery_upto: Slot,
+    /// The highest `chosen_upto` of phase 1. Slots up to here are fetched, not proposed (`never-propose-over-chosen`).
+    pub phase1_chosen_upto: Slot,
+    open: BTreeMap<Slot, Open>,
+    open_bytes: usize,
+    /// The highest slot for which a peer voted while it was open, and when the last such vote came.
+    voted: (Slot, Time),
+    rules: Rules,
+}
+
+/// A slot that is proposed and not known as chosen yet.
+#[derive(Clone, Debug)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Open {
+    pub entry: Entry,
+    /// Nodes that accepted the entry at this ballot, durably.
+    pub votes: VoterSet,
+    /// Repeated votes that count although they should not. Zero unless `count-votes-once` is broken on purpose.
+    repeated: usize,
+    /// When ACCEPT was last sent to the nodes that have not voted.
+    pub sent_at: Time,
+}
+
+impl Phase2 {
+    /// Begins phase 2 of `ballot` after the report of phase 1. `highest_chosen` is the highest slot that this node
+    /// knows as chosen.
+    pub fn new(ballot: Ballot, report: &QuorumReport, highest_chosen: Slot, now: Time) -> Phase2 {
+        let recovery_upto = report.highest().max(highest_chosen);
+        Phase2 {
+            ballot,
+            next_slot: recovery_upto.next(),
+            recovery_upto,
+            phase1_chosen_upto: report.chosen_upto,
+            open: BTreeMap::new(),
+            open_bytes: 0,
+            voted: (Slot::ZERO, now),
+            rules: Rules::KEPT,
+        }
+    }
+
+    /// The same, counting votes according to `rules`.
+    #[must_use]
+    pub fn under(self, rules: Rules) -> Phase2 {
+        Phase2 { rules, ..self }
+    }
+
+    /// Proposes `entry` for `slot`: from now on the slot's only entry at this ballot.
+    pub fn open(&mut self, slot: Slot, entry: Entry, now: Time) {
+        assert!(
+            slot > self.phase1_chosen_upto,
+            "never-propose-over-chosen: slot {slot} proposed, chosen up to {} at a promiser",
+            self.phase1_chosen_upto
+        );
+        self.open_bytes += entry.body.len();
+        let before = self.open.insert(
+            slot,
+            Open {
+                entry,
+                votes: VoterSet::EMPTY,
+                repeated: 0,
+                sent_at: now,
+            },
+        );
+        assert!(
+            before.is_none(),
+            "one-entry-per-ballot: slot {slot} proposed twice at ballot {}",
+            self.ballot
+        );
+        self.next_slot = self.next_slot.max(slot.next());
+    }
+
+    /// Takes the vote of one node for `slot` at this ballot. Returns the entry once a quorum has voted: it is chosen.
+    pub fn vote(&mut self, members: &Membership, slot: Slot, from: NodeId) -> Option<Entry> {
+        let open = self.open.get_mut(&slot)?; // closed already: more votes than needed change nothing
+        let is_new = members.add(&mut open.votes, from);
+        if !is_new && !self.rules.count_votes_once {
+            open.repeated += 1;
+        }
+        if !members.suffice(slot, open.votes.len() + open.repeated) {
+            return None;
+        }
+        let Open { entry, .. } = self.open.remove(&slot)?;
+        self.open_bytes -= entry.body.len();
+        Some(entry)
+    }
+
+    /// Open slots in `first..=last`.
+    pub fn open_in(&self, first: Slot, last: Slot) -> Vec<Slot> {
+        if first > last {
+            return Vec::new();
+        }
+        self.open.range(first..=last).map(|(slot, _)| *slot).collect()
+    }
+
+    /// The entry that is proposed for `slot`.
+    pub fn open_entry(&self, slot: Slot) -> Option<&Entry> {
+        self.open.get(&slot).map(|open| &open.entry)
+    }
+
+    /// Nodes that accepted the entry of the open slot.
+    pub fn open_votes(&self, slot: Slot) -> Option<VoterSet> {
+        self.open.get(&slot).map(|open| open.votes)
+    }
+
+    /// The number of open slots, and the bytes of their entries.
+    pub fn open_size(&self) -> (usize, usize) {
+        (self.open.len(), self.open_bytes)
+    }
+
+    /// All open slots in order.
+    pub fn iter_open(&self) -> impl Iterator<Item = (Slot, &Open)> {
+        self.open.iter().map(|(slot, open)| (*slot, open))
+    }
+
+    /// A peer voted for open slots up to `last`.
+    pub fn note_voted(&mut self, last: Slot, now: Time) {
+        self.voted = (self.voted.0.max(last), now);
+    }
+
+    /// Since when no sign of progress came for an open slot. Links keep their order. So a slot above the highest vote
+    /// may still be on its way while votes arrive, however slow the disks are. A slot below it was skipped: its message
+    /// is lost.
+    fn silent_since(voted: (Slot, Time), slot: Slot, sent_at: Time) -> Time {
+        if slot > voted.0 { sent_at.max(voted.1) } else { sent_at }
+    }
+
+    /// Open slots without progress since `before`, to be sent again. They count as sent at `now`.
+    pub fn overdue(&mut self, before: Time, now: Time) -> Vec<(Slot, Open)> {
+        let voted = self.voted;
+        let is_overdue = |slot, open: &Open| Self::silent_since(voted, slot, open.sent_at) <= before;
+        let mut overdue = Vec::new();
+        for (slot, open) in self.open.iter_mut().filter(|(slot, open)| is_overdue(**slot, open)) {
+            open.sent_at = now;
+            overdue.push((*slot, open.clone()));
+        }
+        overdue
+    }
+
+    /// The earliest time since which an open slot is without progress.
+    pub fn oldest_sent(&self) -> Option<Time> {
+        let silent = |(slot, open): (&Slot, &Open)| Self::silent_since(self.voted, *slot, open.sent_at);
+        self.open.iter().map(silent).min()
+    }
+
+    /// Drops the votes of `node`, which lost the state that gave them.
+    pub fn forget(&mut self, members: &Membership, node: NodeId) {
+        self.open
+            .values_mut()
+            .for_each(|open| members.remove(&mut open.votes, node));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::message::{AcceptedEntry, Promise};
+    use crate::testing::{ballot, entry};
+    use crate::{Incarnation, LogTime, Voter};
+
+    fn members() -> Membership {
+        Membership::founding([NodeId(1), NodeId(2), NodeId(3)])
+    }
+
+    fn part(first: u64, last: u64, is_last: bool, accepted: Vec<AcceptedEntry>) -> Promise {
+        Promise {
+            ballot: ballot(5, 1),
+            attempt: 1,
+            first: Slot(first),
+            last: Slot(last),
+            is_last,
+            chosen_upto: Slot::ZERO,
+            log_time: LogTime(0),
+            voter: Voter {
+                incarnation: Incarnation::default(),
+                generations: [].into(),
+            },
+            accepted,
+        }
+    }
+
+    fn at(slot: u64, round: u64, chosen: bool, body: &'static [u8]) -> AcceptedEntry {
+        AcceptedEntry {
+            slot: Slot(slot),
+            ballot: ballot(round, 2),
+            chosen,
+            entry: entry(body),
+        }
+    }
+
+    #[test]
+    fn the_entry_of_the_highest_ballot_wins_and_a_chosen_one_wins_over_all() {
+        let members = members();
+        let mut phase1 = Phase1::new(ballot(5, 1), Slot(1), Time::ZERO);
+        assert!(!phase1.add(
+            &members,
+            NodeId(1),
+            part(1, 2, true, vec![at(1, 4, false, b"new"), at(2, 3, false, b"x")])
+        ));
+        assert!(phase1.add(
+            &members,
+            NodeId(2),
+            part(1, 2, true, vec![at(1, 2, false, b"old"), at(2, 1, true, b"y")])
+        ));
+        let report = phase1.report(&members, Rules::KEPT);
+        assert_eq!(report.accepted[&Slot(1)].1, entry(b"new"));
+        assert_eq!(report.chosen[&Slot(2)], entry(b"y"));
+        assert_eq!(report.highest(), Slot(2));
+    }
+
+    #[test]
+    fn a_promise_counts_once_it_is_whole_and_a_repeated_one_once() {
+        let members = members();
+        let mut phase1 = Phase1::new(ballot(5, 1), Slot(1), Time::ZERO);
+        assert!(!phase1.add(&members, NodeId(1), part(1, 3, true, vec![])));
+        assert!(
+            !phase1.add(&members, NodeId(1), part(1, 3, true, vec![])),
+            "the same voter again is no quorum"
+        );
+        assert!(
+            !phase1.add(&members, NodeId(2), part(1, 3, false, vec![])),
+            "not whole yet"
+        );
+        assert!(
+            !phase1.add(&members, NodeId(2), part(6, 9, true, vec![])),
+            "slots 4 and 5 are missing"
+        );
+        assert!(phase1.add(&members, NodeId(2), part(4, 9, true, vec![])));
+    }
+
+    #[test]
+    fn parts_of_two_attempts_are_not_mixed_and_any_one_attempt_will_do() {
+        let members = members();
+        let mut phase1 = Phase1::new(ballot(5, 1), Slot(1), Time::ZERO);
+        let of = |attempt, mut part: Promise| {
+            part.attempt = attempt;
+            part
+        };
+        phase1.add(&members, NodeId(1), of(1, part(1, 9, true, vec![])));
+        assert!(
+            !phase1.add(&members, NodeId(2), of(2, part(1, 9, true, vec![]))),
+            "never asked"
+        );
+        phase1.next_attempt();
+        phase1.add(&members, NodeId(2), of(1, part(1, 3, false, vec![])));
+        assert!(
+            !phase1.add(&members, NodeId(2), of(2, part(4, 9, true, vec![]))),
+            "two moments"
+        );
+        assert!(
+            phase1.add(&members, NodeId(2), of(1, part(4, 9, true, vec![]))),
+            "one moment, told late"
+        );
+    }
+
+    #[test]
+    fn what_stands_behind_all_that_was_voted_for_is_on_its_way_and_what_was_passed_over_is_lost() {
+        let at = Time::from_millis;
+        let slots = |overdue: Vec<(Slot, Open)>| overdue.into_iter().map(|(slot, _)| slot.0).collect::<Vec<u64>>();
+        let mut phase2 = Phase2::new(ballot(5, 1), &QuorumReport::default(), Slot::ZERO, at(0));
+        for slot in 1..=4 {
+            phase2.open(Slot(slot), entry(b"a"), at(0));
+        }
+        phase2.note_voted(Slot(2), at(90));
+        assert_eq!(phase2.oldest_sent(), Some(at(0)), "slot 1 was passed over");
+        assert_eq!(slots(phase2.overdue(at(0), at(100))), [1, 2]);
+        assert_eq!(phase2.oldest_sent(), Some(at(90)));
+        assert_eq!(slots(phase2.overdue(at(90), at(190))), [3, 4], "no vote came for long");
+    }
+
+    #[test]
+    fn a_vote_from_before_a_loss_of_state_chooses_nothing() {
+        let members = Membership::founding((1..=5).map(NodeId));
+        let mut phase2 = Phase2::new(ballot(1, 1), &QuorumReport::default(), Slot::ZERO, Time::ZERO);
+        phase2.open(Slot(1), entry(b"a"), Time::ZERO);
+        assert_eq!(phase2.vote(&members, Slot(1), NodeId(1)), None);
+        assert_eq!(phase2.vote(&members, Slot(1), NodeId(2)), None);
+        phase2.forget(&members, NodeId(2));
+        assert_eq!(
+            phase2.vote(&members, Slot(1), NodeId(3)),
+            None,
+            "n1 and n3 are two of five"
+        );
+        assert_eq!(phase2.vote(&members, Slot(1), NodeId(4)), Some(entry(b"a")));
+    }
+
+    #[test]
+    fn a_slot_is_chosen_by_distinct_voters_at_least_a_majority() {
+        let members = members();
+        let mut phase2 = Phase2::new(ballot(5, 1), &QuorumReport::default(), Slot::ZERO, Time::ZERO);
+        phase2.open(Slot(1), entry(b"a"), Time::ZERO);
+        assert_eq!(phase2.vote(&members, Slot(1), NodeId(2)), None);
+        assert_eq!(
+            phase2.vote(&members, Slot(1), NodeId(2)),
+            None,
+            "a vote that arrives twice counts once"
+        );
+        assert_eq!(
+            phase2.vote(&members, Slot(1), NodeId(3)),
+            Some(entry(b"a")),
+            "its own vote is not needed"
+        );
+        assert_eq!(
+            phase2.vote(&members, Slot(1), NodeId(1)),
+            None,
+            "more votes than needed change nothing"
+        );
+        assert_eq!(phase2.open_size(), (0, 0));
+    }
+}

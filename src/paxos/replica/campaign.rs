@@ -1,0 +1,390 @@
+//! Campaigns: pre-vote, phase 1, winning and losing.
+
+use super::{AfterSync, Proposer, REACH_SLOTS, Replica};
+use crate::election::PreVote;
+use crate::message::Promise;
+use crate::outbox::{Note, Outbox, PeerFault, Write};
+use crate::proposer::Phase1;
+use crate::time::Time;
+use crate::{Ballot, Message, NodeId, Voter};
+
+impl Replica {
+    /// No leader is heard, or a backoff has ended. A pre-vote comes first, so that a node which returns from a
+    /// partition deposes no leader.
+    pub(super) fn start_pre_vote(&mut self, now: Time, out: &mut Outbox) {
+        if !self.may_vote || self.recovery.is_some() || self.digests.is_diverged() {
+            // It neither votes nor proposes: it is not founded, has lost its state, or has a wrong state.
+            return self.election.wait_for_leader(now);
+        }
+        if self.is_installing() {
+            // Other nodes can serve sooner. If there are none, this node cannot serve either.
+            return self.election.wait_for_leader(now);
+        }
+        let mut reason = "no leader is heard";
+        if let Some(leader) = self.election.lose_leader() {
+            reason = "the leader is silent";
+            out.note(Note::LeaderLost {
+                leader: leader.node,
+                reason: "no sign of life within the election timeout",
+            });
+        }
+        if let Some(left) = self.own_lease_left() {
+            // The leader that was heard last may still read by its lease, and a quorum is probably bound by it, too.
+            return self.election.campaign_after(now, left);
+        }
+        if !self.config.rules.pre_vote {
+            return self.campaign(now, false, out);
+        }
+        let ask = self.send_pre_vote(now, out);
+        out.note(Note::StartsPreVote {
+            attempt: ask.attempt,
+            reason,
+        });
+        self.election.begin_attempt(now);
+        if self
+            .config
+            .membership
+            .is_quorum(self.learner.chosen_upto(), ask.granted)
+        {
+            return self.campaign(now, false, out); // a cluster of one
+        }
+        self.proposer = Proposer::PreCandidate(ask);
+    }
+
+    /// Asks all nodes for a pre-vote.
+    pub(super) fn send_pre_vote(&mut self, _now: Time, out: &mut Outbox) -> PreVote {
+        let own = self.votes().then_some(self.config.node);
+        let ask = self.election.begin_pre_vote(&self.config.membership, own);
+        let highest = self.highest_seen;
+        for node in self.others() {
+            out.send(
+                node,
+                Message::PreVote {
+                    attempt: ask.attempt,
+                    highest,
+                },
+            );
+        }
+        ask
+    }
+
+    /// Answers a pre-vote: would this node promise a higher ballot? It refuses only while it hears a leader other than
+    /// `from`. Its state does not change.
+    pub(super) fn on_pre_vote(&mut self, now: Time, from: NodeId, attempt: u32, highest: Ballot, out: &mut Outbox) {
+        self.observe(highest);
+        if !self.votes() {
+            return;
+        }
+        let hears_leader = match &self.proposer {
+            Proposer::Leader(_) => true,
+            _ => self.election.hears_leader_other_than(from, now) || self.grants.blocking(from).is_some(),
+        };
+        let answer = Message::PreVoteAnswer {
+            attempt,
+            granted: !hears_leader,
+            highest: self.highest_seen,
+            voter: self.voter(),
+        };
+        out.send(from, answer);
+    }
+
+    /// An answer to this node's pre-vote, as a candidate or as a leader that was refused.
+    #[expect(clippy::too_many_arguments, reason = "the fields of one message, in its order")]
+    pub(super) fn on_pre_vote_answer(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        attempt: u32,
+        granted: bool,
+        highest: Ballot,
+        voter: &Voter,
+        out: &mut Outbox,
+    ) {
+        self.observe(highest);
+        if !self.counts(from, voter) {
+            return;
+        }
+        let (ask, keeps_clients) = match &mut self.proposer {
+            Proposer::PreCandidate(ask) => (ask, false),
+            Proposer::Leader(leader) => match &mut leader.challenge {
+                Some((ask, _)) => (ask, true),
+                None => return,
+            },
+            Proposer::Follower | Proposer::Candidate { .. } => return,
+        };
+        if ask.on_answer(&self.config.membership, from, attempt, granted) {
+            self.campaign(now, keeps_clients, out);
+        } else if !granted && !keeps_clients {
+            // That node still hears a leader. If the leader is dead, the node will notice within a heartbeat or two.
+            self.election.fail_by(now + self.config.timing.heartbeat);
+        }
+    }
+
+    /// Begins or ends a duel. From then on this node waits like any other: its lost elections do not count.
+    pub fn set_duel(&mut self, now: Time, is_on: bool, out: &mut Outbox) {
+        if is_on != self.duel_at.is_some() {
+            self.duel_at = is_on.then_some(now);
+            self.election.forget_tries();
+            out.note(Note::Duels { is_on });
+        }
+    }
+
+    /// In a duel, this node campaigns whenever it neither leads nor campaigns, whoever leads, and without asking first.
+    /// No rule of safety depends on pre-votes.
+    pub(super) fn tick_duel(&mut self, now: Time, out: &mut Outbox) {
+        if self.duel_at.is_none_or(|at| at > now) {
+            return;
+        }
+        self.duel_at = Some(now + self.election.duel_pause());
+        let keeps_clients = match &self.proposer {
+            Proposer::Follower | Proposer::PreCandidate(_) => false,
+            // The other one has a higher ballot already.
+            Proposer::Leader(leader) if leader.challenge.is_some() => true,
+            Proposer::Leader(_) | Proposer::Candidate { .. } => return,
+        };
+        if self.votes() && !self.is_installing() {
+            self.campaign(now, keeps_clients, out);
+        }
+    }
+
+    /// Runs phase 1 at a new ballot. The ballot is written as used before it is sent (`use-ballots-once`).
+    pub(super) fn campaign(&mut self, now: Time, keeps_clients: bool, out: &mut Outbox) {
+        let rules = self.config.rules;
+        let ballot = self.next_ballot();
+        assert!(
+            ballot > self.used || !rules.use_ballots_once,
+            "use-ballots-once: ballot {ballot} after {}",
+            self.used
+        );
+        self.used = ballot;
+        self.observe(ballot);
+        out.write(Write::Used(ballot));
+        if self.votes() && self.own_lease_left().is_none() {
+            // This node's own promise is synced together with the used ballot.
+            let promised = self.promise(ballot, out);
+            assert!(
+                promised || !rules.use_ballots_once,
+                "use-ballots-once: the new ballot {ballot} is above every promise of this node"
+            );
+        }
+        self.election.lose_leader();
+        let from_slot = self.learner.chosen_upto().next();
+        out.note(Note::StartsPhase1 { ballot, from_slot });
+        self.proposer = Proposer::Candidate {
+            phase1: Phase1::new(ballot, from_slot, Time(u64::MAX)),
+            keeps_clients,
+        };
+        self.election.begin_attempt(now);
+        self.run_after_sync(AfterSync::BallotUsed { ballot }, out);
+    }
+
+    /// A ballot above all that this node has used, promised or seen (`use-ballots-once`).
+    fn next_ballot(&self) -> Ballot {
+        let mut highest = self.highest_seen;
+        if self.config.rules.use_ballots_once {
+            highest = highest.max(self.used).max(self.promised());
+        }
+        Ballot {
+            round: highest.round + 1,
+            node: self.config.node,
+        }
+    }
+
+    /// The ballot is durable as used. PREPARE can be sent, and this node's own promise counts.
+    pub(super) fn on_ballot_used(&mut self, now: Time, ballot: Ballot, out: &mut Outbox) {
+        let Proposer::Candidate { phase1, .. } = &mut self.proposer else {
+            return;
+        };
+        if phase1.ballot != ballot {
+            return; // the ballot was left, and is never used again
+        }
+        phase1.is_durable = true;
+        self.send_prepare(now, out);
+        self.add_own_promise(now, ballot, out);
+    }
+
+    fn send_prepare(&mut self, now: Time, out: &mut Outbox) {
+        let Proposer::Candidate { phase1, .. } = &mut self.proposer else {
+            return;
+        };
+        phase1.resend_at = now + self.config.timing.heartbeat * 2;
+        let missing: Vec<NodeId> = phase1.missing(&self.config.membership).collect();
+        for node in missing.into_iter().filter(|node| *node != self.config.node) {
+            self.resend_campaign(node, out);
+        }
+    }
+
+    /// Sends the current pre-vote or PREPARE to one peer.
+    pub(super) fn resend_campaign(&self, node: NodeId, out: &mut Outbox) {
+        match &self.proposer {
+            Proposer::PreCandidate(ask) => {
+                let (attempt, highest) = (ask.attempt, self.highest_seen);
+                out.send(node, Message::PreVote { attempt, highest });
+            }
+            Proposer::Candidate { phase1, .. } if phase1.is_durable => {
+                let message = Message::Prepare {
+                    ballot: phase1.ballot,
+                    attempt: phase1.attempt,
+                    config: self.config.membership.number,
+                    from_slot: phase1.from_slot,
+                };
+                out.send(node, message);
+            }
+            // A ballot is not sent before it is durable (`use-ballots-once`).
+            Proposer::Candidate { .. } | Proposer::Follower | Proposer::Leader(_) => {}
+        }
+    }
+
+    fn add_own_promise(&mut self, now: Time, ballot: Ballot, out: &mut Outbox) {
+        if !self.votes() || self.promised() != ballot {
+            return;
+        }
+        let Proposer::Candidate { phase1, .. } = &self.proposer else {
+            return;
+        };
+        let (attempt, from_slot) = (phase1.attempt, phase1.from_slot);
+        for part in self.promise_parts(ballot, attempt, from_slot) {
+            self.add_promise(now, self.config.node, part, out);
+        }
+    }
+
+    /// The answer to phase 1.
+    pub(super) fn on_promise(&mut self, now: Time, from: NodeId, promise: Promise, out: &mut Outbox) {
+        self.observe(promise.ballot);
+        let far = promise.accepted.iter().find(|accepted| {
+            let chosen = promise.chosen_upto.max(self.learner.chosen_upto());
+            accepted.slot.0 > chosen.0.saturating_add(REACH_SLOTS)
+        });
+        if let Some(accepted) = far {
+            return self.refuse(from, PeerFault::OutOfReach { slot: accepted.slot }, out);
+        }
+        if self.counts(from, &promise.voter) {
+            self.add_promise(now, from, promise, out);
+        }
+    }
+
+    fn add_promise(&mut self, now: Time, from: NodeId, promise: Promise, out: &mut Outbox) {
+        let Proposer::Candidate { phase1, .. } = &mut self.proposer else {
+            return;
+        };
+        if !phase1.is_durable {
+            return;
+        }
+        let is_quorum = phase1.add(&self.config.membership, from, promise);
+        if self.reject_forgetful(from, out) {
+            return;
+        }
+        if is_quorum {
+            self.become_leader(now, out);
+        }
+    }
+
+    /// Drops a complete promise that lacks a vote of its node (`missing-vote-is-state-loss`), and informs the node.
+    /// True if it was dropped.
+    fn reject_forgetful(&mut self, from: NodeId, out: &mut Outbox) -> bool {
+        let Proposer::Candidate { phase1, .. } = &mut self.proposer else {
+            return false;
+        };
+        let is_whole = self.config.membership.has(phase1.promised_by(), from);
+        let forgotten = self.incarnations.highest_vote(from).filter(|_| is_whole);
+        let Some((ballot, slot)) = forgotten.filter(|(ballot, slot)| !phase1.remembers(from, *ballot, *slot)) else {
+            return false;
+        };
+        phase1.forget(&self.config.membership, from);
+        if let Some(incarnation) = self.incarnations.note_forgetful(from) {
+            let message = Message::Forgotten {
+                incarnation,
+                ballot,
+                slot,
+            };
+            out.send(from, message);
+        }
+        out.note(Note::VoteMissing {
+            node: from,
+            ballot,
+            slot,
+        });
+        true
+    }
+
+    /// Repeats PREPARE to nodes whose promise is missing. Gives up at the deadline.
+    pub(super) fn tick_candidate(&mut self, now: Time, out: &mut Outbox) {
+        if now >= self.election.deadline() {
+            return self.lose_election(now, "no quorum promised in time".into(), out);
+        }
+        let Proposer::Candidate { phase1, .. } = &mut self.proposer else {
+            return;
+        };
+        if phase1.is_durable && now >= phase1.resend_at {
+            phase1.next_attempt();
+            let ballot = phase1.ballot;
+            self.send_prepare(now, out);
+            // This node's own acceptor may have restarted.
+            if let Proposer::Candidate { phase1, .. } = &self.proposer
+                && phase1
+                    .missing(&self.config.membership)
+                    .any(|node| node == self.config.node)
+            {
+                self.add_own_promise(now, ballot, out);
+            }
+        }
+    }
+
+    /// The campaign failed. This node waits before the next one (`backoff`), unless it hears a leader.
+    pub(super) fn lose_election(&mut self, now: Time, reason: String, out: &mut Outbox) {
+        let ballot = match &self.proposer {
+            Proposer::Candidate { phase1, .. } => phase1.ballot,
+            _ => self.highest_seen,
+        };
+        let in_pre_vote = matches!(self.proposer, Proposer::PreCandidate(_));
+        self.proposer = Proposer::Follower;
+        let backoff = self.election.back_off(now);
+        out.note(Note::LostElection {
+            ballot,
+            reason,
+            backoff,
+            in_pre_vote,
+            tries: self.election.tries(),
+        });
+    }
+
+    /// A leader hands over to this node, which campaigns without a pre-vote.
+    pub(super) fn on_hand_over(&mut self, now: Time, from: NodeId, ballot: Ballot, out: &mut Outbox) {
+        let is_from_leader = self.election.following() == Some(ballot) && ballot.node == from;
+        if is_from_leader {
+            self.grants.release(ballot);
+        }
+        if is_from_leader && self.votes() && !self.is_installing() && matches!(self.proposer, Proposer::Follower) {
+            self.campaign(now, false, out);
+        }
+    }
+
+    /// A message of the leader of `ballot`. False if this node has promised or follows a higher ballot.
+    pub(super) fn on_leader_contact(&mut self, now: Time, ballot: Ballot, out: &mut Outbox) -> bool {
+        let promised = self.promised();
+        if ballot < promised {
+            if self.votes() {
+                out.send(ballot.node, Message::Nack { ballot, promised });
+            }
+            return false;
+        }
+        if self.election.following().is_some_and(|followed| ballot < followed) {
+            return false; // a late message of an older leader, while this node's acceptor is down and cannot refuse it
+        }
+        match &self.proposer {
+            Proposer::Leader(leader) if leader.phase2.ballot < ballot => {
+                self.step_down(now, format!("{} leads at {ballot}", ballot.node), out);
+            }
+            // The leader is older than this candidate. This node's acceptor is down, or it would have refused above.
+            Proposer::Candidate { phase1, .. } if phase1.ballot > ballot => return false,
+            Proposer::Leader(_) => return false,
+            Proposer::Candidate { .. } | Proposer::PreCandidate(_) | Proposer::Follower => {
+                self.proposer = Proposer::Follower
+            }
+        }
+        if self.election.follow(ballot, now) {
+            out.note(Note::Follows { ballot });
+        }
+        true
+    }
+}

@@ -1,0 +1,319 @@
+//! Learning: what a watermark proves, and how missing entries are fetched. Invariant:
+//! * `compare-ballots`: A watermark proves only entries that were accepted at the ballot of its leader. An older entry
+//!   may have lost, so the chosen one is fetched.
+
+use super::{Proposer, Replica};
+use crate::message::{Heartbeat, HeartbeatAck};
+use crate::outbox::{Note, Outbox, Output};
+use crate::time::Time;
+use crate::{Ballot, Entry, Message, NodeId, Slot};
+use std::time::Duration;
+
+/// The fetch of missing entries. One request is open at a time.
+#[derive(Clone, Debug, Default)]
+pub(super) struct CatchUp {
+    request: Option<FetchRequest>,
+    /// The peer to ask next, because it has reported the missing slots as chosen.
+    preferred: Option<NodeId>,
+    /// Empty answers since the last entry arrived.
+    empty_answers: usize,
+    is_logged: bool,
+    /// A snapshot is being fetched. No request is open then.
+    is_installing: bool,
+}
+
+/// An open request.
+#[derive(Clone, Copy, Debug)]
+struct FetchRequest {
+    peer: NodeId,
+    /// The first requested slot. An answer that begins elsewhere belongs to an older request and does not cause a new
+    /// one. Otherwise each duplicated answer would double the requests.
+    first: Slot,
+    until: Time,
+}
+
+impl CatchUp {
+    pub(super) fn deadline(&self) -> Option<Time> {
+        self.request.map(|asked| asked.until)
+    }
+
+    /// Prefers `node` for the next request.
+    pub(super) fn prefer(&mut self, node: NodeId) {
+        self.preferred = Some(node);
+    }
+
+    /// Sends the next request without waiting. The answer may have been lost with its link.
+    pub(super) fn retry_now(&mut self) {
+        self.request = None;
+    }
+}
+
+impl Replica {
+    /// Answers a heartbeat, and learns from its watermark.
+    pub(super) fn on_heartbeat(&mut self, now: Time, from: NodeId, heartbeat: Heartbeat, out: &mut Outbox) {
+        let Heartbeat {
+            ballot,
+            round,
+            chosen_upto,
+            confirmed_ms,
+            echo_ms,
+            applied,
+            digest,
+            agreed,
+            agreed_digest,
+            log_time: _,
+        } = heartbeat;
+        self.observe(ballot);
+        if ballot.node != from || !self.on_leader_contact(now, ballot, out) {
+            return;
+        }
+        self.on_watermark(now, from, ballot, chosen_upto, out);
+        self.digests.on_peer_digest(from, applied, digest);
+        self.digests.on_quorum_digest(agreed, agreed_digest);
+        let (sent_after, confirmed) = (Time::from_millis(echo_ms), Duration::from_millis(confirmed_ms.into()));
+        let clock = self.suspends.with_suspends(now);
+        // An echo from the future is a reading of an earlier process, whose clock was another one.
+        if confirmed_ms != u32::MAX && echo_ms != 0 && sent_after <= clock {
+            self.freshness
+                .heartbeat(sent_after, confirmed, chosen_upto, self.learner.applied());
+        }
+        if self.votes() {
+            self.grant(ballot, out);
+            let (applied, digest) = self.digests.newest();
+            let ack = HeartbeatAck {
+                ballot,
+                round,
+                chosen_upto: self.learner.chosen_upto(),
+                clock_ms: clock.0 / 1_000_000,
+                free_bytes: self.free_bytes.min(self.room), // without the bytes written since it was measured
+                applied,
+                digest,
+                voter: self.voter(),
+                unix_ms: None,
+            };
+            out.send(from, Message::HeartbeatAck(ack));
+        }
+    }
+
+    /// A watermark that this node requested for its reads.
+    pub(super) fn on_position(&mut self, now: Time, from: NodeId, ballot: Ballot, upto: Slot, out: &mut Outbox) {
+        self.observe(ballot);
+        if ballot.node == from && self.on_leader_contact(now, ballot, out) {
+            self.on_watermark(now, from, ballot, upto, out);
+        }
+    }
+
+    /// The leader of `ballot` knows all slots up to `upto` as chosen. This node learns the entries that the watermark
+    /// proves (`compare-ballots`), and fetches the others.
+    pub(super) fn on_watermark(&mut self, now: Time, from: NodeId, ballot: Ballot, upto: Slot, out: &mut Outbox) {
+        if upto > self.learner.chosen_upto() {
+            let rules = self.config.rules;
+            let is_proven = |accepted_at| accepted_at == ballot || !rules.compare_ballots;
+            let proven = self
+                .acceptor()
+                .map(|acceptor| acceptor.slots_at(is_proven, upto))
+                .unwrap_or_default();
+            for slot in proven {
+                let entry = self
+                    .acceptor()
+                    .and_then(|acceptor| acceptor.vote(slot))
+                    .map(|vote| vote.entry.clone());
+                if let Some(entry) = entry {
+                    self.learner.learn(slot, &entry);
+                }
+            }
+            self.learner.observe(upto);
+            self.catch_up.prefer(from);
+        }
+        self.after_learning(now, out);
+    }
+
+    /// The chosen prefix may have grown. The acceptor drops its votes there, and missing entries are fetched.
+    pub(super) fn after_learning(&mut self, now: Time, out: &mut Outbox) {
+        self.forget_chosen();
+        self.tick_catch_up(now, out);
+    }
+
+    /// The peer has only a snapshot for the requested entries, and this node fetches it. Until [`Replica::end_install`]
+    /// it requests no entries and does not lead. False if the peer was not asked.
+    pub fn begin_install(&mut self, now: Time, from: NodeId, out: &mut Outbox) -> bool {
+        if self.catch_up.request.is_none_or(|asked| asked.peer != from) {
+            return false;
+        }
+        (self.catch_up.request, self.catch_up.is_installing) = (None, true);
+        match &self.proposer {
+            Proposer::Leader(_) => self.step_down(now, "it is so far behind that it needs a snapshot".into(), out),
+            Proposer::Candidate { .. } | Proposer::PreCandidate(_) => {
+                self.lose_election(now, "it is so far behind that it needs a snapshot".into(), out);
+            }
+            Proposer::Follower => {}
+        }
+        true
+    }
+
+    /// Whether a snapshot is being fetched.
+    pub(super) fn is_installing(&self) -> bool {
+        self.catch_up.is_installing
+    }
+
+    /// The snapshot is installed, or cannot be fetched from `from`. Entries are requested again, first from other
+    /// peers.
+    pub fn end_install(&mut self, now: Time, from: Option<NodeId>) {
+        self.catch_up.is_installing = false;
+        let first = self.learner.chosen_upto().next();
+        self.catch_up.request = from.map(|peer| FetchRequest {
+            peer,
+            first,
+            until: now,
+        });
+    }
+
+    /// Requests missing entries if no request is open, or asks another peer if the last one did not answer.
+    pub(super) fn tick_catch_up(&mut self, now: Time, out: &mut Outbox) {
+        if self.catch_up.is_installing {
+            return;
+        }
+        // As a leader, this node has the slots above that limit open, and learns them from votes.
+        let want = self.learner.observed_upto().min(self.fetch_limit());
+        let have = self.learner.chosen_upto();
+        if have >= want {
+            (self.catch_up.request, self.catch_up.is_logged) = (None, false);
+            return;
+        }
+        let last = match self.catch_up.request {
+            Some(asked) if now < asked.until => return,
+            Some(silent) => Some(silent.peer),
+            None => None,
+        };
+        let Some(peer) = self.catch_up_peer(last) else { return };
+        let first = have.next();
+        // Entries after the gap are known already.
+        let to = self
+            .learner
+            .chosen_after_gap(first)
+            .next()
+            .map_or(want, |(island, _)| want.min(island.prev()));
+        if !std::mem::replace(&mut self.catch_up.is_logged, true) {
+            out.note(Note::CatchesUp {
+                from: peer,
+                first,
+                last: want,
+            });
+        }
+        self.catch_up.request = Some(FetchRequest {
+            peer,
+            first,
+            until: now + self.config.timing.election_timeout,
+        });
+        out.send(peer, Message::Fetch { from: first, to });
+    }
+
+    /// The peer does not have the entries, so the next one is asked at once. After all peers were asked there is a
+    /// pause. Otherwise requests and empty answers would follow each other at network speed.
+    fn on_empty_answer(&mut self, now: Time) {
+        self.catch_up.empty_answers += 1;
+        let mut pause = Duration::ZERO;
+        if self.catch_up.empty_answers >= self.others().count() {
+            (self.catch_up.empty_answers, pause) = (0, self.config.timing.heartbeat);
+        }
+        if let Some(asked) = &mut self.catch_up.request {
+            asked.until = now + pause;
+        }
+    }
+
+    /// The peer to ask: one that has reported the entries as chosen, or the next one after a peer that did not answer.
+    fn catch_up_peer(&mut self, silent: Option<NodeId>) -> Option<NodeId> {
+        let others: Vec<NodeId> = self.others().collect();
+        let Some(silent) = silent else {
+            let leader = self.election.following().map(|ballot| ballot.node);
+            let is_other = |node: &NodeId| others.contains(node);
+            return self
+                .catch_up
+                .preferred
+                .filter(is_other)
+                .or(leader.filter(is_other))
+                .or(others.first().copied());
+        };
+        self.catch_up.preferred = None;
+        others.iter().find(|node| **node > silent).or(others.first()).copied()
+    }
+
+    /// Sends chosen entries to a peer, from memory or from the disk.
+    pub(super) fn on_fetch(&mut self, from: NodeId, first: Slot, last: Slot, out: &mut Outbox) {
+        let last = last.min(self.learner.chosen_upto());
+        if first == Slot::ZERO || first > last {
+            return self.send_chosen(from, first, Vec::new(), out);
+        }
+        if self.learner.entry(first).is_none() {
+            return out.push(Output::ReadChosen { to: from, first, last });
+        }
+        let (mut entries, mut bytes, mut slot) = (Vec::new(), 0, first);
+        while slot <= last
+            && let Some(entry) = self.learner.entry(slot)
+            && (entries.is_empty() || bytes + entry.body.len() <= self.config.part_bytes)
+        {
+            bytes += entry.body.len();
+            entries.push(entry.clone());
+            slot = slot.next();
+        }
+        self.send_chosen(from, first, entries, out);
+    }
+
+    /// Sends chosen entries from slot `first` on, without a gap. Empty: this node does not have them.
+    pub fn send_chosen(&mut self, to: NodeId, first: Slot, entries: Vec<Entry>, out: &mut Outbox) {
+        let chosen_upto = self.learner.chosen_upto();
+        out.send(
+            to,
+            Message::Chosen {
+                first,
+                entries,
+                chosen_upto,
+            },
+        );
+    }
+
+    /// Chosen entries of a peer.
+    pub(super) fn on_chosen(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        first: Slot,
+        entries: Vec<Entry>,
+        chosen_upto: Slot,
+        out: &mut Outbox,
+    ) {
+        let asked = self.catch_up.request;
+        let is_answer = asked.is_some_and(|asked| (asked.peer, asked.first) == (from, first));
+        if entries.is_empty() {
+            if is_answer {
+                self.on_empty_answer(now);
+            }
+            return;
+        }
+        let mut slot = first;
+        for entry in &entries {
+            if self.was_chosen_by_higher_ballot(slot, entry) {
+                return self.step_down(
+                    now,
+                    format!("{from} shows what a higher ballot chose in slot {slot}"),
+                    out,
+                );
+            }
+            // A slot that this leader has open is chosen only by votes at its ballot.
+            if self.open_entry(slot).is_none() && (!self.is_in_reach(slot) || !self.learn_from_peer(slot, entry, out)) {
+                // The rest is dropped like a lost message. The open request waits for its deadline.
+                return self.after_learning(now, out);
+            }
+            slot = slot.next();
+        }
+        if !matches!(self.proposer, Proposer::Leader(_)) {
+            self.learner.observe(chosen_upto);
+        }
+        self.catch_up.empty_answers = 0;
+        if is_answer {
+            self.catch_up.request = None;
+            self.catch_up.prefer(from);
+        }
+        self.after_learning(now, out);
+    }
+}

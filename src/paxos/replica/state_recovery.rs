@@ -1,0 +1,232 @@
+//! Recovery from lost durable state: requests to peers, and the answers to a peer that recovers
+//! ([`crate::recovery`]). Invariant:
+//! * `recover-from-the-whole`: Only a node that has its own state and may vote answers.
+
+use super::{AcceptorState, AfterSync, Proposer, RECORD_BYTES, Replica};
+use crate::message::RecoverAnswer;
+use crate::outbox::{Note, Outbox, Write};
+use crate::promises::QuorumReport;
+use crate::recovery::{Recovery, Stage, View};
+use crate::time::Time;
+use crate::{Incarnation, Message, NodeId, PeerIdentity, Slot};
+
+impl Replica {
+    /// Another incarnation than that of the configuration is durable. This node votes under no other, and only after it
+    /// has recovered ([`Write::Recovered`]).
+    pub fn begin_incarnation(&mut self, incarnation: Incarnation) {
+        self.incarnations.begin(self.config.node, incarnation);
+        self.must_recover = true;
+    }
+
+    /// Whether the present incarnation must recover, and has not begun to.
+    pub fn must_recover(&self) -> bool {
+        self.must_recover && self.recovery.is_none()
+    }
+
+    /// Whether the record that ends the recovery is written, durable or not yet.
+    pub fn has_recovered(&self) -> bool {
+        let closes = |recovery: &Recovery| recovery.stage == Stage::Closing;
+        !self.must_recover || self.recovery.as_ref().is_some_and(closes)
+    }
+
+    /// The progress of the recovery, for status output.
+    pub fn recovery(&self) -> Option<View> {
+        let members = &self.config.membership;
+        self.recovery.as_ref().map(|recovery| recovery.view(members))
+    }
+
+    /// This node has lost its durable state. It drops all claims that were not sent, and stops leading.
+    pub fn on_state_lost(&mut self, now: Time, out: &mut Outbox) {
+        (self.may_vote, self.recovery) = (false, None);
+        self.after_sync.clear();
+        match self.proposer {
+            Proposer::Leader(_) => self.step_down(now, "its memory is lost".into(), out),
+            Proposer::PreCandidate(_) | Proposer::Candidate { .. } => self.proposer = Proposer::Follower,
+            Proposer::Follower => {}
+        }
+    }
+
+    /// Asks all peers under the present incarnation, which is durable. `nonce` must be new.
+    pub fn begin_recovery(&mut self, now: Time, nonce: u64, out: &mut Outbox) {
+        self.on_state_lost(now, out);
+        let resend_at = now + self.config.timing.election_timeout;
+        self.recovery = Some(Recovery::new(nonce, self.learner.chosen_upto().next(), resend_at));
+        out.note(Note::Recovers {
+            incarnation: self.incarnations.own(),
+            needed: self.config.membership.witnesses(),
+        });
+        if !self.config.rules.recover_before_votes {
+            return self.close_recovery(out);
+        }
+        self.others().for_each(|node| self.send_recover(node, out));
+    }
+
+    /// Asks one peer, unless there are enough answers.
+    pub(super) fn send_recover(&self, node: NodeId, out: &mut Outbox) {
+        let asking = self.recovery.as_ref();
+        let Some(recovery) = asking.filter(|recovery| recovery.stage == Stage::Asking) else {
+            return;
+        };
+        let message = Message::Recover {
+            incarnation: self.incarnations.own(),
+            nonce: recovery.nonce,
+            attempt: recovery.attempt,
+            from_slot: recovery.from_slot,
+        };
+        out.send(node, message);
+    }
+
+    /// When peers are asked again.
+    pub(super) fn recovery_deadline(&self) -> Option<Time> {
+        let recovery = self.recovery.as_ref()?;
+        (recovery.stage == Stage::Asking).then_some(recovery.resend_at)
+    }
+
+    /// Asks the peers again that have not answered. A reason to wait, such as a full disk, may also have ended.
+    pub(super) fn tick_recovery(&mut self, now: Time, out: &mut Outbox) {
+        if self.recovery_deadline().is_none_or(|due| now < due) {
+            return;
+        }
+        let Some(recovery) = &mut self.recovery else { return };
+        recovery.attempt += 1;
+        recovery.resend_at = now + self.config.timing.election_timeout;
+        let missing: Vec<NodeId> = recovery.missing(&self.config.membership).collect();
+        for node in missing.into_iter().filter(|node| *node != self.config.node) {
+            self.send_recover(node, out);
+        }
+        self.apply_answers(now, out);
+    }
+
+    /// Answers a peer that lost its state, with a promise of this acceptor. The peer's new incarnation is being written
+    /// here, and the answer waits for that. Later votes of this node name the new incarnation, so they never count
+    /// together with votes of the old one.
+    pub fn on_recover(
+        &mut self,
+        from: NodeId,
+        (nonce, attempt): (u64, u32),
+        from_slot: Slot,
+        lives: &[(NodeId, PeerIdentity)],
+        out: &mut Outbox,
+    ) {
+        let is_whole = self.recovery.is_none() || !self.config.rules.recover_from_the_whole;
+        if !is_whole || !self.may_vote || self.acceptor().is_none() || self.digests.is_diverged() {
+            return; // `recover-from-the-whole`
+        }
+        for promise in self.promise_parts(self.promised(), attempt, from_slot) {
+            let answer = RecoverAnswer {
+                nonce,
+                highest: self.highest_seen,
+                lives: lives.to_vec(),
+                promise,
+            };
+            let message = Message::RecoverAnswer(answer);
+            self.run_after_sync(AfterSync::Send { to: from, message }, out);
+        }
+    }
+
+    /// The answer of a peer.
+    pub(super) fn on_recover_answer(&mut self, now: Time, from: NodeId, answer: RecoverAnswer, out: &mut Outbox) {
+        self.observe(answer.highest.max(answer.promise.ballot));
+        if !self.counts(from, &answer.promise.voter) {
+            return;
+        }
+        let members = &self.config.membership;
+        if let Some(recovery) = &mut self.recovery {
+            recovery.add(members, from, answer);
+            self.apply_answers(now, out);
+        }
+    }
+
+    /// Stores what enough peers have reported (`recover-before-votes`). Waits while the acceptor is down or the disk
+    /// has no space.
+    fn apply_answers(&mut self, now: Time, out: &mut Outbox) {
+        let (members, rules) = (&self.config.membership, self.config.rules);
+        let report = self
+            .recovery
+            .as_ref()
+            .and_then(|recovery| recovery.report(members, rules));
+        let Some(report) = report.filter(|report| self.acceptor().is_some() && self.has_room_for_all(report)) else {
+            return;
+        };
+        if report.promised > self.promised() {
+            let promised = self.promise(report.promised, out);
+            assert!(
+                promised,
+                "promise-survives-restart: a higher promise than {} is granted",
+                self.promised()
+            );
+        }
+        for (slot, entry) in &report.chosen {
+            self.learn_from_peer(*slot, entry, out);
+        }
+        let copied = self.copy(&report, out);
+        if let Some(recovery) = &mut self.recovery {
+            recovery.stage = Stage::Learning {
+                upto: report.chosen_upto,
+            };
+        }
+        out.note(Note::RecoveryLearns {
+            promised: self.promised(),
+            copied,
+            chosen_upto: report.chosen_upto,
+        });
+        self.learner.observe(report.chosen_upto);
+        if let Some(node) = report.chosen_upto_at {
+            self.catch_up.prefer(node);
+        }
+        self.after_learning(now, out);
+    }
+
+    fn has_room_for_all(&self, report: &QuorumReport) -> bool {
+        let accepted = report.accepted.iter().map(|(slot, (_, entry))| (slot, entry));
+        let entries = report.chosen.iter().chain(accepted);
+        let news = entries.filter(|(slot, _)| !self.learner.knows(**slot));
+        self.has_room_for(news.map(|(_, entry)| entry.body.len()))
+    }
+
+    /// Stores copies of the reported votes for slots that are not known as chosen. Returns their number.
+    fn copy(&mut self, report: &QuorumReport, out: &mut Outbox) -> u64 {
+        let AcceptorState::Up(acceptor) = &mut self.acceptor else {
+            return 0;
+        };
+        let mut copied = 0;
+        for (slot, (ballot, entry)) in &report.accepted {
+            let (slot, ballot) = (*slot, *ballot);
+            if !self.learner.knows(slot) && acceptor.copy(slot, ballot, entry) {
+                let entry = entry.clone();
+                self.room = self.room.saturating_sub(entry.body.len() as u64 + RECORD_BYTES);
+                out.write(Write::Copied { slot, ballot, entry });
+                copied += 1;
+            }
+        }
+        copied
+    }
+
+    /// Ends the recovery once all entries are learned that the peers reported as chosen.
+    pub(super) fn finish_recovery(&mut self, out: &mut Outbox) {
+        let stage = self.recovery.as_ref().map(|recovery| recovery.stage);
+        if let Some(Stage::Learning { upto }) = stage
+            && self.learner.chosen_upto() >= upto
+        {
+            self.close_recovery(out);
+        }
+    }
+
+    fn close_recovery(&mut self, out: &mut Outbox) {
+        if let Some(recovery) = &mut self.recovery {
+            recovery.stage = Stage::Closing;
+            out.write(Write::Recovered);
+            self.run_after_sync(AfterSync::Recovered, out);
+        }
+    }
+
+    /// The end of the recovery is durable. This node votes again.
+    pub(super) fn on_recovered(&mut self, out: &mut Outbox) {
+        (self.recovery, self.must_recover) = (None, false);
+        self.grants.restart(); // an earlier incarnation may have granted leases
+        out.note(Note::Recovered {
+            incarnation: self.incarnations.own(),
+            promised: self.promised(),
+        });
+    }
+}

@@ -1,0 +1,311 @@
+//! The replica as an acceptor: promises, votes and refusals, and the failure and restart of the acceptor.
+
+use super::{AcceptorState, AfterSync, Proposer, Replica};
+use crate::acceptor::{Acceptor, Change};
+use crate::message::{AcceptedEntry, Promise};
+use crate::outbox::{Note, Outbox, Output, PeerFault, Write};
+use crate::time::Time;
+use crate::{Ballot, Entry, LogTime, Message, NodeId, Slot};
+
+impl Replica {
+    /// Phase 1b.
+    pub(super) fn on_prepare(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        ballot: Ballot,
+        attempt: u32,
+        from_slot: Slot,
+        out: &mut Outbox,
+    ) {
+        self.observe(ballot);
+        if !self.votes() || ballot.node != from {
+            return; // a failed acceptor does not answer, and only its owner may prepare a ballot
+        }
+        if self.is_blocked_by_lease(ballot, out) {
+            return;
+        }
+        if !self.promise(ballot, out) {
+            let promised = self.promised();
+            return out.send(from, Message::Nack { ballot, promised });
+        }
+        self.yield_to(now, ballot, out);
+        for promise in self.promise_parts(ballot, attempt, from_slot) {
+            let (to, message) = (from, Message::Promise(promise));
+            if self.config.rules.sync_before_promise {
+                self.run_after_sync(AfterSync::Send { to, message }, out);
+            } else {
+                out.send(to, message);
+            }
+        }
+    }
+
+    /// Promises `ballot`, and writes the promise if it is new. False if a higher ballot is promised.
+    pub(super) fn promise(&mut self, ballot: Ballot, out: &mut Outbox) -> bool {
+        match self.acceptor_mut().map(|acceptor| acceptor.prepare(ballot)) {
+            Some(Ok(Change::New)) => out.write(Write::Promised(ballot)),
+            Some(Ok(Change::Known)) => {}
+            Some(Err(_)) | None => return false,
+        }
+        true
+    }
+
+    /// A higher ballot is promised: a leader or candidate below it steps down, and a follower waits for the new leader.
+    fn yield_to(&mut self, now: Time, ballot: Ballot, out: &mut Outbox) {
+        match &self.proposer {
+            Proposer::Leader(leader) if leader.phase2.ballot < ballot => {
+                self.step_down(now, format!("{} prepares {ballot}", ballot.node), out);
+            }
+            Proposer::Candidate { phase1, .. } if phase1.ballot < ballot => {
+                self.lose_election(now, format!("{} prepares {ballot}", ballot.node), out);
+            }
+            // Its pre-vote may still be under way, but another node is about to lead.
+            Proposer::PreCandidate(_) => {
+                self.proposer = Proposer::Follower;
+                self.election.wait_for_leader(now);
+            }
+            Proposer::Follower => self.election.wait_for_leader(now),
+            Proposer::Leader(_) | Proposer::Candidate { .. } => {}
+        }
+    }
+
+    /// A promise of this acceptor, in parts (`promise-is-one-moment`).
+    pub(super) fn promise_parts(&self, ballot: Ballot, attempt: u32, from_slot: Slot) -> Vec<Promise> {
+        let part = |first: Slot| Promise {
+            ballot,
+            attempt,
+            first,
+            last: first.prev(),
+            is_last: false,
+            chosen_upto: self.learner.chosen_upto(),
+            log_time: self.known_log_time(),
+            voter: self.voter(),
+            accepted: Vec::new(),
+        };
+        let (mut parts, mut open, mut bytes) = (Vec::new(), part(from_slot), 0);
+        for reported in self.reported_from(from_slot.max(self.learner.chosen_upto().next())) {
+            if bytes > 0 && bytes + reported.entry.body.len() > self.config.part_bytes {
+                let next = part(open.last.next());
+                parts.push(std::mem::replace(&mut open, next));
+                bytes = 0;
+            }
+            bytes += reported.entry.body.len();
+            open.last = reported.slot;
+            open.accepted.push(reported);
+        }
+        open.is_last = true;
+        parts.push(open);
+        parts
+    }
+
+    /// The entries that a promise lists, in slot order (`promise-lists-votes`): votes, and chosen entries after a gap,
+    /// marked as chosen.
+    fn reported_from(&self, from: Slot) -> Vec<AcceptedEntry> {
+        let votes = self
+            .acceptor()
+            .into_iter()
+            .flat_map(|acceptor| acceptor.votes_from(from));
+        let mut reported: std::collections::BTreeMap<Slot, AcceptedEntry> = votes
+            .map(|(slot, vote)| {
+                let entry = vote.entry.clone();
+                (
+                    slot,
+                    AcceptedEntry {
+                        slot,
+                        ballot: vote.ballot,
+                        chosen: false,
+                        entry,
+                    },
+                )
+            })
+            .collect();
+        for (slot, entry) in self.learner.chosen_after_gap(from) {
+            let ballot = reported.get(&slot).map_or(Ballot::ZERO, |vote| vote.ballot);
+            reported.insert(
+                slot,
+                AcceptedEntry {
+                    slot,
+                    ballot,
+                    chosen: true,
+                    entry: entry.clone(),
+                },
+            );
+        }
+        reported.into_values().collect()
+    }
+
+    /// The highest log time of any entry that this node has applied or accepted.
+    fn known_log_time(&self) -> LogTime {
+        self.learner
+            .log_time()
+            .max(self.acceptor().map_or(LogTime(0), Acceptor::log_time))
+    }
+
+    /// Phase 2b, and the watermark that every ACCEPT carries.
+    #[expect(clippy::too_many_arguments, reason = "the fields of one message, in its order")]
+    pub(super) fn on_accept(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        ballot: Ballot,
+        slot: Slot,
+        chosen_upto: Slot,
+        entry: &Entry,
+        out: &mut Outbox,
+    ) {
+        self.observe(ballot);
+        if ballot.node != from {
+            return;
+        }
+        if self.contradicts(ballot, slot, entry) {
+            return self.refuse(from, PeerFault::TwoEntries { ballot, slot }, out);
+        }
+        if !self.on_leader_contact(now, ballot, out) {
+            return;
+        }
+        if self.votes() && self.accept(ballot, slot, entry, out) {
+            self.grant(ballot, out);
+            self.send_accepted(from, ballot, slot, out);
+        }
+        self.on_watermark(now, from, ballot, chosen_upto, out);
+    }
+
+    /// Whether another entry was accepted for `slot` at this ballot (`one-entry-per-ballot`). If this node accepted the
+    /// second one, two entries could reach a quorum at one ballot. If it stopped, a broken leader could stop every
+    /// correct node.
+    fn contradicts(&self, ballot: Ballot, slot: Slot, entry: &Entry) -> bool {
+        let vote = self.acceptor().and_then(|acceptor| acceptor.vote(slot));
+        vote.is_some_and(|vote| vote.ballot == ballot && vote.entry != *entry)
+    }
+
+    /// Accepts `entry`, and writes the vote if it is new. False: this node does not vote for it.
+    pub(super) fn accept(&mut self, ballot: Ballot, slot: Slot, entry: &Entry, out: &mut Outbox) -> bool {
+        if self.learner.knows(slot) && self.learner.entry(slot).is_some_and(|chosen| chosen != entry) {
+            return false; // a late message of an old leader; the log must end with the chosen entry of each slot
+        }
+        if slot <= self.learner.chosen_upto() {
+            // The slot is chosen, and every promise says so. Only the promise and the watermark must be durable.
+            self.record_chosen_upto(out);
+            return self.promise(ballot, out);
+        }
+        if !self.is_in_reach(slot) || self.acceptor().is_some_and(|acceptor| !acceptor.has_room_for(slot)) {
+            return false;
+        }
+        let is_held = self
+            .acceptor()
+            .and_then(|acceptor| acceptor.vote(slot))
+            .is_some_and(|vote| vote.ballot == ballot);
+        if !is_held && !self.take_room(entry) {
+            return false; // like a lost message
+        }
+        match self.acceptor_mut().map(|acceptor| acceptor.accept(ballot, slot, entry)) {
+            Some(Ok(Change::New)) => {
+                out.write(Write::Accepted {
+                    slot,
+                    ballot,
+                    entry: entry.clone(),
+                });
+                self.wrote_acceptance = true;
+                true
+            }
+            Some(Ok(Change::Known)) => true,
+            Some(Err(_)) | None => false,
+        }
+    }
+
+    /// Sends ACCEPTED after the sync. Votes for neighbouring slots that wait together are sent as one message.
+    fn send_accepted(&mut self, to: NodeId, ballot: Ballot, slot: Slot, out: &mut Outbox) {
+        let voter = self.voter();
+        if let Some((
+            record,
+            AfterSync::Send {
+                to: before,
+                message:
+                    Message::Accepted {
+                        ballot: at,
+                        last,
+                        voter: by,
+                        ..
+                    },
+            },
+        )) = self.after_sync.back_mut()
+            && (*before, *at, last.next()) == (to, ballot, slot)
+            // A vote names the newest incarnations that its node knows, so votes from before and after a change are not
+            // joined.
+            && *by == voter
+        {
+            *last = slot;
+            *record = out.written();
+            return;
+        }
+        let message = Message::Accepted {
+            ballot,
+            first: slot,
+            last: slot,
+            voter,
+        };
+        self.run_after_sync(AfterSync::Send { to, message }, out);
+    }
+
+    /// The acceptor fails and loses its memory. The proposer and the learner continue.
+    pub fn fail_acceptor(&mut self, out: &mut Outbox) {
+        if matches!(self.acceptor, AcceptorState::Down) {
+            return;
+        }
+        self.acceptor = AcceptorState::Down;
+        // The claims of the failed acceptor are never sent. Used ballots belong to the proposer.
+        self.after_sync
+            .retain(|(_, claim)| matches!(claim, AfterSync::BallotUsed { .. } | AfterSync::Recovered));
+        out.note(Note::AcceptorFailed);
+    }
+
+    /// The failed acceptor restarts and reads its promises and votes again from the disk.
+    pub fn restart_acceptor(&mut self, out: &mut Outbox) {
+        if matches!(self.acceptor, AcceptorState::Down) {
+            self.acceptor = AcceptorState::Rereading(Acceptor::default());
+            out.push(Output::Reread { restart: true });
+        }
+    }
+
+    /// Takes some of the acceptor's records. `more`: others follow.
+    pub fn on_reread(&mut self, writes: impl IntoIterator<Item = Write>, more: bool, out: &mut Outbox) {
+        let AcceptorState::Rereading(acceptor) = &mut self.acceptor else {
+            return;
+        };
+        let chosen_upto = self.learner.chosen_upto();
+        for write in writes {
+            match write {
+                Write::Promised(ballot) if self.config.rules.promise_survives_restart => {
+                    acceptor.recover_promised(ballot);
+                }
+                Write::Accepted { slot, ballot, entry } if slot > chosen_upto => {
+                    acceptor.recover_accepted(slot, ballot, entry);
+                }
+                // The slot is chosen, so only the promise matters that accepting it implied.
+                Write::Accepted { ballot, .. } => acceptor.recover_promised(ballot),
+                Write::Copied { slot, ballot, entry } if slot > chosen_upto => {
+                    acceptor.copy(slot, ballot, &entry);
+                }
+                Write::Promised(_)
+                | Write::Used(_)
+                | Write::Learned { .. }
+                | Write::Copied { .. }
+                | Write::ChosenUpto(_)
+                | Write::Recovered => {}
+            }
+        }
+        if more {
+            return out.push(Output::Reread { restart: false });
+        }
+        let AcceptorState::Rereading(acceptor) = std::mem::replace(&mut self.acceptor, AcceptorState::Down) else {
+            return;
+        };
+        out.note(Note::AcceptorRestarted {
+            promised: acceptor.promised(),
+            accepted: acceptor.len() as u64,
+        });
+        self.acceptor = AcceptorState::Up(acceptor);
+        self.grants.restart();
+        self.forget_chosen();
+    }
+}

@@ -1,0 +1,251 @@
+//! The calls of Linux.
+
+use super::Process;
+use mio::unix::SourceFd;
+use mio::{Interest, Registry, Token};
+use rustix::io::Errno;
+use rustix::process::{Pid, Signal, getpid, set_child_subreaper, set_parent_process_death_signal};
+use rustix::time::{
+    ClockId, Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime,
+};
+use std::ffi::OsStr;
+use std::num::NonZeroU64;
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+use std::{fs, io};
+
+pub(super) const BOOTTIME: ClockId = ClockId::Boottime;
+
+/// A timer that wakes a poll with a precision of microseconds.
+#[derive(Debug)]
+pub struct Timer(OwnedFd);
+
+impl Timer {
+    /// Creates a timer that wakes the poll of `registry` with `token`.
+    pub fn new(registry: &Registry, token: Token) -> io::Result<Timer> {
+        let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
+        let timer = timerfd_create(TimerfdClockId::Monotonic, flags)?;
+        // Edge-triggered: each expiry is a separate event, so the descriptor need not be read.
+        registry.register(&mut SourceFd(&timer.as_raw_fd()), token, Interest::READABLE)?;
+        Ok(Timer(timer))
+    }
+
+    /// Wakes the poll once, after `wait`, which is not zero.
+    pub fn set(&self, wait: Duration) -> io::Result<()> {
+        let once = Itimerspec {
+            it_interval: Timespec { tv_sec: 0, tv_nsec: 0 },
+            it_value: wait.try_into().map_err(io::Error::other)?,
+        };
+        timerfd_settime(&self.0, TimerfdTimerFlags::empty(), &once)?;
+        Ok(())
+    }
+}
+
+/// The kernel's name for the hardware from which it reads the time, such as `tsc`.
+pub fn clock_source() -> Option<String> {
+    let source = fs::read_to_string("/sys/devices/system/clocksource/clocksource0/current_clocksource").ok()?;
+    Some(source.trim_ascii_end().into())
+}
+
+/// Drops a part of a file from the page cache. Unsynced pages stay, and the kernel begins to write them.
+pub fn drop_cached_pages(file: &fs::File, offset: u64, length: u64) -> io::Result<()> {
+    rustix::fs::fadvise(file, offset, NonZeroU64::new(length), rustix::fs::Advice::DontNeed)?;
+    Ok(())
+}
+
+/// The magic number of the file system that holds `path`, as in `statfs(2)`.
+pub fn file_system_magic(path: &Path) -> Option<u32> {
+    Some(rustix::fs::statfs(path).ok()?.f_type as u32)
+}
+
+/// Closes a connection whose data stays unacknowledged for `timeout`, and makes it writable only while less than
+/// `unsent_bytes_max` wait to be sent.
+pub fn limit_unsent_data(socket: &socket2::Socket, timeout: Duration, unsent_bytes_max: u32) -> io::Result<()> {
+    let timed = socket.set_tcp_user_timeout(Some(timeout));
+    socket.set_tcp_notsent_lowat(unsent_bytes_max).and(timed)
+}
+
+/// Whether this is `ENONET`, with which `accept` reports the failure of one new connection.
+pub fn is_off_network(error: &io::Error) -> bool {
+    error.raw_os_error() == Some(Errno::NONET.raw_os_error())
+}
+
+/// RAM, or the lowest limit of this process's control groups, bytes.
+pub(super) fn system_memory() -> Option<u64> {
+    let machine = rustix::system::sysinfo();
+    let ram = u64::try_from(u128::from(machine.totalram) * u128::from(machine.mem_unit)).ok();
+    let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    ram.into_iter()
+        .chain(cgroup_memory(&groups, Path::new("/sys/fs/cgroup")))
+        .min()
+}
+
+/// The lowest memory limit of `groups`, the lines of `/proc/self/cgroup`, and of all groups above them. In a container the
+/// directory of the group itself may be mounted at `root`.
+fn cgroup_memory(groups: &str, root: &Path) -> Option<u64> {
+    let mut files = Vec::new();
+    for line in groups.lines() {
+        let mut fields = line.splitn(3, ':').skip(1);
+        let (Some(controllers), Some(group)) = (fields.next(), fields.next()) else {
+            continue;
+        };
+        let (mount, names): (_, &[&str]) = match controllers {
+            "" => (root.to_owned(), &["memory.max", "memory.high"]),
+            _ if controllers.split(',').any(|name| name == "memory") => {
+                (root.join(controllers), &["memory.limit_in_bytes"])
+            }
+            _ => continue,
+        };
+        for group in Path::new(group.trim_start_matches('/')).ancestors() {
+            files.extend(names.iter().map(|name| mount.join(group).join(name)));
+        }
+    }
+    // A group without a limit has the text "max".
+    let limit = |file| fs::read_to_string(file).ok()?.trim().parse().ok();
+    files.iter().filter_map(limit).min()
+}
+
+/// Resident memory of this process, bytes.
+pub fn resident_bytes() -> Option<u64> {
+    let kib: u64 = own_status("VmRSS:")?.strip_suffix("kB")?.trim().parse().ok()?;
+    Some(kib * 1024)
+}
+
+/// Whether this process ignores a signal, as it does SIGHUP under `nohup`.
+pub fn is_signal_ignored(signal: i32) -> bool {
+    let process = fs::read("/proc/self/stat").ok().and_then(|stat| parse_stat(&stat));
+    process.is_some_and(|process| process.ignores(signal))
+}
+
+/// Whether a signal with this `si_code` came from the kernel, as Ctrl-C does, and not from `kill`. `None`: unknown.
+pub fn is_signal_from_kernel(si_code: i32) -> Option<bool> {
+    const SI_KERNEL: i32 = 0x80;
+    Some(si_code == SI_KERNEL)
+}
+
+/// Asks for a signal when the thread that started this process ends. The request survives `exec`, but not `fork`.
+pub fn signal_when_parent_dies(signal: Signal) -> io::Result<()> {
+    Ok(set_parent_process_death_signal(Some(signal))?)
+}
+
+/// Whether descendants that lose their parent become children of this process, instead of `init`.
+pub fn adopt_orphans(is_on: bool) -> io::Result<()> {
+    Ok(set_child_subreaper(is_on.then(getpid))?)
+}
+
+/// Sets the name that `ps`, `pkill` and `killall` see: at most 15 bytes.
+pub fn set_process_name(name: &str) -> io::Result<()> {
+    fs::write("/proc/self/comm", name)
+}
+
+/// A command that starts the program of this process again, even after an upgrade has replaced its file.
+pub fn own_program() -> io::Result<Command> {
+    let mut arguments = std::env::args_os();
+    let Ok(line) = fs::read("/proc/self/cmdline") else {
+        return Ok(Command::new(arguments.next().ok_or(Errno::NOENT)?));
+    };
+    // After `ld.so PROGRAM`, the executable is the loader. Its arguments are in `cmdline`, but hidden from the program.
+    let words = line.strip_suffix(b"\0").unwrap_or(&line).split(|byte| *byte == 0);
+    let hidden = words.clone().count().saturating_sub(arguments.len());
+    let mut command = Command::new("/proc/self/exe");
+    command.args(words.skip(1).take(hidden).map(OsStr::from_bytes));
+    Ok(command)
+}
+
+/// The process with this id, which may be a zombie.
+pub fn process(pid: Pid) -> Option<Process> {
+    parse_stat(&fs::read(format!("/proc/{}/stat", pid.as_raw_nonzero())).ok()?)
+}
+
+/// All processes, zombies included. They are read one by one, so those that start or change their parent meanwhile may
+/// be missing or out of date. `None`: `/proc` is not mounted, or shows another PID namespace.
+pub fn processes() -> Option<Vec<Process>> {
+    let pid_of = |name: &Path| Pid::from_raw(name.to_str()?.parse::<i32>().ok()?.max(0));
+    if pid_of(&fs::read_link("/proc/self").ok()?) != Some(getpid()) {
+        return None;
+    }
+    let entries = fs::read_dir("/proc").ok()?.flatten();
+    let pids = entries.filter_map(|entry| pid_of(entry.file_name().as_ref()));
+    Some(pids.filter_map(process).collect())
+}
+
+/// The value of a line of `/proc/self/status`.
+fn own_status(label: &str) -> Option<String> {
+    let status = fs::read_to_string("/proc/self/status").ok()?;
+    Some(status.lines().find_map(|line| line.strip_prefix(label))?.trim().into())
+}
+
+/// Parses `/proc/PID/stat`. The second field is a name in parentheses, which may contain any bytes.
+fn parse_stat(stat: &[u8]) -> Option<Process> {
+    let stat = String::from_utf8_lossy(stat);
+    let (pid, rest) = (stat.split_once(' ')?.0, stat.rsplit_once(") ")?.1);
+    let fields: Vec<&str> = rest.split(' ').collect();
+    // The numbers are those of `proc(5)`.
+    let field = |number: usize| fields.get(number - 3).copied();
+    let id = |text: &str| Pid::from_raw(text.parse::<i32>().ok()?.max(0));
+    Some(Process {
+        pid: id(pid)?,
+        parent: id(field(4)?),
+        group: id(field(5)?),
+        session: id(field(6)?),
+        started_ticks: field(22)?.parse().ok()?,
+        ignored_signals: field(33)?.parse().ok()?,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_name_of_a_process_cannot_forge_its_fields() {
+        let rest = b"S 7 8 0 0 -1 4194304 1 0 0 0 0 0 0 0 20 0 1 0 4711 1 1 1 1 1 1 0 0 0 0 4097 0 0 0 0 17 0\n";
+        let process = parse_stat(&[b"42 (a) S 1 1 \xff\n) ", &rest[..]].concat()).unwrap();
+        let expected = Process {
+            pid: Pid::from_raw(42).unwrap(),
+            parent: Pid::from_raw(7),
+            group: Pid::from_raw(8),
+            session: None,
+            started_ticks: 4711,
+            ignored_signals: 0x1001,
+        };
+        assert_eq!(process, expected);
+        assert!(process.ignores(Signal::HUP.as_raw()) && !process.ignores(Signal::INT.as_raw()));
+        assert_eq!(parse_stat(b"42 (a) S 7"), None);
+    }
+
+    #[test]
+    fn this_process_is_in_the_table_and_ignores_sigpipe() {
+        let own = processes().unwrap().into_iter().find(|process| process.pid == getpid());
+        assert_eq!(own.unwrap().parent, rustix::process::getppid());
+        assert!(is_signal_ignored(Signal::PIPE.as_raw()), "every Rust program does");
+        assert!(!is_signal_ignored(Signal::KILL.as_raw()));
+    }
+
+    #[test]
+    fn the_lowest_memory_limit_of_a_control_group_and_its_parents_counts() {
+        let root = tempfile::tempdir().unwrap();
+        for (file, text) in [
+            ("a/b/memory.max", "max\n"),
+            ("a/b/memory.high", "900\n"),
+            ("a/memory.max", "700\n"),
+            ("c/memory.max", "max\n"),
+            ("memory/memory.limit_in_bytes", "500\n"),
+        ] {
+            let file = root.path().join(file);
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(file, text).unwrap();
+        }
+        for (groups, limit) in [
+            ("0::/a/b\n", Some(700)),
+            ("0::/c\n", None),
+            ("5:cpu,cpuacct:/a\n4:memory:/docker/1f\n0::/c\n", Some(500)),
+            ("", None),
+        ] {
+            assert_eq!(cgroup_memory(groups, root.path()), limit, "{groups}");
+        }
+    }
+}

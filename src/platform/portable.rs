@@ -1,0 +1,110 @@
+//! Substitutes for the calls of Linux, which `linux.rs` describes.
+
+use super::Process;
+use mio::{Registry, Token};
+use rustix::process::{Pid, Signal};
+use rustix::time::ClockId;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+use std::{fs, io};
+
+/// On macOS this clock counts during sleep. `std::time::Instant` uses `CLOCK_UPTIME_RAW` there, which does not.
+pub(super) const BOOTTIME: ClockId = ClockId::Monotonic;
+
+fn unsupported() -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+/// A timer that cannot be set. Waits have the precision of the poll.
+#[derive(Debug)]
+pub struct Timer(());
+
+impl Timer {
+    /// Always succeeds.
+    pub fn new(_: &Registry, _: Token) -> io::Result<Timer> {
+        Ok(Timer(()))
+    }
+
+    /// Unsupported.
+    pub fn set(&self, _wait: Duration) -> io::Result<()> {
+        unsupported()
+    }
+}
+
+/// Unknown.
+pub fn clock_source() -> Option<String> {
+    None
+}
+
+/// Unsupported: the scrub may read cached pages instead of the disk.
+pub fn drop_cached_pages(_: &fs::File, _offset: u64, _length: u64) -> io::Result<()> {
+    unsupported()
+}
+
+/// Unknown: nothing warns of a data directory in memory.
+pub fn file_system_magic(_: &Path) -> Option<u32> {
+    None
+}
+
+/// Unsupported: the system's own timeouts apply.
+pub fn limit_unsent_data(_: &socket2::Socket, _timeout: Duration, _unsent_bytes_max: u32) -> io::Result<()> {
+    unsupported()
+}
+
+/// The system has no such error.
+pub fn is_off_network(_: &io::Error) -> bool {
+    false
+}
+
+/// RAM, as the program `sysctl` reports it.
+pub(super) fn system_memory() -> Option<u64> {
+    let mut sysctl = Command::new("/usr/sbin/sysctl");
+    let output = sysctl.args(["-n", "hw.memsize"]).output().ok()?;
+    std::str::from_utf8(&output.stdout).ok()?.trim().parse().ok()
+}
+
+/// Unknown.
+pub fn resident_bytes() -> Option<u64> {
+    None
+}
+
+/// Unknown, so false: `nohup` does not protect a process that handles SIGHUP.
+pub fn is_signal_ignored(_signal: i32) -> bool {
+    false
+}
+
+/// Unknown.
+pub fn is_signal_from_kernel(_si_code: i32) -> Option<bool> {
+    None
+}
+
+/// Does nothing: no signal comes.
+pub fn signal_when_parent_dies(_: Signal) -> io::Result<()> {
+    Ok(())
+}
+
+/// Unsupported: orphans become children of `init`.
+pub fn adopt_orphans(_is_on: bool) -> io::Result<()> {
+    unsupported()
+}
+
+/// Unsupported: a process has the name of its program.
+pub fn set_process_name(_name: &str) -> io::Result<()> {
+    unsupported()
+}
+
+/// Uses the path of this process's program. After an upgrade, it starts the new version.
+pub fn own_program() -> io::Result<Command> {
+    std::env::current_exe().map(Command::new)
+}
+
+/// Unknown.
+pub fn process(_: Pid) -> Option<Process> {
+    None
+}
+
+/// Unknown.
+pub fn processes() -> Option<Vec<Process>> {
+    None
+}

@@ -1,0 +1,378 @@
+//! Commands of clients, and their answers.
+
+use super::query::Page;
+use super::txn::{Action, Txn, TxnAnswer};
+use bytes::Bytes;
+use synod_paxos::Ballot;
+use synod_paxos::ids::{LogTime, Slot};
+
+/// Longest key, bytes. The shortest is one byte.
+pub const KEY_BYTES_MAX: usize = 1024;
+/// Longest value, bytes. The empty value is a value.
+pub const VALUE_BYTES_MAX: usize = 1 << 20;
+/// Most numbers of one client between its lowest outstanding and its newest. Beyond it: [`Refusal::Busy`].
+pub const IN_FLIGHT_MAX: u64 = 256;
+/// A session expires after this time without a command, in milliseconds of log time.
+pub const IDLE_EXPIRY_MS: u64 = 10 * 60 * 1000;
+/// Furthest time until which a client lets its writes run, from now.
+pub const VALID_MS_MAX: u64 = 60_000;
+
+/// A session: a random id that the client chose, and the slot that opened it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct SessionRef {
+    /// Random, 128 bits.
+    pub id: u128,
+    /// The slot that OPEN returned; 0 in OPEN itself and in reads, which need no session.
+    pub opened: Slot,
+}
+
+/// The sender of a write, and what makes the write run at most once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Writer {
+    /// Version 1: a client that has opened a session.
+    Session(SessionRef),
+    /// Version 2: a client that has not, since each of its writes names the time until which it may run.
+    Client {
+        /// Random, 128 bits.
+        id: u128,
+        /// The write never runs later than at this log time. All copies of a write have the same.
+        valid_until: LogTime,
+    },
+}
+
+/// One write, OPEN or CLOSE of one session, as a batch contains it. `B` is the type of its byte strings: owned, or
+/// slices of the batch while it is applied.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Command<B = Bytes> {
+    /// The client.
+    pub writer: Writer,
+    /// The write's number among those of the client, from 1. 0 for OPEN and CLOSE.
+    pub number: u64,
+    /// The lowest number for which the client still awaits a reply; replies below it are forgotten.
+    pub low: u64,
+    /// The operation.
+    pub op: Op<B>,
+}
+
+/// When an entry was created, and by which leader.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Stamp {
+    /// The leader's log clock; 0 in a barrier and in the filler of a gap.
+    pub time: LogTime,
+    /// The ballot that created the entry; zero in the formats before version 3 of the protocol.
+    pub ballot: Ballot,
+    /// A Unix time in milliseconds that the wall clocks of a majority had not passed; 0: none.
+    pub latest_unix_ms: u64,
+}
+
+impl From<LogTime> for Stamp {
+    /// The stamp of an entry in a format before version 3.
+    fn from(time: LogTime) -> Stamp {
+        Stamp {
+            time,
+            ..Stamp::default()
+        }
+    }
+}
+
+/// What an entry of the log changes. `B`: as in [`Command`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum EntryContent<B = Bytes> {
+    /// Commands, in order; none for a no-op.
+    Commands {
+        /// The Unix time in milliseconds: the leader's in version 2 of the protocol, and from version 3 on one that the
+        /// wall clocks of a majority have reached. `None` before version 2.
+        unix_ms: Option<u64>,
+        /// The commands.
+        commands: Vec<Command<B>>,
+    },
+    /// The version of the protocol that is in force from here on.
+    Version(u16),
+}
+
+impl<B> Default for EntryContent<B> {
+    /// The content of a no-op.
+    fn default() -> EntryContent<B> {
+        EntryContent::Commands {
+            unix_ms: None,
+            commands: Vec::new(),
+        }
+    }
+}
+
+impl<B> EntryContent<B> {
+    /// The commands, in order.
+    pub fn commands(&self) -> &[Command<B>] {
+        match self {
+            EntryContent::Commands { commands, .. } => commands,
+            EntryContent::Version(_) => &[],
+        }
+    }
+}
+
+/// The operation of a command. Its sizes are checked before it is proposed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Op<B = Bytes> {
+    /// Opens the session. If the id has an open session, returns the slot that opened it.
+    Open,
+    /// Closes the session and drops its replies.
+    Close,
+    /// Sets `key` to `value`.
+    Put {
+        /// 1..=[`KEY_BYTES_MAX`] bytes.
+        key: B,
+        /// 0..=[`VALUE_BYTES_MAX`] bytes.
+        value: B,
+        /// Only if the key is absent; else the answer is [`Answer::Exists`].
+        if_absent: bool,
+        /// Whether the answer contains the previous value.
+        want_previous: bool,
+    },
+    /// Removes `key`.
+    Del {
+        /// 1..=[`KEY_BYTES_MAX`] bytes.
+        key: B,
+        /// Whether the answer contains the previous value.
+        want_previous: bool,
+    },
+    /// Sets `key` to `value` if the present value is as expected. Decided when the command is applied.
+    Cas {
+        /// 1..=[`KEY_BYTES_MAX`] bytes.
+        key: B,
+        /// The expected value.
+        expect: Expect<B>,
+        /// 0..=[`VALUE_BYTES_MAX`] bytes.
+        value: B,
+        /// Whether the answer contains the previous value.
+        want_previous: bool,
+    },
+    /// Version 2: conditions, and actions on any keys.
+    Txn(Box<Txn<B>>),
+    /// Version 2: decides a write whose outcome the client does not know. The command has the write's number. If the
+    /// write ran, this returns its answer. If not, it never will.
+    Settle,
+}
+
+/// The expectation of a `cas`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Expect<B = Bytes> {
+    /// The value, byte by byte.
+    Value(B),
+    /// The revision of the key's last change. No two changes have the same one.
+    Version(u64),
+}
+
+/// A value with the revisions of its key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Versioned {
+    /// The value.
+    pub value: Bytes,
+    /// Revision that created the key.
+    pub created: u64,
+    /// Revision of the key's last change: its version for `cas`.
+    pub version: u64,
+}
+
+/// A borrowed value with the revisions of its key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ValueRef<'a> {
+    /// The value.
+    pub value: &'a [u8],
+    /// Revision that created the key.
+    pub created: u64,
+    /// Revision of the key's last change: its version for `cas`.
+    pub version: u64,
+}
+
+/// The value before a write, if the client asked for it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Previous {
+    /// Not asked for.
+    NotAsked,
+    /// The key was absent.
+    Absent,
+    /// This was there.
+    Was(Versioned),
+}
+
+/// The answer of a command that was applied, or of a read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Done {
+    /// The slot in which the command was applied. For a read: the last slot that the answering node had applied.
+    pub slot: Slot,
+    /// The store's revision afterwards.
+    pub revision: u64,
+    /// The answer, which may be negative.
+    pub answer: Answer,
+}
+
+/// An answer. `Exists`, `NotFound` and `CasFailed` are answers, not errors, because the state machine decided them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Answer {
+    /// The answer of OPEN.
+    Opened {
+        /// The slot that names the session. Every request of the session contains it.
+        opened: Slot,
+    },
+    /// The answer of CLOSE.
+    Closed,
+    /// A put, del or cas that took effect.
+    Written {
+        /// The previous value, if the client asked for it.
+        previous: Previous,
+    },
+    /// A put-if-absent found the key.
+    Exists {
+        /// The present value.
+        current: Versioned,
+    },
+    /// A del or get of an absent key.
+    NotFound,
+    /// A cas did not match.
+    CasFailed {
+        /// The present value; `None` if the key is absent.
+        current: Option<Versioned>,
+    },
+    /// A get of a present key.
+    Found(Versioned),
+    /// The answer of a transaction.
+    Txn(TxnAnswer),
+    /// The answer of a query. Boxed, because the answers of all writes are kept.
+    Page(Box<Page>),
+    /// The write did not run, and never will.
+    Never,
+    /// The cluster now uses this version of the protocol.
+    Version(u16),
+}
+
+/// A command that was refused when it was applied. It had no effect, and the refusal is not kept. It settles this
+/// attempt only.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    /// The session is unknown: never opened, closed, expired or evicted. Or two processes use it, and the other one
+    /// used this number for another write. Either way, the client needs a new session.
+    SessionExpired,
+    /// The number is below the session's low mark: its reply is no longer kept, and it never runs again.
+    NumberForgotten,
+    /// The command would exceed a limit of the session.
+    Busy,
+    /// The client has used the number for another write.
+    NumberReused,
+    /// The time until which the write could run has passed. It has not run, and never will.
+    TooLate,
+}
+
+/// The result of one command.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Applied {
+    /// It ran, in this slot or in an earlier one.
+    Done(Done),
+    /// It did not run.
+    Refused(Refusal),
+}
+
+impl From<SessionRef> for Writer {
+    fn from(session: SessionRef) -> Writer {
+        Writer::Session(session)
+    }
+}
+
+impl Writer {
+    /// The random id of the session or client.
+    pub fn id(&self) -> u128 {
+        match self {
+            Writer::Session(session) => session.id,
+            Writer::Client { id, .. } => *id,
+        }
+    }
+}
+
+impl Versioned {
+    /// Borrows the value with its revisions.
+    pub fn view(&self) -> ValueRef<'_> {
+        ValueRef {
+            value: &self.value,
+            created: self.created,
+            version: self.version,
+        }
+    }
+}
+
+impl ValueRef<'_> {
+    /// A copy for an answer.
+    pub fn to_versioned(self) -> Versioned {
+        Versioned {
+            value: Bytes::copy_from_slice(self.value),
+            created: self.created,
+            version: self.version,
+        }
+    }
+}
+
+impl<B> Op<B> {
+    /// Whether it may store new data. The others are those that free a full disk or a full quota, and renewals.
+    pub fn adds_data(&self) -> bool {
+        match self {
+            Op::Put { .. } | Op::Cas { .. } => true,
+            Op::Txn(txn) => txn.adds_data(),
+            Op::Open | Op::Close | Op::Del { .. } | Op::Settle => false,
+        }
+    }
+
+    /// The key of the operation, if it has one. Of a transaction: that of its first action.
+    pub fn key(&self) -> Option<&B> {
+        match self {
+            Op::Open | Op::Close | Op::Settle => None,
+            Op::Put { key, .. } | Op::Del { key, .. } | Op::Cas { key, .. } => Some(key),
+            Op::Txn(txn) => txn.then.first().map(Action::key),
+        }
+    }
+
+    /// Every key that the operation tests, reads or writes. A key may occur more than once.
+    pub fn keys(&self) -> impl Iterator<Item = &B> {
+        let (single, txn) = match self {
+            Op::Txn(txn) => (None, Some(txn)),
+            op => (op.key(), None),
+        };
+        let of_txn = txn.into_iter().flat_map(|txn| {
+            let tested = txn.conditions.iter().map(|condition| &condition.key);
+            tested.chain(txn.actions().map(Action::key))
+        });
+        single.into_iter().chain(of_txn)
+    }
+
+    /// The operation's name in logs, scripts and summaries.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Op::Open => "open",
+            Op::Close => "close",
+            Op::Put { .. } => "put",
+            Op::Del { .. } => "del",
+            Op::Cas { .. } => "cas",
+            Op::Txn(_) => "txn",
+            Op::Settle => "settle",
+        }
+    }
+}
+
+impl Answer {
+    /// The value in an answer to a single operation, if any.
+    pub fn carried(&self) -> Option<&Versioned> {
+        match self {
+            Answer::Written {
+                previous: Previous::Was(value),
+            } => Some(value),
+            Answer::Exists { current } => Some(current),
+            Answer::CasFailed { current } => current.as_ref(),
+            Answer::Found(found) => Some(found),
+            Answer::Opened { .. }
+            | Answer::Closed
+            | Answer::NotFound
+            | Answer::Written { .. }
+            | Answer::Txn(_)
+            | Answer::Page(_)
+            | Answer::Never
+            | Answer::Version(_) => None,
+        }
+    }
+}

@@ -1,0 +1,17 @@
+//! Commands of clients, and their answers.
+//!
+//! * [`command`]: single writes, and what log entries contain. [`txn`]: transactions. [`query`]: reads of several keys.
+//!
+//! Not here: their effect on the state (`synod_engine::kv`).
+
+mod builders;
+pub mod command;
+pub mod query;
+pub mod txn;
+
+pub use command::{
+    Answer, Applied, Command, Done, EntryContent, Expect, Op, Previous, Refusal, SessionRef, Stamp, ValueRef,
+    Versioned, Writer,
+};
+pub use query::{Entry, KeyChange, KeyChanges, Page, Query, Range, RangeContent};
+pub use txn::{Action, ActionAnswer, ActionError, Condition, Test, Ttl, Txn, TxnAnswer};

@@ -1,0 +1,239 @@
+//! Reads of several keys: a list of keys, or a range of them in pages. Changes of a range, as a watch reports them.
+//!
+//! Not here: how a node answers them (`pages`).
+
+use super::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX, Versioned};
+use bytes::Bytes;
+
+/// Most keys in one [`Query::Keys`].
+pub const KEYS_MAX: usize = 1024;
+/// A page ends when its keys and values reach this size. The last one may exceed it.
+pub const PAGE_BYTES: usize = 1 << 20;
+/// A page ends after this number of keys, whatever its size.
+pub const PAGE_KEYS_MAX: usize = 10_000;
+/// Upper bound on the bytes of an encoded entry beside its key and value.
+pub const ENTRY_HEAD_BYTES: usize = 32;
+
+/// Upper bound on the bytes of an encoded page. Its last entry may be the largest one.
+pub const PAGE_BYTES_MAX: usize = PAGE_BYTES + ENTRY_HEAD_BYTES + 2 * KEY_BYTES_MAX + VALUE_BYTES_MAX + 64;
+
+/// What a read asks for. One query is one read: all of its entries are from the same slot.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Query {
+    /// These keys, at most [`KEYS_MAX`]. Absent ones are left out.
+    Keys(Vec<Bytes>),
+    /// A range of keys.
+    Range(Range),
+    /// The keys of a range that changed after a revision, as they are now. Removed ones are in [`Page::removed`]. The
+    /// range's `limit` and `reverse` do not count.
+    Changes {
+        /// The range.
+        range: Range,
+        /// The revision.
+        after: u64,
+    },
+}
+
+/// A range of keys, and what to return of it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Range {
+    /// The first key; empty: no lower bound.
+    pub start: Bytes,
+    /// The key after the last one; empty: no upper bound.
+    pub end: Bytes,
+    /// Most entries; 0: as many as a page takes.
+    pub limit: u32,
+    /// What each entry contains.
+    pub content: RangeContent,
+    /// From the last key to the first.
+    pub reverse: bool,
+}
+
+/// What a range returns of each key.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum RangeContent {
+    /// Keys with their values.
+    #[default]
+    Values,
+    /// Keys; the values are empty.
+    Keys,
+    /// Only the number of keys.
+    Count,
+}
+
+/// A part of the answer to a query.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Page {
+    /// The entries, in the order of the query.
+    pub entries: Vec<Entry>,
+    /// In the answer to [`Query::Changes`]: keys that were removed.
+    pub removed: Vec<Bytes>,
+    /// The number of keys in this page, also if only the number was asked for.
+    pub count: u64,
+    /// Where the next page begins; `None`: this is the last one. [`Query::after`] has the query for it.
+    pub next: Option<Bytes>,
+    /// In the answer to [`Query::Changes`]: the node has forgotten some of these changes, or they are too many. The page
+    /// is empty.
+    pub is_compacted: bool,
+}
+
+/// One key with its value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Entry {
+    /// The key.
+    pub key: Bytes,
+    /// The value with its revisions.
+    pub value: Versioned,
+    /// Remaining time to live in milliseconds; `None`: the key does not expire.
+    pub ttl_ms: Option<u64>,
+}
+
+/// One change of a key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyChange {
+    /// The store's revision with this change. The changes of one transaction have the same.
+    pub revision: u64,
+    /// The key.
+    pub key: Bytes,
+    /// The new value; `None`: the key was removed, or has expired.
+    pub value: Option<Bytes>,
+}
+
+/// The next changes of a watched range, in the order of their revisions.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KeyChanges {
+    /// All changes up to this revision were reported, with this list.
+    pub revision: u64,
+    /// Upper bound on the age of the reporting node's state, milliseconds; `u32::MAX`: unknown.
+    pub age_ms: u32,
+    /// The changes. All changes of one revision are in the same list. An empty list reports progress.
+    pub changes: Vec<KeyChange>,
+}
+
+impl Default for Range {
+    fn default() -> Range {
+        Range {
+            start: Bytes::new(),
+            end: Bytes::new(),
+            limit: 0,
+            content: RangeContent::Values,
+            reverse: false,
+        }
+    }
+}
+
+impl Range {
+    /// All keys that begin with `prefix`.
+    pub fn of_prefix(prefix: impl Into<Bytes>) -> Range {
+        let start = prefix.into();
+        Range {
+            end: end_of_prefix(&start),
+            start,
+            ..Range::default()
+        }
+    }
+
+    /// The range of one key.
+    pub fn of_key(key: impl Into<Bytes>) -> Range {
+        let start = key.into();
+        Range {
+            end: next_key(&start),
+            start,
+            ..Range::default()
+        }
+    }
+
+    /// Whether a key is within the bounds.
+    pub fn contains(&self, key: &[u8]) -> bool {
+        key >= &*self.start && (self.end.is_empty() || key < &*self.end)
+    }
+}
+
+impl KeyChange {
+    /// About how much memory the change takes.
+    pub fn memory_bytes(&self) -> usize {
+        size_of::<KeyChange>() + self.key.len() + self.value.as_ref().map_or(0, Bytes::len)
+    }
+}
+
+impl Page {
+    /// About how much memory the page takes.
+    pub fn memory_bytes(&self) -> usize {
+        let entries = self.entries.iter();
+        entries
+            .map(|entry| size_of::<Entry>() + entry.key.len() + entry.value.value.len())
+            .sum()
+    }
+}
+
+/// The first key after all keys that begin with `prefix`; empty if there is none.
+pub fn end_of_prefix(prefix: &[u8]) -> Bytes {
+    let kept = prefix.iter().rposition(|byte| *byte < u8::MAX);
+    kept.map_or_else(Bytes::new, |last| {
+        let mut end = prefix[..=last].to_vec();
+        end[last] += 1;
+        end.into()
+    })
+}
+
+/// The next possible key; empty if there is none.
+pub fn next_key(key: &[u8]) -> Bytes {
+    if key.len() < KEY_BYTES_MAX {
+        [key, b"\0"].concat().into()
+    } else {
+        end_of_prefix(key)
+    }
+}
+
+impl Query {
+    /// The query for the page after `page`; `None` if that was the last one.
+    #[must_use]
+    pub fn after(&self, page: &Page) -> Option<Query> {
+        let next = page.next.clone()?;
+        match self {
+            Query::Keys(keys) => {
+                // Never the first: a key that is named twice must not repeat the same query.
+                let from = keys.iter().skip(1).position(|key| *key == next)?;
+                Some(Query::Keys(keys[from + 1..].to_vec()))
+            }
+            Query::Range(range) => {
+                let mut range = range.clone();
+                if range.reverse {
+                    range.end = next;
+                } else {
+                    range.start = next;
+                }
+                if range.limit > 0 {
+                    let left = u64::from(range.limit).saturating_sub(page.count);
+                    range.limit = u32::try_from(left).ok().filter(|left| *left > 0)?;
+                }
+                Some(Query::Range(range))
+            }
+            Query::Changes { range, after } => Some(Query::Changes {
+                range: Range {
+                    start: next,
+                    ..range.clone()
+                },
+                after: *after,
+            }),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_prefix_ends_before_the_next_one() {
+        for (prefix, end) in [
+            (&b"a"[..], &b"b"[..]),
+            (b"a\xff", b"b"),
+            (b"ab\xff\xff", b"ac"),
+            (b"\xff\xff", b""),
+            (b"", b""),
+        ] {
+            assert_eq!(end_of_prefix(prefix), end, "{prefix:?}");
+        }
+    }
+}

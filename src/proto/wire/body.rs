@@ -1,0 +1,429 @@
+//! Entry bodies: the contents of a slot, encoded once by the leader that proposes it.
+//!
+//! `kind u8 | format u8 | stamp u64`, followed in a batch by `count u32 | commands`, and in a change of the version in
+//! force by `version u16`. A batch of format 2 has the leader's Unix time, `u64`, before the count. A batch or no-op of
+//! format 3 has `ballot | earliest u64 | latest u64` there: its leader's ballot, and two bounds of the Unix time. All
+//! kinds, also future ones, begin with the same ten bytes, so a node can store, forward and order an entry of an unknown kind. It cannot
+//! apply one. The CRC-32 of a body is computed once, with the body, and is sent and stored beside it.
+//!
+//! Not here: the layout of a command (`command`); the messages and records that contain bodies (`agreement`,
+//! [`super::record`]).
+
+use super::bytes::{ByteString, DecodeError, Field, Reader, Writer};
+use super::command;
+use crate::kv::{Command, EntryContent, Stamp, command::KEY_BYTES_MAX, command::VALUE_BYTES_MAX, txn::TXN_BYTES_MAX};
+use byteorder::{BigEndian, ByteOrder};
+use bytes::Bytes;
+use synod_paxos::{Ballot, Entry, EntryKind, LogTime};
+
+/// Bytes at the start of every body: kind, format and stamp.
+pub const BODY_HEAD_BYTES: usize = 1 + 1 + 8;
+/// Bytes before the commands of a batch of format 1.
+pub const BATCH_HEAD_BYTES: usize = BODY_HEAD_BYTES + 4;
+/// Bytes of the Unix time in a batch of format 2.
+const UNIX_TIME_BYTES: usize = 8;
+/// Bytes of the ballot and the two dates in an entry of format 3.
+const ORIGIN_BYTES: usize = 10 + 2 * UNIX_TIME_BYTES;
+/// Bytes of the largest legal command: a `cas` with a key and two values of maximum length.
+pub const COMMAND_BYTES_MAX: usize = command::COMMAND_BYTES_MIN + 2 + KEY_BYTES_MAX + 2 * (4 + VALUE_BYTES_MAX) + 2;
+/// Longest body accepted from the network or the disk. Any legal command fits, and so does the largest batch.
+pub const BODY_BYTES_MAX: usize = 3 << 20;
+
+const _: () = assert!(
+    command::COMMAND_BYTES_MIN + TXN_BYTES_MAX <= COMMAND_BYTES_MAX,
+    "a transaction is no larger than the largest cas"
+);
+const _: () = assert!(
+    BATCH_HEAD_BYTES + ORIGIN_BYTES + COMMAND_BYTES_MAX <= BODY_BYTES_MAX,
+    "any legal command fits one body"
+);
+
+const KIND_BATCH: u8 = 1;
+const KIND_NOOP: u8 = 2;
+const KIND_CONFIG: u8 = 3;
+const KIND_VERSION: u8 = 4;
+/// The format of every kind.
+const FORMAT: u8 = 1;
+/// The format of batches from version 2 of the protocol on.
+const FORMAT_WITH_TIME: u8 = 2;
+/// The format of batches and no-ops from version 3 on.
+const FORMAT_WITH_BALLOT: u8 = 3;
+
+/// Bytes of `command` in a batch.
+pub fn command_bytes(command: &Command) -> usize {
+    command::encoded_bytes(&command.op)
+}
+
+/// A batch under construction. Commands are encoded as they are added.
+#[derive(Debug)]
+pub struct Batch {
+    stamp: LogTime,
+    count: u32,
+    /// Where the count stands.
+    count_at: usize,
+    body: Vec<u8>,
+}
+
+impl Batch {
+    /// An empty batch with this stamp, with capacity for `room` bytes of commands. `unix_ms`: the Unix time that the
+    /// commands see, from version 2 of the protocol on.
+    pub fn new(stamp: impl Into<Stamp>, unix_ms: Option<u64>, room: usize) -> Batch {
+        let stamp = stamp.into();
+        let mut body = Vec::with_capacity(BATCH_HEAD_BYTES + ORIGIN_BYTES + room);
+        match unix_ms {
+            None => put_head(&mut body, KIND_BATCH, FORMAT, stamp.time),
+            Some(unix_ms) if stamp.ballot == Ballot::ZERO => {
+                put_head(&mut body, KIND_BATCH, FORMAT_WITH_TIME, stamp.time);
+                Writer::new(&mut body).u64(unix_ms);
+            }
+            Some(unix_ms) => put_head_with_ballot(&mut body, KIND_BATCH, stamp, unix_ms),
+        }
+        let count_at = body.len();
+        Writer::new(&mut body).u32(0); // filled in by `seal`
+        Batch {
+            stamp: stamp.time,
+            count: 0,
+            count_at,
+            body,
+        }
+    }
+
+    /// Appends a command.
+    pub fn push(&mut self, command: &Command) {
+        self.count += 1;
+        command::put_command(command, &mut Writer::new(&mut self.body));
+    }
+
+    /// Appends a command that came from a client (`entries-decode`).
+    ///
+    /// # Errors
+    /// Why nodes could not decode it. The batch is unchanged.
+    pub fn try_push(&mut self, command: &Command) -> Result<(), DecodeError> {
+        command::put_decodable(command, &mut self.body)?;
+        self.count += 1;
+        Ok(())
+    }
+
+    /// Finishes the entry.
+    pub fn seal(mut self) -> Entry {
+        BigEndian::write_u32(&mut self.body[self.count_at..], self.count);
+        self.body.shrink_to_fit(); // the leader keeps the body for peers that catch up
+        seal(EntryKind::Batch, self.stamp, self.body)
+    }
+}
+
+/// An entry of format 1 with these commands, in order.
+pub fn batch(stamp: LogTime, commands: &[Command]) -> Entry {
+    let mut batch = Batch::new(stamp, None, commands.iter().map(command_bytes).sum());
+    commands.iter().for_each(|command| batch.push(command));
+    batch.seal()
+}
+
+/// A no-op of format 1. It changes nothing except log time.
+pub fn noop(stamp: LogTime) -> Entry {
+    stamped_noop(stamp.into(), 0)
+}
+
+/// A no-op in the format that `stamp` needs. `unix_ms`: the earliest date, which only format 3 holds.
+pub fn stamped_noop(stamp: Stamp, unix_ms: u64) -> Entry {
+    let mut body = Vec::with_capacity(BODY_HEAD_BYTES + ORIGIN_BYTES);
+    match stamp.ballot {
+        Ballot::ZERO => put_head(&mut body, KIND_NOOP, FORMAT, stamp.time),
+        _ => put_head_with_ballot(&mut body, KIND_NOOP, stamp, unix_ms),
+    }
+    seal(EntryKind::Noop, stamp.time, body)
+}
+
+/// An entry from which on this version of the protocol is in force.
+pub fn version(stamp: LogTime, version: u16) -> Entry {
+    let mut body = Vec::with_capacity(BODY_HEAD_BYTES + 2);
+    put_head(&mut body, KIND_VERSION, FORMAT, stamp);
+    Writer::new(&mut body).u16(version);
+    seal(EntryKind::Version, stamp, body)
+}
+
+/// The entry with this encoded body. The kind may be unknown.
+///
+/// # Errors
+/// [`DecodeError::BodyChecksum`] if `crc` does not match the body; other errors if the body is too short.
+pub fn parse(body: Bytes, crc: u32) -> Result<Entry, DecodeError> {
+    let computed = crc32fast::hash(&body);
+    if computed != crc {
+        return Err(DecodeError::BodyChecksum { stated: crc, computed });
+    }
+    let mut reader = Reader::new(&body);
+    let (kind, _format, stamp) = take_head(&mut reader)?;
+    Ok(Entry { kind, stamp, body, crc })
+}
+
+/// The commands of an entry, in order; empty for a no-op and for a change of the version. Keys and values share the
+/// memory of the body, so keeping one of them keeps the whole body alive.
+///
+/// # Errors
+/// [`DecodeError::Unknown`] if this version cannot apply the entry; other errors if the body is damaged.
+pub fn commands(entry: &Entry) -> Result<Vec<Command>, DecodeError> {
+    match content(entry)? {
+        EntryContent::Commands { commands, .. } => Ok(commands),
+        EntryContent::Version(_) => Ok(Vec::new()),
+    }
+}
+
+/// The number of commands of an entry, without reading them.
+pub fn command_count(entry: &Entry) -> u32 {
+    let unix_time = match entry.body.get(1) {
+        Some(&FORMAT_WITH_TIME) => UNIX_TIME_BYTES,
+        Some(&FORMAT_WITH_BALLOT) => ORIGIN_BYTES,
+        _ => 0,
+    };
+    let count = entry
+        .body
+        .get(BODY_HEAD_BYTES + unix_time..BATCH_HEAD_BYTES + unix_time);
+    match (entry.kind, count) {
+        (EntryKind::Batch, Some(count)) => BigEndian::read_u32(count),
+        _ => 0,
+    }
+}
+
+/// The content of an entry. With borrowed byte strings for applying it, since the store copies what it keeps.
+///
+/// # Errors
+/// As [`commands`].
+pub fn content<'a, B: ByteString<'a>>(entry: &'a Entry) -> Result<EntryContent<B>, DecodeError> {
+    decode(entry).map(|(_, content)| content)
+}
+
+/// The stamp and the content of an entry: all that the state machine applies.
+///
+/// # Errors
+/// As [`commands`].
+pub fn decode<'a, B: ByteString<'a>>(entry: &'a Entry) -> Result<(Stamp, EntryContent<B>), DecodeError> {
+    let mut reader = Reader::new(&entry.body);
+    let (kind, format, time) = take_head(&mut reader)?;
+    let mut stamp = Stamp::from(time);
+    let unix_ms = match (kind, format) {
+        (EntryKind::Batch, FORMAT_WITH_TIME) => Some(reader.count("unix time")?),
+        (EntryKind::Batch | EntryKind::Noop, FORMAT_WITH_BALLOT) => Some(take_origin(&mut reader, &mut stamp)?),
+        _ => None,
+    };
+    let found = match (kind, format) {
+        (EntryKind::Batch, FORMAT | FORMAT_WITH_TIME | FORMAT_WITH_BALLOT) => EntryContent::Commands {
+            unix_ms,
+            commands: take_commands(&mut reader)?,
+        },
+        (EntryKind::Noop, FORMAT | FORMAT_WITH_BALLOT) => EntryContent::Commands {
+            unix_ms,
+            commands: Vec::new(),
+        },
+        (EntryKind::Version, FORMAT) => EntryContent::Version(reader.u16("version")?),
+        (EntryKind::Config, _) => return Err(unknown_kind(KIND_CONFIG)),
+        (EntryKind::Unknown(byte), _) => return Err(unknown_kind(byte)),
+        (EntryKind::Batch | EntryKind::Noop | EntryKind::Version, byte) => {
+            let field = "entry format";
+            return Err(DecodeError::Unknown { field, byte });
+        }
+    };
+    reader.finish()?;
+    Ok((stamp, found))
+}
+
+/// Reads the fields of format 3 into `stamp`, and returns the earliest date.
+fn take_origin(reader: &mut Reader<'_>, stamp: &mut Stamp) -> Result<u64, DecodeError> {
+    let field = "entry ballot";
+    stamp.ballot = Ballot::take(reader, field)?;
+    if stamp.ballot == Ballot::ZERO {
+        return Err(DecodeError::OutOfRange { field, value: 0 });
+    }
+    let earliest = reader.count("earliest unix time")?;
+    stamp.latest_unix_ms = reader.count("latest unix time")?;
+    Ok(earliest)
+}
+
+fn unknown_kind(byte: u8) -> DecodeError {
+    let field = "entry kind";
+    DecodeError::Unknown { field, byte }
+}
+
+fn take_commands<'a, B: ByteString<'a>>(reader: &mut Reader<'a>) -> Result<Vec<Command<B>>, DecodeError> {
+    let count = reader.u32("command count")? as usize;
+    let count = reader.items(count, command::COMMAND_BYTES_MIN, "command count")?;
+    let mut commands = Vec::with_capacity(count);
+    for _ in 0..count {
+        commands.push(command::take_command(reader)?);
+    }
+    Ok(commands)
+}
+
+fn put_head(body: &mut Vec<u8>, kind: u8, format: u8, stamp: LogTime) {
+    let mut writer = Writer::new(body);
+    writer.u8(kind);
+    writer.u8(format);
+    stamp.put(&mut writer);
+}
+
+fn put_head_with_ballot(body: &mut Vec<u8>, kind: u8, stamp: Stamp, earliest_unix_ms: u64) {
+    put_head(body, kind, FORMAT_WITH_BALLOT, stamp.time);
+    let mut writer = Writer::new(body);
+    stamp.ballot.put(&mut writer);
+    writer.u64(earliest_unix_ms);
+    writer.u64(stamp.latest_unix_ms);
+}
+
+fn take_head(reader: &mut Reader<'_>) -> Result<(EntryKind, u8, LogTime), DecodeError> {
+    let kind = match reader.u8("entry kind")? {
+        // Unwritten space on disk reads as zeros and must not decode as an entry.
+        0 => {
+            return Err(unknown_kind(0));
+        }
+        KIND_BATCH => EntryKind::Batch,
+        KIND_NOOP => EntryKind::Noop,
+        KIND_CONFIG => EntryKind::Config,
+        KIND_VERSION => EntryKind::Version,
+        other => EntryKind::Unknown(other),
+    };
+    let format = reader.u8("entry format")?;
+    let stamp = LogTime::take(reader, "stamp")?;
+    Ok((kind, format, stamp))
+}
+
+fn seal(kind: EntryKind, stamp: LogTime, body: Vec<u8>) -> Entry {
+    let crc = crc32fast::hash(&body);
+    Entry {
+        kind,
+        stamp,
+        body: Bytes::from(body),
+        crc,
+    }
+}
+
+impl Field for Entry {
+    fn put(&self, out: &mut Writer<'_>) {
+        out.length32(self.body.len());
+        out.u32(self.crc);
+        out.slice(&self.body);
+    }
+
+    fn take(from: &mut Reader<'_>, field: &'static str) -> Result<Self, DecodeError> {
+        let length = from.u32("body length")?;
+        let crc = from.u32("body crc")?;
+        let body = from.bytes(checked_length(length)?, field)?;
+        parse(body, crc)
+    }
+}
+
+/// Checks the length of a body that was read from outside.
+///
+/// # Errors
+/// [`DecodeError::OutOfRange`] above [`BODY_BYTES_MAX`].
+pub(super) fn checked_length(length: u32) -> Result<usize, DecodeError> {
+    match length as usize {
+        length if length <= BODY_BYTES_MAX => Ok(length),
+        length => Err(DecodeError::OutOfRange {
+            field: "body length",
+            value: length as u64,
+        }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kv::{Expect, Op, SessionRef};
+    use synod_paxos::Slot;
+
+    fn command(op: Op) -> Command {
+        Command {
+            writer: SessionRef { id: 7, opened: Slot(1) }.into(),
+            number: 2,
+            low: 1,
+            op,
+        }
+    }
+
+    #[test]
+    fn a_batch_round_trips_and_has_the_computed_length() {
+        let commands_in = [
+            command(Op::Open),
+            command(Op::Close),
+            command(Op::Put {
+                key: Bytes::from_static(b"k"),
+                value: Bytes::new(),
+                if_absent: true,
+                want_previous: false,
+            }),
+            command(Op::Del {
+                key: Bytes::from_static(b"key"),
+                want_previous: true,
+            }),
+            command(Op::Cas {
+                key: Bytes::from_static(b"k"),
+                expect: Expect::Version(9),
+                value: Bytes::from_static(b"new"),
+                want_previous: false,
+            }),
+        ];
+        let entry = batch(LogTime(5), &commands_in);
+        let bytes: usize = commands_in.iter().map(command_bytes).sum();
+        assert_eq!(entry.body.len(), BATCH_HEAD_BYTES + bytes);
+        let parsed = parse(entry.body.clone(), entry.crc).expect("the body is whole");
+        assert_eq!(parsed, entry);
+        assert_eq!(commands(&parsed).expect("the batch is whole"), commands_in);
+    }
+
+    #[test]
+    fn the_largest_legal_command_has_the_length_of_the_constant() {
+        let value = Bytes::from(vec![b'v'; VALUE_BYTES_MAX]);
+        let largest = command(Op::Cas {
+            key: Bytes::from(vec![b'k'; KEY_BYTES_MAX]),
+            expect: Expect::Value(value.clone()),
+            value,
+            want_previous: true,
+        });
+        assert_eq!(command_bytes(&largest), COMMAND_BYTES_MAX);
+        assert!(batch(LogTime(1), &[largest]).body.len() <= BODY_BYTES_MAX);
+    }
+
+    #[test]
+    fn an_entry_of_an_unknown_kind_decodes_but_cannot_be_applied() {
+        let mut body = noop(LogTime(8)).body.to_vec();
+        body[0] = 200;
+        let crc = crc32fast::hash(&body);
+        let entry = parse(body.into(), crc).expect("it can be carried");
+        assert_eq!(entry.kind, EntryKind::Unknown(200));
+        assert_eq!(entry.stamp, LogTime(8));
+        assert_eq!(
+            commands(&entry),
+            Err(DecodeError::Unknown {
+                field: "entry kind",
+                byte: 200
+            })
+        );
+    }
+
+    #[test]
+    fn a_body_with_a_wrong_checksum_is_refused() {
+        let entry = noop(LogTime(1));
+        assert!(matches!(
+            parse(entry.body.clone(), entry.crc ^ 1),
+            Err(DecodeError::BodyChecksum { .. })
+        ));
+        assert!(
+            parse(Bytes::from_static(&[0; 10]), crc32fast::hash(&[0; 10])).is_err(),
+            "zeros are no entry"
+        );
+    }
+
+    #[test]
+    fn a_count_beyond_the_input_is_refused_before_allocating() {
+        let mut body = batch(LogTime(1), &[]).body.to_vec();
+        body[BODY_HEAD_BYTES..].copy_from_slice(&[0xff; 4]);
+        let crc = crc32fast::hash(&body);
+        let entry = parse(body.into(), crc).expect("the head is whole");
+        assert!(matches!(
+            commands(&entry),
+            Err(DecodeError::OutOfRange {
+                field: "command count",
+                ..
+            })
+        ));
+    }
+}

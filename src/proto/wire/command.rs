@@ -1,0 +1,445 @@
+//! Layout of commands: the same in a batch and, after the deadline, in a REQUEST.
+//!
+//! `id u128 | opened or valid_until u64 | number u64 | low u64 | op u8 | fields of the op`. The highest bit of the op says
+//! that the writer is a client of version 2, without a session. Decoding does not limit the sizes of keys and values.
+//! [`Request::check`](super::Request::check) refuses those that are too long with an error code, whereas a decoding error
+//! would close the client's connection.
+
+use super::bytes::{ByteString, COUNT_MAX, DecodeError, Field, Reader, Writer};
+use super::txn::{put_txn, take_txn, txn_bytes};
+use super::{Request, RequestOp};
+use crate::kv::{Command, Expect, Op, Query, Range, RangeContent, SessionRef, Writer as Author};
+use synod_paxos::{LogTime, Slot};
+
+/// Bytes of the shortest command: OPEN or CLOSE.
+pub(super) const COMMAND_BYTES_MIN: usize = SESSION_BYTES + 1;
+/// Bytes of session, number and low mark.
+const SESSION_BYTES: usize = 16 + 8 + 8 + 8;
+
+const OP_OPEN: u8 = 1;
+const OP_CLOSE: u8 = 2;
+const OP_PUT: u8 = 3;
+const OP_DEL: u8 = 4;
+const OP_CAS: u8 = 5;
+const OP_TXN: u8 = 6;
+const OP_SETTLE: u8 = 7;
+/// Added to the op of a client of version 2.
+const OP_OF_CLIENT: u8 = 0x80;
+// Ops of requests that are not proposed, so they never occur in a batch.
+const OP_GET: u8 = 16;
+const OP_GET_STALE: u8 = 17;
+const OP_STATUS: u8 = 18;
+const OP_QUERY: u8 = 19;
+const OP_QUERY_STALE: u8 = 20;
+const OP_FINISH_UPGRADE: u8 = 21;
+const OP_NODES: u8 = 22;
+const OP_WATCH: u8 = 23;
+const OP_UNWATCH: u8 = 24;
+
+const QUERY_KEYS: u8 = 1;
+const QUERY_RANGE: u8 = 2;
+const QUERY_CHANGES: u8 = 3;
+
+const CONTENT_VALUES: u8 = 1;
+const CONTENT_KEYS: u8 = 2;
+const CONTENT_COUNT: u8 = 3;
+
+const FLAG_WANT_PREVIOUS: u8 = 1;
+const FLAG_IF_ABSENT: u8 = 2;
+
+const EXPECT_VALUE: u8 = 1;
+const EXPECT_VERSION: u8 = 2;
+
+/// Bytes of a command with this op.
+pub(super) fn encoded_bytes(op: &Op) -> usize {
+    COMMAND_BYTES_MIN
+        + match op {
+            Op::Open | Op::Close | Op::Settle => 0,
+            Op::Txn(txn) => txn_bytes(txn),
+            Op::Put { key, value, .. } => 1 + 2 + key.len() + 4 + value.len(),
+            Op::Del { key, .. } => 1 + 2 + key.len(),
+            Op::Cas { key, expect, value, .. } => {
+                let expect = match expect {
+                    Expect::Value(old) => 4 + old.len(),
+                    Expect::Version(_) => 8,
+                };
+                1 + 2 + key.len() + 1 + expect + 4 + value.len()
+            }
+        }
+}
+
+pub(super) fn put_command(command: &Command, out: &mut Writer<'_>) {
+    put_author(command.writer, command.number, command.low, out);
+    put_op(&command.op, op_bit(command.writer), out);
+}
+
+/// `entries-decode`: Appends `command` to `body` if nodes of every version can decode it.
+///
+/// The check runs the real decoder over borrowed bytes, which allocates only for a transaction.
+///
+/// # Errors
+/// Why it cannot be decoded. `body` is unchanged.
+pub(super) fn put_decodable(command: &Command, body: &mut Vec<u8>) -> Result<(), DecodeError> {
+    let start = body.len();
+    put_command(command, &mut Writer::new(body));
+    let mut from = Reader::copying(&body[start..]);
+    let decoded = Head::take(&mut from).and_then(|head| take_after::<&[u8]>(&head, &mut from).map(drop));
+    decoded
+        .and_then(|()| from.finish())
+        .inspect_err(|_| body.truncate(start))
+}
+
+pub(super) fn take_command<'a, B: ByteString<'a>>(from: &mut Reader<'a>) -> Result<Command<B>, DecodeError> {
+    take_after(&Head::take_clamped(from)?, from)
+}
+
+fn take_after<'a, B: ByteString<'a>>(head: &Head, from: &mut Reader<'a>) -> Result<Command<B>, DecodeError> {
+    let byte = from.u8("op")?;
+    Ok(Command {
+        writer: head.author(byte),
+        number: head.number,
+        low: head.low,
+        op: take_op(byte, from)?,
+    })
+}
+
+/// The fields before the op.
+struct Head {
+    id: u128,
+    /// The slot that opened the session, or the time until which a write may run.
+    word: u64,
+    number: u64,
+    low: u64,
+}
+
+impl Head {
+    fn take(from: &mut Reader<'_>) -> Result<Head, DecodeError> {
+        Ok(Head {
+            id: from.u128("session id")?,
+            word: from.count("session opened")?,
+            number: from.count("number")?,
+            low: from.count("low")?,
+        })
+    }
+
+    /// For a command in the log. Version 0.2.0 logged a `settle` with any number, and stopped at it. No node has applied
+    /// one, so clamping is safe.
+    fn take_clamped(from: &mut Reader<'_>) -> Result<Head, DecodeError> {
+        Ok(Head {
+            id: from.u128("session id")?,
+            word: from.count("session opened")?,
+            number: from.u64("number")?.min(COUNT_MAX),
+            low: from.u64("low")?.min(COUNT_MAX),
+        })
+    }
+
+    fn session(&self) -> SessionRef {
+        SessionRef {
+            id: self.id,
+            opened: Slot(self.word),
+        }
+    }
+
+    /// The writer, by the op that follows the head.
+    fn author(&self, op: u8) -> Author {
+        if op & OP_OF_CLIENT == 0 {
+            return Author::Session(self.session());
+        }
+        let (id, valid_until) = (self.id, LogTime(self.word));
+        Author::Client { id, valid_until }
+    }
+}
+
+fn put_author(author: Author, number: u64, low: u64, out: &mut Writer<'_>) {
+    out.u128(author.id());
+    match author {
+        Author::Session(session) => session.opened.put(out),
+        Author::Client { valid_until, .. } => valid_until.put(out),
+    }
+    out.u64(number);
+    out.u64(low);
+}
+
+fn op_bit(author: Author) -> u8 {
+    match author {
+        Author::Session(_) => 0,
+        Author::Client { .. } => OP_OF_CLIENT,
+    }
+}
+
+/// `bit`: [`OP_OF_CLIENT`] or 0.
+fn put_op(op: &Op, bit: u8, out: &mut Writer<'_>) {
+    match op {
+        Op::Open => out.u8(bit | OP_OPEN),
+        Op::Close => out.u8(bit | OP_CLOSE),
+        Op::Settle => out.u8(bit | OP_SETTLE),
+        Op::Txn(txn) => {
+            out.u8(bit | OP_TXN);
+            put_txn(txn, out);
+        }
+        Op::Put {
+            key,
+            value,
+            if_absent,
+            want_previous,
+        } => {
+            out.u8(bit | OP_PUT);
+            out.u8(flags(*want_previous) | if *if_absent { FLAG_IF_ABSENT } else { 0 });
+            put_key(key, out);
+            put_value(value, out);
+        }
+        Op::Del { key, want_previous } => {
+            out.u8(bit | OP_DEL);
+            out.u8(flags(*want_previous));
+            put_key(key, out);
+        }
+        Op::Cas {
+            key,
+            expect,
+            value,
+            want_previous,
+        } => {
+            out.u8(bit | OP_CAS);
+            out.u8(flags(*want_previous));
+            put_key(key, out);
+            put_expect(expect, out);
+            put_value(value, out);
+        }
+    }
+}
+
+/// The fields of a write, which follow the byte of its op.
+fn take_op<'a, B: ByteString<'a>>(byte: u8, from: &mut Reader<'a>) -> Result<Op<B>, DecodeError> {
+    let is_of_client = byte & OP_OF_CLIENT != 0;
+    Ok(match byte & !OP_OF_CLIENT {
+        OP_OPEN if !is_of_client => Op::Open,
+        OP_CLOSE if !is_of_client => Op::Close,
+        OP_TXN if is_of_client => Op::Txn(Box::new(take_txn(from)?)),
+        OP_SETTLE if is_of_client => Op::Settle,
+        OP_PUT => {
+            let flags = take_flags(from, FLAG_WANT_PREVIOUS | FLAG_IF_ABSENT)?;
+            Op::Put {
+                key: take_key(from)?,
+                value: take_value(from, "value")?,
+                if_absent: flags & FLAG_IF_ABSENT != 0,
+                want_previous: flags & FLAG_WANT_PREVIOUS != 0,
+            }
+        }
+        OP_DEL => {
+            let flags = take_flags(from, FLAG_WANT_PREVIOUS)?;
+            Op::Del {
+                key: take_key(from)?,
+                want_previous: flags & FLAG_WANT_PREVIOUS != 0,
+            }
+        }
+        OP_CAS => {
+            let flags = take_flags(from, FLAG_WANT_PREVIOUS)?;
+            Op::Cas {
+                key: take_key(from)?,
+                expect: take_expect(from)?,
+                value: take_value(from, "value")?,
+                want_previous: flags & FLAG_WANT_PREVIOUS != 0,
+            }
+        }
+        _ => return Err(DecodeError::Unknown { field: "op", byte }),
+    })
+}
+
+pub(super) fn put_key(key: &[u8], out: &mut Writer<'_>) {
+    out.length16(key.len());
+    out.slice(key);
+}
+
+pub(super) fn take_key<'a, B: ByteString<'a>>(from: &mut Reader<'a>) -> Result<B, DecodeError> {
+    let length = from.u16("key length")?;
+    B::take(from, usize::from(length), "key")
+}
+
+pub(super) fn put_value(value: &[u8], out: &mut Writer<'_>) {
+    out.length32(value.len());
+    out.slice(value);
+}
+
+pub(super) fn take_value<'a, B: ByteString<'a>>(from: &mut Reader<'a>, field: &'static str) -> Result<B, DecodeError> {
+    let length = from.u32(field)?;
+    B::take(from, length as usize, field)
+}
+
+fn put_expect(expect: &Expect, out: &mut Writer<'_>) {
+    match expect {
+        Expect::Value(old) => {
+            out.u8(EXPECT_VALUE);
+            put_value(old, out);
+        }
+        Expect::Version(version) => {
+            out.u8(EXPECT_VERSION);
+            out.u64(*version);
+        }
+    }
+}
+
+fn take_expect<'a, B: ByteString<'a>>(from: &mut Reader<'a>) -> Result<Expect<B>, DecodeError> {
+    match from.u8("expect")? {
+        EXPECT_VALUE => take_value(from, "expected value").map(Expect::Value),
+        EXPECT_VERSION => from.u64("expected version").map(Expect::Version),
+        byte => Err(DecodeError::Unknown { field: "expect", byte }),
+    }
+}
+
+fn flags(want_previous: bool) -> u8 {
+    if want_previous { FLAG_WANT_PREVIOUS } else { 0 }
+}
+
+fn take_flags(from: &mut Reader<'_>, known: u8) -> Result<u8, DecodeError> {
+    match from.u8("op flags")? {
+        flags if flags & !known == 0 => Ok(flags),
+        byte => Err(DecodeError::Unknown {
+            field: "op flags",
+            byte,
+        }),
+    }
+}
+
+pub(super) fn put_request(request: &Request, out: &mut Writer<'_>) {
+    out.u32(request.deadline_ms);
+    let author = request.writer().unwrap_or(request.session.into());
+    put_author(author, request.number, request.low, out);
+    match &request.op {
+        RequestOp::Write(op) | RequestOp::WriteOnce { op, .. } => put_op(op, op_bit(author), out),
+        RequestOp::Get { key } => {
+            out.u8(OP_GET);
+            put_key(key, out);
+        }
+        RequestOp::GetStale { key, at_least } => {
+            out.u8(OP_GET_STALE);
+            at_least.put(out);
+            put_key(key, out);
+        }
+        RequestOp::Status => out.u8(OP_STATUS),
+        RequestOp::Query(query) => {
+            out.u8(OP_QUERY);
+            put_query(query, out);
+        }
+        RequestOp::QueryStale { query, at_least } => {
+            out.u8(OP_QUERY_STALE);
+            at_least.put(out);
+            put_query(query, out);
+        }
+        RequestOp::FinishUpgrade => out.u8(OP_FINISH_UPGRADE),
+        RequestOp::Nodes => out.u8(OP_NODES),
+        RequestOp::Watch { range, after } => {
+            out.u8(OP_WATCH);
+            put_range(range, out);
+            out.u64(*after);
+        }
+        RequestOp::Unwatch { request_id } => {
+            out.u8(OP_UNWATCH);
+            out.u64(*request_id);
+        }
+    }
+}
+
+pub(super) fn take_request(from: &mut Reader<'_>) -> Result<Request, DecodeError> {
+    let deadline_ms = from.u32("deadline_ms")?;
+    let head = Head::take(from)?;
+    let mut session = head.session();
+    let op = match from.u8("op")? {
+        OP_GET => RequestOp::Get { key: take_key(from)? },
+        OP_GET_STALE => RequestOp::GetStale {
+            at_least: Slot::take(from, "at_least")?,
+            key: take_key(from)?,
+        },
+        OP_STATUS => RequestOp::Status,
+        OP_QUERY => RequestOp::Query(take_query(from)?),
+        OP_QUERY_STALE => RequestOp::QueryStale {
+            at_least: Slot::take(from, "at_least")?,
+            query: take_query(from)?,
+        },
+        OP_FINISH_UPGRADE => RequestOp::FinishUpgrade,
+        OP_NODES => RequestOp::Nodes,
+        OP_WATCH => RequestOp::Watch {
+            range: take_range(from)?,
+            after: from.count("after")?,
+        },
+        OP_UNWATCH => RequestOp::Unwatch {
+            request_id: from.u64("request id")?,
+        },
+        byte if byte & OP_OF_CLIENT != 0 => {
+            session.opened = Slot::ZERO;
+            RequestOp::WriteOnce {
+                valid_until: LogTime(head.word),
+                op: take_op(byte, from)?,
+            }
+        }
+        byte => RequestOp::Write(take_op(byte, from)?),
+    };
+    Ok(Request {
+        deadline_ms,
+        session,
+        number: head.number,
+        low: head.low,
+        op,
+    })
+}
+
+fn put_query(query: &Query, out: &mut Writer<'_>) {
+    match query {
+        Query::Keys(keys) => {
+            out.u8(QUERY_KEYS);
+            out.length16(keys.len());
+            keys.iter().for_each(|key| put_key(key, out));
+        }
+        Query::Range(range) => {
+            out.u8(QUERY_RANGE);
+            put_range(range, out);
+        }
+        Query::Changes { range, after } => {
+            out.u8(QUERY_CHANGES);
+            put_range(range, out);
+            out.u64(*after);
+        }
+    }
+}
+
+fn put_range(range: &Range, out: &mut Writer<'_>) {
+    put_key(&range.start, out);
+    put_key(&range.end, out);
+    out.u32(range.limit);
+    out.u8(match range.content {
+        RangeContent::Values => CONTENT_VALUES,
+        RangeContent::Keys => CONTENT_KEYS,
+        RangeContent::Count => CONTENT_COUNT,
+    });
+    out.flag(range.reverse);
+}
+
+fn take_query(from: &mut Reader<'_>) -> Result<Query, DecodeError> {
+    Ok(match from.u8("query")? {
+        QUERY_KEYS => {
+            let count = usize::from(from.u16("key count")?);
+            let count = from.items(count, 2, "key count")?;
+            Query::Keys((0..count).map(|_| take_key(from)).collect::<Result<_, _>>()?)
+        }
+        QUERY_RANGE => Query::Range(take_range(from)?),
+        QUERY_CHANGES => Query::Changes {
+            range: take_range(from)?,
+            after: from.count("after")?,
+        },
+        byte => return Err(DecodeError::Unknown { field: "query", byte }),
+    })
+}
+
+fn take_range(from: &mut Reader<'_>) -> Result<Range, DecodeError> {
+    Ok(Range {
+        start: take_key(from)?,
+        end: take_key(from)?,
+        limit: from.u32("limit")?,
+        content: match from.u8("content")? {
+            CONTENT_VALUES => RangeContent::Values,
+            CONTENT_KEYS => RangeContent::Keys,
+            CONTENT_COUNT => RangeContent::Count,
+            byte => return Err(DecodeError::Unknown { field: "content", byte }),
+        },
+        reverse: from.flag("reverse")?,
+    })
+}

@@ -1,0 +1,67 @@
+//! PROGRESS: what each member regularly tells all others about itself.
+//!
+//! It answers no message, so it can never be counted as a vote or as the confirmation of a leader.
+
+use super::bytes::{DecodeError, Field, Reader, Writer};
+use super::hello::take_nodes;
+use synod_paxos::{NodeId, Slot};
+
+const RECOVERING: u8 = 1;
+const DIVERGED: u8 = 2;
+const STOPPING: u8 = 4;
+
+/// The report of one member.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Progress {
+    /// The last slot that it has applied.
+    pub applied: Slot,
+    /// Free bytes on its disk.
+    pub free_bytes: u64,
+    /// It has lost durable state, and does not vote yet.
+    pub is_recovering: bool,
+    /// Its state differs from another node's.
+    pub is_diverged: bool,
+    /// It is shutting down.
+    pub is_stopping: bool,
+    /// Its clock that counts suspension, milliseconds. Only the sender can interpret it.
+    pub clock_ms: u64,
+    /// Its memory quota, bytes; `u64::MAX`: none.
+    pub quota_bytes: u64,
+    /// Median time of its recent log syncs, microseconds; 0: none yet.
+    pub sync_median_us: u32,
+    /// The peers to which it can send, ascending.
+    pub connected: Vec<NodeId>,
+}
+
+pub(super) fn put_progress(progress: &Progress, out: &mut Writer<'_>) {
+    let bit = |is_set: bool, bit: u8| if is_set { bit } else { 0 };
+    progress.applied.put(out);
+    out.u64(progress.free_bytes);
+    out.u8(bit(progress.is_recovering, RECOVERING)
+        | bit(progress.is_diverged, DIVERGED)
+        | bit(progress.is_stopping, STOPPING));
+    out.u64(progress.clock_ms);
+    out.u64(progress.quota_bytes);
+    out.u32(progress.sync_median_us);
+    out.length8(progress.connected.len());
+    progress.connected.iter().for_each(|node| node.put(out));
+}
+
+pub(super) fn take_progress(from: &mut Reader<'_>) -> Result<Progress, DecodeError> {
+    let (applied, free_bytes) = (Slot::take(from, "applied")?, from.u64("free_bytes")?);
+    let health = match from.u8("health")? {
+        health if health & !(RECOVERING | DIVERGED | STOPPING) == 0 => health,
+        byte => return Err(DecodeError::Unknown { field: "health", byte }),
+    };
+    Ok(Progress {
+        applied,
+        free_bytes,
+        is_recovering: health & RECOVERING != 0,
+        is_diverged: health & DIVERGED != 0,
+        is_stopping: health & STOPPING != 0,
+        clock_ms: from.count("clock_ms")?,
+        quota_bytes: from.u64("quota_bytes")?,
+        sync_median_us: from.u32("sync_median_us")?,
+        connected: take_nodes(from, "connected count", "connected")?,
+    })
+}

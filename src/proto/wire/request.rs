@@ -1,0 +1,595 @@
+//! Requests of clients, their replies, and the classes of outcomes.
+
+use super::bytes::{COUNT_MAX, DecodeError};
+use super::nodes::NodeList;
+use super::txn::txn_bytes;
+use crate::kv::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
+use crate::kv::query::KEYS_MAX;
+use crate::kv::txn::{ACTIONS_MAX, TTL_MS_MAX, TXN_BYTES_MAX};
+use crate::kv::{Action, Done, Expect, KeyChanges, Op, Query, Range, SessionRef, Test, Ttl, Txn, Versioned, Writer};
+use bytes::Bytes;
+use std::sync::Arc;
+use synod_paxos::{LogTime, NodeId, Slot};
+
+/// The detail of [`Code::NoSpace`] begins with this if the memory quota is the cause, and not a disk.
+pub const QUOTA_DETAIL: &str = "memory quota";
+
+/// A client's request. Its id is in the frame's header and is repeated in every reply.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Request {
+    /// Time until the client gives up, in milliseconds from sending; 0: the node uses its default.
+    pub deadline_ms: u32,
+    /// The session of a write; zero for reads, status, and the slot of OPEN. Of [`RequestOp::WriteOnce`]: the id of the
+    /// client, and no slot.
+    pub session: SessionRef,
+    /// The write's number in its session; 0 for reads, OPEN and CLOSE.
+    pub number: u64,
+    /// Lowest number whose reply the client still awaits.
+    pub low: u64,
+    /// The operation.
+    pub op: RequestOp,
+}
+
+/// The operation of a request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the names say it")]
+pub enum RequestOp {
+    /// Goes through the log.
+    Write(Op),
+    /// Linearizable read.
+    Get { key: Bytes },
+    /// Read of the replying node's own state.
+    GetStale {
+        key: Bytes,
+        /// Wait until the node has applied this slot; 0: do not wait.
+        at_least: Slot,
+    },
+    /// Status of the replying node: the JSON text of `json status`. Never forwarded.
+    Status,
+    /// Version 2: as `Write`, by a client without a session.
+    WriteOnce {
+        /// The write never runs after this log time. All attempts have the same.
+        valid_until: LogTime,
+        op: Op,
+    },
+    /// Version 2: linearizable read of several keys.
+    Query(Query),
+    /// Version 2: read of several keys in the replying node's own state.
+    QueryStale {
+        query: Query,
+        /// Wait until the node has applied this slot; 0: do not wait.
+        at_least: Slot,
+    },
+    /// Version 2: changes the cluster to the newest version of the protocol that all nodes know.
+    FinishUpgrade,
+    /// Version 2: the members of the cluster, as the replying node knows them. Never forwarded.
+    Nodes,
+    /// Version 2: all changes of a range after a revision, as the replying node applies them. It has one reply after
+    /// another, until one is no [`Served::Changes`]. Never forwarded.
+    Watch {
+        /// Its `limit` and `reverse` do not count. With `RangeContent::Values` the changes have the new values.
+        range: Range,
+        after: u64,
+    },
+    /// Version 2: ends the watch with this request id on the same connection. No reply to it follows.
+    Unwatch { request_id: u64 },
+}
+
+/// The outcome of a request, and the location of the leader.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Reply {
+    pub outcome: Outcome,
+    /// The leader known to the replying node, and its advertised address (empty if unknown).
+    pub leader: Option<(NodeId, Arc<str>)>,
+}
+
+/// The outcome of one attempt, in one of three classes. Each code belongs to one class.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the names say it")]
+pub enum Outcome {
+    /// Done, with the result.
+    Done(Served),
+    /// This attempt was certainly not executed.
+    NotDone {
+        code: Code,
+        /// Milliseconds after which a retry may succeed; 0: unknown.
+        retry_after_ms: u32,
+        /// Explanation for a person; may be empty, at most 1 KiB.
+        detail: String,
+    },
+    /// It may or may not take effect.
+    Unknown { code: Code },
+}
+
+/// The result of a successful request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Served {
+    /// A write or a linearizable read.
+    Done(Done),
+    /// A stale read.
+    Stale {
+        /// Slot up to which the replying node had applied.
+        slot: Slot,
+        /// Its revision at that slot.
+        revision: u64,
+        /// Upper bound on the age of the result, milliseconds; `u32::MAX`: unknown.
+        age_ms: u32,
+        /// The value; `None`: the key is absent.
+        found: Option<Versioned>,
+    },
+    /// The status, JSON text.
+    Status(String),
+    /// The members of the cluster.
+    Nodes(NodeList),
+    /// The answer to a stale read of several keys.
+    StaleDone {
+        /// The answer, with the slot and the revision of the replying node.
+        done: Done,
+        /// Upper bound on the age of the result, milliseconds; `u32::MAX`: unknown.
+        age_ms: u32,
+    },
+    /// The next changes of a watched range. More replies follow.
+    Changes(KeyChanges),
+    /// The replying node has forgotten some of the changes that a watch asks for.
+    Compacted {
+        /// It knows all changes after this revision.
+        after: u64,
+    },
+    /// The watch has ended, as its client wished.
+    Unwatched,
+}
+
+/// Why a request was not done, or why its outcome is unknown. Each code belongs to one class, in all versions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Code {
+    /// The node is not the leader, and the request was already forwarded once.
+    NotLeader,
+    /// The node currently knows no leader.
+    NoLeader,
+    /// The leader has no contact with a quorum. Only used before proposing.
+    NoQuorum,
+    /// The cluster is not founded yet.
+    NotFounded,
+    /// A queue is full, or a session reached its bound.
+    Busy,
+    /// A key, value or request exceeds its limit.
+    TooLarge,
+    /// The request is invalid: an empty key, a number of zero, or a session without a slot.
+    BadRequest,
+    /// The session is unknown or expired; nothing was executed.
+    SessionExpired,
+    /// The number is below the session's mark; nothing was executed.
+    NumberForgotten,
+    /// The deadline passed before anything was proposed.
+    Expired,
+    /// A quorum is out of disk space, or the write would exceed the memory quota.
+    NoSpace,
+    /// The node is shutting down and had not proposed it.
+    ShuttingDown,
+    /// The slot that a stale read waited for was not applied in time.
+    NotCaughtUp,
+    /// Unknown: the leader stepped down or died, or the connection to it was lost, after the request was sent to it or
+    /// proposed.
+    LeaderLost,
+    /// Unknown: the deadline passed after the request was sent to the leader or proposed.
+    DeadlinePassed,
+    /// The node's state differs from that of another node. It may be the wrong one, so it serves no requests.
+    Diverged,
+    /// The cluster does not use the version of the protocol that has this request.
+    NotSupported,
+    /// The time until which the write could run has passed. It has not run, and never will.
+    TooLate,
+    /// The client has used the number for another write.
+    NumberReused,
+    /// The time until which the write could run is too far from the leader's clock. Nothing was proposed.
+    TooEarly,
+    /// The user of the connection may not do this, or there is none. Clients of version 1 get [`Code::BadRequest`].
+    Forbidden,
+    /// A refusal that only a later version knows. Never sent.
+    Other,
+}
+
+impl RequestOp {
+    /// The op's name in logs, events and summaries.
+    pub fn name(&self) -> &'static str {
+        match self {
+            RequestOp::Write(op) => op.name(),
+            RequestOp::Get { .. } => "get",
+            RequestOp::GetStale { .. } => "get_stale",
+            RequestOp::Status => "status",
+            RequestOp::WriteOnce { op, .. } => op.name(),
+            RequestOp::Query(_) => "query",
+            RequestOp::QueryStale { .. } => "query_stale",
+            RequestOp::FinishUpgrade => "finish_upgrade",
+            RequestOp::Nodes => "nodes",
+            RequestOp::Watch { .. } => "watch",
+            RequestOp::Unwatch { .. } => "unwatch",
+        }
+    }
+
+    /// The operation of a write, in either version.
+    pub fn write(&self) -> Option<&Op> {
+        match self {
+            RequestOp::Write(op) | RequestOp::WriteOnce { op, .. } => Some(op),
+            _ => None,
+        }
+    }
+
+    /// Whether the replying node answers from its own state.
+    pub fn is_stale_read(&self) -> bool {
+        matches!(self, RequestOp::GetStale { .. } | RequestOp::QueryStale { .. })
+    }
+
+    /// The lowest version of the protocol that has this operation.
+    pub fn version(&self) -> u16 {
+        match self {
+            RequestOp::Write(Op::Txn(_) | Op::Settle) => 2,
+            RequestOp::Write(_) | RequestOp::Get { .. } | RequestOp::GetStale { .. } | RequestOp::Status => 1,
+            RequestOp::WriteOnce { .. }
+            | RequestOp::Query(_)
+            | RequestOp::QueryStale { .. }
+            | RequestOp::FinishUpgrade
+            | RequestOp::Nodes
+            | RequestOp::Watch { .. }
+            | RequestOp::Unwatch { .. } => 2,
+        }
+    }
+}
+
+impl Code {
+    /// Every code, ordered by byte.
+    pub const ALL: [Code; 21] = [
+        Code::NotLeader,
+        Code::NoLeader,
+        Code::NoQuorum,
+        Code::NotFounded,
+        Code::Busy,
+        Code::TooLarge,
+        Code::BadRequest,
+        Code::SessionExpired,
+        Code::NumberForgotten,
+        Code::Expired,
+        Code::NoSpace,
+        Code::ShuttingDown,
+        Code::NotCaughtUp,
+        Code::LeaderLost,
+        Code::DeadlinePassed,
+        Code::Diverged,
+        Code::NotSupported,
+        Code::TooLate,
+        Code::NumberReused,
+        Code::TooEarly,
+        Code::Forbidden,
+    ];
+
+    /// The byte of the code: its position in [`Code::ALL`], from 1.
+    pub fn byte(self) -> u8 {
+        self as u8 + 1
+    }
+
+    /// The code with this byte.
+    ///
+    /// # Errors
+    /// [`DecodeError::Unknown`].
+    pub fn from_byte(byte: u8) -> Result<Code, DecodeError> {
+        let known = Code::ALL.into_iter().find(|code| code.byte() == byte);
+        known.ok_or(DecodeError::Unknown { field: "code", byte })
+    }
+
+    /// The code's name in replies, logs and `protocol.md`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Code::NotLeader => "not_leader",
+            Code::NoLeader => "no_leader",
+            Code::NoQuorum => "no_quorum",
+            Code::NotFounded => "not_founded",
+            Code::Busy => "busy",
+            Code::TooLarge => "too_large",
+            Code::BadRequest => "bad_request",
+            Code::SessionExpired => "session_expired",
+            Code::NumberForgotten => "number_forgotten",
+            Code::Expired => "expired",
+            Code::NoSpace => "no_space",
+            Code::ShuttingDown => "shutting_down",
+            Code::NotCaughtUp => "not_caught_up",
+            Code::LeaderLost => "leader_lost",
+            Code::DeadlinePassed => "deadline_passed",
+            Code::Diverged => "diverged",
+            Code::NotSupported => "not_supported",
+            Code::TooLate => "too_late",
+            Code::NumberReused => "number_reused",
+            Code::TooEarly => "too_early",
+            Code::Forbidden => "forbidden",
+            Code::Other => "other",
+        }
+    }
+
+    /// Whether the code belongs to the class "unknown"; otherwise nothing was done.
+    pub fn is_unknown(self) -> bool {
+        matches!(self, Code::LeaderLost | Code::DeadlinePassed)
+    }
+
+    /// Whether another attempt, possibly at another node, may have another outcome.
+    pub fn is_retryable(self) -> bool {
+        !matches!(
+            self,
+            Code::TooLarge
+                | Code::BadRequest
+                | Code::SessionExpired
+                | Code::NumberForgotten
+                | Code::NotSupported
+                | Code::TooLate
+                | Code::NumberReused
+                | Code::Forbidden
+        )
+    }
+}
+
+impl Request {
+    /// A request that no session concerns, with the default deadline of the node.
+    pub fn without_session(op: RequestOp) -> Request {
+        Request {
+            deadline_ms: 0,
+            session: SessionRef::default(),
+            number: 0,
+            low: 0,
+            op,
+        }
+    }
+
+    /// Who writes, and what makes the write run at most once; `None` for other requests.
+    pub fn writer(&self) -> Option<Writer> {
+        match self.op {
+            RequestOp::Write(_) => Some(self.session.into()),
+            RequestOp::WriteOnce { valid_until, .. } => Some(Writer::Client {
+                id: self.session.id,
+                valid_until,
+            }),
+            _ => None,
+        }
+    }
+
+    /// Checks the request by itself: sizes, and whether the op has the session and number that it needs. Clients check
+    /// before sending, nodes before proposing. A request that passes fits every frame, batch, part and chunk.
+    ///
+    /// # Errors
+    /// [`Code::TooLarge`] or [`Code::BadRequest`], with an explanation for a person.
+    pub fn check(&self) -> Result<(), (Code, String)> {
+        match &self.op {
+            RequestOp::Write(op) => self.check_session(op)?,
+            RequestOp::WriteOnce { valid_until, op } => self.check_client(*valid_until, op)?,
+            _ => {}
+        }
+        self.op.check()
+    }
+
+    fn check_client(&self, valid_until: LogTime, op: &Op) -> Result<(), (Code, String)> {
+        let is_write = !matches!(op, Op::Open | Op::Close);
+        let is_named = self.session.id != 0 && valid_until.0 > 0;
+        if is_write && is_named && self.low >= 1 && self.low <= self.number {
+            return check_counter("write number", self.number).and_then(|()| check_counter("time", valid_until.0));
+        }
+        let words = "a client without a session names its id, a number, a low mark up to it, and a time";
+        Err((Code::BadRequest, format!("{}: {words}", op.name())))
+    }
+
+    fn check_session(&self, op: &Op) -> Result<(), (Code, String)> {
+        let bad = |words: &str| Err((Code::BadRequest, format!("{}: {words}", op.name())));
+        if self.session.id == 0 {
+            return bad("no session id");
+        }
+        let is_open = matches!(op, Op::Open);
+        if is_open != (self.session.opened == Slot::ZERO) {
+            return bad(if is_open {
+                "names the slot that only its answer tells"
+            } else {
+                "names no slot that opened the session"
+            });
+        }
+        let is_numbered = !matches!(op, Op::Open | Op::Close);
+        if is_numbered != (self.number != 0) {
+            return bad(if is_numbered { "no number" } else { "has a number" });
+        }
+        let low_range = if is_numbered { 1..=self.number } else { 0..=0 };
+        if !low_range.contains(&self.low) {
+            return bad(if is_numbered {
+                "the low mark is not between 1 and the number"
+            } else {
+                "has a low mark"
+            });
+        }
+        Ok(())
+    }
+}
+
+impl RequestOp {
+    /// Checks only sizes and ranges, before there is a session.
+    ///
+    /// # Errors
+    /// As [`Request::check`].
+    pub fn check(&self) -> Result<(), (Code, String)> {
+        match self {
+            RequestOp::Status | RequestOp::FinishUpgrade | RequestOp::Nodes | RequestOp::Unwatch { .. } => Ok(()),
+            RequestOp::Get { key } => check_key(key),
+            RequestOp::GetStale { key, at_least } => check_key(key).and_then(|()| check_counter("slot", at_least.0)),
+            RequestOp::Write(op) | RequestOp::WriteOnce { op, .. } => check_op(op),
+            RequestOp::Query(query) => check_query(query),
+            RequestOp::QueryStale { query, at_least } => {
+                check_query(query).and_then(|()| check_counter("slot", at_least.0))
+            }
+            RequestOp::Watch { range, after } => check_range(range).and_then(|()| check_counter("revision", *after)),
+        }
+    }
+}
+
+fn check_query(query: &Query) -> Result<(), (Code, String)> {
+    match query {
+        Query::Keys(keys) => {
+            check_count("keys", keys.len(), KEYS_MAX)?;
+            keys.iter().try_for_each(check_key)
+        }
+        Query::Range(range) => check_range(range),
+        Query::Changes { range, after } => check_range(range).and_then(|()| check_counter("revision", *after)),
+    }
+}
+
+/// A receiver cannot decode a higher counter, and would close the connection with all requests on it.
+fn check_counter(what: &str, value: u64) -> Result<(), (Code, String)> {
+    if value <= COUNT_MAX {
+        return Ok(());
+    }
+    Err((Code::BadRequest, format!("{what} {value} is above the limit of 2^62")))
+}
+
+fn check_range(range: &Range) -> Result<(), (Code, String)> {
+    let bounds = [&range.start, &range.end];
+    bounds
+        .into_iter()
+        .filter(|bound| !bound.is_empty())
+        .try_for_each(check_key)
+}
+
+fn check_count(what: &str, count: usize, max: usize) -> Result<(), (Code, String)> {
+    if count <= max {
+        return Ok(());
+    }
+    Err((Code::TooLarge, format!("{count} {what}, at most {max}")))
+}
+
+fn check_txn(txn: &Txn) -> Result<(), (Code, String)> {
+    check_count("conditions", txn.conditions.len(), ACTIONS_MAX)?;
+    check_count("actions", txn.actions().count(), ACTIONS_MAX)?;
+    for condition in &txn.conditions {
+        check_key(&condition.key)?;
+        if let Test::Value(value) = &condition.test {
+            check_value(value)?;
+        }
+    }
+    for action in txn.actions() {
+        check_key(action.key())?;
+        match action {
+            Action::Put { value, ttl, .. } => {
+                check_value(value)?;
+                check_ttl(*ttl)?;
+            }
+            Action::Expire { ttl, .. } => check_ttl(*ttl)?,
+            Action::AddDecimal { by: value, .. }
+            | Action::Append { suffix: value, .. }
+            | Action::SetRange { part: value, .. } => check_value(value)?,
+            Action::Get { .. } | Action::Del { .. } | Action::Add { .. } => {}
+        }
+    }
+    let bytes = txn_bytes(txn);
+    if bytes > TXN_BYTES_MAX {
+        let words = format!("a transaction of {bytes} bytes, at most {TXN_BYTES_MAX}");
+        return Err((Code::TooLarge, words));
+    }
+    Ok(())
+}
+
+fn check_ttl(ttl: Ttl) -> Result<(), (Code, String)> {
+    match ttl {
+        Ttl::After(0) => Err((Code::BadRequest, "a time to live of zero: use del".into())),
+        Ttl::After(ms) if ms > TTL_MS_MAX => {
+            let days = TTL_MS_MAX / (24 * 60 * 60 * 1000);
+            Err((
+                Code::BadRequest,
+                format!("a time to live of {ms} ms, at most {days} days"),
+            ))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn check_op(op: &Op) -> Result<(), (Code, String)> {
+    match op {
+        Op::Open | Op::Close | Op::Settle => Ok(()),
+        Op::Txn(txn) => check_txn(txn),
+        Op::Put { key, value, .. } => check_key(key).and_then(|()| check_value(value)),
+        Op::Del { key, .. } => check_key(key),
+        Op::Cas { key, expect, value, .. } => {
+            check_key(key)?;
+            if let Expect::Value(old) = expect {
+                check_value(old)?;
+            }
+            check_value(value)
+        }
+    }
+}
+
+fn check_key(key: &Bytes) -> Result<(), (Code, String)> {
+    match key.len() {
+        0 => Err((Code::BadRequest, "the key is empty".into())),
+        length if length > KEY_BYTES_MAX => Err((
+            Code::TooLarge,
+            format!("a key of {length} bytes, at most {KEY_BYTES_MAX}"),
+        )),
+        _ => Ok(()),
+    }
+}
+
+fn check_value(value: &Bytes) -> Result<(), (Code, String)> {
+    match value.len() {
+        length if length > VALUE_BYTES_MAX => Err((
+            Code::TooLarge,
+            format!("a value of {length} bytes, at most {VALUE_BYTES_MAX}"),
+        )),
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_invalid_request_is_refused_before_it_is_proposed() {
+        let session = SessionRef { id: 1, opened: Slot(1) };
+        let unopened = SessionRef {
+            id: 1,
+            opened: Slot::ZERO,
+        };
+        let put = |key: usize, value: usize| Op::Put {
+            key: vec![b'k'; key].into(),
+            value: vec![b'v'; value].into(),
+            if_absent: false,
+            want_previous: false,
+        };
+        // session, number, low, op, error
+        let table = [
+            (session, 1, 1, put(1, 0), None),
+            (session, 2, 1, put(KEY_BYTES_MAX, VALUE_BYTES_MAX), None),
+            (session, 2, 0, put(1, 1), Some(Code::BadRequest)),
+            (session, 1, 1, put(0, 1), Some(Code::BadRequest)),
+            (session, 1, 1, put(KEY_BYTES_MAX + 1, 1), Some(Code::TooLarge)),
+            (session, 1, 1, put(1, VALUE_BYTES_MAX + 1), Some(Code::TooLarge)),
+            (session, 0, 0, put(1, 1), Some(Code::BadRequest)),
+            (session, 1, 2, put(1, 1), Some(Code::BadRequest)),
+            (unopened, 1, 1, put(1, 1), Some(Code::BadRequest)),
+            (SessionRef::default(), 1, 1, put(1, 1), Some(Code::BadRequest)),
+            (unopened, 0, 0, Op::Open, None),
+            (session, 0, 0, Op::Open, Some(Code::BadRequest)),
+            (unopened, 1, 0, Op::Open, Some(Code::BadRequest)),
+            (unopened, 0, 1, Op::Open, Some(Code::BadRequest)),
+            (session, 0, 0, Op::Close, None),
+            (unopened, 0, 0, Op::Close, Some(Code::BadRequest)),
+        ];
+        for (session, number, low, op, refused) in table {
+            let request = Request {
+                deadline_ms: 1,
+                session,
+                number,
+                low,
+                op: RequestOp::Write(op),
+            };
+            let got = request.check().err().map(|(code, _)| code);
+            assert_eq!(
+                got,
+                refused,
+                "{:?} number {number} low {low}",
+                (session.id, session.opened)
+            );
+        }
+    }
+}
