@@ -466,7 +466,14 @@ fn any_text_can_be_stored_and_compared() {
         "standard input can be read once"
     );
 
-    for (line, expected) in [("status", 0), ("get nothing", 1), ("no-such-command", 2), ("ping", 0)] {
+    for (line, expected) in [
+        ("status", 0),
+        ("get nothing", 1),
+        ("incr file", 1),
+        ("txn if file absent; get file; else; put other 1", 1),
+        ("no-such-command", 2),
+        ("ping", 0),
+    ] {
         let (code, stdout, _) = ask(&["--output", "json", "debug", "1", line]);
         let json: serde_json::Value = serde_json::from_str(&stdout).unwrap_or_else(|error| panic!("{line}: {error}"));
         assert!(code == expected && json.is_object(), "{line}: {code} {json}");

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::client::options::ENDPOINTS_DEFAULT;
 use crate::cluster::run::ClusterArgs;
-use crate::command::{DATA_VERBS, DataCommand};
+use crate::command::{DataCommand, Verb};
 use crate::units::months_warning;
 use crate::version::VERSION;
 use crate::workload::check::CheckArgs;
@@ -20,44 +20,46 @@ use std::os::unix::ffi::OsStrExt;
 const LITERAL: &str = "--literal";
 
 /// The commands as `--help` groups them.
-const GROUPS: [(&str, &[&str]); 5] = [
-    (
-        "Data",
-        &[
-            "put", "get", "list", "del", "cas", "incr", "expire", "ttl", "watch", "txn", "settle", "lock", "export",
-            "import",
-        ],
-    ),
-    (
-        "Diagnostics",
-        &[
-            "status", "top", "trace", "explain", "doctor", "verify", "debug", "bundle",
-        ],
-    ),
-    (
-        "Administration",
-        &["backup", "restore", "inspect", "certs", "user", "finish-upgrade"],
-    ),
-    (
-        "Testing and learning",
-        &["cluster", "run", "bench", "check", "sim", "lesson"],
-    ),
-    ("Shell integration", &["shell", "completions", "man"]),
-];
+fn command_groups() -> [(&'static str, Vec<&'static str>); 5] {
+    let (admin, data): (Vec<_>, Vec<_>) = Verb::all()
+        .map(Verb::name)
+        .partition(|name| *name == Verb::FinishUpgrade.name());
+    let names = |names: &'static str| names.split(' ').collect::<Vec<_>>();
+    [
+        ("Data", [data, names("lock export import")].concat()),
+        (
+            "Diagnostics",
+            names("status top trace explain doctor verify debug bundle"),
+        ),
+        (
+            "Administration",
+            [names("backup restore inspect certs user"), admin].concat(),
+        ),
+        ("Testing and learning", names("cluster run bench check sim lesson")),
+        ("Shell integration", names("shell completions man")),
+    ]
+}
 
-/// Names that other tools use for a command.
-const SYNONYMS: [(&str, &[&str]); 19] = [
-    ("put", &["set", "write", "store", "insert", "add", "create", "update"]),
-    ("get", &["read", "fetch", "cat", "show", "find"]),
-    ("del", &["delete", "rm", "remove", "unset", "erase"]),
-    ("cas", &["swap", "compare-and-swap"]),
-    ("list", &["keys", "scan", "range"]),
+/// Names that other tools use for a data command.
+fn synonyms(verb: Verb) -> &'static [&'static str] {
+    match verb {
+        Verb::Put => &["set", "write", "store", "insert", "add", "create", "update"],
+        Verb::Get => &["read", "fetch", "cat", "show", "find"],
+        Verb::List => &["keys", "scan", "range"],
+        Verb::Del => &["delete", "rm", "remove", "unset", "erase"],
+        Verb::Cas => &["swap", "compare-and-swap"],
+        Verb::Incr => &["increment", "count", "incrby", "decr"],
+        Verb::Expire => &["persist", "touch"],
+        Verb::Watch => &["subscribe", "follow", "observe", "tail"],
+        Verb::Txn => &["transaction", "multi", "tx", "atomic"],
+        Verb::Ttl | Verb::Settle | Verb::FinishUpgrade => &[],
+    }
+}
+
+/// Names that other tools use for the remaining commands.
+const SYNONYMS: [(&str, &[&str]); 10] = [
     ("export", &["dump", "save"]),
     ("import", &["load"]),
-    ("incr", &["increment", "count", "incrby", "decr"]),
-    ("txn", &["transaction", "multi", "tx", "atomic"]),
-    ("expire", &["persist", "touch"]),
-    ("watch", &["subscribe", "follow", "observe", "tail"]),
     ("lock", &["flock", "mutex", "acquire", "exec"]),
     ("status", &["info", "nodes", "members", "health"]),
     ("top", &["htop", "monitor"]),
@@ -192,7 +194,7 @@ fn groups(definition: &clap::Command, is_shown: impl Fn(&str) -> bool) -> String
         about[..end].trim_end().to_owned()
     };
     let mut text = String::new();
-    for (title, names) in GROUPS {
+    for (title, names) in command_groups() {
         let lines = names.iter().filter(|name| is_shown(name));
         let lines: String = lines.map(|name| format!("  {name:<14}  {}\n", about(name))).collect();
         if !lines.is_empty() {
@@ -215,9 +217,10 @@ fn literal(words: &[OsString]) -> Option<Cli> {
 /// Adds a hint to correct the line.
 fn explain(mut error: clap::Error, words: &[OsString]) -> clap::Error {
     if let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidSubcommand) {
-        let known = SYNONYMS.iter().find(|(_, synonyms)| synonyms.contains(&word.as_str()));
+        let mut commands = Verb::all().map(|verb| (verb.name(), synonyms(verb))).chain(SYNONYMS);
+        let known = commands.find(|(_, synonyms)| synonyms.contains(&word.as_str()));
         if let Some((command, _)) = known {
-            let command = ContextValue::Strings(vec![(*command).to_string()]);
+            let command = ContextValue::Strings(vec![command.to_string()]);
             error.insert(ContextKind::SuggestedSubcommand, command);
         }
         return error;
@@ -282,15 +285,11 @@ pub(super) fn mistyped_flags(cli: &Cli, words: &[OsString]) -> Vec<String> {
     if cli.global.literal || words.iter().any(|word| word == "--") {
         return Vec::new();
     }
-    let value = match command {
-        DataCommand::Put { value, .. } => Some(value),
-        DataCommand::Cas { new, .. } => Some(new),
-        _ => None,
-    };
-    let places = [("KEY", command.key()), ("VALUE", value)];
+    let value = command.clone().values_mut().pop().cloned();
+    let places = [("KEY", command.key()), ("VALUE", value.as_ref())];
     let hint = |(place, word): (&str, Option<&bytes::Bytes>)| {
         let word = OsStr::from_bytes(word?);
-        let flag = nearest_flag(command.verb(), word)?;
+        let flag = nearest_flag(command.verb().name(), word)?;
         let word = word.to_string_lossy();
         Some(format!(
             "{word} is taken as the {place}; is {flag} meant? ({LITERAL} silences this)"
@@ -330,7 +329,7 @@ fn lacks_dashes(words: &[OsString]) -> bool {
 /// The data command in the line, and the words after it.
 fn data_words(words: &[OsString]) -> Option<(&'static str, &[OsString])> {
     words.iter().enumerate().skip(1).find_map(|(place, word)| {
-        let verb = DATA_VERBS.into_iter().find(|verb| word == verb)?;
+        let verb = Verb::names().find(|verb| word == verb)?;
         Some((verb, &words[place + 1..]))
     })
 }

@@ -3,6 +3,7 @@
 use super::{Global, Output, exit};
 use crate::client::Security;
 use crate::client::probe::Stream;
+use crate::command::Verb;
 use crate::console::{is_output_closed, print_all, print_error};
 use clap::Args;
 use serde_json::{Value, json};
@@ -162,25 +163,14 @@ fn is_crash(line: &[u8]) -> bool {
 
 /// Whether the reply goes on until the connection closes.
 fn is_feed(line: &[u8]) -> bool {
-    words(line).next() == Some(b"watch") || words(line).eq([&b"tail"[..], b"-f"])
+    words(line).next().and_then(Verb::parse) == Some(Verb::Watch) || words(line).eq([&b"tail"[..], b"-f"])
 }
 
 /// Whether a command changes data or the node.
 fn may_change(line: &[u8]) -> bool {
     let first = words(line).next().unwrap_or_default();
-    let writes = [
-        "put",
-        "del",
-        "cas",
-        "incr",
-        "expire",
-        "txn",
-        "finish-upgrade",
-        "fault",
-        "snapshot",
-        "scrub",
-    ];
-    writes.iter().any(|verb| verb.as_bytes() == first)
+    let is_for_node = matches!(first, b"fault" | b"snapshot" | b"scrub");
+    Verb::parse(first).map_or(is_for_node, Verb::is_write)
 }
 
 /// The id of the leader. Waits for an election in progress, up to the timeout of an operation.
@@ -377,7 +367,7 @@ mod tests {
         let refused: Value = serde_json::from_str(&refused).expect("JSON");
         assert_eq!(refused["code"], "unknown_command");
         assert!(may_change(b"json  put k v\n") && may_change(b"fault clear\n"));
-        assert!(may_change(b"incr k\n") && may_change(b"txn put k v\n"));
+        assert!(may_change(b"incr k\n") && may_change(b"txn put k v\n") && may_change(b"settle t\n"));
         assert!(!may_change(b"json status\n") && !may_change(b"get put\n"));
         assert!(is_feed(b"json tail  -f\n") && is_feed(b"watch k\n") && !is_feed(b"put watch -f\n"));
     }

@@ -1,7 +1,7 @@
 //! The exit codes of `synod`, and the mapping of outcomes to them.
 
 use crate::client::{Cause, End};
-use crate::command::render;
+use crate::command::{Class, render};
 use std::io;
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
@@ -97,9 +97,12 @@ pub fn of_debug_line(line: &str) -> u8 {
     let mut words = line.split_whitespace();
     match (words.next(), words.next()) {
         (Some("OK"), _) => DONE,
-        (_, Some("not_found" | "exists" | "cas_failed" | "not_ready")) => NO,
-        (_, Some("bad_request" | "unknown_command" | "too_large" | "usage")) => USAGE,
-        (_, Some("leader_lost" | "deadline_passed")) => UNKNOWN,
-        _ => NOT_DONE,
+        (_, code) => match Class::of_error_code(code.unwrap_or_default()) {
+            Class::Yes => DONE,
+            Class::No => NO,
+            Class::Invalid => USAGE,
+            Class::NotDone => NOT_DONE,
+            Class::Unknown => UNKNOWN,
+        },
     }
 }

@@ -19,7 +19,7 @@ use super::{Global, Output, data, exit};
 use crate::client::blocking::Client;
 use crate::command::lexer::Token;
 use crate::command::render::quote;
-use crate::command::{DataCommand, arguments, check_one_command};
+use crate::command::{DataCommand, Verb, arguments, check_one_command};
 use crate::console::{print, print_error};
 use crate::environment;
 use crate::text::stream::{self, Lines};
@@ -359,18 +359,11 @@ fn help() -> String {
 /// Whether the command is a request with a deadline. Others run for long, ask questions, or print more than a person
 /// wants to wait for.
 fn is_one_request(command: &DataCommand) -> bool {
-    match command {
-        DataCommand::Put { .. }
-        | DataCommand::Get { .. }
-        | DataCommand::Cas { .. }
-        | DataCommand::Incr { .. }
-        | DataCommand::Expire { .. }
-        | DataCommand::Ttl { .. }
-        | DataCommand::Txn { .. }
-        | DataCommand::Settle { .. }
-        | DataCommand::FinishUpgrade => true,
-        DataCommand::Del { prefix, .. } => prefix.is_none(),
-        _ => false,
+    match command.verb() {
+        Verb::Put | Verb::Get | Verb::Cas | Verb::Incr | Verb::Expire | Verb::Ttl | Verb::Txn => true,
+        Verb::Settle | Verb::FinishUpgrade => true,
+        Verb::Del => command.key().is_some(),
+        Verb::List | Verb::Watch => false,
     }
 }
 
@@ -378,9 +371,8 @@ fn is_one_request(command: &DataCommand) -> bool {
 fn reads_stdin(cli: &Cli, words: &[OsString]) -> bool {
     let is_stdin = |value: &Bytes| value == "-" && !cli.global.literal;
     match &cli.command {
-        Command::Data(DataCommand::Put { value, .. }) => is_stdin(value),
-        Command::Data(DataCommand::Cas { old, new, .. }) => is_stdin(new) || old.as_ref().is_some_and(is_stdin),
         Command::Data(DataCommand::Txn { file, .. }) => file == "-",
+        Command::Data(command) => command.clone().values_mut().iter().any(|value| is_stdin(value)),
         Command::Import(_) | Command::Inspect(_) | Command::Check(_) | Command::Run(_) | Command::Restore(_) => {
             words.iter().any(|word| word == "-")
         }

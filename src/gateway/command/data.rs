@@ -6,12 +6,12 @@
 #![allow(rustdoc::invalid_html_tags, reason = "the comments are also the text of --help")]
 
 use super::error::ParseError;
-use super::txn::TxnLines;
+use super::verb::Verb;
 use bytes::Bytes;
 use clap::builder::{OsStringValueParser, TypedValueParser};
-use clap::{ArgGroup, Parser, Subcommand};
-use std::ffi::OsString;
+use clap::{ArgGroup, Subcommand};
 use std::os::unix::ffi::OsStringExt;
+use synod_proto::kv::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 
 /// A data command.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
@@ -178,6 +178,31 @@ pub enum DataCommand {
     FinishUpgrade,
 }
 
+/// The clauses of a transaction.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TxnLines {
+    pub(super) conditions: Vec<If>,
+    pub(super) then: Vec<DataCommand>,
+    pub(super) otherwise: Option<Vec<DataCommand>>,
+    /// Number of actions in both branches: one for each key of a command.
+    pub(super) actions: usize,
+}
+
+/// A condition, with its arguments as words.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct If {
+    pub(super) key: Bytes,
+    pub(super) test: IfTest,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum IfTest {
+    Absent,
+    Exists,
+    Value(Bytes),
+    Version(Bytes),
+}
+
 const TXN_HELP: &str = "\
 Each line is a condition or a command:
   if KEY absent            if KEY exists
@@ -202,37 +227,6 @@ COMMAND runs once for each change, sequentially, with these environment variable
   SYNOD_REVISION           the revision of this change
 If COMMAND fails, the watch exits with its exit code.";
 
-/// A line of the debug port or of a script with one [`DataCommand`].
-#[derive(Debug, Parser)]
-#[command(
-    name = "line",
-    no_binary_name = true,
-    disable_help_flag = true,
-    disable_help_subcommand = true
-)]
-#[command(disable_version_flag = true)]
-struct Line {
-    #[command(subcommand)]
-    command: DataCommand,
-}
-
-/// The names of all data commands.
-pub const DATA_VERBS: [&str; 13] = [
-    "put",
-    "get",
-    "list",
-    "ls",
-    "del",
-    "cas",
-    "incr",
-    "expire",
-    "ttl",
-    "watch",
-    "txn",
-    "settle",
-    "finish-upgrade",
-];
-
 /// The role of an argument.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
@@ -249,8 +243,18 @@ pub enum Part {
 }
 
 impl Part {
+    /// Checks the size of an argument in this role.
+    pub(super) fn check(self, word: &[u8]) -> Result<(), ParseError> {
+        match (self, word.len()) {
+            (Part::Key, 0) => Err(ParseError::EmptyKey),
+            (Part::Key | Part::Bound, bytes) if bytes > KEY_BYTES_MAX => Err(ParseError::KeyTooLong { bytes }),
+            (Part::Value, bytes) if bytes > VALUE_BYTES_MAX => Err(ParseError::ValueTooLong { bytes }),
+            _ => Ok(()),
+        }
+    }
+
     /// A valid argument in this role.
-    fn example(self) -> Bytes {
+    pub(super) fn example(self) -> Bytes {
         Bytes::from_static(match self {
             Part::Key | Part::Value => b"k",
             Part::Bound => b"",
@@ -261,88 +265,49 @@ impl Part {
 }
 
 impl DataCommand {
-    /// Parses words as a command. Its arguments are checked by [`DataCommand::into_request`].
-    ///
-    /// # Errors
-    /// [`ParseError`], which is a single line.
-    pub fn parse(words: &[OsString]) -> Result<DataCommand, ParseError> {
-        let verb = words.first().ok_or(ParseError::Empty)?;
-        if !DATA_VERBS.iter().any(|known| verb == known) {
-            return Err(ParseError::UnknownCommand {
-                verb: verb.to_string_lossy().into_owned(),
-            });
-        }
-        let command = Line::try_parse_from(words)?.command;
-        command.check_flags(words)?;
-        Ok(command)
-    }
-
-    /// Parses words as a command, and checks its arguments.
-    ///
-    /// # Errors
-    /// [`ParseError`], which is a single line.
-    pub fn from_words(words: &[OsString]) -> Result<DataCommand, ParseError> {
-        let command = DataCommand::parse(words)?;
-        command.check()?;
-        Ok(command)
-    }
-
-    /// Checks the arguments, except those that a script replaces when the command runs.
-    ///
-    /// # Errors
-    /// As [`DataCommand::check`].
-    pub fn check_except(&self, is_replaced: impl Fn(&[u8]) -> bool) -> Result<(), ParseError> {
-        let mut example = self.clone();
-        example.each_word(&mut |part, word| {
-            if is_replaced(word) {
-                *word = part.example();
-            }
-            Ok::<(), ParseError>(())
-        })?;
-        example.into_request().map(drop)
-    }
-
-    /// The command's name.
-    pub fn verb(&self) -> &'static str {
+    /// The command without its arguments.
+    pub fn verb(&self) -> Verb {
         match self {
-            DataCommand::Put { .. } => "put",
-            DataCommand::Get { .. } => "get",
-            DataCommand::List { .. } => "list",
-            DataCommand::Del { .. } => "del",
-            DataCommand::Cas { .. } => "cas",
-            DataCommand::Incr { .. } => "incr",
-            DataCommand::Expire { .. } => "expire",
-            DataCommand::Ttl { .. } => "ttl",
-            DataCommand::Watch { .. } => "watch",
-            DataCommand::Txn { .. } => "txn",
-            DataCommand::Settle { .. } => "settle",
-            DataCommand::FinishUpgrade => "finish-upgrade",
+            DataCommand::Put { .. } => Verb::Put,
+            DataCommand::Get { .. } => Verb::Get,
+            DataCommand::List { .. } => Verb::List,
+            DataCommand::Del { .. } => Verb::Del,
+            DataCommand::Cas { .. } => Verb::Cas,
+            DataCommand::Incr { .. } => Verb::Incr,
+            DataCommand::Expire { .. } => Verb::Expire,
+            DataCommand::Ttl { .. } => Verb::Ttl,
+            DataCommand::Watch { .. } => Verb::Watch,
+            DataCommand::Txn { .. } => Verb::Txn,
+            DataCommand::Settle { .. } => Verb::Settle,
+            DataCommand::FinishUpgrade => Verb::FinishUpgrade,
         }
     }
 
     /// The first key on which the command operates, if it names one.
     pub fn key(&self) -> Option<&Bytes> {
+        self.keys().0
+    }
+
+    /// The first key, and the others.
+    pub(super) fn keys(&self) -> (Option<&Bytes>, &[Bytes]) {
+        use DataCommand::*;
         match self {
-            DataCommand::Put { key, .. }
-            | DataCommand::Get { key, .. }
-            | DataCommand::Cas { key, .. }
-            | DataCommand::Incr { key, .. }
-            | DataCommand::Expire { key, .. }
-            | DataCommand::Ttl { key } => Some(key),
-            DataCommand::Del { key, .. } | DataCommand::Watch { key, .. } => key.as_ref(),
-            DataCommand::List { .. }
-            | DataCommand::Txn { .. }
-            | DataCommand::Settle { .. }
-            | DataCommand::FinishUpgrade => None,
+            Put { key, .. } | Cas { key, .. } | Incr { key, .. } | Expire { key, .. } | Ttl { key } => (Some(key), &[]),
+            Get { key, more, .. } => (Some(key), more),
+            Del { key, more, .. } => (key.as_ref(), more),
+            Watch { key, .. } => (key.as_ref(), &[]),
+            List { .. } | Txn { .. } | Settle { .. } | FinishUpgrade => (None, &[]),
         }
     }
 
-    /// The values, so that the command line can replace `@FILE` by the file's content.
+    /// The values, so that the command line can replace `@FILE` by the file's content. The value to write is the last.
     pub fn values_mut(&mut self) -> Vec<&mut Bytes> {
+        use DataCommand::*;
         match self {
-            DataCommand::Put { value, .. } => vec![value],
-            DataCommand::Cas { old, new, .. } => old.iter_mut().chain([new]).collect(),
-            _ => Vec::new(),
+            Put { value, .. } => vec![value],
+            Cas { old, new, .. } => old.iter_mut().chain([new]).collect(),
+            Get { .. } | List { .. } | Del { .. } | Incr { .. } | Expire { .. } | Ttl { .. } => Vec::new(),
+            Watch { .. } | Txn { .. } | Settle { .. } | FinishUpgrade => Vec::new(),
         }
     }
 
@@ -420,6 +385,25 @@ impl DataCommand {
             DataCommand::Txn { lines, .. } => lines.each_word(visit),
             DataCommand::Settle { .. } | DataCommand::FinishUpgrade => Ok(()),
         }
+    }
+}
+
+impl TxnLines {
+    /// As [`DataCommand::each_word`].
+    pub(super) fn each_word<E>(&mut self, visit: &mut dyn FnMut(Part, &mut Bytes) -> Result<(), E>) -> Result<(), E> {
+        for condition in &mut self.conditions {
+            visit(Part::Key, &mut condition.key)?;
+            match &mut condition.test {
+                IfTest::Absent | IfTest::Exists => {}
+                IfTest::Value(value) => visit(Part::Value, value)?,
+                IfTest::Version(version) => visit(Part::Number, version)?,
+            }
+        }
+        let commands = self.then.iter_mut().chain(self.otherwise.iter_mut().flatten());
+        for command in commands {
+            command.each_word(visit)?;
+        }
+        Ok(())
     }
 }
 

@@ -1,7 +1,7 @@
 //! Why a line is not a command.
 
 use super::lexer::{WordError, WordFault};
-use super::render;
+use super::quote::quote;
 use clap::error::ErrorKind;
 use std::fmt;
 use synod_proto::kv::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
@@ -38,6 +38,9 @@ pub enum ParseError {
 }
 
 impl ParseError {
+    /// The error code of [`ParseError::UnknownCommand`].
+    pub(super) const UNKNOWN_COMMAND: &str = "unknown_command";
+
     /// An error about an argument.
     pub fn usage(message: impl Into<String>) -> ParseError {
         ParseError::Usage {
@@ -48,7 +51,7 @@ impl ParseError {
     /// The error code that the debug port sends after `ERR`.
     pub fn code(&self) -> &'static str {
         match self {
-            ParseError::UnknownCommand { .. } => "unknown_command",
+            ParseError::UnknownCommand { .. } => ParseError::UNKNOWN_COMMAND,
             ParseError::KeyTooLong { .. } | ParseError::ValueTooLong { .. } | ParseError::TooLarge { .. } => {
                 "too_large"
             }
@@ -63,7 +66,7 @@ impl fmt::Display for ParseError {
             ParseError::Empty => write!(f, "no command"),
             ParseError::Quotes => WordFault::Quotes.fmt(f),
             ParseError::UnknownCommand { verb } => {
-                write!(f, "unknown command {}", render::quote(verb.as_bytes()))
+                write!(f, "unknown command {}", quote(verb.as_bytes()))
             }
             ParseError::Usage { message } | ParseError::TooLarge { message } => f.write_str(message),
             ParseError::EmptyKey => write!(f, "the key is empty: a key has 1 to {KEY_BYTES_MAX} bytes"),

@@ -3,7 +3,8 @@
 //! Every fault except `crash` and `corrupt` ends by itself, after [`FAULT_MAX`] at the latest. A [`FaultCommand`] is
 //! displayed as the line from which it is parsed, so that a script can send it to a node's debug port.
 
-use super::{ParseError, parse_node, split_line};
+use super::error::ParseError;
+use super::words::split_line;
 use std::ffi::OsString;
 use std::fmt;
 use std::str::FromStr;
@@ -303,6 +304,14 @@ impl fmt::Display for AcceptorFailures {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (mtbf, mttr) = (format_duration(self.mtbf), format_duration(self.mttr));
         write!(f, "mtbf={mtbf},mttr={mttr},seed={}", self.seed)
+    }
+}
+
+/// Parses `2` or `n2` as the id of a node.
+pub fn parse_node(text: &str) -> Option<NodeId> {
+    match text.strip_prefix('n').unwrap_or(text).parse() {
+        Ok(0) | Err(_) => None,
+        Ok(id) => Some(NodeId(id)),
     }
 }
 

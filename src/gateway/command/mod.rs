@@ -4,35 +4,41 @@
 //! and scripts split a line into words as a shell does, and parse them with the same definition. Arguments are checked
 //! here, so that a key that is too long is reported before anything is sent.
 //!
-//! * [`data`]: `put`, `get`, `list` and the other [`DataCommand`]s, with their arguments as words. `txn`: the language
-//!   of transactions. [`lexer`]: the tokenizer. `words`: words that must not be taken for keys. `numbers`: numbers and
-//!   times.
-//! * [`request`]: the request that each command becomes. [`reply`]: what its answer means.
-//! * [`render`]: answers as text and as JSON.
-//! * [`fault`]: fault injection.
+//! A data command passes through these modules, each of which imports only earlier ones:
+//!
+//! 1. [`Verb`] and [`data`] define the commands: [`DataCommand`], with its arguments as words.
+//! 2. [`lexer`] splits a line, and `words` parses it. `txn` parses the clauses of a transaction.
+//! 3. [`request`] checks the arguments and builds the request.
+//! 4. [`reply`] interprets the answer. [`AnswerKind`] names it, and [`Class`] determines the exit code.
+//! 5. [`render`] formats it as text or JSON.
+//!
+//! [`fault`] has the fault injection commands. `docs/architecture.md` lists what a new command needs.
 
 pub mod data;
 mod error;
 pub mod fault;
 pub mod lexer;
 mod numbers;
+mod outcome;
+mod quote;
 pub mod render;
 pub mod reply;
 pub mod request;
 #[cfg(test)]
 mod tests;
 mod txn;
+mod verb;
 mod words;
 
-pub use data::{DATA_VERBS, DataCommand, Part};
+pub use data::{DataCommand, Part, TxnLines};
 pub use error::ParseError;
-pub use fault::{AcceptorFailures, FaultCommand};
+pub use fault::{AcceptorFailures, FaultCommand, parse_node};
+pub use outcome::{AnswerKind, Class};
 pub use reply::{Reply, Shape};
 pub use request::Form;
-pub use txn::{ReadFile, TxnLines};
+pub use txn::ReadFile;
+pub use verb::Verb;
 pub use words::{arguments, check_one_command, split_line};
-
-use synod_paxos::NodeId;
 
 /// Parses a line as a [`DataCommand`]. A `txn` has its clauses on the line, separated by semicolons.
 ///
@@ -52,12 +58,4 @@ pub fn parse_line(line: impl AsRef<[u8]>) -> Result<DataCommand, ParseError> {
     };
     command.check()?;
     Ok(command)
-}
-
-/// Parses `2` or `n2` as the id of a node.
-pub fn parse_node(text: &str) -> Option<NodeId> {
-    match text.strip_prefix('n').unwrap_or(text).parse() {
-        Ok(0) | Err(_) => None,
-        Ok(id) => Some(NodeId(id)),
-    }
 }

@@ -1,7 +1,7 @@
 //! Reads arguments that are numbers or times.
 
 use super::error::ParseError;
-use super::render::quote;
+use super::quote::quote;
 use std::str::FromStr;
 use std::time::Duration;
 use synod_proto::kv::Ttl;

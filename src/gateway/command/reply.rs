@@ -1,6 +1,6 @@
 //! What the answer to a command means, whichever request it became.
 
-use super::render;
+use super::outcome::{AnswerKind, is_no};
 use super::request::Form;
 use bytes::Bytes;
 use synod_proto::kv::{ActionAnswer, Answer, Done, Previous, TxnAnswer, Versioned};
@@ -13,8 +13,8 @@ pub struct Reply {
     pub served: Served,
     /// What is shown of it.
     pub shape: Shape,
-    /// If the command was executed, but a condition did not hold or a key was absent: the name of that.
-    pub no: Option<&'static str>,
+    /// If the command was executed, but a condition did not hold or a key was absent: which of these.
+    pub no: Option<AnswerKind>,
 }
 
 /// What is shown of an answer.
@@ -75,24 +75,37 @@ impl Form {
         (answer, Shape::Plain)
     }
 
-    fn no(&self, served: &Served, shape: &Shape) -> Option<&'static str> {
+    fn no(&self, served: &Served, shape: &Shape) -> Option<AnswerKind> {
         if let Shape::Sum(ActionAnswer::Failed(error)) = shape {
-            return Some(error.name());
+            return Some(AnswerKind::of_action_error(*error));
         }
         let (Served::Done(done) | Served::StaleDone { done, .. }) = served else {
-            return render::is_no(served).then(|| render::answer_name(served));
+            return is_no(served).then(|| AnswerKind::of(served));
         };
         match (self, &done.answer) {
-            (Form::Get(keys), Answer::Page(page)) => (page.next.is_none() && page.count < *keys).then_some("not_found"),
-            (Form::Del, Answer::Txn(answer)) => answer.answers.contains(&ActionAnswer::Absent).then_some("not_found"),
-            (_, Answer::Txn(answer)) => (!answer.held).then_some("not_held"),
-            (_, Answer::Never) => Some("never"),
-            _ => render::is_no(served).then(|| render::answer_name(served)),
+            (Form::Get(keys), Answer::Page(page)) => {
+                (page.next.is_none() && page.count < *keys).then_some(AnswerKind::NotFound)
+            }
+            (Form::Del, Answer::Txn(answer)) => answer
+                .answers
+                .contains(&ActionAnswer::Absent)
+                .then_some(AnswerKind::NotFound),
+            (_, Answer::Txn(answer)) => (!answer.held).then_some(AnswerKind::NotHeld),
+            (_, Answer::Never) => Some(AnswerKind::Never),
+            _ => is_no(served).then(|| AnswerKind::of(served)),
         }
     }
 }
 
 impl Reply {
+    /// What the answer says.
+    pub fn kind(&self) -> AnswerKind {
+        match &self.shape {
+            Shape::Sum(answer) => AnswerKind::of_action(answer),
+            Shape::Plain | Shape::Ttl(_) | Shape::Keys | Shape::Removed => AnswerKind::of(&self.served),
+        }
+    }
+
     /// The value in the answer, as a script's `$value`: the value that was found, or a number. Of several, the last one.
     pub fn value(&self) -> Option<Bytes> {
         match &self.shape {

@@ -8,8 +8,8 @@ use super::error::ParseError;
 use super::numbers::{time_to_live, whole_number};
 use super::txn::actions_of;
 use bytes::Bytes;
+use std::ffi::OsString;
 use synod_paxos::Slot;
-use synod_proto::kv::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use synod_proto::kv::query::end_of_prefix;
 use synod_proto::kv::{Action, Condition, Expect, Op, Query, Range, RangeContent, Test, Txn};
 use synod_proto::wire::{Code, RequestOp};
@@ -45,12 +45,37 @@ pub enum Form {
 }
 
 impl DataCommand {
+    /// Parses words as a command, and checks its arguments.
+    ///
+    /// # Errors
+    /// [`ParseError`], which is a single line.
+    pub fn from_words(words: &[OsString]) -> Result<DataCommand, ParseError> {
+        let command = DataCommand::parse(words)?;
+        command.check()?;
+        Ok(command)
+    }
+
+    /// Checks the arguments, except those that a script replaces when the command runs.
+    ///
+    /// # Errors
+    /// As [`DataCommand::check`].
+    pub fn check_except(&self, is_replaced: impl Fn(&[u8]) -> bool) -> Result<(), ParseError> {
+        let mut example = self.clone();
+        example.each_word(&mut |part, word| {
+            if is_replaced(word) {
+                *word = part.example();
+            }
+            Ok::<(), ParseError>(())
+        })?;
+        example.into_request().map(drop)
+    }
+
     /// The request that a client sends for this command, and the form of its answer. Of `list`: the first page.
     ///
     /// # Errors
     /// [`ParseError`] if an argument is not valid, or if the command is more than one request.
     pub fn into_request(mut self) -> Result<(RequestOp, Form), ParseError> {
-        self.each_word(&mut |part, word| check_word(part, word))?;
+        self.each_word(&mut |part, word| part.check(word))?;
         let (op, form) = match self {
             DataCommand::Put {
                 key,
@@ -189,7 +214,7 @@ impl DataCommand {
             }
             DataCommand::Del {
                 prefix: Some(prefix), ..
-            } => check_word(Part::Bound, prefix),
+            } => Part::Bound.check(prefix),
             DataCommand::Watch { .. } => watched(self.clone()).map(drop),
             DataCommand::Settle { .. } => Ok(()),
             DataCommand::Txn { file, .. } if !file.is_empty() => Ok(()),
@@ -302,7 +327,7 @@ pub fn range_of(list: DataCommand) -> Result<Range, ParseError> {
 /// # Errors
 /// [`ParseError`] if the key, the prefix or the revision is not valid.
 pub fn watched(mut watch: DataCommand) -> Result<(Range, Option<u64>), ParseError> {
-    watch.each_word(&mut |part, word| check_word(part, word))?;
+    watch.each_word(&mut |part, word| part.check(word))?;
     let DataCommand::Watch { key, prefix, from, .. } = watch else {
         return Err(ParseError::usage("only watch has a range to watch"));
     };
@@ -314,16 +339,6 @@ pub fn watched(mut watch: DataCommand) -> Result<(Range, Option<u64>), ParseErro
         }
     };
     Ok((range, from.map(|from| whole_number(&from)).transpose()?))
-}
-
-/// Checks the size of an argument.
-pub(super) fn check_word(part: Part, word: &Bytes) -> Result<(), ParseError> {
-    match (part, word.len()) {
-        (Part::Key, 0) => Err(ParseError::EmptyKey),
-        (Part::Key | Part::Bound, bytes) if bytes > KEY_BYTES_MAX => Err(ParseError::KeyTooLong { bytes }),
-        (Part::Value, bytes) if bytes > VALUE_BYTES_MAX => Err(ParseError::ValueTooLong { bytes }),
-        _ => Ok(()),
-    }
 }
 
 /// The condition of a cas. Clap guarantees that exactly one is given, but a command can also be built by other code.

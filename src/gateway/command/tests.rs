@@ -518,7 +518,11 @@ fn answers_of_transactions_are_shown_as_those_of_their_commands() {
         ),
     ] {
         let reply = reply(line, answer);
-        let shown = (render::reply_name(&reply), reply.no, reply.value());
+        let shown = (
+            render::reply_name(&reply),
+            reply.no.map(AnswerKind::name),
+            reply.value(),
+        );
         assert_eq!(shown, (name, no, value.map(key)), "{line}");
     }
     let previous = reply(
@@ -553,7 +557,7 @@ fn pages_are_shown_as_their_commands_need_them() {
         (
             render::reply_lines(&reply).swap_remove(0),
             render::reply_json(&reply),
-            reply.no,
+            reply.no.map(AnswerKind::name),
         )
     };
     let (line, object, no) = shown("list --values", page(vec![entry(Some(40))]));

@@ -2,11 +2,11 @@
 //!
 //! In a file, each line is one clause. On a line of the debug port, semicolons separate them.
 
-use super::data::{DataCommand, Part};
+use super::data::{DataCommand, If, IfTest, Part, TxnLines};
 use super::error::ParseError;
 use super::lexer::{self, Token};
 use super::numbers::{signed_number, time_to_live, whole_number};
-use super::request::check_word;
+use super::verb::Verb;
 use super::words::{arguments, check_one_command, split_clauses};
 use bytes::Bytes;
 use std::ffi::{OsStr, OsString};
@@ -15,35 +15,9 @@ use synod_proto::kv::txn::ACTIONS_MAX;
 use synod_proto::kv::{Action, Condition, Test, Ttl, Txn};
 
 const IF_FORMS: &str = "`if KEY absent`, `if KEY exists`, `if KEY = VALUE` or `if KEY version N`";
-const COMMAND_FORMS: &str = "put, get, del, incr, expire";
-
-/// The clauses of a transaction.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct TxnLines {
-    conditions: Vec<If>,
-    then: Vec<DataCommand>,
-    otherwise: Option<Vec<DataCommand>>,
-    /// Number of actions in both branches: one for each key of a command.
-    actions: usize,
-}
 
 /// Returns the content of the file with this name, or a message.
 pub type ReadFile<'a> = &'a mut dyn FnMut(&[u8]) -> Result<Vec<u8>, String>;
-
-/// A condition, with its arguments as words.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct If {
-    key: Bytes,
-    test: IfTest,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum IfTest {
-    Absent,
-    Exists,
-    Value(Bytes),
-    Version(Bytes),
-}
 
 impl TxnLines {
     /// Parses a text with one clause a line. With `read_file`, a value that begins with an unquoted `@` names a file.
@@ -97,11 +71,11 @@ impl TxnLines {
                 IfTest::Value(value) => Some(value),
                 _ => None,
             },
-            b"put" => {
+            b"else" => None,
+            _ => {
                 let commands = self.otherwise.as_mut().unwrap_or(&mut self.then);
                 commands.last_mut()?.values_mut().pop()
             }
-            _ => None,
         }
     }
 
@@ -126,16 +100,16 @@ impl TxnLines {
         }
         let command = DataCommand::parse(words).map_err(|error| match error {
             ParseError::UnknownCommand { .. } => {
-                let words = format!("{error}; a transaction has conditions (if), {COMMAND_FORMS}, and else");
-                ParseError::usage(words)
+                let actions: Vec<_> = Verb::all().filter(|verb| verb.is_action()).map(Verb::name).collect();
+                let actions = actions.join(", ");
+                ParseError::usage(format!(
+                    "{error}; a transaction has conditions (if), {actions}, and else"
+                ))
             }
             error => error,
         })?;
         check_form(&command)?;
-        self.actions += match &command {
-            DataCommand::Get { more, .. } | DataCommand::Del { more, .. } => 1 + more.len(),
-            _ => 1,
-        };
+        self.actions += 1 + command.keys().1.len();
         check_count("actions", self.actions)?;
         self.otherwise.as_mut().unwrap_or(&mut self.then).push(command);
         Ok(())
@@ -196,33 +170,16 @@ impl TxnLines {
         }
         Ok(txn)
     }
-
-    /// As [`DataCommand::each_word`].
-    pub(super) fn each_word<E>(&mut self, visit: &mut dyn FnMut(Part, &mut Bytes) -> Result<(), E>) -> Result<(), E> {
-        for condition in &mut self.conditions {
-            visit(Part::Key, &mut condition.key)?;
-            match &mut condition.test {
-                IfTest::Absent | IfTest::Exists => {}
-                IfTest::Value(value) => visit(Part::Value, value)?,
-                IfTest::Version(version) => visit(Part::Number, version)?,
-            }
-        }
-        let commands = self.then.iter_mut().chain(self.otherwise.iter_mut().flatten());
-        for command in commands {
-            command.each_word(visit)?;
-        }
-        Ok(())
-    }
 }
 
 impl If {
     fn into_condition(self) -> Result<Condition, ParseError> {
-        check_word(Part::Key, &self.key)?;
+        Part::Key.check(&self.key)?;
         let test = match self.test {
             IfTest::Absent => Test::Absent,
             IfTest::Exists => Test::Exists,
             IfTest::Value(value) => {
-                check_word(Part::Value, &value)?;
+                Part::Value.check(&value)?;
                 Test::Value(value)
             }
             IfTest::Version(version) => match whole_number(&version)? {
@@ -255,24 +212,16 @@ fn check_form(command: &DataCommand) -> Result<(), ParseError> {
         DataCommand::Get { stale: true, .. } => "--stale",
         DataCommand::Del { prefix: Some(_), .. } => "del --prefix: name the keys",
         DataCommand::Cas { .. } => "cas: write a line `if KEY = VALUE`, and put",
-        DataCommand::Ttl { .. } => "ttl",
-        DataCommand::List { .. } => "list",
-        DataCommand::Watch { .. } => "watch",
         DataCommand::Txn { .. } => "another one",
-        DataCommand::Settle { .. } => "settle",
-        DataCommand::FinishUpgrade => "finish-upgrade",
-        DataCommand::Put { .. }
-        | DataCommand::Get { .. }
-        | DataCommand::Del { .. }
-        | DataCommand::Incr { .. }
-        | DataCommand::Expire { .. } => return Ok(()),
+        command if command.verb().is_action() => return Ok(()),
+        command => command.verb().name(),
     };
     Err(ParseError::usage(format!("a transaction cannot contain {refused}")))
 }
 
 /// The actions of a command in a transaction: one for each key.
 pub(super) fn actions_of(mut command: DataCommand) -> Result<Vec<Action>, ParseError> {
-    command.each_word(&mut |part, word| check_word(part, word))?;
+    command.each_word(&mut |part, word| part.check(word))?;
     Ok(match command {
         DataCommand::Put { key, value, ttl, .. } => vec![Action::Put {
             key,
@@ -298,9 +247,12 @@ pub(super) fn actions_of(mut command: DataCommand) -> Result<Vec<Action>, ParseE
                 _ => time_to_live(&ttl)?,
             },
         }],
-        other => {
-            check_form(&other)?;
-            Vec::new()
-        }
+        DataCommand::List { .. }
+        | DataCommand::Cas { .. }
+        | DataCommand::Ttl { .. }
+        | DataCommand::Watch { .. }
+        | DataCommand::Txn { .. }
+        | DataCommand::Settle { .. }
+        | DataCommand::FinishUpgrade => return check_form(&command).map(|()| Vec::new()),
     })
 }

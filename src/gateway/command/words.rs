@@ -1,11 +1,13 @@
-//! The words of a command: splitting a line from a program, and words that must not be taken for keys.
+//! From a line to a command: splits the line into words, parses them, and rejects words that were not meant as keys.
 //!
 //! Not here: quoting ([`super::lexer`]).
 
-use super::data::{DATA_VERBS, DataCommand};
+use super::data::DataCommand;
 use super::error::ParseError;
 use super::lexer::{Lexer, Origin, Token};
-use super::render::quote;
+use super::quote::quote;
+use super::verb::Verb;
+use clap::Parser;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 
@@ -46,7 +48,7 @@ pub fn check_one_command(tokens: &[Token]) -> Result<(), ParseError> {
         OPERATORS.iter().any(|operator| operator.as_bytes() == token.unquoted()) || ends_command(token.unquoted_end())
     };
     match keys.iter().find(is_separator) {
-        Some(word) if verb.bytes == b"del" || verb.bytes == b"get" => Err(ParseError::usage(format!(
+        Some(word) if Verb::parse(&verb.bytes).is_some_and(Verb::has_many_keys) => Err(ParseError::usage(format!(
             "a line has one command, without pipes or redirections; if {} is a key, put it in quotes",
             quote(&word.bytes)
         ))),
@@ -56,27 +58,51 @@ pub fn check_one_command(tokens: &[Token]) -> Result<(), ParseError> {
 
 /// Whether a word ends with `;`, `&&` or `||`, alone or followed by the first word of a command.
 fn ends_command(word: &[u8]) -> bool {
-    let next_words = DATA_VERBS.iter().chain(&["synod", ""]);
+    let next_words = Verb::names().chain(["synod", ""]);
     let mut rests = next_words.filter_map(|next| word.strip_suffix(next.as_bytes()));
     rests.any(|rest| matches!(rest, [.., b';'] | [.., b'&', b'&'] | [.., b'|', b'|']))
 }
 
+/// A line of the debug port or of a script with one [`DataCommand`].
+#[derive(Debug, Parser)]
+#[command(
+    name = "line",
+    no_binary_name = true,
+    disable_help_flag = true,
+    disable_help_subcommand = true
+)]
+#[command(disable_version_flag = true)]
+struct Line {
+    #[command(subcommand)]
+    command: DataCommand,
+}
+
 impl DataCommand {
+    /// Parses words as a command. Its arguments are checked by [`DataCommand::into_request`].
+    ///
+    /// # Errors
+    /// [`ParseError`], which is a single line.
+    pub fn parse(words: &[OsString]) -> Result<DataCommand, ParseError> {
+        let verb = words.first().ok_or(ParseError::Empty)?;
+        if Verb::parse(verb.as_bytes()).is_none() {
+            return Err(ParseError::UnknownCommand {
+                verb: verb.to_string_lossy().into_owned(),
+            });
+        }
+        let command = Line::try_parse_from(words)?.command;
+        command.check_flags(words)?;
+        Ok(command)
+    }
+
     /// Refuses a key that looks like a flag beside other keys, as in `del --dry-run KEY`. `words`: the arguments in which
     /// a flag can stand, that is, those before `--`.
     ///
     /// # Errors
     /// [`ParseError`], which names the flag.
     pub fn check_flags(&self, words: &[OsString]) -> Result<(), ParseError> {
-        let (DataCommand::Get { key, more, .. }
-        | DataCommand::Del {
-            key: Some(key), more, ..
-        }) = self
-        else {
-            return Ok(());
-        };
+        let (key, more) = self.keys();
         let words = || words.iter().take_while(|word| *word != "--");
-        let mut flags = [key].into_iter().chain(more).filter(|key| looks_like_flag(key));
+        let mut flags = key.into_iter().chain(more).filter(|key| looks_like_flag(key));
         // Keys keep the order of the words: if the first such key follows `--`, all of them do.
         let flag = flags.next().filter(|flag| words().any(|word| word.as_bytes() == *flag));
         let Some(flag) = flag.filter(|_| !more.is_empty()) else {
@@ -107,6 +133,17 @@ fn looks_like_flag(word: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn verbs_have_the_names_of_the_commands() {
+        let line = <Line as clap::CommandFactory>::command();
+        let commands = line.get_subcommands();
+        let names = commands.flat_map(|command| [command.get_name()].into_iter().chain(command.get_all_aliases()));
+        assert_eq!(names.collect::<Vec<_>>(), Verb::names().collect::<Vec<_>>());
+        for verb in Verb::all() {
+            assert_eq!(verb.help().0.split(' ').next(), Some(verb.name()));
+        }
+    }
 
     #[test]
     fn semicolons_separate_clauses_unless_they_are_quoted() {

@@ -1,6 +1,6 @@
 //! The figures of a run: for each kind of operation, the number, the outcomes and the latencies.
 
-use super::plan::{Ended, Kind};
+use super::plan::Ended;
 use super::script::Position;
 use super::script::expect::{Metric, RunExpectation};
 use super::series::Series;
@@ -8,7 +8,7 @@ use hdrhistogram::Histogram;
 use serde_json::{Map, Value, json};
 use std::fmt::Write;
 use std::time::Duration;
-use synod_gateway::command::render;
+use synod_gateway::command::{Verb, render};
 use synod_paxos::time::Time;
 
 /// Precision of latencies, in significant digits.
@@ -45,8 +45,8 @@ pub struct Figures {
 /// The figures of a run.
 #[derive(Clone, Debug)]
 pub struct Summary {
-    /// In the order of [`Kind::ALL`].
-    kinds: [Figures; Kind::ALL.len()],
+    /// In the order of [`Verb::all`].
+    kinds: Vec<Figures>,
     series: Series,
     /// With a rate: delays between intended and actual start, in nanoseconds.
     late: Histogram<u64>,
@@ -73,7 +73,7 @@ impl Default for Figures {
 impl Default for Summary {
     fn default() -> Summary {
         Summary {
-            kinds: std::array::from_fn(|_| Figures::default()),
+            kinds: Verb::all().map(|_| Figures::default()).collect(),
             series: Series::default(),
             late: Histogram::new(LATENCY_FIGURES).expect("three figures are within its bounds"),
             first: None,
@@ -187,7 +187,7 @@ impl Figures {
 
 impl Summary {
     /// Adds a counted operation.
-    pub fn add(&mut self, kind: Kind, intended: Time, now: Time, ended: &Ended) {
+    pub fn add(&mut self, kind: Verb, intended: Time, now: Time, ended: &Ended) {
         let took = now.since(intended);
         self.kinds[kind as usize].add(ended, took);
         self.series.add(now, took, matches!(ended, Ended::Done(_)));
@@ -231,7 +231,7 @@ impl Summary {
     }
 
     /// The figures of one kind.
-    pub fn of(&self, kind: Kind) -> &Figures {
+    pub fn of(&self, kind: Verb) -> &Figures {
         &self.kinds[kind as usize]
     }
 
@@ -252,13 +252,10 @@ impl Summary {
         let all = self.all();
         for (at, expectation) in expectations {
             let figures = match expectation.operation {
-                Some(name) => Kind::ALL
-                    .into_iter()
-                    .find(|kind| kind.name() == name)
-                    .map(|kind| self.of(kind)),
-                None => Some(&all),
+                Some(verb) => self.of(verb),
+                None => &all,
             };
-            let found = figures.map_or(0.0, |figures| figures.metric(expectation.metric, self.elapsed()));
+            let found = figures.metric(expectation.metric, self.elapsed());
             if !expectation.comparison.holds(found, expectation.limit) {
                 let found = match expectation.metric {
                     _ if found.is_nan() => "nothing, for nothing was done".to_owned(),
@@ -277,7 +274,7 @@ impl Summary {
         let mut text = row("", titles.chain(["p50", "p90", "p99", "p99.9", "max"]));
         text.push('\n');
         let elapsed = self.elapsed();
-        for kind in Kind::ALL {
+        for kind in shown_order() {
             if self.of(kind).ops() > 0 {
                 text.push_str(&self.of(kind).row(kind.name(), elapsed));
                 text.push('\n');
@@ -334,7 +331,7 @@ impl Summary {
         let all = self.all();
         let mut object = all.json(elapsed);
         object.insert("elapsed_s".into(), json!(rounded(elapsed.as_secs_f64())));
-        let kinds = Kind::ALL.into_iter().filter(|kind| self.of(*kind).ops() > 0);
+        let kinds = shown_order().filter(|kind| self.of(*kind).ops() > 0);
         let kinds = kinds.map(|kind| (kind.name().to_owned(), Value::Object(self.of(kind).json(elapsed))));
         object.insert("operations".into(), Value::Object(kinds.collect()));
         if !self.late.is_empty() {
@@ -401,6 +398,14 @@ fn format_us(micros: f64) -> String {
     }
 }
 
+/// All commands in the order of the figures: the most common ones first.
+fn shown_order() -> impl Iterator<Item = Verb> {
+    const FIRST: [Verb; 4] = [Verb::Get, Verb::Put, Verb::Del, Verb::Cas];
+    FIRST
+        .into_iter()
+        .chain(Verb::all().filter(|verb| !FIRST.contains(verb)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -421,7 +426,7 @@ mod tests {
     fn summary() -> Summary {
         let mut summary = Summary::default();
         for ms in 1..=1000 {
-            let kind = if ms % 2 == 0 { Kind::Get } else { Kind::Put };
+            let kind = if ms % 2 == 0 { Verb::Get } else { Verb::Put };
             summary.add(kind, Time::ZERO, Time::from_millis(ms), &done(Answer::NotFound));
         }
         let why = "the leader was lost".to_owned();
@@ -429,7 +434,7 @@ mod tests {
             cause: "leader_lost",
             why,
         };
-        summary.add(Kind::Cas, Time::ZERO, Time::from_millis(2000), &lost);
+        summary.add(Verb::Cas, Time::ZERO, Time::from_millis(2000), &lost);
         summary
     }
 

@@ -6,7 +6,7 @@
 use crate::event_log::EVENTS_MAX;
 use std::ffi::OsString;
 use synod_gateway::command::fault::FAULT_FORMS;
-use synod_gateway::command::{self, DATA_VERBS, DataCommand, FaultCommand, ParseError, split_line};
+use synod_gateway::command::{self, DataCommand, FaultCommand, ParseError, Verb, split_line};
 use synod_proto::wire::Secret;
 
 /// Default number of rows of `slots`, `digests` and `tail`.
@@ -95,8 +95,8 @@ impl Command {
     }
 }
 
-/// The form and description of every command, as `help` lists them. Faults have their own table.
-pub(super) const HELP: [(&str, &str); 33] = [
+/// The form and description of the node's own commands. `command` has those of data commands and faults.
+const HELP: [(&str, &str); 19] = [
     ("help", "this list"),
     ("ping", "replies OK pong"),
     ("auth SECRET", "names your user, on a node with --users"),
@@ -140,39 +140,10 @@ pub(super) const HELP: [(&str, &str); 33] = [
         "trace [N]",
         "what all nodes did lately, with the last N events of each (400; at most 4096)",
     ),
-    (
-        "put KEY VALUE [--if-absent] [--prev] [--ttl TIME]",
-        "set a key, through consensus",
-    ),
-    (
-        "get KEY… [--stale [--at-least SLOT]]",
-        "show keys: linearizable, or from the state of this node",
-    ),
-    (
-        "list [PREFIX] [--from KEY] [--to KEY] [--values] [--limit N] [--reverse] [--count]",
-        "keys in order, a page at a time; next: where another page begins",
-    ),
-    ("del KEY… [--prev]", "remove keys"),
-    (
-        "cas KEY (--old VALUE|--version N) NEW [--prev] [--ttl TIME]",
-        "set a key if it has the expected value or version",
-    ),
-    ("incr KEY [N]", "add to a whole number"),
-    ("expire KEY TIME", "remove a key after a time; never: keep it"),
-    ("ttl KEY", "how long a key has to live"),
-    (
-        "watch (KEY|--prefix PREFIX) [--from REV]",
-        "changes as this node applies them, until another line arrives",
-    ),
-    (
-        "txn [if KEY absent;] COMMAND; …",
-        "conditions and commands as one; else: other commands",
-    ),
-    ("settle TOKEN", "decide a write that ended as unknown"),
-    (
-        "finish-upgrade",
-        "let the cluster use the newest version of the protocol",
-    ),
+];
+
+/// The commands that `help` lists after the data commands.
+const HELP_END: [(&str, &str); 2] = [
     ("json COMMAND", "the reply of COMMAND as one line of JSON"),
     ("quit", "close this connection"),
 ];
@@ -220,7 +191,7 @@ fn parse_words(words: &[OsString], line: &[u8]) -> Result<Command, ParseError> {
     if verb == "txn" {
         return command::parse_line(line).map(Command::Data);
     }
-    if DATA_VERBS.iter().any(|known| verb == known) {
+    if Verb::parse(verb.as_encoded_bytes()).is_some() {
         return DataCommand::from_words(words).map(Command::Data);
     }
     if verb == "fault" {
@@ -309,7 +280,7 @@ fn number(text: &str) -> Result<u64, ParseError> {
 
 /// The error for a known command with invalid arguments, or for an unknown one.
 fn wrong(verb: &str, words: &[OsString]) -> ParseError {
-    let form = HELP.iter().find(|(form, _)| form.split(' ').next() == Some(verb));
+    let form = help().find(|(form, _)| form.split(' ').next() == Some(verb));
     match form {
         Some((form, _)) => usage(form),
         None => ParseError::UnknownCommand {
@@ -326,7 +297,8 @@ fn usage(form: &str) -> ParseError {
 
 /// The form and description of every command.
 pub(super) fn help() -> impl Iterator<Item = (&'static str, &'static str)> {
-    HELP.into_iter().chain(FAULT_FORMS)
+    let data = Verb::all().map(Verb::help);
+    HELP.into_iter().chain(data).chain(HELP_END).chain(FAULT_FORMS)
 }
 
 #[cfg(test)]
@@ -340,7 +312,7 @@ mod tests {
 
     #[test]
     fn every_form_of_help_is_understood() {
-        for (form, _) in HELP {
+        for (form, _) in help().filter(|row| !FAULT_FORMS.contains(row)) {
             // Replace the placeholders by values.
             let line = form
                 .replace("COMMAND; …", "get k")

@@ -259,7 +259,7 @@ fn run_ready(context: &mut Context<'_>, json: bool) {
     reply::show(context.out, json, &view);
     match ready {
         true => reply::ok(context.out, ""),
-        false => reply::err(context.out, "not_ready", ""),
+        false => reply::err(context.out, synod_gateway::command::AnswerKind::NotReady.name(), ""),
     }
 }
 
@@ -436,7 +436,7 @@ fn show_outcome(session: &Session, outcome: Outcome, out: &mut Vec<u8>) {
                 lines.iter().for_each(|line| reply::push_line(out, line));
             }
             match answer.no {
-                Some(name) => reply::err(out, name, ""),
+                Some(kind) => reply::err(out, kind.name(), ""),
                 None => reply::ok(out, ""),
             }
         }

@@ -2,8 +2,8 @@
 //!
 //! Bytes in UTF-8 are a string under their name. Any others are in base64, and their name ends in `_base64`.
 
+use super::super::outcome::AnswerKind;
 use super::super::reply::{Reply, Shape};
-use super::{action_name, answer_name, reply_name};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
@@ -27,7 +27,7 @@ pub fn reply_json(reply: &Reply) -> Value {
     };
     let mut object = Map::new();
     object.insert("outcome".into(), "done".into());
-    object.insert("answer".into(), reply_name(reply).into());
+    object.insert("answer".into(), reply.kind().name().into());
     match (&reply.shape, answer) {
         (Shape::Sum(answer), _) => put_action(&mut object, answer),
         (Shape::Ttl(ttl_ms), _) => {
@@ -45,7 +45,7 @@ pub fn reply_json(reply: &Reply) -> Value {
 pub fn json(served: &Served) -> Value {
     let mut object = Map::new();
     object.insert("outcome".into(), "done".into());
-    object.insert("answer".into(), answer_name(served).into());
+    object.insert("answer".into(), AnswerKind::of(served).name().into());
     match served {
         Served::Done(done) => {
             put_answer(&mut object, &done.answer);
@@ -192,7 +192,7 @@ fn put_page(object: &mut Map<String, Value>, page: &Page, has_values: bool) {
 /// The answer of one action of a transaction.
 pub fn action_json(answer: &ActionAnswer) -> Value {
     let mut object = Map::new();
-    object.insert("answer".into(), action_name(answer).into());
+    object.insert("answer".into(), AnswerKind::of_action(answer).name().into());
     put_action(&mut object, answer);
     Value::Object(object)
 }

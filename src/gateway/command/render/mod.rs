@@ -5,101 +5,25 @@
 
 mod json;
 
+pub use super::outcome::is_no;
+pub use super::quote::{field, quote};
 pub use json::{action_json, change_json, entry_json, json, put_bytes, reply_json};
 
+use super::outcome::AnswerKind;
 use super::reply::{Reply, Shape};
-use std::borrow::Cow;
-use std::fmt::Write;
 use synod_proto::kv::query::Entry;
 use synod_proto::kv::{ActionAnswer, Answer, Done, KeyChange, Page, Previous, TxnAnswer, Versioned};
 use synod_proto::wire::Served;
 use synod_proto::wire::nodes::NodeList;
 
-/// `bytes` in double quotes, with quotes and backslashes escaped, and unprintable bytes as `\xNN`.
-pub fn quote(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len() + 2);
-    text.push('"');
-    for chunk in bytes.utf8_chunks() {
-        for character in chunk.valid().chars() {
-            match character {
-                '"' => text.push_str("\\\""),
-                '\\' => text.push_str("\\\\"),
-                character if prints(character) => text.push(character),
-                character => escape(character.encode_utf8(&mut [0; 4]).as_bytes(), &mut text),
-            }
-        }
-        escape(chunk.invalid(), &mut text);
-    }
-    text.push('"');
-    text
-}
-
-/// `bytes` as one field of a line whose fields are separated by tabs: as they are, or quoted if they would break the line
-/// or could be taken for a quoted field.
-pub fn field(bytes: &[u8]) -> Cow<'_, [u8]> {
-    let is_plain = |text: &str| !text.starts_with('"') && text.chars().all(prints);
-    match std::str::from_utf8(bytes) {
-        Ok(text) if is_plain(text) => Cow::Borrowed(bytes),
-        _ => Cow::Owned(quote(bytes).into_bytes()),
-    }
-}
-
-/// Whether a character is visible and has no side effects: not a control character, line break or change of direction.
-fn prints(character: char) -> bool {
-    !character.is_control()
-        && !matches!(character, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}')
-}
-
-fn escape(bytes: &[u8], text: &mut String) {
-    for byte in bytes {
-        write!(text, "\\x{byte:02x}").expect("writing to a String cannot fail");
-    }
-}
-
 /// The answer's name in output and in `expect` statements.
 pub fn answer_name(served: &Served) -> &'static str {
-    match served {
-        Served::Done(done) => match done.answer {
-            Answer::Opened { .. } => "opened",
-            Answer::Closed => "closed",
-            Answer::Written { .. } => "written",
-            Answer::Exists { .. } => "exists",
-            Answer::NotFound => "not_found",
-            Answer::CasFailed { .. } => "cas_failed",
-            Answer::Found(_) => "found",
-            Answer::Txn(_) => "txn",
-            Answer::Page(_) => "page",
-            Answer::Never => "never",
-            Answer::Version(_) => "version",
-        },
-        Served::StaleDone { .. } => "page",
-        Served::Stale { found: Some(_), .. } => "found",
-        Served::Stale { found: None, .. } => "not_found",
-        Served::Status(_) => "status",
-        Served::Nodes(_) => "nodes",
-        Served::Changes(_) => "changes",
-        Served::Compacted { .. } => "compacted",
-        Served::Unwatched => "unwatched",
-    }
-}
-
-/// Whether the answer is a no: the command was executed, but its condition did not hold or the key was absent.
-pub fn is_no(served: &Served) -> bool {
-    match served {
-        Served::Done(Done {
-            answer: Answer::Txn(answer),
-            ..
-        }) => !answer.held,
-        served => matches!(answer_name(served), "exists" | "not_found" | "cas_failed"),
-    }
+    AnswerKind::of(served).name()
 }
 
 /// The name of a command's answer, as [`answer_name`].
 pub fn reply_name(reply: &Reply) -> &'static str {
-    match &reply.shape {
-        Shape::Sum(answer) => action_name(answer),
-        Shape::Plain | Shape::Ttl(_) | Shape::Keys | Shape::Removed => answer_name(&reply.served),
-    }
+    reply.kind().name()
 }
 
 /// The answer of a command as lines of `name value`.
@@ -235,24 +159,12 @@ fn txn_lines(answer: &TxnAnswer) -> Vec<String> {
 /// The answer of one action, as one line.
 pub fn action_line(answer: &ActionAnswer) -> String {
     match answer {
-        ActionAnswer::Done | ActionAnswer::Absent => action_name(answer).into(),
+        ActionAnswer::Done | ActionAnswer::Absent => AnswerKind::of_action(answer).name().into(),
         ActionAnswer::Found { value, .. } => format!("value {}", quote(&value.value)),
         ActionAnswer::Number(number) => format!("number {number}"),
         ActionAnswer::Decimal(text) => format!("number {}", String::from_utf8_lossy(text)),
         ActionAnswer::Length(length) => format!("length {length}"),
         ActionAnswer::Failed(error) => format!("failed {}: {error}", error.name()),
-    }
-}
-
-/// The name of the answer of one action.
-fn action_name(answer: &ActionAnswer) -> &'static str {
-    match answer {
-        ActionAnswer::Done => "done",
-        ActionAnswer::Absent => "not_found",
-        ActionAnswer::Found { .. } => "found",
-        ActionAnswer::Number(_) | ActionAnswer::Decimal(_) => "number",
-        ActionAnswer::Length(_) => "length",
-        ActionAnswer::Failed(_) => "failed",
     }
 }
 

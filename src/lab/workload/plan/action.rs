@@ -2,36 +2,10 @@
 
 use super::super::script::Position;
 use std::fmt;
-use synod_gateway::command::{DataCommand, FaultCommand};
+use synod_gateway::command::{FaultCommand, Verb};
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::wire::RequestOp;
-
-/// The command under which an operation is counted. A `put --if-absent` counts as a put, and a `cas` that expects an
-/// absent key as a cas.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Kind {
-    /// `get`
-    Get,
-    /// `put`
-    Put,
-    /// `del`
-    Del,
-    /// `cas`
-    Cas,
-    /// `list`
-    List,
-    /// `incr`
-    Incr,
-    /// `expire`
-    Expire,
-    /// `ttl`
-    Ttl,
-    /// `txn`
-    Txn,
-    /// `finish-upgrade`
-    FinishUpgrade,
-}
 
 /// An operation to send.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,8 +18,9 @@ pub struct Submission {
     pub op: RequestOp,
     /// The intended start, from which latency is measured.
     pub intended: Time,
-    /// The command under which the operation counts in the figures; `None`: it does not count.
-    pub counted: Option<Kind>,
+    /// The command under which the operation counts in the figures; `None`: it does not count. A `cas` that
+    /// expects an absent key counts as a cas, although it is sent as a put.
+    pub counted: Option<Verb>,
 }
 
 /// A side effect that the caller of the plan carries out. `worker` is the worker that waits for the result.
@@ -95,55 +70,6 @@ pub enum Stop {
         /// The statements at which they wait.
         waits: Vec<String>,
     },
-}
-
-impl Kind {
-    /// The kind of a command. `None`: how long it takes says nothing about the cluster.
-    pub(super) fn of(command: &DataCommand) -> Option<Kind> {
-        Some(match command {
-            DataCommand::Get { .. } => Kind::Get,
-            DataCommand::Put { .. } => Kind::Put,
-            DataCommand::Del { .. } => Kind::Del,
-            DataCommand::Cas { .. } => Kind::Cas,
-            DataCommand::List { .. } => Kind::List,
-            DataCommand::Incr { .. } => Kind::Incr,
-            DataCommand::Expire { .. } => Kind::Expire,
-            DataCommand::Ttl { .. } => Kind::Ttl,
-            DataCommand::Txn { .. } => Kind::Txn,
-            DataCommand::FinishUpgrade => Kind::FinishUpgrade,
-            DataCommand::Watch { .. } | DataCommand::Settle { .. } => return None,
-        })
-    }
-
-    /// All kinds, in the order in which figures are shown.
-    pub const ALL: [Kind; 10] = [
-        Kind::Get,
-        Kind::Put,
-        Kind::Del,
-        Kind::Cas,
-        Kind::List,
-        Kind::Incr,
-        Kind::Expire,
-        Kind::Ttl,
-        Kind::Txn,
-        Kind::FinishUpgrade,
-    ];
-
-    /// The command's name.
-    pub fn name(self) -> &'static str {
-        match self {
-            Kind::Get => "get",
-            Kind::Put => "put",
-            Kind::Del => "del",
-            Kind::Cas => "cas",
-            Kind::List => "list",
-            Kind::Incr => "incr",
-            Kind::Expire => "expire",
-            Kind::Ttl => "ttl",
-            Kind::Txn => "txn",
-            Kind::FinishUpgrade => "finish-upgrade",
-        }
-    }
 }
 
 impl fmt::Display for Stop {

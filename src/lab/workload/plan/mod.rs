@@ -21,11 +21,13 @@ mod tests;
 mod timers;
 mod worker;
 
-pub use action::{Action, Kind, Stop, Submission};
+pub use action::{Action, Stop, Submission};
+pub use synod_gateway::command::Verb as Kind;
 pub use worker::{Datum, Ended};
 
 use super::generator::{KeySpace, Values, seeded};
 use super::script::expect::Expectation;
+use super::script::expect::is_measured;
 use super::script::program::{CommandTemplate, MAIN, Program, Step};
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -379,7 +381,8 @@ impl Plan {
             client,
             op,
             intended,
-            counted: Kind::of(&template.pattern)
+            counted: Some(template.pattern.verb())
+                .filter(|verb| is_measured(*verb))
                 .filter(|_| program.groups[group].counted && intended >= self.count_from),
         })))
     }

@@ -403,9 +403,7 @@ impl Worker {
             (Expectation::Class(class), result) => result.class() == *class,
             (Expectation::Yes, Ended::Done(reply)) => reply.no.is_none(),
             (Expectation::No, Ended::Done(reply)) => reply.no.is_some(),
-            (Expectation::Answer(answer), Ended::Done(reply)) => {
-                render::reply_name(reply) == *answer || reply.no == Some(*answer)
-            }
+            (Expectation::Answer(answer), Ended::Done(reply)) => reply.kind() == *answer || reply.no == Some(*answer),
             (Expectation::Absent, Ended::Done(reply)) => reply.value().is_none(),
             (Expectation::Value { comparison, with }, Ended::Done(reply)) => {
                 let with = self.render(generators, program, with)?;
@@ -446,7 +444,7 @@ fn number<T: FromStr>(bytes: &[u8]) -> Result<T, String> {
 fn shown(ended: &Ended<Reply>) -> String {
     match ended {
         Ended::Done(reply) => {
-            let answer = reply.no.unwrap_or_else(|| render::reply_name(reply));
+            let answer = reply.no.unwrap_or_else(|| reply.kind()).name();
             match reply.value() {
                 Some(found) => format!("done: {answer}, value {}", render::quote(&found)),
                 None => format!("done: {answer}"),

@@ -106,7 +106,11 @@ impl fmt::Display for ScriptErrorKind {
             ScriptErrorKind::NotText => write!(f, "not UTF-8"),
             ScriptErrorKind::Word(fault) => fault.fmt(f),
             ScriptErrorKind::UnknownVerb { verb } => {
-                write!(f, "unknown verb `{verb}`; verbs are {}", super::verbs::VERBS.join(", "))
+                write!(
+                    f,
+                    "unknown verb `{verb}`; verbs are {}",
+                    super::verbs::verbs().join(", ")
+                )
             }
             ScriptErrorKind::Command(error) => error.fmt(f),
             ScriptErrorKind::Usage { usage } => write!(f, "write it as: {usage}"),

@@ -5,40 +5,32 @@ use super::lexer::Word;
 use super::template::Template;
 use std::fmt;
 use synod_client::Cause;
+use synod_gateway::command::{AnswerKind, Verb};
 use synod_proto::units::parse_duration;
 use synod_proto::wire::Code;
 
-/// Commands with separate figures.
-pub const OPERATION_NAMES: [&str; 10] = [
-    "get",
-    "put",
-    "del",
-    "cas",
-    "list",
-    "incr",
-    "expire",
-    "ttl",
-    "txn",
-    "finish-upgrade",
-];
 /// Names of the outcomes.
 pub const CLASSES: [&str; 3] = ["done", "not_done", "unknown"];
-/// Names of the answers of a completed command.
-const ANSWERS: [&str; 13] = [
-    "found",
-    "written",
-    "exists",
-    "not_found",
-    "cas_failed",
-    "number",
-    "not_a_number",
-    "overflow",
-    "page",
-    "txn",
-    "not_held",
-    "version",
-    "failed",
-];
+
+/// Whether a command counts in the figures of a run. The duration of the others says nothing about the cluster.
+pub fn is_measured(verb: Verb) -> bool {
+    match verb {
+        Verb::Get | Verb::Put | Verb::Del | Verb::Cas | Verb::List | Verb::Incr | Verb::Expire | Verb::Ttl => true,
+        Verb::Txn | Verb::FinishUpgrade => true,
+        Verb::Watch | Verb::Settle => false,
+    }
+}
+
+/// Whether `expect` can name this answer.
+fn is_expectable(kind: AnswerKind) -> bool {
+    use AnswerKind::*;
+    match kind {
+        Found | Written | Exists | NotFound | CasFailed | Page | Txn | NotHeld | Version => true,
+        Number | Failed | NotANumber | Overflow => true,
+        Opened | Closed | Never | Status | NotReady | Nodes | Changes | Compacted | Unwatched => false,
+        Done | Length | NotADecimal | TooLarge => false,
+    }
+}
 
 /// A comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,7 +59,7 @@ pub enum Expectation {
     /// Done, and the answer is a no.
     No,
     /// Done, with this answer.
-    Answer(&'static str),
+    Answer(AnswerKind),
     /// Not done or unknown, because of this error.
     Cause(&'static str),
     /// The key was absent.
@@ -103,7 +95,7 @@ pub enum Metric {
 #[expect(missing_docs, reason = "the names say it")]
 pub struct RunExpectation {
     /// The command whose figures are compared. `None`: all commands.
-    pub operation: Option<&'static str>,
+    pub operation: Option<Verb>,
     pub metric: Metric,
     pub comparison: Comparison,
     /// In microseconds for latencies.
@@ -173,7 +165,10 @@ impl fmt::Display for Comparison {
 
 /// Parses the arguments of `expect` as a condition on the run. `None`: they are a condition on a result.
 pub(super) fn parse_run_condition(words: &[Word]) -> Result<Option<RunExpectation>, ScriptError> {
-    let operation = words.first().and_then(|word| named(&OPERATION_NAMES, &word.text));
+    let operation = words
+        .first()
+        .and_then(|word| Verb::parse(&word.bytes))
+        .filter(|verb| is_measured(*verb));
     let rest = if operation.is_some() { &words[1..] } else { words };
     let [metric, comparison, limit] = rest else {
         return Ok(None);
@@ -238,8 +233,12 @@ fn simple(word: &str) -> Option<Expectation> {
         "absent" => return Some(Expectation::Absent),
         _ => {}
     }
-    let class = named(&CLASSES, word).map(Expectation::Class);
-    let answer = || named(&ANSWERS, word).map(Expectation::Answer);
+    let class = CLASSES.into_iter().find(|name| *name == word).map(Expectation::Class);
+    let answer = || {
+        AnswerKind::parse(word)
+            .filter(|kind| is_expectable(*kind))
+            .map(Expectation::Answer)
+    };
     let causes = [
         Cause::NoEndpoint,
         Cause::Protocol,
@@ -258,10 +257,6 @@ fn simple(word: &str) -> Option<Expectation> {
     class.or_else(answer).or_else(cause)
 }
 
-fn named(names: &[&'static str], word: &str) -> Option<&'static str> {
-    names.iter().find(|name| **name == word).copied()
-}
-
 impl Expectation {
     /// The condition's name in messages.
     pub fn name(&self) -> &'static str {
@@ -270,7 +265,8 @@ impl Expectation {
             Expectation::No => "no",
             Expectation::Absent => "absent",
             Expectation::Value { .. } => "value",
-            Expectation::Class(name) | Expectation::Answer(name) | Expectation::Cause(name) => name,
+            Expectation::Answer(kind) => kind.name(),
+            Expectation::Class(name) | Expectation::Cause(name) => name,
         }
     }
 }

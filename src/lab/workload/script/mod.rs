@@ -48,7 +48,7 @@ mod verbs;
 
 pub use error::{Position, ScriptError, ScriptErrorKind};
 pub use program::Program;
-pub use verbs::VERBS;
+pub use verbs::verbs;
 
 use std::collections::BTreeMap;
 

@@ -75,7 +75,7 @@ expect unknown < 20
 
 #[test]
 fn each_verb_of_the_list_is_known() {
-    for verb in VERBS {
+    for verb in verbs() {
         let said = parse(verb.as_bytes(), &BTreeMap::new()).err();
         let said = said.map_or(String::new(), |error| error.to_string());
         assert!(!said.contains("unknown verb"), "{verb}: {said}");

@@ -1,39 +1,39 @@
-//! The verbs of the language.
+//! The verbs of the language, which are the first words of statements.
 
-/// All verbs, which are the first words of statements.
-pub const VERBS: [&str; 34] = [
-    "put",
-    "get",
-    "list",
-    "ls",
-    "del",
-    "cas",
-    "incr",
-    "expire",
-    "ttl",
-    "watch",
-    "txn",
-    "settle",
-    "finish-upgrade",
-    "expect",
-    "let",
-    "param",
-    "keys",
-    "values",
-    "load",
-    "warmup",
-    "client",
-    "clients",
-    "wait",
-    "barrier",
-    "repeat",
-    "for",
-    "attempt",
-    "mix",
-    "end",
-    "sleep",
-    "print",
-    "fault",
-    "kill",
-    "start",
-];
+use clap::ValueEnum;
+use synod_gateway::command::Verb;
+
+/// A verb that is not a data command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(super) enum Keyword {
+    Expect,
+    Let,
+    Param,
+    Keys,
+    Values,
+    Load,
+    Warmup,
+    Client,
+    Clients,
+    Wait,
+    Barrier,
+    Repeat,
+    For,
+    Attempt,
+    Mix,
+    End,
+    Sleep,
+    Print,
+    Fault,
+    Kill,
+    Start,
+}
+
+/// The names of all verbs.
+pub fn verbs() -> Vec<String> {
+    let keywords = Keyword::value_variants()
+        .iter()
+        .filter_map(ValueEnum::to_possible_value);
+    let keywords = keywords.map(|keyword| keyword.get_name().to_owned());
+    Verb::names().map(str::to_owned).chain(keywords).collect()
+}

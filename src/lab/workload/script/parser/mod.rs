@@ -9,11 +9,13 @@ use super::expect;
 use super::lexer::{Word, statements};
 use super::program::{Barrier, CommandTemplate, Expression, Group, MAIN, Operator, Program, RESULT_VARIABLES, Step};
 use super::template::{Part, Template, is_name, substitute};
+use super::verbs::Keyword;
 use bytes::Bytes;
+use clap::ValueEnum;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
-use synod_gateway::command::{DATA_VERBS, DataCommand, FaultCommand, ParseError, TxnLines};
+use synod_gateway::command::{DataCommand, FaultCommand, ParseError, TxnLines, Verb};
 
 /// Bound for rounds of a loop and operations per second, larger than any practical number.
 const NUMBER_MAX: u64 = 1 << 53;
@@ -174,52 +176,63 @@ impl<'a> Parser<'a> {
     /// Dispatches on the verb.
     fn statement(&mut self, verb: &Word, rest: &[Word], all: &[Word]) -> Result<(), ScriptError> {
         let at = verb.at;
-        match verb.text.as_str() {
-            "txn" => {
+        match Verb::parse(&verb.bytes) {
+            Some(Verb::Txn) => {
                 no_arguments(at, rest, "txn, then its lines, then end")?;
                 let (lines, words) = (TxnLines::default(), Vec::new());
                 self.open(Kind::Txn { lines, words }, "txn", at);
-                Ok(())
+                return Ok(());
             }
-            verb if DATA_VERBS.contains(&verb) => {
+            Some(_) => {
                 let command = DataCommand::parse(&texts(all));
                 let command = command.map_err(|error| ScriptError::new(at, ScriptErrorKind::Command(error)))?;
-                self.command(at, command, all)
+                return self.command(at, command, all);
             }
-            "expect" => self.expect(at, rest),
-            "let" => self.set(at, rest),
-            "param" => self.parameter(at, rest),
-            "keys" => self.keys(at, rest),
-            "values" => self.values(at, rest),
-            "load" => self.load(at, rest),
-            "warmup" => {
+            None => {}
+        }
+        let keyword = Keyword::from_str(&verb.text, false);
+        match keyword.map_err(|_| {
+            ScriptError::new(
+                at,
+                ScriptErrorKind::UnknownVerb {
+                    verb: verb.text.clone(),
+                },
+            )
+        })? {
+            Keyword::Expect => self.expect(at, rest),
+            Keyword::Let => self.set(at, rest),
+            Keyword::Param => self.parameter(at, rest),
+            Keyword::Keys => self.keys(at, rest),
+            Keyword::Values => self.values(at, rest),
+            Keyword::Load => self.load(at, rest),
+            Keyword::Warmup => {
                 let step = Step::Warmup(duration(only_argument(at, rest, "warmup 1s")?)?);
                 self.main_only("warmup", at)?;
                 self.emit(at, step);
                 Ok(())
             }
-            "client" => self.client(at, None, rest),
-            "clients" => {
+            Keyword::Client => self.client(at, None, rest),
+            Keyword::Clients => {
                 let [count, rest @ ..] = rest else {
                     return Err(usage(at, "clients COUNT NAME [pipeline N] [rate N/s]"));
                 };
                 self.client(at, Some(count), rest)
             }
-            "wait" => self.wait(at, rest),
-            "barrier" => self.barrier(at, rest),
-            "repeat" => {
+            Keyword::Wait => self.wait(at, rest),
+            Keyword::Barrier => self.barrier(at, rest),
+            Keyword::Repeat => {
                 let times = number(only_argument(at, rest, "repeat COUNT")?, 0, NUMBER_MAX)?;
                 self.begin_loop(at, "repeat", Step::Repeat { times, end: 0 })
             }
-            "for" => {
+            Keyword::For => {
                 let duration = duration(only_argument(at, rest, "for 10s")?)?;
                 self.begin_loop(at, "for", Step::For { duration, end: 0 })
             }
-            "attempt" => {
+            Keyword::Attempt => {
                 no_arguments(at, rest, "attempt")?;
                 self.begin_loop(at, "attempt", Step::Attempt { end: 0 })
             }
-            "mix" => {
+            Keyword::Mix => {
                 no_arguments(at, rest, "mix")?;
                 self.open(Kind::Mix { arms: Vec::new() }, "mix", at);
                 let step = Step::Mix {
@@ -229,34 +242,30 @@ impl<'a> Parser<'a> {
                 self.emit(at, step);
                 Ok(())
             }
-            "end" => {
+            Keyword::End => {
                 no_arguments(at, rest, "end")?;
                 self.end(at)
             }
-            "sleep" => {
+            Keyword::Sleep => {
                 let step = Step::Sleep(duration(only_argument(at, rest, "sleep 20ms")?)?);
                 self.emit(at, step);
                 Ok(())
             }
-            "print" => {
+            Keyword::Print => {
                 let words: Result<_, _> = rest.iter().map(|word| self.template(word)).collect();
                 self.emit(at, Step::Print(words?));
                 Ok(())
             }
-            "fault" => self.fault(at, rest),
-            "kill" => {
+            Keyword::Fault => self.fault(at, rest),
+            Keyword::Kill => {
                 let node = node(only_argument(at, rest, "kill NODE")?)?;
                 self.emit(at, Step::Kill(node));
                 Ok(())
             }
-            "start" => {
+            Keyword::Start => {
                 let node = node(only_argument(at, rest, "start NODE")?)?;
                 self.emit(at, Step::Start(node));
                 Ok(())
-            }
-            _ => {
-                let verb = verb.text.clone();
-                Err(ScriptError::new(at, ScriptErrorKind::UnknownVerb { verb }))
             }
         }
     }
