@@ -5,13 +5,15 @@
 //!
 //! Not here: events in the node's memory, which are smaller (`node::event_log`).
 
-use super::json::{Fields, Name, Object, ReportError, to_value};
+use super::json::{self, Form, Name, ReportError};
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 pub use synod_engine::event::Place;
 use synod_paxos::{Ballot, NodeId, Slot};
 
 /// An event with its time on the clock of its node.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(into = "Flat")]
 pub struct Event {
     /// Microseconds since the start of the node.
     pub at_us: u64,
@@ -72,100 +74,110 @@ pub struct Frame {
     pub delayed_us: u64,
 }
 
+/// The fields that every event has, even one of a newer build.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Head {
+    at_us: u64,
+    event: String,
+}
+
+/// An event as its JSON object: the fields of all kinds, in the order in which they are written.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Flat {
+    at_us: u64,
+    #[serde(skip_deserializing)]
+    event: Name,
+    #[serde(skip_serializing_if = "Option::is_none", with = "Form")]
+    peer: Option<NodeId>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    message: Option<Name>,
+    #[serde(skip_serializing_if = "Option::is_none", with = "Form")]
+    ballot: Option<Ballot>,
+    #[serde(skip_serializing_if = "Option::is_none", with = "Form")]
+    slot: Option<Slot>,
+    #[serde(skip_serializing_if = "Option::is_none", with = "Form")]
+    last_slot: Option<Slot>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    connection: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    request: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none", with = "Form")]
+    dialled_by: Option<NodeId>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    frame: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    delayed_us: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<Name>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    op: Option<Name>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    outcome: Option<Name>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    records: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    up_to: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    took_us: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    text: Option<String>,
+}
+
 impl Event {
     /// The event as a JSON object.
     pub fn to_json(&self) -> Value {
-        to_value(|out| self.write(out))
+        json::to_value(|out| self.write(out))
     }
 
     /// Writes the event as a JSON object.
     pub fn write(&self, out: &mut String) {
-        Object::write(out, |object| self.put(object));
+        json::write(self, out);
     }
 
-    fn put(&self, object: &mut Object<'_>) {
-        object.put("at_us", self.at_us);
-        object.put("event", self.what.name());
-        match &self.what {
-            What::Received(frame) | What::Sent(frame) => frame.put(object),
-            What::Dropped(frame, reason) => {
-                frame.put(object);
-                object.put("reason", &**reason);
-            }
-            What::Request {
-                connection,
-                request,
-                op,
-            } => {
-                object.put("connection", *connection);
-                object.put("request", *request);
-                object.put("op", &**op);
-            }
-            What::Reply {
-                connection,
-                request,
-                outcome,
-            } => {
-                object.put("connection", *connection);
-                object.put("request", *request);
-                object.put("outcome", &**outcome);
-            }
-            What::Synced {
-                records,
-                up_to,
-                took_us,
-            } => {
-                object.put("records", *records);
-                object.put("up_to", *up_to);
-                object.put("took_us", *took_us);
-            }
-            What::LinkUp(peer) | What::LinkDown(peer) | What::Died(peer) => object.put("peer", *peer),
-            What::Note(text) => object.put("text", &**text),
-            What::Unknown(_) => {}
-        }
-    }
-
-    /// Reads an event.
-    ///
-    /// # Errors
-    /// [`ReportError`].
+    /// Reads an event. Of a kind that this build does not know, only the name and the time are read.
     pub fn from_json(value: &Value) -> Result<Event, ReportError> {
-        let fields = Fields::of(value, "an event")?;
-        let (connection, request) = (fields.count("connection")?, fields.count("request")?);
-        let peer = fields.node("peer")?.unwrap_or_default();
-        let what = match fields.text("event")?.unwrap_or_default() {
-            "from" => What::Received(Frame::read(fields, peer)?),
-            "to" => What::Sent(Frame::read(fields, peer)?),
-            "dropped" => What::Dropped(Frame::read(fields, peer)?, fields.name("reason")?),
-            "request" => What::Request {
-                connection,
-                request,
-                op: fields.name("op")?,
+        let Head { at_us, event } = json::read("an event", value)?;
+        let what: fn(Flat) -> What = match event.as_str() {
+            "from" => |flat| What::Received(flat.into()),
+            "to" => |flat| What::Sent(flat.into()),
+            "dropped" => |mut flat| {
+                let reason = flat.reason.take().unwrap_or_default();
+                What::Dropped(flat.into(), reason)
             },
-            "reply" => What::Reply {
-                connection,
-                request,
-                outcome: fields.name("outcome")?,
+            "request" => |flat| What::Request {
+                connection: flat.connection.unwrap_or_default(),
+                request: flat.request.unwrap_or_default(),
+                op: flat.op.unwrap_or_default(),
             },
-            "synced" => What::Synced {
-                records: fields.count("records")?,
-                up_to: fields.count("up_to")?,
-                took_us: fields.count("took_us")?,
+            "reply" => |flat| What::Reply {
+                connection: flat.connection.unwrap_or_default(),
+                request: flat.request.unwrap_or_default(),
+                outcome: flat.outcome.unwrap_or_default(),
             },
-            "link_up" => What::LinkUp(peer),
-            "link_down" => What::LinkDown(peer),
-            "died" => What::Died(peer),
-            "note" => What::Note(fields.text("text")?.unwrap_or_default().into()),
-            other => What::Unknown(other.into()),
+            "synced" => |flat| What::Synced {
+                records: flat.records.unwrap_or_default(),
+                up_to: flat.up_to.unwrap_or_default(),
+                took_us: flat.took_us.unwrap_or_default(),
+            },
+            "link_up" => |flat| What::LinkUp(flat.peer.unwrap_or_default()),
+            "link_down" => |flat| What::LinkDown(flat.peer.unwrap_or_default()),
+            "died" => |flat| What::Died(flat.peer.unwrap_or_default()),
+            "note" => |flat| What::Note(flat.text.unwrap_or_default()),
+            _ => {
+                let what = What::Unknown(event);
+                return Ok(Event { at_us, what });
+            }
         };
-        let at_us = fields.count("at_us")?;
+        let what = what(json::read("an event", value)?);
         Ok(Event { at_us, what })
     }
 }
 
 impl What {
-    fn name(&self) -> &str {
-        match self {
+    fn name(&self) -> Name {
+        Name::Borrowed(match self {
             What::Received(_) => "from",
             What::Sent(_) => "to",
             What::Dropped(..) => "dropped",
@@ -176,37 +188,73 @@ impl What {
             What::LinkDown(_) => "link_down",
             What::Died(_) => "died",
             What::Note(_) => "note",
-            What::Unknown(name) => name,
+            What::Unknown(name) => return name.clone().into(),
+        })
+    }
+}
+
+impl From<Event> for Flat {
+    fn from(Event { at_us, what }: Event) -> Flat {
+        let event = what.name();
+        let mut flat = Flat::default();
+        match what {
+            What::Received(frame) | What::Sent(frame) => flat = frame.into(),
+            What::Dropped(frame, reason) => {
+                flat = frame.into();
+                flat.reason = Some(reason);
+            }
+            What::Request {
+                connection,
+                request,
+                op,
+            } => (flat.connection, flat.request, flat.op) = (Some(connection), Some(request), Some(op)),
+            What::Reply {
+                connection,
+                request,
+                outcome,
+            } => (flat.connection, flat.request, flat.outcome) = (Some(connection), Some(request), Some(outcome)),
+            What::Synced {
+                records,
+                up_to,
+                took_us,
+            } => (flat.records, flat.up_to, flat.took_us) = (Some(records), Some(up_to), Some(took_us)),
+            What::LinkUp(peer) | What::LinkDown(peer) | What::Died(peer) => flat.peer = Some(peer),
+            What::Note(text) => flat.text = Some(text),
+            What::Unknown(_) => {}
+        }
+        Flat { at_us, event, ..flat }
+    }
+}
+
+impl From<Frame> for Flat {
+    fn from(frame: Frame) -> Flat {
+        Flat {
+            peer: Some(frame.peer),
+            message: Some(frame.kind),
+            ballot: frame.ballot,
+            slot: frame.slot,
+            last_slot: frame.last_slot,
+            request: Some(frame.request).filter(|request| *request != 0),
+            dialled_by: frame.place.map(|place| place.dialled_by),
+            frame: frame.place.map(|place| place.number),
+            delayed_us: Some(frame.delayed_us).filter(|delay| *delay != 0),
+            ..Flat::default()
         }
     }
 }
 
-impl Frame {
-    fn put(&self, object: &mut Object<'_>) {
-        object.put("peer", self.peer);
-        object.put("message", &*self.kind);
-        object.put_some("ballot", self.ballot);
-        object.put_some("slot", self.slot);
-        object.put_some("last_slot", self.last_slot);
-        object.put_some("request", Some(self.request).filter(|request| *request != 0));
-        if let Some(place) = self.place {
-            object.put("dialled_by", place.dialled_by);
-            object.put("frame", place.number);
-        }
-        object.put_some("delayed_us", Some(self.delayed_us).filter(|delay| *delay != 0));
-    }
-
-    fn read(fields: Fields<'_>, peer: NodeId) -> Result<Frame, ReportError> {
-        let place = fields.node("dialled_by")?.zip(fields.number("frame")?);
-        Ok(Frame {
-            peer,
-            kind: fields.name("message")?,
-            ballot: fields.ballot("ballot")?,
-            slot: fields.slot("slot")?,
-            last_slot: fields.slot("last_slot")?,
-            request: fields.count("request")?,
+impl From<Flat> for Frame {
+    fn from(flat: Flat) -> Frame {
+        let place = flat.dialled_by.zip(flat.frame);
+        Frame {
+            peer: flat.peer.unwrap_or_default(),
+            kind: flat.message.unwrap_or_default(),
+            ballot: flat.ballot,
+            slot: flat.slot,
+            last_slot: flat.last_slot,
+            request: flat.request.unwrap_or_default(),
             place: place.map(|(dialled_by, number)| Place { dialled_by, number }),
-            delayed_us: fields.count("delayed_us")?,
-        })
+            delayed_us: flat.delayed_us.unwrap_or_default(),
+        }
     }
 }

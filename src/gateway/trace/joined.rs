@@ -5,8 +5,9 @@
 //!
 //! Not here: how it is made (`join`).
 
-use super::json::{Name, Object, to_value};
+use super::json::{self, Form, Name};
 use super::report::Times;
+use serde::{Serialize, Serializer};
 use serde_json::{Map, Value};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -16,9 +17,10 @@ use synod_paxos::{Ballot, NodeId, Slot};
 pub type Micros = i64;
 
 /// What several nodes did.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Trace {
     /// All times are on the clock of this node.
+    #[serde(with = "Form")]
     pub viewpoint: NodeId,
     /// When its report was made.
     pub now_us: Micros,
@@ -39,11 +41,13 @@ pub struct Trace {
 }
 
 /// A node.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Node {
     /// Its id.
+    #[serde(with = "Form")]
     pub id: NodeId,
     /// Why there is no report.
+    #[serde(flatten, serialize_with = "up_and_problem")]
     pub problem: Option<String>,
     /// Its times may be off by this much. `None`: its clock could only be aligned by the time of day.
     pub clock_error_us: Option<u64>,
@@ -70,9 +74,10 @@ pub struct Node {
 }
 
 /// A connection of a node to a peer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Link {
     /// The peer.
+    #[serde(with = "Form")]
     pub to: NodeId,
     /// Whether the node can send to it.
     pub up: bool,
@@ -81,19 +86,24 @@ pub struct Link {
 }
 
 /// A message between two nodes.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Message {
     /// The sender.
+    #[serde(with = "Form")]
     pub from: NodeId,
     /// The receiver.
+    #[serde(with = "Form")]
     pub to: NodeId,
     /// Its name in `protocol.md`, such as `ACCEPT`.
     pub kind: Name,
     /// The ballot, if it has one.
+    #[serde(with = "Form")]
     pub ballot: Option<Ballot>,
     /// The first slot, if it has one.
+    #[serde(with = "Form")]
     pub slot: Option<Slot>,
     /// The last slot of a message about several.
+    #[serde(with = "Form")]
     pub last_slot: Option<Slot>,
     /// Number of a forwarded request.
     pub request: Option<u64>,
@@ -119,9 +129,10 @@ pub enum Delivery {
 }
 
 /// An append to the log of a node, with its sync.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Sync {
+    #[serde(with = "Form")]
     pub node: NodeId,
     pub from_us: Micros,
     pub to_us: Micros,
@@ -129,61 +140,71 @@ pub struct Sync {
 }
 
 /// A request of a client.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Request {
     /// The node that the client asked.
+    #[serde(with = "Form")]
     pub node: NodeId,
-    /// When it arrived there.
-    pub at_us: Micros,
-    /// Time until the reply.
-    pub took_us: u64,
-    /// Number of the connection.
-    pub connection: u64,
-    /// Its id on the connection.
-    pub request: u64,
     /// Name of the operation.
     pub op: Name,
     /// The first key that it names.
+    #[serde(flatten, with = "json::key")]
     pub key: Option<Vec<u8>>,
     /// How many keys it names.
     pub keys: u64,
     /// `done`, or the code of the outcome.
     pub outcome: Name,
+    /// When it arrived there.
+    pub at_us: Micros,
+    /// Time until the reply.
+    pub took_us: u64,
     /// The slot that the reply names.
+    #[serde(with = "Form")]
     pub slot: Option<Slot>,
     /// The leader to which the node forwarded it.
+    #[serde(with = "Form")]
     pub forwarded_to: Option<NodeId>,
+    /// Number of the connection.
+    pub connection: u64,
+    /// Its id on the connection.
+    pub request: u64,
     /// What happened to it, in order of time. Other nodes may store and apply it after the reply.
     pub steps: Vec<Step>,
 }
 
 /// A step of a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Step {
     /// When.
     pub at_us: Micros,
     /// Where.
+    #[serde(with = "Form")]
     pub node: NodeId,
     /// What.
     pub what: Stage,
 }
 
 /// The steps of a request, in their usual order.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
 pub enum Stage {
     /// The request of the client arrived.
     Received,
     /// The node passed it on to the leader.
     Forwarded,
     /// The leader received it from the node.
+    #[serde(rename = "forward received")]
     ForwardReceived,
     /// The leader sent ACCEPT.
+    #[serde(rename = "accept sent")]
     AcceptSent,
     /// A follower received ACCEPT.
+    #[serde(rename = "accept received")]
     AcceptReceived,
     /// The node has the entry on its disk.
     Synced,
     /// The vote of this node arrived at the leader.
+    #[serde(rename = "vote received")]
     VoteReceived,
     /// The node learned that the entry is chosen.
     Chosen,
@@ -194,22 +215,26 @@ pub enum Stage {
 }
 
 /// A slot of the log, at all nodes.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct SlotView {
     /// The slot.
+    #[serde(with = "Form")]
     pub slot: Slot,
     /// `data`, `noop`, `config`, `version` or `unknown`.
     pub entry: Name,
-    /// The highest ballot at which a node accepted it.
-    pub ballot: Option<Ballot>,
     /// A new leader has proposed again what an older one began.
     pub taken_over: bool,
+    /// The highest ballot at which a node accepted it.
+    #[serde(with = "Form")]
+    pub ballot: Option<Ballot>,
     /// How far each node is.
+    #[serde(serialize_with = "by_node")]
     pub nodes: BTreeMap<NodeId, Progress>,
 }
 
 /// How far a node is with a slot.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum Progress {
     Accepted,
@@ -218,9 +243,10 @@ pub enum Progress {
 }
 
 /// A line for people.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Note {
+    #[serde(with = "Form")]
     pub node: NodeId,
     pub at_us: Micros,
     pub text: String,
@@ -237,32 +263,9 @@ impl Delivery {
     }
 }
 
-impl Stage {
-    /// The name in JSON.
-    pub fn name(self) -> &'static str {
-        match self {
-            Stage::Received => "received",
-            Stage::Forwarded => "forwarded",
-            Stage::ForwardReceived => "forward received",
-            Stage::AcceptSent => "accept sent",
-            Stage::AcceptReceived => "accept received",
-            Stage::Synced => "synced",
-            Stage::VoteReceived => "vote received",
-            Stage::Chosen => "chosen",
-            Stage::Applied => "applied",
-            Stage::Answered => "answered",
-        }
-    }
-}
-
-impl Progress {
-    /// The name in JSON.
-    pub fn name(self) -> &'static str {
-        match self {
-            Progress::Accepted => "accepted",
-            Progress::Chosen => "chosen",
-            Progress::Applied => "applied",
-        }
+impl Serialize for Delivery {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.name())
     }
 }
 
@@ -276,7 +279,7 @@ impl Message {
 impl Trace {
     /// The trace as a JSON object.
     pub fn to_json(&self) -> Value {
-        to_value(|out| self.write(out))
+        json::to_value(|out| self.write(out))
     }
 
     /// Writes the trace as a JSON object.
@@ -286,117 +289,28 @@ impl Trace {
 
     /// Writes the trace as a JSON object, with `more` fields at its end.
     pub fn write_with(&self, out: &mut String, more: &[(&str, Value)]) {
-        Object::write(out, |object| {
-            object.put("viewpoint", self.viewpoint);
-            object.put("now_us", self.now_us);
-            object.put("from_us", self.from_us);
-            object.put_list("nodes", &self.nodes, write_node);
-            object.put_list("messages", &self.messages, write_message);
-            object.put_list("syncs", &self.syncs, write_sync);
-            object.put_list("requests", &self.requests, write_request);
-            object.put_list("slots", &self.slots, write_slot);
-            object.put_list("notes", &self.notes, write_note);
-            more.iter().for_each(|(name, value)| object.put(name, value));
-        });
+        #[derive(Serialize)]
+        struct Extended<'a> {
+            #[serde(flatten)]
+            trace: &'a Trace,
+            #[serde(flatten, serialize_with = "pairs")]
+            more: &'a [(&'a str, Value)],
+        }
+        json::write(&Extended { trace: self, more }, out);
     }
 }
 
-fn write_node(node: &Node, out: &mut String) {
-    let write_link = |link: &Link, out: &mut String| {
-        Object::write(out, |object| {
-            object.put("to", link.to);
-            object.put("up", link.up);
-            object.put("round_trip_us", link.round_trip_us);
-        });
-    };
-    Object::write(out, |object| {
-        object.put("id", node.id);
-        object.put("up", node.problem.is_none());
-        object.put("problem", node.problem.as_deref());
-        object.put("clock_error_us", node.clock_error_us);
-        object.put("status", &node.status);
-        object.put("events_from_us", node.events_from_us);
-        object.put("events_missed", node.events_missed);
-        object.put_object("sync_us", |object| node.sync_us.put(object));
-        object.put_object("rates", |object| {
-            node.rates.iter().for_each(|(name, value)| object.put(name, value));
-        });
-        object.put_object("latency_us", |object| node.latency_us.put(object));
-        object.put_object("read_us", |object| node.read_us.put(object));
-        object.put_object("write_us", |object| node.write_us.put(object));
-        object.put_list("links", &node.links, write_link);
-        object.put("page", node.page.as_deref());
-    });
+fn pairs<S: Serializer>(pairs: &[(&str, Value)], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_map(pairs.iter().map(|(name, value)| (name, value)))
 }
 
-fn write_message(message: &Message, out: &mut String) {
-    Object::write(out, |object| {
-        object.put("from", message.from);
-        object.put("to", message.to);
-        object.put("kind", &*message.kind);
-        object.put("ballot", message.ballot);
-        object.put("slot", message.slot);
-        object.put("last_slot", message.last_slot);
-        object.put("request", message.request);
-        object.put("sent_us", message.sent_us);
-        object.put("received_us", message.received_us);
-        object.put("state", message.state.name());
-        object.put("reason", message.reason.as_deref());
-    });
+fn up_and_problem<S: Serializer>(problem: &Option<String>, serializer: S) -> Result<S::Ok, S::Error> {
+    let (up, problem) = (problem.is_none().into(), problem.as_deref().into());
+    pairs(&[("up", up), ("problem", problem)], serializer)
 }
 
-fn write_sync(sync: &Sync, out: &mut String) {
-    Object::write(out, |object| {
-        object.put("node", sync.node);
-        object.put("from_us", sync.from_us);
-        object.put("to_us", sync.to_us);
-        object.put("records", sync.records);
-    });
-}
-
-fn write_request(request: &Request, out: &mut String) {
-    let write_step = |step: &Step, out: &mut String| {
-        Object::write(out, |object| {
-            object.put("at_us", step.at_us);
-            object.put("node", step.node);
-            object.put("what", step.what.name());
-        });
-    };
-    Object::write(out, |object| {
-        object.put("node", request.node);
-        object.put("op", &*request.op);
-        object.put_key(request.key.as_deref());
-        object.put("keys", request.keys);
-        object.put("outcome", &*request.outcome);
-        object.put("at_us", request.at_us);
-        object.put("took_us", request.took_us);
-        object.put("slot", request.slot);
-        object.put("forwarded_to", request.forwarded_to);
-        object.put("connection", request.connection);
-        object.put("request", request.request);
-        object.put_list("steps", &request.steps, write_step);
-    });
-}
-
-fn write_slot(view: &SlotView, out: &mut String) {
-    Object::write(out, |object| {
-        object.put("slot", view.slot);
-        object.put("entry", &*view.entry);
-        object.put("taken_over", view.taken_over);
-        object.put("ballot", view.ballot);
-        object.put_object("nodes", |object| {
-            let nodes = view.nodes.iter();
-            nodes.for_each(|(node, progress)| object.put(&node.0.to_string(), progress.name()));
-        });
-    });
-}
-
-fn write_note(note: &Note, out: &mut String) {
-    Object::write(out, |object| {
-        object.put("node", note.node);
-        object.put("at_us", note.at_us);
-        object.put("text", &*note.text);
-    });
+fn by_node<S: Serializer>(nodes: &BTreeMap<NodeId, Progress>, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_map(nodes.iter().map(|(node, progress)| (node.0, progress)))
 }
 
 /// The entry of a slot that no node has accepted, as far as the trace shows.

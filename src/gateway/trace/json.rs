@@ -1,16 +1,20 @@
-//! Writes the JSON of reports and traces, and reads that of reports, which may come from another build or from a file.
+//! What serde needs to know about the JSON of reports and traces.
 //!
-//! When a report is read, a name that is missing or `null` has its default, so that a report of an older build can be read. A value of another
-//! type is an error that names its place.
+//! A report may come from another build or from a file, so [`read`] applies three rules to every field:
 //!
-//! Not here: the names of the fields (`event`, `report`, `joined`).
+//! * `null` counts as missing, and a missing field has its default. Unknown fields are ignored.
+//! * A field whose name ends in `_us` is at most [`TIME_MAX_US`], so arithmetic on times cannot overflow.
+//! * A value of the wrong type is an error that names the field and does not quote the value.
+//!
+//! Not here: the fields themselves (`event`, `report`, `joined`).
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use serde_json::{Map, Value};
+use serde::de::value::{SeqDeserializer, StrDeserializer};
+use serde::de::{self, DeserializeOwned, DeserializeSeed, IntoDeserializer, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_json::Value;
 use std::borrow::Cow;
 use std::error::Error;
-use std::fmt::{self, Write};
+use std::fmt;
 use synod_paxos::{Ballot, NodeId, Slot};
 
 /// Above any time of a real node: 9,000 years.
@@ -19,13 +23,30 @@ const TIME_MAX_US: u64 = 1 << 58;
 /// A name from a fixed set, such as `ACCEPT`. One that was read from JSON is a copy.
 pub type Name = Cow<'static, str>;
 
-/// Why a text is no report.
+/// Why a JSON value is not a report.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReportError {
     /// Name of the field, or of the whole.
     pub field: String,
     /// What it should be.
-    pub expected: &'static str,
+    pub expected: String,
+}
+
+impl ReportError {
+    pub(super) fn new(field: &str, expected: impl fmt::Display) -> ReportError {
+        ReportError {
+            field: field.into(),
+            expected: expected.to_string(),
+        }
+    }
+
+    /// Names the field, unless an inner one is named already.
+    fn at(mut self, field: &str) -> ReportError {
+        if self.field.is_empty() {
+            self.field = field.into();
+        }
+        self
+    }
 }
 
 impl fmt::Display for ReportError {
@@ -36,107 +57,124 @@ impl fmt::Display for ReportError {
 
 impl Error for ReportError {}
 
-/// The fields of a JSON object.
+impl de::Error for ReportError {
+    fn custom<T: fmt::Display>(expected: T) -> ReportError {
+        ReportError::new("", expected)
+    }
+}
+
+/// Appends `value` as JSON text. A node serves nobody meanwhile, and a [`Value`] would take ten times as long.
+pub(super) fn write(value: &impl Serialize, out: &mut String) {
+    out.push_str(&serde_json::to_string(value).expect("all keys of maps are text or numbers"));
+}
+
+/// The text that `write` appends, as a value. `serde_json::to_value` would compile every writer a second time.
+pub(super) fn to_value(write: impl FnOnce(&mut String)) -> Value {
+    let mut text = String::new();
+    write(&mut text);
+    serde_json::from_str(&text).expect("serde_json reads what it writes")
+}
+
+/// Reads `value` by the rules above. `name` stands for it in an error.
+pub(super) fn read<T: DeserializeOwned>(name: &str, value: &Value) -> Result<T, ReportError> {
+    T::deserialize(Field { name, value }).map_err(|error| error.at(name))
+}
+
+/// A value with the name of its field.
 #[derive(Clone, Copy)]
-pub(super) struct Fields<'a>(&'a Map<String, Value>);
+struct Field<'a> {
+    name: &'a str,
+    value: &'a Value,
+}
 
-impl<'a> Fields<'a> {
-    /// `name`: what the value is, for the error.
-    pub(super) fn of(value: &'a Value, name: &str) -> Result<Fields<'a>, ReportError> {
-        value.as_object().map(Fields).ok_or_else(|| wrong(name, "an object"))
+fn require<T>(value: Option<T>, expected: &str) -> Result<T, ReportError> {
+    value.ok_or_else(|| ReportError::new("", expected))
+}
+
+impl<'de> Deserializer<'de> for Field<'de> {
+    type Error = ReportError;
+
+    /// A field of type [`Value`] is copied as it is.
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ReportError> {
+        self.value.deserialize_any(visitor).map_err(de::Error::custom)
     }
 
-    /// A value that is present and not null.
-    pub(super) fn value(self, name: &str) -> Option<&'a Value> {
-        self.0.get(name).filter(|value| !value.is_null())
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ReportError> {
+        visitor.visit_some(self)
     }
 
-    fn read<T>(
-        self,
-        name: &str,
-        expected: &'static str,
-        read: impl Fn(&'a Value) -> Option<T>,
-    ) -> Result<Option<T>, ReportError> {
-        let Some(value) = self.value(name) else { return Ok(None) };
-        read(value).map(Some).ok_or_else(|| wrong(name, expected))
+    fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ReportError> {
+        visitor.visit_bool(require(self.value.as_bool(), "true or false")?)
     }
 
-    pub(super) fn number(self, name: &str) -> Result<Option<u64>, ReportError> {
-        match name.ends_with("_us") {
-            true => self.read(name, "a time in microseconds", time),
-            false => self.read(name, "a whole number", Value::as_u64),
-        }
-    }
-
-    /// Zero if it is missing.
-    pub(super) fn count(self, name: &str) -> Result<u64, ReportError> {
-        Ok(self.number(name)?.unwrap_or_default())
-    }
-
-    /// False if it is missing.
-    pub(super) fn flag(self, name: &str) -> Result<bool, ReportError> {
-        Ok(self.read(name, "true or false", Value::as_bool)?.unwrap_or_default())
-    }
-
-    pub(super) fn text(self, name: &str) -> Result<Option<&'a str>, ReportError> {
-        self.read(name, "text", Value::as_str)
-    }
-
-    /// Empty if it is missing.
-    pub(super) fn name(self, name: &str) -> Result<Name, ReportError> {
-        Ok(Cow::Owned(self.text(name)?.unwrap_or_default().to_string()))
-    }
-
-    pub(super) fn node(self, name: &str) -> Result<Option<NodeId>, ReportError> {
-        self.read(name, "the id of a node", node)
-    }
-
-    pub(super) fn slot(self, name: &str) -> Result<Option<Slot>, ReportError> {
-        Ok(self.number(name)?.map(Slot))
-    }
-
-    pub(super) fn ballot(self, name: &str) -> Result<Option<Ballot>, ReportError> {
-        self.read(name, "a ballot", |value| {
-            let (round, node) = value.as_str()?.split_once('.')?;
-            let (round, node) = (round.parse().ok()?, NodeId(node.parse().ok()?));
-            Some(Ballot { round, node })
+    fn deserialize_u64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ReportError> {
+        visitor.visit_u64(match self.name.ends_with("_us") {
+            true => require(time(self.value), "a time in microseconds")?,
+            false => require(self.value.as_u64(), "a whole number")?,
         })
     }
 
-    /// Bytes as [`Object::put_key`] writes them.
-    pub(super) fn bytes(self, name: &str) -> Result<Option<Vec<u8>>, ReportError> {
-        if let Some(text) = self.text(name)? {
-            return Ok(Some(text.into()));
-        }
-        let encoded = format!("{name}_base64");
-        self.read(&encoded, "base64", |value| STANDARD.decode(value.as_str()?).ok())
+    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ReportError> {
+        visitor.visit_str(require(self.value.as_str(), "text")?)
     }
 
-    /// Empty if it is missing.
-    pub(super) fn list(self, name: &str) -> Result<&'a [Value], ReportError> {
-        let list = self.read(name, "a list", Value::as_array)?;
-        Ok(list.map_or(&[], Vec::as_slice))
+    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ReportError> {
+        let items = require(self.value.as_array(), "a list")?.iter();
+        let list = visitor.visit_seq(SeqDeserializer::new(items.map(|value| Field { value, ..self })));
+        list.map_err(|error| error.at(&format!("an element of {}", self.name)))
     }
 
-    /// Reads each element of a list.
-    pub(super) fn each<T>(
-        self,
-        name: &str,
-        read: impl Fn(&'a Value) -> Result<T, ReportError>,
-    ) -> Result<Vec<T>, ReportError> {
-        self.list(name)?.iter().map(read).collect()
+    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ReportError> {
+        let rest = require(self.value.as_object(), "an object")?.iter();
+        visitor.visit_map(Fields { rest, current: self })
     }
-}
 
-pub(super) fn wrong(field: &str, expected: &'static str) -> ReportError {
-    ReportError {
-        field: field.to_string(),
-        expected,
+    fn deserialize_struct<V: Visitor<'de>>(self, _: &str, _: &[&str], visitor: V) -> Result<V::Value, ReportError> {
+        self.deserialize_map(visitor)
+    }
+
+    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ReportError> {
+        visitor.visit_unit()
+    }
+
+    serde::forward_to_deserialize_any! {
+        i8 i16 i32 i64 u8 u16 u32 f32 f64 char str bytes byte_buf
+        unit unit_struct newtype_struct tuple tuple_struct enum identifier
     }
 }
 
-/// A time, which is small enough to calculate with, wherever it comes from.
-pub(super) fn time(value: &Value) -> Option<u64> {
+impl<'de> IntoDeserializer<'de, ReportError> for Field<'de> {
+    type Deserializer = Self;
+
+    fn into_deserializer(self) -> Self {
+        self
+    }
+}
+
+/// The fields of an object that are not `null`.
+struct Fields<'a> {
+    rest: serde_json::map::Iter<'a>,
+    current: Field<'a>,
+}
+
+impl<'de> MapAccess<'de> for Fields<'de> {
+    type Error = ReportError;
+
+    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, ReportError> {
+        let Some((name, value)) = self.rest.find(|(_, value)| !value.is_null()) else {
+            return Ok(None);
+        };
+        self.current = Field { name, value };
+        seed.deserialize(StrDeserializer::new(name)).map(Some)
+    }
+
+    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, ReportError> {
+        let field = self.current;
+        seed.deserialize(field).map_err(|error| error.at(field.name))
+    }
+}
+
+fn time(value: &Value) -> Option<u64> {
     value.as_u64().filter(|time| *time <= TIME_MAX_US)
 }
 
@@ -145,147 +183,113 @@ pub(super) fn node(value: &Value) -> Option<NodeId> {
     (id > 0).then_some(NodeId(id))
 }
 
-/// A value that can be written as JSON.
-pub(super) trait Json {
-    fn write(&self, out: &mut String);
-}
+/// The JSON form of a type from the Paxos package, which does not depend on serde. A field of such a type is marked
+/// `#[serde(with = "Form")]`.
+pub(super) trait Form: Sized {
+    /// What the JSON must be, for an error.
+    const EXPECTED: &'static str;
 
-/// Writes a JSON object to a text. This takes a tenth of the time of a [`Value`], and a node serves nobody meanwhile.
-pub(super) struct Object<'a>(&'a mut String);
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error>;
 
-impl Object<'_> {
-    /// Writes an object with the fields that `fill` puts into it.
-    pub(super) fn write(out: &mut String, fill: impl FnOnce(&mut Object<'_>)) {
-        out.push('{');
-        fill(&mut Object(out));
-        out.push('}');
-    }
+    fn parse(value: &Value) -> Option<Self>;
 
-    /// Names may come from the report of another node, so they are escaped.
-    fn begin(&mut self, name: &str) {
-        // Only an object that has just begun ends so: texts end with a quote.
-        if !self.0.ends_with('{') {
-            self.0.push(',');
-        }
-        name.write(self.0);
-        self.0.push(':');
-    }
-
-    pub(super) fn put(&mut self, name: &str, value: impl Json) {
-        self.begin(name);
-        value.write(self.0);
-    }
-
-    /// Leaves out what has no value.
-    pub(super) fn put_some(&mut self, name: &str, value: Option<impl Json>) {
-        if let Some(value) = value {
-            self.put(name, value);
-        }
-    }
-
-    pub(super) fn put_list<T>(
-        &mut self,
-        name: &str,
-        items: impl IntoIterator<Item = T>,
-        write: impl Fn(T, &mut String),
-    ) {
-        self.begin(name);
-        self.0.push('[');
-        for (place, item) in items.into_iter().enumerate() {
-            if place > 0 {
-                self.0.push(',');
-            }
-            write(item, self.0);
-        }
-        self.0.push(']');
-    }
-
-    pub(super) fn put_object(&mut self, name: &str, fill: impl FnOnce(&mut Object<'_>)) {
-        self.begin(name);
-        Object::write(self.0, fill);
-    }
-
-    /// The key as text, or in base64 if it is none.
-    pub(super) fn put_key(&mut self, key: Option<&[u8]>) {
-        match key.map(|key| (std::str::from_utf8(key), key)) {
-            Some((Ok(text), _)) => self.put("key", text),
-            Some((Err(_), key)) => self.put("key_base64", &*STANDARD.encode(key)),
-            None => {}
-        }
+    fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Self::parse(&Value::deserialize(deserializer)?).ok_or_else(|| de::Error::custom(Self::EXPECTED))
     }
 }
 
-/// The text that `write` writes, as a value.
-pub(super) fn to_value(write: impl FnOnce(&mut String)) -> Value {
-    let mut text = String::new();
-    write(&mut text);
-    serde_json::from_str(&text).expect("an object is written as JSON")
-}
+impl Form for NodeId {
+    const EXPECTED: &'static str = "the id of a node";
 
-impl Json for str {
-    fn write(&self, out: &mut String) {
-        let is_plain = |byte: u8| byte >= b' ' && byte != b'"' && byte != b'\\';
-        if self.bytes().all(is_plain) {
-            out.push('"');
-            out.push_str(self);
-            out.push('"');
-        } else {
-            out.push_str(&Value::from(self).to_string());
-        }
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_u16(self.0)
+    }
+
+    fn parse(value: &Value) -> Option<NodeId> {
+        node(value)
     }
 }
 
-impl Json for Ballot {
-    fn write(&self, out: &mut String) {
-        push(out, format_args!("\"{self}\""));
+impl Form for Slot {
+    const EXPECTED: &'static str = "a whole number";
+
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_u64(self.0)
+    }
+
+    fn parse(value: &Value) -> Option<Slot> {
+        value.as_u64().map(Slot)
     }
 }
 
-impl Json for NodeId {
-    fn write(&self, out: &mut String) {
-        self.0.write(out);
+impl Form for Ballot {
+    const EXPECTED: &'static str = "a ballot";
+
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+
+    fn parse(value: &Value) -> Option<Ballot> {
+        let (round, node) = value.as_str()?.split_once('.')?;
+        let (round, node) = (round.parse().ok()?, NodeId(node.parse().ok()?));
+        Some(Ballot { round, node })
     }
 }
 
-impl Json for Slot {
-    fn write(&self, out: &mut String) {
-        self.0.write(out);
+/// The votes for a slot.
+impl Form for Vec<(NodeId, u64)> {
+    const EXPECTED: &'static str = "a list of nodes and times";
+
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.iter().map(|(node, at_us)| (node.0, at_us)))
+    }
+
+    fn parse(value: &Value) -> Option<Self> {
+        let vote = |vote: &Value| Some((node(vote.get(0)?)?, time(vote.get(1)?)?));
+        value.as_array()?.iter().map(vote).collect()
     }
 }
 
-impl Json for Value {
-    fn write(&self, out: &mut String) {
-        push(out, format_args!("{self}"));
-    }
-}
+impl<T: Form> Form for Option<T> {
+    const EXPECTED: &'static str = T::EXPECTED;
 
-impl<T: Json + ?Sized> Json for &T {
-    fn write(&self, out: &mut String) {
-        (**self).write(out);
-    }
-}
-
-impl<T: Json> Json for Option<T> {
-    fn write(&self, out: &mut String) {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self {
-            Some(value) => value.write(out),
-            None => out.push_str("null"),
+            Some(value) => value.serialize(serializer),
+            None => serializer.serialize_none(),
         }
+    }
+
+    fn parse(value: &Value) -> Option<Self> {
+        T::parse(value).map(Some)
     }
 }
 
-macro_rules! write_as_displayed {
-    ($($kind:ty)*) => {$(
-        impl Json for $kind {
-            fn write(&self, out: &mut String) {
-                push(out, format_args!("{self}"));
-            }
+/// A key, flattened into its request: `key` if it is UTF-8, and `key_base64` if not.
+pub(super) mod key {
+    use base64::Engine;
+    use base64::engine::general_purpose::STANDARD;
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    #[derive(Deserialize)]
+    struct Key {
+        key: Option<String>,
+        key_base64: Option<String>,
+    }
+
+    pub(in crate::trace) fn serialize<S: Serializer>(key: &Option<Vec<u8>>, serializer: S) -> Result<S::Ok, S::Error> {
+        match key.as_deref().map(|key| (str::from_utf8(key), key)) {
+            Some((Ok(text), _)) => serializer.collect_map([("key", text)]),
+            Some((Err(_), key)) => serializer.collect_map([("key_base64", STANDARD.encode(key))]),
+            None => serializer.serialize_none(),
         }
-    )*};
-}
+    }
 
-write_as_displayed!(u16 u64 i64 bool);
-
-fn push(out: &mut String, text: fmt::Arguments<'_>) {
-    out.write_fmt(text).expect("a string takes any text");
+    pub(in crate::trace) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Vec<u8>>, D::Error> {
+        let wrong = || D::Error::custom("a request with a key in text or base64");
+        let Key { key, key_base64 } = Key::deserialize(from).map_err(|_| wrong())?;
+        let decoded = || key_base64.map(|text| STANDARD.decode(text).map_err(|_| wrong()));
+        key.map(|text| Ok(text.into())).or_else(decoded).transpose()
+    }
 }

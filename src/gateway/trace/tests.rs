@@ -1,8 +1,10 @@
 //! Joins the reports of a real cluster of three nodes.
 
+use super::event::{Event, What};
 use super::joined::{Delivery, Message, Stage};
+use super::report::Request;
 use super::{Report, Trace, explain};
-use serde_json::Value;
+use serde_json::{Value, json};
 use synod_paxos::{NodeId, Slot};
 
 /// `json report` of each node of a young cluster. Node 1 leads. A put at node 2 is forwarded; a put at node 1 waits for
@@ -29,7 +31,11 @@ fn way(trace: &Trace, message: &Message) -> Option<(i64, i64)> {
 fn a_report_survives_json() {
     let all: Value = serde_json::from_str(THREE_NODES).unwrap();
     for (report, json) in reports().iter().zip(all["reports"].as_array().unwrap()) {
-        assert_eq!(report.to_json(), *json);
+        assert_eq!(
+            report.clone().to_text(usize::MAX),
+            json.to_string(),
+            "the same fields in the same order"
+        );
     }
     let missing = Report::missing(NodeId(3), "no answer".into());
     assert_eq!(Report::from_json(&missing.to_json()).unwrap(), missing);
@@ -44,10 +50,46 @@ fn a_text_that_is_no_report_is_refused_with_the_name_of_its_field() {
         (r#"{"node":1,"events":{}}"#, "events"),
         (r#"{"node":1,"events":[{"event":"to","ballot":"7"}]}"#, "ballot"),
         (r#"{"node":1,"slots":[{"votes":[3]}]}"#, "votes"),
+        (r#"{"node":1,"slots":[{"votes":[[3,288230376151711745]]}]}"#, "votes"),
+        (r#"{"node":1,"now_us":288230376151711745}"#, "now_us"),
+        (r#"{"node":1,"events":[{"event":"new","at_us":-1}]}"#, "at_us"),
+        (
+            r#"{"node":1,"slowest":[{"slot_times":{"chosen_us":1.5}}]}"#,
+            "chosen_us",
+        ),
+        (r#"{"node":1,"requests":[{"forwarded_to":65536}]}"#, "forwarded_to"),
+        (
+            r#"{"node":1,"requests":[{"key_base64":"?"}]}"#,
+            "an element of requests",
+        ),
+        (r#"{"node":1,"sync_us":[1,2,3]}"#, "sync_us"),
     ] {
         let error = Report::from_json(&serde_json::from_str(text).unwrap()).expect_err(text);
         assert_eq!(error.field, field, "{text}: {error}");
     }
+}
+
+#[test]
+fn a_report_of_another_build_is_read() {
+    let report = Report::from_json(&json!({
+        "node": 2, "build": null, "slots": null, "rates": 7, "new": [1], "status": { "leader": null },
+        "events": [{ "at_us": 5, "event": "new", "slot": "another type" }, { "event": "died", "peer": 3, "new": 1 }],
+        "requests": [{ "op": null, "key": null, "key_base64": "/w==", "new": {} }, {}],
+    }));
+    let event = |at_us, what| Event { at_us, what };
+    let binary_key = Request {
+        key: Some(vec![0xff]),
+        ..Request::default()
+    };
+    let expected = Report {
+        node: NodeId(2),
+        status: json!({ "leader": null }),
+        events: vec![event(5, What::Unknown("new".into())), event(0, What::Died(NodeId(3)))],
+        requests: vec![binary_key, Request::default()],
+        ..Report::default()
+    };
+    assert_eq!(report.as_ref(), Ok(&expected));
+    assert_eq!(Report::from_json(&expected.to_json()), Ok(expected));
 }
 
 #[test]
