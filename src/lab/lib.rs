@@ -7,5 +7,6 @@
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))] // they panic when nobody reads: see `console`
 
 pub mod cluster;
+pub mod mermaid;
 pub mod sim;
 pub mod workload;

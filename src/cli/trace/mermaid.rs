@@ -1,25 +1,26 @@
-//! A trace as a sequence diagram of Mermaid, which GitHub and many editors draw.
+//! A trace as a Mermaid sequence diagram.
 //!
-//! Not here: what is shown ([`super::scene`]).
+//! Not here: what is shown ([`super::scene`]), and Mermaid's syntax ([`synod_lab::mermaid`]).
 
 use super::scene::{CLIENTS, Kind, Scene};
+use synod_lab::mermaid::Diagram;
 
 /// The text of the diagram.
 pub(super) fn diagram(scene: &Scene) -> String {
-    let mut text = String::from("sequenceDiagram\n");
+    let mut diagram = Diagram::default();
     let has_clients = scene.events.iter().any(|event| event.from == CLIENTS);
     for (lane, name) in scene.lanes().iter().enumerate().skip(usize::from(!has_clients)) {
-        text += &format!("    participant {} as {name}\n", id(lane));
+        diagram.participant(id(lane), Some(name));
     }
     for event in &scene.events {
-        let (from, to, label) = (id(event.from), id(event.to), escaped(&event.label));
-        text += &match event.kind {
-            Kind::Message => format!("    {from}->>{to}: {label}\n"),
-            Kind::Lost => format!("    {from}-x{to}: {label}\n"),
-            Kind::Sync | Kind::Note => format!("    Note over {from}: {label}\n"),
-        };
+        let (from, to) = (id(event.from), id(event.to));
+        match event.kind {
+            Kind::Message => diagram.message(from, to, &event.label),
+            Kind::Lost => diagram.lost(from, to, &event.label),
+            Kind::Sync | Kind::Note => diagram.note(from, &[&event.label]),
+        }
     }
-    text
+    diagram.finish()
 }
 
 fn id(lane: usize) -> String {
@@ -27,14 +28,4 @@ fn id(lane: usize) -> String {
         CLIENTS => "c".into(),
         lane => format!("n{lane}"),
     }
-}
-
-/// Everything that could mean something to Mermaid or HTML is written by its number.
-fn escaped(text: &str) -> String {
-    let escaped = text.chars().map(|char| match char {
-        char if char.is_control() => " ".into(),
-        char if char.is_alphanumeric() || " .,:=-_/".contains(char) => char.to_string(),
-        char => format!("#{};", u32::from(char)),
-    });
-    escaped.collect()
 }

@@ -21,13 +21,22 @@ fn faults_of(diagram: &str) -> Vec<String> {
             None => head.split("->>").flat_map(|part| part.split("-x")).collect(),
         };
         let known = ends.iter().all(|end| declared.contains(*end));
-        let text = text.replace("<br/>", " ");
+        let text = without_entities(&text.replace("<br/>", " "));
         let is_plain = !text.contains([';', '#', '<', '>', '%', '"']) && text.split(' ').all(|word| word != "end");
         if !known || ends.len() > 2 || text.is_empty() || !is_plain {
             faults.push(line.to_string());
         }
     }
     faults
+}
+
+fn without_entities(text: &str) -> String {
+    let mut parts = text.split('#');
+    let first = parts.next().unwrap_or_default().to_string();
+    parts.fold(first, |text, part| match part.split_once(';') {
+        Some((number, rest)) if number.parse::<u32>().is_ok() => format!("{text}_{rest}"),
+        _ => format!("{text}#{part}"),
+    })
 }
 
 #[test]
@@ -50,7 +59,7 @@ fn a_run_makes_a_valid_diagram_of_bounded_length() {
 }
 
 #[test]
-fn mermaid_syntax_is_removed_from_texts() {
+fn mermaid_syntax_is_escaped_in_texts() {
     let end = Host::Client(0);
     let text = "put k=#1; del <b> end \"x\"".to_string();
     let message = LineKind::Message {
@@ -63,7 +72,7 @@ fn mermaid_syntax_is_removed_from_texts() {
     let drawn = diagram(&lines, "an end; of it");
     assert_eq!(faults_of(&drawn), Vec::<String>::new(), "{drawn}");
     assert!(
-        drawn.contains("c0-xn1: put k=.1, del (b) (end) 'x' (cut off)"),
+        drawn.contains("c0-xn1: put k=#35;1#59; del #60;b#62; #101;nd #34;x#34; (cut off)"),
         "{drawn}"
     );
 }
@@ -73,8 +82,8 @@ fn long_notes_have_several_lines() {
     let text = "a word ".repeat(30);
     let folded = folded(text.trim());
     assert!(
-        folded.split("<br/>").all(|line| line.chars().count() <= NOTE_WIDTH),
-        "{folded}"
+        folded.iter().all(|line| line.chars().count() <= NOTE_WIDTH),
+        "{folded:?}"
     );
-    assert_eq!(folded.replace("<br/>", " "), text.trim());
+    assert_eq!(folded.join(" "), text.trim());
 }
