@@ -18,7 +18,7 @@ pub use {synod_client as client, synod_paxos as paxos};
 #[cfg(feature = "server")]
 pub use {
     synod_engine::{machine, storage, version},
-    synod_gateway::{access, command, redis, text, trace},
+    synod_gateway::{access, command, redis, text},
     synod_lab::{cluster, sim, workload},
     synod_node::{certs, console, environment},
     synod_platform::process,
@@ -48,4 +48,13 @@ pub mod wire {
 pub mod node {
     pub use synod_engine::{connections, damage, env, fatal, input, recover, scrub, snapshots, turn};
     pub use synod_node::*;
+}
+
+/// What the nodes of a cluster did, joined on one clock, and explained in sentences.
+#[cfg(feature = "server")]
+pub mod trace {
+    pub mod explain;
+
+    pub use explain::explain;
+    pub use synod_gateway::trace::*;
 }

@@ -12,13 +12,13 @@
 //!
 //! * [`event`]: one protocol event. [`recorder`]: the memory of a node. [`report`]: what one node knows.
 //! * [`joined`]: the trace. `join`: makes it. `messages`: finds both ends of each message. `clock`: aligns the clocks.
-//! * [`words`]: what each message means, and why it was safe. [`explain`](mod@explain): where a request spent its time.
+//! * [`words`]: what each message means, and why it was safe. `json`: the rules for reading a report.
 //!
-//! Not here: the ring buffer of events (`node::event_log`), collecting the reports of peers, and anything that draws.
+//! Not here: the ring buffer of events (`node::event_log`), collecting the reports of peers, anything that draws,
+//! and the sentences of `synod explain`, which no node needs (`synod::trace::explain`).
 
 mod clock;
 pub mod event;
-pub mod explain;
 mod join;
 pub mod joined;
 mod json;
@@ -28,7 +28,6 @@ pub mod report;
 pub mod words;
 
 pub use event::Event;
-pub use explain::explain;
 pub use joined::Trace;
 pub use json::{Name, ReportError};
 pub use recorder::Recorder;

@@ -3,7 +3,7 @@
 use super::event::{Event, What};
 use super::joined::{Delivery, Message, Stage};
 use super::report::Request;
-use super::{Report, Trace, explain};
+use super::{Report, Trace};
 use serde_json::{Value, json};
 use synod_paxos::{NodeId, Slot};
 
@@ -165,19 +165,6 @@ fn messages_of_a_leader_that_is_cut_off_are_lost() {
         slot.ballot.map(|ballot| ballot.node),
         Some(NodeId(3)),
         "the new leader filled it"
-    );
-}
-
-#[test]
-fn the_slow_write_and_the_one_with_many_attempts_are_explained() {
-    let trace = Trace::join(&reports(), NodeId(1));
-    let slow = explain(&trace, Some(b"size"));
-    let is_reason = |line: &String| line.starts_with("Node 2 took 270 ms to sync, its median is");
-    assert!(slow.iter().any(is_reason), "{slow:#?}");
-    let repeated = explain(&trace, Some(b"color"));
-    assert_eq!(
-        repeated[1], "8 attempts in the 1.5 s before ended as leader_lost, no_leader.",
-        "{repeated:#?}"
     );
 }
 

@@ -1,10 +1,10 @@
 //! Writes with known times.
 
 use super::*;
+use crate::paxos::Slot;
 use crate::trace::joined::{Message, Note, Step};
-use crate::trace::report::Times;
-use serde_json::json;
-use synod_paxos::Slot;
+use crate::trace::report::{Report, Times};
+use serde_json::{Value, json};
 
 fn node(id: u16, sync_us: u64) -> Node {
     let times = |p50| Times {
@@ -109,9 +109,9 @@ fn refused_and_unknown_writes_name_the_next_step() {
 
 #[test]
 fn every_code_of_an_outcome_is_explained_once() {
-    let codes = synod_proto::wire::Code::ALL
+    let codes = crate::wire::Code::ALL
         .iter()
-        .filter(|code| **code != synod_proto::wire::Code::Other);
+        .filter(|code| **code != crate::wire::Code::Other);
     for code in codes {
         let refusals = REFUSALS.iter().filter(|refusal| refusal.code == code.name()).count();
         let unknown = UNKNOWN.iter().filter(|(unknown, _)| *unknown == code.name()).count();
@@ -182,4 +182,20 @@ fn times_have_two_or_three_digits() {
     ] {
         assert_eq!(short_time(us), text);
     }
+}
+
+#[test]
+fn a_slow_and_a_repeated_write_of_a_real_cluster_are_explained() {
+    let all: Value = serde_json::from_str(include_str!("../../gateway/trace/three_nodes.json")).unwrap();
+    let reports = all["reports"].as_array().unwrap().iter();
+    let reports: Vec<Report> = reports.map(|report| Report::from_json(report).unwrap()).collect();
+    let trace = Trace::join(&reports, NodeId(1));
+    let slow = explain(&trace, Some(b"size"));
+    let is_reason = |line: &String| line.starts_with("Node 2 took 270 ms to sync, its median is");
+    assert!(slow.iter().any(is_reason), "{slow:#?}");
+    let repeated = explain(&trace, Some(b"color"));
+    assert_eq!(
+        repeated[1], "8 attempts in the 1.5 s before ended as leader_lost, no_leader.",
+        "{repeated:#?}"
+    );
 }

@@ -3,13 +3,13 @@
 //! An entry is chosen when a majority has it on disk, so the slowest nodes do not matter. The explanation follows the vote
 //! that completed the majority, and compares each long step with what is usual there.
 //!
-//! Not here: the steps themselves (`join`).
+//! Not here: the steps themselves ([`Trace::join`]).
 
 use super::joined::{Delivery, Micros, Node, Request, Stage, Trace};
 use super::report::is_read;
 use crate::command::render::quote;
+use crate::paxos::NodeId;
 use std::cmp::Reverse;
-use synod_paxos::NodeId;
 
 /// Most steps that get a sentence of their own.
 const STEPS_MAX: usize = 3;
