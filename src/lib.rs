@@ -1,10 +1,50 @@
-//! Synod: a replicated key-value store on Multi-Paxos.
+//! Synod is a replicated key-value store built on Multi-Paxos. It is linearizable and durable, and stays available
+//! while a majority of its nodes is up.
 //!
-//! A program uses [`client`], and can leave out the rest: without the default feature `server`, only the client and the
-//! types in its signatures are compiled. The other modules re-export the packages that `docs/architecture.md` describes,
-//! and `cli` is the `synod` command.
+//! This crate is the Rust client library. It also builds the two programs: `synodd`, a node, and `synod`, the command
+//! line.
+//!
+//! # Using the client
 //!
 #![doc = include_str!("client/example.md")]
+//!
+//! Start at [`client`], which explains retries, outcomes and guarantees. [`kv`] has the types for transactions, ranges
+//! and answers.
+//!
+//! | feature | what is compiled |
+//! |---|---|
+//! | none (`default-features = false`) | the client and the types in its signatures |
+//! | `tls` | also encrypted connections |
+//! | `server` (the default) | also the node, the commands and the test tools |
+//!
+//! # How a write travels
+//!
+//! A client sends a write to any node, which forwards it to the leader. The leader puts it in the next slot of a log
+//! and asks all nodes to store it. Once a majority has synced it to disk, the entry is *chosen* and survives the loss
+//! of any minority. Every node applies the chosen entries in slot order to its own copy of the map, and the client gets
+//! its reply. If the leader fails, another node takes over and completes what it had begun.
+//!
+//! Each node runs one event loop on one thread. The code that makes decisions does no I/O and reads no clock, so a
+//! simulator can run whole clusters from a seed and replay any failure.
+//!
+//! # Packages
+//!
+//! Most modules of this crate are re-exported from smaller packages. Each package depends only on those above it in
+//! this table, and its `lib.rs` begins with an introduction.
+//!
+//! | package | contents | modules here |
+//! |---|---|---|
+//! | `synod-paxos` | agreement on a log of opaque entries | [`paxos`], [`rules`], [`time`] |
+//! | `synod-proto` | commands, answers and their encoding | [`kv`], [`wire`], `units` |
+//! | `synod-platform` | calls that differ between operating systems | `process` |
+//! | `synod-client` | the client library | [`client`], `tls` |
+//! | `synod-engine` | one node without sockets: state machine, log and snapshots | `machine`, `storage`, the state in [`kv`] |
+//! | `synod-gateway` | client protocols and authorization | `redis`, `access`, `command`, `trace` |
+//! | `synod-node` | sockets, signals and the debug port | `node`, `certs` |
+//! | `synod-lab` | simulator, load generator, history checker, local clusters | `sim`, `workload`, `cluster` |
+//!
+//! To learn how Synod works, read [`paxos`] first and `synod-engine` second. `cli` is the `synod` command, and
+//! `docs/architecture.md` follows a request through all layers.
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))] // these macros panic if the reader is gone: see `console`
 
 #[cfg(feature = "server")]

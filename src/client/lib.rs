@@ -1,22 +1,62 @@
-//! The client library: one session with a cluster, with retries, backoff, redirects and deadlines.
+//! The Rust client for a Synod cluster. It finds the leader, retries through failures, and runs each write at most
+//! once.
 //!
-//! The logic is a pure state machine, [`ClientMachine`], without sockets and clock. A mio loop runs many machines for
-//! load generators, and a blocking client on top of it serves programs and one-shot commands.
+//! Most programs need only [`blocking::Client`]:
 //!
-//! The attempts of an operation determine its outcome: done, certainly not done, or unknown. It is unknown if an
-//! attempt that may have reached a log has no answer. Retries are safe because they have the same number.
+#![doc = include_str!("example.md")]
 //!
-//! * [`machine`]: the state machine. `io`: its inputs and effects. `operation`: one operation and its attempts;
-//!   `operations`: the open ones. [`outcome`]: how they end.
-//! * `writes`: the names of writes. `numbers`: the numbers in them. [`WriteId`]: the name of a write whose outcome is
-//!   unknown. `links`: endpoints, dialling, leader hints. `cluster_clock`: the cluster's version and log time.
-//! * [`pool`]: the mio loop. `connection`: its sockets. `names`: their addresses. `alarm`: its timer. [`blocking`]: the
-//!   client for programs. [`tasks`]: reads and deletes of whole ranges. [`lock`]: locks. `txn`: constructors of
-//!   transactions.
-//! * [`Security`]: TLS, or plain text. `tls_files`: its certificates. `channel`: a socket with or without it.
-//! * [`probe`]: the identity and the status of a node at an address. [`source`]: snapshots for a backup, piece by
-//!   piece. `dial`: the connection that both use.
-//! * [`backoff`]: full jitter and the retry budget. [`options`]: every timeout of the client, in one table.
+//! It also offers transactions, TTLs, counters, range scans, watches and locks; `docs/rust.md` has an example of each.
+//! The endpoints can be any nodes of the cluster. [`Options`] holds the timeouts, and [`Security`] turns on TLS, which
+//! needs the `tls` feature.
+//!
+//! # Outcomes
+//!
+//! An operation may take several *attempts*, on different nodes, with backoff in between. It has one of three outcomes:
+//!
+//! | [`End`] | from the blocking client | meaning |
+//! |---|---|---|
+//! | `Done` | `Ok` | it ran. The answer may still be negative, such as a missing key |
+//! | `NotDone` | [`blocking::Error::NotDone`] | no attempt took effect, and none ever will |
+//! | `Unknown` | [`blocking::Error::Unknown`] | an attempt may have reached the log, and no answer arrived in time |
+//!
+//! Retrying a write is safe because every attempt carries the same client id and sequence number. The cluster remembers
+//! the reply and returns it again instead of repeating the write. Calling the method a second time is a *new* write,
+//! however. After an unknown outcome, get the [`WriteId`] from [`blocking::Client::unknown_write`] and pass it to
+//! [`blocking::Client::settle`], which either finds that the write ran or makes sure that it never will.
+//!
+//! # Guarantees
+//!
+//! * Reads and writes are linearizable, unless you ask for a stale read.
+//! * A write is reported as not done only if every attempt was refused or never sent.
+//! * A write whose outcome is in doubt is never sent to a different cluster, such as one restored from a backup.
+//! * A watch delivers each change once and in order, even across node failures. If it cannot, it ends with an error.
+//!
+//! # Layers
+//!
+//! ```text
+//! blocking::Client    one call, one answer
+//!       │
+//!     Pool            sockets and timers for many clients, in one mio loop
+//!       │
+//! ClientMachine       retries, redirects and deadlines, without I/O
+//! ```
+//!
+//! Use a [`Pool`] to keep many operations in flight from one thread, as the load generator does. Use a
+//! [`ClientMachine`] to bring your own I/O: pass it each [`Input`] with the time, and carry out the [`Effect`]s that it
+//! produces. The simulator does that, so it tests the same retry logic that programs run.
+//!
+//! There is no async runtime. A thread is started only to resolve a host name, or to renew a lock during `Lock::run`.
+//!
+//! # Reading order
+//!
+//! 1. [`outcome`], [`options`], [`blocking`]: what a program sees.
+//! 2. [`machine`], with `operation` (one operation and its attempts), `writes` (sequence numbers), `links` (which node
+//!    to ask) and [`backoff`].
+//! 3. [`pool`], with `connection` and `channel` (a socket, with or without TLS).
+//! 4. [`tasks`] and [`lock`]: scans and locks, built from single operations.
+//! 5. `tls`, which nodes use too. `probe` and `source` fetch a node's status and snapshots for administration tools.
+//!
+//! Not here: commands and their encoding (`synod::kv`, `synod::wire`), and the `synod` command.
 
 mod alarm;
 pub mod backoff;

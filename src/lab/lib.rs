@@ -1,8 +1,58 @@
-//! The laboratory of Synod: tools that load, break and check a store. No node runs any of this.
+//! Tools that put a Synod cluster under load, break it, and check what it did. A node runs none of this code.
 //!
-//! * [`sim`]: whole clusters in one thread, with simulated time, network, disks and clients, from one seed.
-//! * [`workload`]: scripts, load, histories and their checking.
-//! * [`cluster`]: a cluster of processes on this machine, to play with, to test, and to break.
+//! There are two ways to run a cluster here, and they find different bugs:
+//!
+//! | | [`sim`] | [`cluster`] |
+//! |---|---|---|
+//! | nodes | the real engine, all in one thread | real `synodd` processes on loopback |
+//! | network, disks, clocks | simulated | real |
+//! | a seed determines | the whole run | the schedule of faults |
+//! | checked | invariants, after every step | client histories and final states |
+//! | commands | `synod sim`, `synod lesson` | `synod cluster`, `synod cluster --torture` |
+//!
+//! # The simulator
+//!
+//! A simulated run is a queue of future events. Time jumps from one event to the next, so waiting costs nothing. One
+//! seed decides the size of the cluster, what clients ask, how long each message takes, and when nodes crash, disks
+//! fail or the network splits. At the end the faults stop, and the cluster must serve requests again.
+//!
+//! The checker does not trust the nodes. It watches what they write to disk and send, works out for itself which
+//! entries are chosen, and compares every reply with its own model of the store.
+//!
+//! ```text
+//! seed ─▶ plan of faults ─▶ world ─▶ checker ─▶ Report
+//!                                       └─────▶ Violation ─▶ shrink ─▶ transcript, diagram
+//! ```
+//!
+//! [`sim::run`] takes [`sim::Options`] and returns a [`sim::Report`] or the first [`sim::Violation`]. The same options
+//! always give the same run, so a failure can be replayed, and then shrunk to a small run that still fails. A *lesson*
+//! breaks one protocol rule on purpose, which shows both why the rule exists and that the checker notices. A test that
+//! needs particular faults at particular moments uses a [`sim::Scenario`].
+//!
+//! # Workloads and histories
+//!
+//! [`workload`] runs scripts of operations against a real cluster and measures throughput and latency. It can also
+//! record a *history*: the call and the reply of every operation, with their times. The history checker then decides
+//! whether it is linearizable, that is, whether each operation could have taken effect at one instant between its call
+//! and its reply.
+//!
+//! # Local clusters
+//!
+//! [`cluster`] starts nodes as child processes, which exit when their launcher does. *Torture* runs a workload on such
+//! a cluster while it kills, pauses, partitions and slows the nodes. It covers what the simulator replaces: sockets,
+//! signals and the file system.
+//!
+//! # Reading order
+//!
+//! 1. [`sim`]: `options`, `world`, `faults`, `checks`, then `shrink` and `lessons`.
+//! 2. [`workload`]: `script`, `plan`, `runner`, then `history` and `check`.
+//! 3. [`cluster`]: `local`, then `torture`.
+//! 4. [`mermaid`] writes the sequence diagrams of the simulator and of `synod trace`.
+//!
+//! `docs/testing.md` explains how to replay a seed and how to add a fault or a check. `docs/workloads.md` defines the
+//! script language.
+//!
+//! Not here: the model checker, the golden scripts and the fuzzers, which are in `tests/`.
 
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))] // they panic when nobody reads: see `console`
 

@@ -1,10 +1,22 @@
-//! Everything that differs between operating systems. No other module of the product has a `cfg(target_os)`, or reads
-//! `/proc` or `/sys`.
+//! The system calls that differ between Linux and other Unix systems.
 //!
-//! `linux` and `portable` have the same functions. `portable` is for macOS: it uses POSIX alone, and says for each
-//! function what is lost. `make check-macos` compiles it.
+//! No other package has a `cfg(target_os)`, or reads `/proc` or `/sys` outside its tests. They call the functions here:
 //!
-//! Not here: calls that are the same on every Unix system.
+//! | subject | examples |
+//! |---|---|
+//! | clocks | [`boottime`], which keeps counting during suspend; [`Timer`], which wakes a poll within microseconds |
+//! | memory and CPU | [`memory_limit`], [`resident_bytes`], the module [`mod@process`] |
+//! | files and sockets | [`drop_cached_pages`], [`file_system_magic`], [`limit_unsent_data`] |
+//! | processes and signals | [`processes`], [`adopt_orphans`], [`signal_when_parent_dies`], [`own_program`] |
+//!
+//! There are two implementations with the same functions, and one is selected at compile time. Read `linux.rs` first:
+//! it documents what each function does. `portable.rs` is meant for macOS. Where the system has no equivalent, it
+//! returns `None`, fails as unsupported or does nothing, and its comment says what is lost. Callers must work in either
+//! case. `make check-macos` checks that it compiles.
+//!
+//! To add a call, define it in both files with the same signature.
+//!
+//! Not here: calls that are the same on every Unix system. Those are made where they are needed.
 
 #[cfg(any(target_os = "linux", target_os = "android"))]
 #[path = "linux.rs"]

@@ -23,7 +23,7 @@
 //! * The first frame that an accepted connection gets is this node's HELLO, also when the connection is refused.
 //!
 //! Not here: whether a node belongs to this cluster ([`Identity::check_hello`]), addresses
-//! ([`address`](synod_node::address)), limits of memory and time for unfinished frames and unread output (`server`).
+//! (`synod_node::address`), limits of memory and time for unfinished frames and unread output (`server`).
 
 mod peer;
 mod security;

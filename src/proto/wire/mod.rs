@@ -6,7 +6,7 @@
 //! * Types: [`message`] (contents of frames), [`hello`] (handshake), [`request`] (requests and replies of clients),
 //!   [`record`] (contents of the write-ahead log), [`nodes`] (the members, for clients), [`secret`] (of a user).
 //! * Bytes: [`bytes`](mod@bytes) (fields), [`frame`] (framing), [`body`] (entries), and the layouts of messages:
-//!   `agreement` (between nodes), `command`, `txn` and `answer` (from and to clients), [`state`] (snapshots), [`transfer`]
+//!   `agreement` (between nodes), `command`, `txn` and `answer` (from and to clients), [`transfer`]
 //!   (sending snapshots to a node that is behind).
 
 mod agreement;

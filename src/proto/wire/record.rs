@@ -3,7 +3,7 @@
 //! A record has a kind and a head. Records with an entry also have the entry's body, unchanged from the leader, with
 //! its own CRC. Only the small head is encoded for each place.
 //!
-//! Not here: units, segments, positions and the checksums of heads ([`synod_engine::storage`]).
+//! Not here: units, segments, positions and the checksums of heads (`synod_engine::storage`).
 
 use super::bytes::{DecodeError, Field, Reader, Writer};
 use super::hello::{ROSTER_BYTES_MAX, put_roster, take_roster};

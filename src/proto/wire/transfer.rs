@@ -6,7 +6,7 @@
 //! transfer can continue at another peer.
 //!
 //! Not here: when to request what (`node::snapshots::transfer`), the contents of the file
-//! ([`synod_engine::storage::snapshot`]).
+//! (`synod_engine::storage::snapshot`).
 
 use super::bytes::{COUNT_MAX, DecodeError, Field, Reader, Writer};
 use super::frame::FrameType;
