@@ -11,6 +11,8 @@
 //! open n1                      the client opens its session at n1
 //! put n1 x=1, get n2 x [--stale], del n1 x, cas n1 x --old 1 2
 //!                              the client sends a request to a node
+//! txn n1 if x absent, put x 1, else, incr n    the client sends a transaction; commas separate its clauses
+//! watch n2 x                   the client watches the keys with prefix x, after the last revision that it was told
 //! fill n1 x 700000             puts a value of 700000 bytes
 //! again n2                     the client retries its last write, with the same sequence number
 //! decide n2                    the client asks whether its last write ran, and prevents it if not (version 2)
@@ -39,8 +41,8 @@
 use super::{SentMessage, Stage, words};
 use std::str::FromStr;
 use std::time::Duration;
-use synod::command::parse_line;
-use synod::kv::Op;
+use synod::command::{TxnLines, parse_line};
+use synod::kv::{Op, Range};
 use synod::machine::{Input, Settings};
 use synod::paxos::NodeId;
 use synod::units::parse_duration;
@@ -78,6 +80,11 @@ impl Stage {
             ("finish-upgrade", [id]) => self.send_request(node(id), RequestOp::FinishUpgrade),
             ("put" | "get" | "del" | "cas" | "expire" | "incr", [id, arguments @ ..]) => {
                 self.request_from_text(node(id), verb, arguments)
+            }
+            ("txn", [id, clauses @ ..]) => self.transaction(node(id), clauses),
+            ("watch", [id, prefix]) => {
+                let (range, after) = (Range::of_prefix((*prefix).to_owned()), self.watched_upto);
+                self.send_request(node(id), RequestOp::Watch { range, after });
             }
             ("fill", [id, key, size]) => self.fill(node(id), key, parsed(size)),
             ("again", [id]) => self.retry_last_write(node(id)),
@@ -212,6 +219,13 @@ impl Stage {
         let line = format!("{verb} {}", arguments.join(" ").replacen('=', " ", 1));
         let op = parse_line(&line).and_then(|command| command.into_request_op());
         self.send_request(id, op.unwrap_or_else(|error| panic!("{line}: {error}")));
+    }
+
+    fn transaction(&mut self, id: NodeId, clauses: &[&str]) {
+        let line = clauses.join(" ").replace(',', ";");
+        let txn = TxnLines::parse_line(line.as_bytes()).and_then(TxnLines::into_txn);
+        let txn = txn.unwrap_or_else(|error| panic!("{line}: {error}"));
+        self.send_request(id, RequestOp::Write(Op::Txn(Box::new(txn))));
     }
 
     /// Puts a value of `size` bytes.

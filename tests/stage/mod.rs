@@ -95,6 +95,8 @@ pub(crate) struct Stage {
     /// The client's requests, by request id.
     requests: Vec<Request>,
     numbers: u64,
+    /// The revision up to which the client's watches have reported all changes.
+    watched_upto: u64,
     /// Number of starts of all nodes, which makes each start's token unique.
     starts: u64,
     /// Copies of data directories.
@@ -301,6 +303,16 @@ impl Stage {
             self.turn(id, vec![input]);
         }
         self.continue_transfers(id);
+        self.report_changes(id);
+    }
+
+    /// Tells watches what the turn has applied.
+    fn report_changes(&mut self, id: NodeId) {
+        let node = self.node(id);
+        let Some(machine) = &mut node.machine else { return };
+        let mut effects = Vec::new();
+        machine.report_changes(node.now, &mut |_| true, &mut effects);
+        self.perform(id, effects);
     }
 
     /// Syncs all appended records, and releases the messages that waited for them.
@@ -473,6 +485,9 @@ impl Stage {
         })) = &reply.outcome
         {
             self.session.opened = *opened;
+        }
+        if let Outcome::Done(Served::Changes(list)) = &reply.outcome {
+            self.watched_upto = self.watched_upto.max(list.revision);
         }
         self.say(line);
     }

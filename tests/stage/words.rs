@@ -4,7 +4,7 @@
 use super::{Node, Stage};
 use std::fmt;
 use synod::command::render;
-use synod::kv::{Answer, Done, EntryContent, Expect, Op, Stamp, Versioned};
+use synod::kv::{Action, Answer, Done, EntryContent, Expect, Op, Stamp, Test, Versioned};
 use synod::machine::{Input, Note};
 use synod::node::input::TurnInput;
 use synod::paxos::message::RecoverAnswer;
@@ -261,11 +261,20 @@ fn of_op(op: &Op) -> String {
         Op::Open | Op::Close => format!("{} session", op.name()),
         Op::Settle => "settle".into(),
         Op::Txn(txn) => {
-            let actions = txn
-                .then
-                .iter()
-                .map(|action| format!("{} {}", action.name(), text(action.key())));
-            actions.collect::<Vec<_>>().join("; ")
+            let conditions = txn.conditions.iter().map(|condition| {
+                let test = match &condition.test {
+                    Test::Absent => "absent".into(),
+                    Test::Exists => "exists".into(),
+                    Test::Value(value) => format!("= {}", text(value)),
+                    Test::Version(version) => format!("version {version}"),
+                };
+                format!("if {} {test}", text(&condition.key))
+            });
+            let action = |action: &Action| format!("{} {}", action.name(), text(action.key()));
+            let mut clauses: Vec<String> = conditions.chain(txn.then.iter().map(action)).collect();
+            clauses.extend((!txn.otherwise.is_empty()).then(|| "else".into()));
+            clauses.extend(txn.otherwise.iter().map(action));
+            clauses.join("; ")
         }
         Op::Put {
             key, value, if_absent, ..
@@ -290,6 +299,7 @@ pub(super) fn of_request(request: &Request) -> String {
         RequestOp::Write(op) | RequestOp::WriteOnce { op, .. } => of_op(op),
         RequestOp::Get { key } => format!("get {}", text(key)),
         RequestOp::GetStale { key, .. } => format!("get {} --stale", text(key)),
+        RequestOp::Watch { range, after } => format!("watch {} after={after}", text(&range.start)),
         other => other.name().into(),
     }
 }
@@ -322,6 +332,10 @@ fn of_served(served: &Served) -> String {
                 Answer::CasFailed { current } => {
                     format!("cas_failed {}", current.as_ref().map_or("absent".into(), versioned))
                 }
+                Answer::Txn(txn) => {
+                    let answers: Vec<String> = txn.answers.iter().map(render::action_line).collect();
+                    format!("{} [{}]", if txn.held { "then" } else { "else" }, answers.join("; "))
+                }
                 _ => render::answer_name(served).into(),
             };
             format!("{answer}, slot={slot} revision={revision}")
@@ -337,6 +351,11 @@ fn of_served(served: &Served) -> String {
             };
             format!("{found}, slot={slot}, {age}")
         }
+        Served::Changes(list) => {
+            let changes: Vec<String> = list.changes.iter().map(render::change_line).collect();
+            format!("[{}] up to revision={}", changes.join("; "), list.revision)
+        }
+        Served::Compacted { after } => format!("compacted, after={after}"),
         Served::Status(text) => text.clone(),
         other => render::answer_name(other).into(),
     }
