@@ -47,7 +47,8 @@
 //! 1. [`sim`]: `options`, `world`, `faults`, `checks`, then `shrink` and `lessons`.
 //! 2. [`workload`]: `script`, `plan`, `runner`, then `history` and `check`.
 //! 3. [`cluster`]: `local`, then `torture`.
-//! 4. [`mermaid`] writes the sequence diagrams of the simulator and of `synod trace`.
+//! 4. [`redis`]: the Redis clients of the simulator and of torture, and the checker of their replies.
+//! 5. [`mermaid`] writes the sequence diagrams of the simulator and of `synod trace`.
 //!
 //! `docs/testing.md` explains how to replay a seed and how to add a fault or a check. `docs/workloads.md` defines the
 //! script language.
@@ -58,5 +59,6 @@
 
 pub mod cluster;
 pub mod mermaid;
+pub mod redis;
 pub mod sim;
 pub mod workload;

@@ -26,6 +26,7 @@ const SENTINEL_PORT_OFFSET: u16 = 300;
 pub const REDIS_ADDRESS: &str = "{redis}";
 /// The same for the port that answers like a Sentinel.
 pub const SENTINEL_ADDRESS: &str = "{sentinel}";
+const REDIS_FLAG: &str = "--redis-listen";
 /// Time for a clean end before a node is killed. A node needs at most one second.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 /// Longer log lines are split.
@@ -51,6 +52,15 @@ pub struct Options {
     /// Whether nodes accept encrypted connections only. The certificates are in `certs` of `data_dir`, where the first
     /// start makes them.
     pub is_tls: bool,
+}
+
+impl Options {
+    /// Gives each node a Redis port at [`LocalCluster::redis_address`], unless the flags already choose an address.
+    pub fn serve_redis(&mut self) {
+        if !self.flags.iter().any(|flag| flag.starts_with(REDIS_FLAG)) {
+            self.flags.extend([REDIS_FLAG, REDIS_ADDRESS].map(String::from));
+        }
+    }
 }
 
 /// Why a local cluster does not start or has ended.
@@ -183,6 +193,11 @@ impl LocalCluster {
     /// The address of node `id` for clients of Redis, if a flag makes it listen there.
     pub fn redis_address(&self, id: u16) -> SocketAddr {
         (Ipv4Addr::LOCALHOST, self.port(id) + REDIS_PORT_OFFSET).into()
+    }
+
+    /// Whether the nodes listen at [`LocalCluster::redis_address`].
+    pub fn has_redis_ports(&self) -> bool {
+        self.options.flags.iter().any(|flag| flag.ends_with(REDIS_ADDRESS))
     }
 
     /// The address where node `id` answers like a Sentinel, if a flag makes it listen there.

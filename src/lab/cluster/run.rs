@@ -1,7 +1,7 @@
 //! `synod cluster`: runs a cluster on this machine until Ctrl-C.
 
 use super::admin::UserFiles;
-use super::local::{ClusterError, LocalCluster, Options, REDIS_ADDRESS};
+use super::local::{ClusterError, LocalCluster, Options};
 use super::torture;
 use clap::Args;
 use std::io::{self, IsTerminal, Read};
@@ -13,8 +13,6 @@ use synod_proto::units;
 
 /// Time for the nodes to connect, found the cluster and elect a leader.
 pub const LEADER_TIMEOUT: Duration = Duration::from_secs(20);
-/// The flag of a node for clients of Redis.
-const REDIS_FLAG: &str = "--redis-listen";
 /// Longest wait for log lines before the next check for Ctrl-C.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -119,11 +117,8 @@ impl Interrupts {
 pub fn options(args: &ClusterArgs) -> Result<Options, ClusterError> {
     let own = std::env::current_exe().map_err(ClusterError::Io)?;
     let mut flags = vec!["--allow-faults".to_string()];
-    if !args.flags.iter().any(|flag| flag.starts_with(REDIS_FLAG)) {
-        flags.extend([REDIS_FLAG, REDIS_ADDRESS].map(String::from));
-    }
     flags.extend(args.flags.iter().cloned());
-    Ok(Options {
+    let mut options = Options {
         nodes: args.nodes,
         base_port: args.base_port,
         data_dir: args
@@ -133,7 +128,9 @@ pub fn options(args: &ClusterArgs) -> Result<Options, ClusterError> {
         synodd: own.with_file_name("synodd"),
         flags,
         is_tls: args.tls,
-    })
+    };
+    options.serve_redis();
+    Ok(options)
 }
 
 /// With certificates, also gives the nodes a users file, unless the further flags decide that themselves.

@@ -7,6 +7,7 @@
 //!
 //! Not here: fault injection ([`super`]), and the checker ([`crate::workload::check`]).
 
+use super::redis::{RedisClients, RedisResults};
 use crate::cluster::LocalCluster;
 use crate::workload::check::{self, Verdict};
 use crate::workload::history::{self, End, Function, History};
@@ -62,6 +63,8 @@ pub(super) struct Load {
     has_failed: Arc<AtomicBool>,
     streams: Vec<JoinHandle<Result<(), RunError>>>,
     checker: JoinHandle<io::Result<ClientResults>>,
+    /// `None`: the nodes have no Redis ports at the usual addresses.
+    redis: Option<RedisClients>,
 }
 
 /// The results of the clients.
@@ -81,6 +84,8 @@ pub struct ClientResults {
     pub violation: Option<(PathBuf, String)>,
     /// Histories that could not be checked within the time limit.
     pub undecided: Vec<PathBuf>,
+    /// The results of the Redis clients; `None`: there were none.
+    pub redis: Option<RedisResults>,
 }
 
 /// A completed round.
@@ -133,11 +138,15 @@ impl Load {
         }
         let failed = Arc::clone(&has_failed);
         let checker = std::thread::spawn(move || check_all(&finished, &failed));
+        let flags = (Arc::clone(&interrupt), Arc::clone(&has_failed));
+        let start_redis = || RedisClients::start(cluster, seed, (beginning, duration), flags);
+        let redis = cluster.has_redis_ports().then(start_redis).transpose()?;
         Ok(Load {
             interrupt,
             has_failed,
             streams,
             checker,
+            redis,
         })
     }
 
@@ -148,7 +157,7 @@ impl Load {
 
     /// Whether all clients have ended.
     pub(super) fn has_ended(&self) -> bool {
-        self.streams.iter().all(JoinHandle::is_finished)
+        self.streams.iter().all(JoinHandle::is_finished) && self.redis.as_ref().is_none_or(RedisClients::has_ended)
     }
 
     /// Stops the clients.
@@ -168,6 +177,7 @@ impl Load {
         let mut results = results.map_err(|_| io::Error::other("the checker panicked"))??;
         results.writes.sort_unstable();
         results.writes.dedup();
+        results.redis = self.redis.map(RedisClients::finish).transpose()?;
         Ok(results)
     }
 }

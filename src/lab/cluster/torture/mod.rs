@@ -3,7 +3,8 @@
 //! must have the same state. Writes must have continued while a majority was available.
 //!
 //! * [`schedule`]: the schedule of faults. `nemesis`: injects them. [`availability`]: which nodes and links were
-//!   available. `load`: the clients and the check of their histories. `report`: the result.
+//!   available. `load`: the clients and the check of their histories. `redis`: the Redis clients. `report`: the
+//!   result.
 //!
 //! No process outlives the driver, however it ends. Nodes end when a pipe from the driver closes, and a stopped node is
 //! woken by the operating system when its launcher dies (`synodd --exit-with-parent`).
@@ -11,10 +12,12 @@
 pub mod availability;
 mod load;
 mod nemesis;
+mod redis;
 mod report;
 pub mod schedule;
 
 pub use load::ClientResults;
+pub use redis::RedisResults;
 pub use report::{GAP_MAX, Report};
 
 use super::local::{ClusterError, LocalCluster, Options};
@@ -53,12 +56,13 @@ pub struct Settings {
 /// The cluster did not start, or this process had an I/O error. Failures of the cluster during the test are in the
 /// report.
 pub fn run(
-    options: Options,
+    mut options: Options,
     settings: &Settings,
     mut is_interrupted: impl FnMut() -> bool,
 ) -> Result<Report, ClusterError> {
     fs::create_dir_all(&settings.directory).map_err(ClusterError::Io)?;
     let mut log = Log::create(settings).map_err(ClusterError::Io)?;
+    options.serve_redis();
     let mut cluster = LocalCluster::start(options)?;
     cluster.wait_for_leader_unless(LEADER_TIMEOUT, &mut is_interrupted, |id, line| log.take(id, line))?;
     let nodes = cluster.ids();

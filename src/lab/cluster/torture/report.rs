@@ -1,6 +1,7 @@
 //! The report of a torture run: figures, text and exit code.
 
 use super::load::ClientResults;
+use super::redis::RedisResults;
 use super::schedule::FaultKind;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -33,7 +34,9 @@ impl Report {
     /// The exit code: 1 for a failure, 130 if interrupted, 3 if no operation was done, 4 if undecided. The first that
     /// applies counts.
     pub fn code(&self) -> u8 {
+        let redis = self.results.redis.as_ref();
         let is_broken = self.results.violation.is_some()
+            || redis.is_some_and(|redis| redis.violation.is_some() || redis.is_unserved)
             || self.disagreement.is_some()
             || !self.died.is_empty()
             || self.gap.0 > GAP_MAX;
@@ -42,9 +45,25 @@ impl Report {
             Report {
                 is_interrupted: true, ..
             } => 130,
-            _ if self.results.done == 0 => 3,
-            _ if !self.results.undecided.is_empty() => 4,
+            _ if self.results.done == 0 || redis.is_some_and(|redis| redis.done == 0) => 3,
+            _ if !self.results.undecided.is_empty() || redis.is_some_and(|redis| redis.undecided > 0) => 4,
             _ => 0,
+        }
+    }
+}
+
+impl fmt::Display for RedisResults {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (name, count) in &self.counts {
+            writeln!(f, "{count:6} {name}")?;
+        }
+        if self.is_unserved {
+            writeln!(f, "REDIS CLIENTS WERE NOT SERVED AFTER THE FAULTS HAD ENDED")?;
+        }
+        match &self.violation {
+            Some(text) => writeln!(f, "A REDIS REPLY IS WRONG: {text}"),
+            None if self.done == 0 => writeln!(f, "no Redis command was done"),
+            None => Ok(()),
         }
     }
 }
@@ -84,6 +103,10 @@ impl fmt::Display for Report {
         }
         for file in &self.results.undecided {
             writeln!(f, "undecided: {}", file.display())?;
+        }
+        match &self.results.redis {
+            Some(redis) => write!(f, "{redis}")?,
+            None => writeln!(f, "no Redis clients ran, because the flags moved the Redis ports")?,
         }
         match &self.results.violation {
             Some((file, words)) => {
