@@ -1,50 +1,63 @@
-# All commands for developers. `make` alone prints this list.
+# `make` prints the first list, and `make help-all` everything.
 #
-#   make run-cluster [NODES=3] [PORT=7001] [TLS=1]   build, and run a cluster on this machine; Ctrl-C stops it
-#   make test                           the product from outside: simulator, model, fuzzers and real clusters
-#   make test-units                     the unit tests next to the code; compiles every crate once more
-#   make test-upgrade                   a cluster of each release is upgraded under load; compiles the releases first
-#   make test-reconnect [CONNECTIONS=10000]   clients that connect with TLS at once, while a follower restarts; an optimised build
-#   make test-promtool [PROMTOOL=promtool]   Prometheus' own tool checks /metrics, and the rules in docs/operations.md
-#   make test-prometheus [PROMETHEUS=prometheus]   a real Prometheus evaluates the queries of the dashboard and of the alerts
-#   make test-clients [REDIS_SERVER=redis-server] [REDIS_CLI=redis-cli]   random commands get the replies of a real Redis; its clients work with TLS, and while nodes are killed
-#   make test-page [CHROMIUM=chromium]  the page of the debug port in a real browser
-#   make lint                           rustfmt, clippy and docs, warnings as errors
-#   make check-macos                    type-check both programs for macOS; needs the Rust target aarch64-apple-darwin
-#   make build                          target/release/synodd and target/release/synod: quick to build
-#   make install [PREFIX=/usr/local] [DESTDIR=dir]   both with every optimisation (minutes), manual pages, completions, a systemd unit, a dashboard
-#   make run-workload [WORKLOAD=...]    a workload script against the cluster of run-cluster
-#   make bench [MIXES=...] [CLIENTS=...] [PIPELINES=...] [SIZES=...]   a fresh cluster against the bare replication loop
-#   make bench-full                     the whole matrix of mixes, clients, pipelines and sizes: about half an hour
-#   make bench-targets [PAIRS=10] [KILLS=100]   each speed target, beside its reference
-#   make bench-plot                     throughput against latency: target/figures/throughput-latency.svg
-#   make bench-failover [KILLS=100]     time without writes after the leader or a follower ends, under 64 clients
-#   make bench-memory                   memory of a node for a million keys
-#   make bench-overload [OVERLOAD=60] [TIMES=2] [CONNECTIONS=n] [DEADLINE_MS=500]   a minute under twice the load that a cluster can take
-#   make bench-scale [TABLES="keys connections nodes sizes"] [KEYS=...]   speed by keys, connections, nodes and sizes, as tables and pictures
-#   make bench-disk [MIB=1024]          snapshots of large data: turns, disk, memory, a new disk, a restart (minutes)
-#   make bench-scan [ETCD=program] [KEYS=1000000]   a scan beside writes at 30% of the highest rate, against etcd
-#   make bench-watch [WATCHES=10000]    puts beside quiet watches, and the delay of a change at 1,000 watches
-#   make bench-tls [PAIRS=10] [KILLS=10] [CONNECTIONS=1000]   puts, gets, failovers and connecting clients, without TLS and with it
-#   make bench-page [PAIRS=40] [EVENTS=400]   puts beside a reader of the page's traces, by turns with and without it
-#   make bench-redis [REDIS_SERVER=redis-server] [REDIS_BENCHMARK=redis-benchmark] [PAIRS=10]   clients of Redis, against a server that syncs every write
-#   make bench-expiry [KEYS=1000000]    keys that all expire within one second
-#   make bench-release SYNOD_RELEASE_DIR=dir    the loads of the targets, by turns with the programs in dir
-#   make bench-one-put SYNOD_RELEASE_DIR=dir    a process for each put on slow disks, against the programs in dir
-#   make bench-micro [WORDS=...]        codec, log, acceptor, state machine and checker alone
-#   make bench-limits                   the limits of this machine: disk, echo, bare replication
-#   make torture [DURATION=60s] [SEED=n]   five real nodes under load and faults, checked for lost writes
-#   make sim [DURATION=60s] [SEED=n]    simulated clusters under faults: new seeds for this time, or one seed
-#   make lesson-NAME                    breaks one rule on purpose and shows the smallest failure (`synod lesson` lists the names)
-#   make lessons                        all lessons, as tests
-#   make lessons-page                   all lessons as one page with diagrams: target/lessons.md
-#   make model                          every state of small clusters, more than 10^7 (minutes)
-#   make fuzz [DURATION=60s] [TARGET=frame]   damaged input for everything that reads input; INPUT=file repeats one
-#   make soak [SEEDS=2000]              the simulator with seeds 1 to SEEDS
-#   make soak-memory [SECS=20] [CONNECTIONS=9000]   the peak memory of real nodes with all queues full, beside the sum of their bounds
-#   make scripts                        record the golden scripts again; read the diff before you commit it
-#   make clean-data                     remove the data of run-cluster
-#   make clean                          remove what was built, and the data
+#   make run-cluster [NODES=3] [PORT=7001] [TLS=1]     build and run a local cluster; Ctrl-C stops it
+#   make build                                         a quick build: target/release/synod and target/release/synodd
+#   make install [PREFIX=/usr/local] [DESTDIR=dir]     optimized programs, man pages, completions, a systemd unit
+#   make test                                          every test that needs only Rust
+#   make test-all                                      also the long runs, and the tests that need other programs
+#   make lint                                          rustfmt, clippy and rustdoc, with warnings as errors
+#   make sim [DURATION=60s] [SEED=n]                   simulated clusters under faults
+#   make torture [DURATION=60s] [SEED=n]               five real nodes under load and faults, checked for lost writes
+#   make bench [MIXES=...] [CLIENTS=...] [PIPELINES=...] [SIZES=...]   throughput and latency of a new cluster
+#   make clean                                         remove all build output, and the data of run-cluster
+#
+#   `make help-all` lists the other tests, benchmarks and lessons.
+##
+## Clusters and lessons
+##   make run-workload [WORKLOAD=file]                  run a workload script against the cluster of run-cluster
+##   make clean-data                                    remove the data of run-cluster
+##   make lesson-NAME                                   break one rule and show the smallest failure (see `synod lesson`)
+##   make lessons-page                                  all lessons as one page with diagrams: target/lessons.md
+##
+## Parts of test-all
+##   make lessons                                       shrink the failing run of every lesson
+##   make soak [SEEDS=2000]                             the simulator with seeds 1 to SEEDS
+##   make model                                         the model checker on larger clusters: over 20 million states
+##   make fuzz [DURATION=60s] [TARGET=frame] [INPUT=file]   fuzz everything that reads input, or replay one case
+##   make test-upgrade                                  build each release, and upgrade a cluster from it under load
+##   make test-clients [REDIS_SERVER=...] [REDIS_CLI=...]   compare replies with Redis, and run real Redis clients
+##   make test-page [CHROMIUM=chromium]                 the web UI in a real browser
+##   make test-promtool [PROMTOOL=promtool]             check /metrics and the documented alert rules
+##   make test-prometheus [PROMETHEUS=prometheus]       evaluate the dashboard and alert queries
+##
+## Other checks
+##   make test-gateway [FILTER=word]                    the unit tests of one package, built incrementally; also
+##                                                      test-paxos, -proto, -platform, -client, -engine, -node and -lab
+##   make scripts                                       record the golden scripts again; review the diff
+##   make test-reconnect [CONNECTIONS=10000]            TLS clients connect at once while a follower restarts (optimized)
+##   make soak-memory [SECS=20] [CONNECTIONS=9000]      peak memory with all queues full, against the sum of their bounds
+##   make check-package                                 package every crate, and build the packages
+##   make check-macos                                   type-check for macOS; needs the target aarch64-apple-darwin
+##
+## Benchmarks, on an optimized build
+##   make bench-full                                    all mixes, clients, pipelines and sizes: about half an hour
+##   make bench-targets [PAIRS=10] [KILLS=100]          each speed target, against its reference
+##   make bench-plot                                    throughput against latency: target/figures/throughput-latency.svg
+##   make bench-failover [KILLS=100]                    time without writes after a node is killed, with 64 clients
+##   make bench-memory                                  memory of a node with a million keys
+##   make bench-overload [OVERLOAD=60] [TIMES=2] [CONNECTIONS=n] [DEADLINE_MS=500]   twice the load that a cluster can take
+##   make bench-scale [TABLES="keys connections nodes sizes"] [KEYS=...]   speed by keys, connections, nodes and sizes
+##   make bench-disk [MIB=1024]                         snapshots, disk replacement and restart with large data
+##   make bench-scan [ETCD=program] [KEYS=1000000]      a scan during writes, against etcd
+##   make bench-watch [WATCHES=10000]                   puts with idle watches, and event delay with 1,000 watches
+##   make bench-tls [PAIRS=10] [KILLS=10] [CONNECTIONS=1000]   the cost of TLS
+##   make bench-page [PAIRS=40] [EVENTS=400]            the cost of an open web UI
+##   make bench-redis [REDIS_SERVER=...] [REDIS_BENCHMARK=...] [PAIRS=10]   against a Redis that syncs every write
+##   make bench-expiry [KEYS=1000000]                   keys that all expire within one second
+##   make bench-release SYNOD_RELEASE_DIR=dir           the target loads, alternating with the programs in dir
+##   make bench-one-put SYNOD_RELEASE_DIR=dir           one process per put on slow disks, against the programs in dir
+##   make bench-micro [WORDS=...]                       codec, log, acceptor, state machine and checker in isolation
+##   make bench-limits                                  the limits of this machine: disk, echo, bare replication
 
 NODES ?= 3
 PORT ?= 7001
@@ -55,6 +68,7 @@ SEEDS ?= 2000
 WORKLOAD ?= workloads/smoke.workload
 CARGO ?= cargo
 SYNOD = target/release/synod
+TEST = $(CARGO) test --locked
 # Settings of the measurements (SECS, MIXES, PAIRS, KILLS, …) reach them as environment: `make bench SECS=5`.
 FIGURES = $(CARGO) bench --locked --bench figures --
 WORDS ?=
@@ -64,23 +78,36 @@ REDIS_SERVER ?= redis-server
 REDIS_CLI ?= redis-cli
 CHROMIUM ?= chromium
 REDIS_BENCHMARK ?= redis-benchmark
-# Clients of Redis for Python and Node.js.
-CLIENTS = $(CURDIR)/target/clients
+# Redis clients for Python and Node.js.
+REDIS_CLIENTS = $(CURDIR)/target/clients
+BENCHES = $(addprefix bench-,targets plot failover memory overload scale disk scan watch page expiry redis tls release one-put limits)
+UNIT_TESTS = $(addprefix test-,paxos proto platform client engine gateway node lab)
 
 .DEFAULT_GOAL := help
-.PHONY: help build install run-cluster run-workload bench bench-full bench-targets bench-plot bench-failover bench-memory bench-overload bench-scale bench-disk bench-scan bench-one-put bench-micro bench-limits torture test test-units test-upgrade test-reconnect test-promtool test-prometheus test-page test-clients soak soak-memory sim lessons lessons-page model fuzz lint check-macos scripts clean-data clean bench-watch bench-expiry bench-tls bench-release bench-page bench-redis
+.PHONY: help help-all build build-lab build-external install install-files run-cluster run-workload bench bench-full bench-micro \
+	$(BENCHES) torture test test-all $(UNIT_TESTS) test-upgrade test-reconnect test-promtool test-prometheus test-page test-clients \
+	soak soak-memory sim lessons lessons-page model fuzz lint check-package check-macos scripts clean-data clean
 
 help:
-	@sed -n 's/^#   //p' Makefile
+	@sed -n 's/^#   //p; s/^#$$//p' Makefile | tail -n +2
 
+help-all:
+	@sed -n 's/^#   make/  make/p; s/^## \{0,1\}//p' Makefile
+
+# The links keep one path for every kind of build. `cargo build --release` replaces them with optimized programs.
 build:
-	$(CARGO) build --release --locked --bins
+	$(CARGO) build --profile quick --locked --bins
+	@mkdir -p target/release && ln -sf ../quick/synod ../quick/synodd target/release
+
+# target/debug/synod, whose simulator and checker are optimized. With --examples, it is the same build as for the tests.
+build-lab:
+	$(CARGO) build --locked --bins --examples
 
 install:
-	$(CARGO) build --profile optimised --locked --bins
-	@$(MAKE) --no-print-directory install-files BUILT=target/optimised
+	$(CARGO) build --release --locked --bins
+	@$(MAKE) --no-print-directory install-files BUILT=target/release
 
-# The programs in BUILT, and what they write themselves.
+# The programs in BUILT, and the files that they generate.
 install-files:
 	install -d $(TO)/bin $(TO)/share/synod $(TO)/share/bash-completion/completions $(TO)/share/zsh/site-functions \
 		$(TO)/share/fish/vendor_completions.d $(TO)/lib/systemd/system
@@ -105,126 +132,91 @@ bench-full:
 	MIXES="put get mixed ycsb-a ycsb-b" CLIENTS="1 16 64 256" PIPELINES="1 32" SIZES="16 256 4096 65536" \
 		JSON=target/figures/full.json $(FIGURES) matrix
 
-bench-targets:
-	JSON=target/figures/targets.json $(FIGURES) targets
-
-bench-plot:
-	JSON=target/figures/plot.json $(FIGURES) plot
-
-bench-failover:
-	JSON=target/figures/failover.json $(FIGURES) failover
-
-bench-memory:
-	$(FIGURES) memory
-
-bench-overload:
-	JSON=target/figures/overload.json $(FIGURES) overload
-
-bench-scale:
-	JSON=target/figures/scale.json $(FIGURES) scale
+$(BENCHES): bench-%:
+	REDIS_SERVER=$(REDIS_SERVER) REDIS_BENCHMARK=$(REDIS_BENCHMARK) JSON=target/figures/$*.json $(FIGURES) $*
 
 soak-memory:
 	$(FIGURES) hold
 
-bench-disk:
-	$(FIGURES) disk
-
-bench-scan:
-	JSON=target/figures/scan.json $(FIGURES) scan
-
-bench-watch:
-	JSON=target/figures/watch.json $(FIGURES) watch
-
-bench-page:
-	JSON=target/figures/page.json $(FIGURES) page
-
-bench-expiry:
-	JSON=target/figures/expiry.json $(FIGURES) expiry
-
-bench-redis:
-	REDIS_SERVER=$(REDIS_SERVER) REDIS_BENCHMARK=$(REDIS_BENCHMARK) JSON=target/figures/redis.json $(FIGURES) redis
-
-bench-tls:
-	JSON=target/figures/tls.json $(FIGURES) tls
-
-bench-release:
-	JSON=target/figures/release.json $(FIGURES) release
-
-bench-one-put:
-	JSON=target/figures/one-put.json $(FIGURES) one-put
-
-bench-limits:
-	$(FIGURES) limits
-
 bench-micro:
 	$(CARGO) bench --locked --bench micro -- $(WORDS)
 
-torture: build
-	$(SYNOD) cluster --nodes 5 --torture $(or $(DURATION),60s) $(if $(SEED),--seed $(SEED))
+torture: build-lab
+	target/debug/synod cluster --nodes 5 --torture $(or $(DURATION),60s) $(if $(SEED),--seed $(SEED))
 
-# Most tests wait for clusters of their own, so there are two for each core at a time.
 test:
-	RUST_TEST_THREADS=$${RUST_TEST_THREADS:-$$((2 * $$(getconf _NPROCESSORS_ONLN)))} $(CARGO) test --locked --test all
+	@CARGO="$(CARGO)" tests/run
 
-# Compiling these takes two more minutes on 2 cores, which does not fit into the five minutes of `make test`.
-test-units:
-	$(CARGO) test --locked --lib
-	$(CARGO) test --locked -p synod --doc
+test-all: test
+	$(MAKE) -j1 test-promtool test-prometheus test-page test-clients lessons model fuzz soak SEEDS=200
+	@if [ "$$(git rev-parse --is-shallow-repository)" = false ]; then $(MAKE) test-upgrade; \
+	else echo "skipped: make test-upgrade, which needs the history of the repository" >&2; fi
+
+$(UNIT_TESTS): test-%:
+	$(TEST) -p synod-$* --lib --config profile.dev.package.synod-$*.incremental=true $(FILTER)
 
 test-upgrade:
-	$(CARGO) test --locked --test upgrade -- --nocapture
+	$(TEST) --test upgrade -- --nocapture
 
 test-reconnect:
-	CONNECTIONS=$(CONNECTIONS) $(CARGO) test --locked --release --test all tls::reconnect -- --ignored --nocapture --test-threads=1
+	CONNECTIONS=$(CONNECTIONS) $(TEST) --release --test all tls::reconnect -- --ignored --nocapture --test-threads=1
 
 test-promtool:
-	PROMTOOL=$(PROMTOOL) $(CARGO) test --locked --test all http::promtool -- --ignored
+	PROMTOOL=$(PROMTOOL) $(TEST) --test all http::promtool -- --ignored
 
 test-prometheus:
-	PROMETHEUS=$(PROMETHEUS) $(CARGO) test --locked --test all prometheus:: -- --ignored
+	PROMETHEUS=$(PROMETHEUS) $(TEST) --test all prometheus:: -- --ignored
 
-test-page:
-	CHROMIUM=$(CHROMIUM) $(CARGO) test --locked --test all page:: -- --ignored
+# The programs, and the tests in tests/external.
+build-external:
+	$(CARGO) build --locked --workspace --bins --test external
 
-test-clients: $(CLIENTS)/installed
-	REDIS_SERVER=$(REDIS_SERVER) $(CARGO) test --locked --lib redis:: -- --ignored
-	REDIS_CLI=$(REDIS_CLI) REDIS_BENCHMARK=$(REDIS_BENCHMARK) PYTHON=$(CLIENTS)/python/bin/python NODE_PACKAGES=$(CLIENTS) \
-		$(CARGO) test --locked --test all -- --ignored --nocapture redis:: tls::refusals
+test-page: build-external
+	CHROMIUM=$(CHROMIUM) $(TEST) --workspace --test external page::
 
-$(CLIENTS)/installed: tests/clients/requirements.txt tests/clients/package.json
-	python3 -m venv $(CLIENTS)/python
-	$(CLIENTS)/python/bin/pip install --quiet --no-cache-dir --disable-pip-version-check -r tests/clients/requirements.txt
-	cp tests/clients/package.json $(CLIENTS)
-	npm install --prefix $(CLIENTS) --cache $(CLIENTS)/cache --no-audit --no-fund --no-package-lock
+test-clients: $(REDIS_CLIENTS)/installed build-external
+	$(TEST) --workspace --test external redis_rs::
+	REDIS_SERVER=$(REDIS_SERVER) $(TEST) --lib redis:: -- --ignored
+	REDIS_CLI=$(REDIS_CLI) REDIS_BENCHMARK=$(REDIS_BENCHMARK) PYTHON=$(REDIS_CLIENTS)/python/bin/python NODE_PACKAGES=$(REDIS_CLIENTS) \
+		$(TEST) --test all -- --ignored --nocapture redis:: tls::refusals
+
+$(REDIS_CLIENTS)/installed: tests/clients/requirements.txt tests/clients/package.json
+	python3 -m venv $(REDIS_CLIENTS)/python
+	$(REDIS_CLIENTS)/python/bin/pip install --quiet --no-cache-dir --disable-pip-version-check -r tests/clients/requirements.txt
+	cp tests/clients/package.json $(REDIS_CLIENTS)
+	npm install --prefix $(REDIS_CLIENTS) --cache $(REDIS_CLIENTS)/cache --no-audit --no-fund --no-package-lock
 	touch $@
 
-sim: build
-	@$(SYNOD) sim $(if $(SEED),--seed $(SEED),--duration $(or $(DURATION),60s)) $(FLAGS)
+sim: build-lab
+	@target/debug/synod sim $(if $(SEED),--seed $(SEED),--duration $(or $(DURATION),60s)) $(FLAGS)
 
 model:
-	MODEL=all $(CARGO) test --locked --test all model:: -- --nocapture
+	MODEL=all $(TEST) --test model -- --nocapture
 
-lesson-%: build
-	@$(SYNOD) lesson $*
+lesson-%: build-lab
+	@target/debug/synod lesson $*
 
 lessons:
-	LESSONS=all $(CARGO) test --locked --test all lesson
+	LESSONS=all $(TEST) --test all lesson
 
-lessons-page: build
-	@$(SYNOD) lesson --page > target/lessons.md
+lessons-page: build-lab
+	@target/debug/synod lesson --page > target/lessons.md
 
 # TARGET, SEED, INPUT and KEEP=1 (new cases into tests/corpus) reach it as environment.
 fuzz:
-	FUZZ=$(or $(DURATION),60s) TARGET=$(TARGET) INPUT=$(INPUT) $(CARGO) test --locked --test all fuzz:: -- --nocapture --test-threads=1
+	FUZZ=$(or $(DURATION),60s) TARGET=$(TARGET) INPUT=$(INPUT) $(TEST) --test all fuzz:: -- --nocapture --test-threads=1
 
 soak:
-	SEEDS=$(SEEDS) $(CARGO) test --locked --test all sim::under_all_faults
+	SEEDS=$(SEEDS) $(TEST) --test all sim::under_all_faults
 
 lint:
 	$(CARGO) fmt --all --check
-	$(CARGO) clippy --locked --all-targets -- -D warnings
+	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 	$(CARGO) clippy --locked -p synod --no-default-features --lib --examples -- -D warnings
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --no-deps --document-private-items
+
+check-package:
+	$(CARGO) package --locked --workspace --allow-dirty
 
 # Nothing is linked, so `true` can stand in for the C tools that the build script of `ring` calls.
 check-macos:
@@ -232,7 +224,7 @@ check-macos:
 		$(CARGO) check --locked --target aarch64-apple-darwin
 
 scripts:
-	RECORD=1 $(CARGO) test --locked --test all scripts::
+	RECORD=1 $(TEST) --test all scripts::
 	git --no-pager diff --stat tests/scripts
 
 clean-data:

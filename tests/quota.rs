@@ -3,6 +3,8 @@
 #![expect(clippy::unwrap_used, reason = "where a test cannot go on, it says where it stood")]
 
 use crate::support::{SYNODD, TestCluster, client, http_get, now, start_cluster, start_cluster_of};
+use std::io::{BufRead, BufReader, Write};
+use std::net::{SocketAddr, TcpStream};
 use std::process::{Command, Output};
 use std::time::Duration;
 use synod::client::blocking::Client;
@@ -116,6 +118,17 @@ fn synod(cluster: &TestCluster, arguments: &[&str]) -> Output {
     command.envs(cluster.variables()).args(arguments).output().unwrap()
 }
 
+/// The reply line of a Redis `SET`.
+fn redis_set(address: SocketAddr, key: &str, value: &str) -> String {
+    let mut stream = TcpStream::connect(address).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+    let arguments = ["SET", key, value].map(|text| format!("${}\r\n{text}\r\n", text.len()));
+    write!(stream, "*3\r\n{}", arguments.concat()).unwrap();
+    let mut reply = String::new();
+    BufReader::new(stream).read_line(&mut reply).unwrap();
+    reply
+}
+
 #[test]
 fn a_full_quota_shows_in_redis_errors_metrics_doctor_and_finish_upgrade() {
     let mut cluster = start_cluster(3, &["--quota", "{id}MiB", "--redis-listen", REDIS_ADDRESS]);
@@ -126,12 +139,12 @@ fn a_full_quota_shows_in_redis_errors_metrics_doctor_and_finish_upgrade() {
     assert!(cluster.wait_until(TIMEOUT, is_applied));
 
     let follower = cluster.wait_for_leader() % 3 + 1;
-    let redis = redis::Client::open(format!("redis://{}", cluster.redis_address(follower))).unwrap();
-    let mut set = redis::cmd("SET");
-    let error = set.arg("second").arg(&value).exec(&mut redis.get_connection().unwrap());
-    let error = error.unwrap_err();
-    assert_eq!(error.code(), Some("OOM"), "{error}");
-    assert!(error.to_string().contains("memory quota of n1"), "{error}");
+    let set = || redis_set(cluster.redis_address(follower), "second", &value);
+    let error = set();
+    assert!(
+        error.starts_with("-OOM ") && error.contains("memory quota of n1"),
+        "{error}"
+    );
 
     let (_, metrics) = http_get(cluster.debug_address(follower), "/metrics", "localhost");
     assert!(metrics.contains("\nsynod_quota_bytes 1048576\n"), "{metrics}");
@@ -146,5 +159,5 @@ fn a_full_quota_shows_in_redis_errors_metrics_doctor_and_finish_upgrade() {
     }
 
     writer.del("first").unwrap();
-    set.exec(&mut redis.get_connection().unwrap()).unwrap();
+    assert_eq!(set(), "+OK\r\n");
 }

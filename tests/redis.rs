@@ -1,62 +1,24 @@
 //! The ports for clients of Redis at real nodes, through plain sockets, and their page in the documentation.
 //!
-//! * [`client`]: the client for Rust. [`programs`]: clients in other languages.
+//! [`programs`] has the tests with clients in other languages, and `tests/external` those with the client for Rust.
 
 #![expect(clippy::unwrap_used, reason = "where a test cannot go on, it says where it stood")]
 
-mod client;
 mod programs;
 
+use crate::support::redis::REDIS_FLAGS;
 use crate::support::{TestCluster, start_cluster};
 use rustix::process::Signal;
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
-use synod::cluster::local::{LocalCluster, REDIS_ADDRESS, SENTINEL_ADDRESS};
+use synod::cluster::local::{LocalCluster, REDIS_ADDRESS};
 use synod::redis::command::table::TABLE;
 
 const PATIENCE: Duration = Duration::from_secs(20);
 /// The reply to the command that ends each exchange.
 const END: &[u8] = b"$7\r\n--end--\r\n";
-
-/// The ports for clients of Redis.
-const REDIS_FLAGS: [&str; 4] = ["--redis-listen", REDIS_ADDRESS, "--sentinel-listen", SENTINEL_ADDRESS];
-
-/// A client makes more than this number of increments between [`Restarts`], also on a busy machine with a slow disk.
-const INCREMENTS_MIN: u32 = 20;
-
-/// Kills every node of a cluster, one after the other, and starts it again.
-struct Restarts {
-    /// Time with all nodes, before each kill.
-    with_all: Duration,
-    /// Time without the killed node.
-    with_one_less: Duration,
-}
-
-impl Default for Restarts {
-    fn default() -> Restarts {
-        Restarts {
-            with_all: Duration::from_millis(2500),
-            with_one_less: Duration::from_millis(2000),
-        }
-    }
-}
-
-impl Restarts {
-    fn run(&self, cluster: &mut TestCluster) {
-        for id in cluster.ids() {
-            cluster.rest(self.with_all);
-            cluster.kill_node(id);
-            cluster.rest(self.with_one_less);
-            cluster.start_node(id).unwrap();
-            let is_back = cluster.wait_until(PATIENCE, |nodes| {
-                nodes.status(id).is_some_and(|status| status["has_quorum"] == true)
-            });
-            assert!(is_back, "node {id} finds no leader");
-        }
-    }
-}
 
 struct Redis(TcpStream);
 

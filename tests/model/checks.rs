@@ -6,7 +6,7 @@ use super::world::{is_own, name};
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::fmt;
-use synod::paxos::{Ballot, Entry, EntryKind, Message, Slot};
+use synod_paxos::{Ballot, Entry, EntryKind, Message, Slot};
 
 /// A rule that a state can break.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

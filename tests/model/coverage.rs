@@ -3,7 +3,7 @@
 use super::node::{Envelope, Node, Step};
 use super::world::is_own;
 use std::collections::BTreeSet;
-use synod::paxos::{Ballot, EntryKind, Message, Role, Slot, Write};
+use synod_paxos::{Ballot, EntryKind, Message, Role, Slot, Write};
 
 /// The events that occurred.
 pub(crate) type Coverage = BTreeSet<Event>;

@@ -10,12 +10,12 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::hash::{DefaultHasher, Hasher};
 use std::time::Duration;
-use synod::paxos::election::Timing;
-use synod::paxos::replica::{Config, PART_BYTES};
-use synod::paxos::{
+use synod_paxos::election::Timing;
+use synod_paxos::replica::{Config, PART_BYTES};
+use synod_paxos::time::Time;
+use synod_paxos::{
     Ballot, Entry, Incarnation, Membership, Message, NodeId, Outbox, Output, Replica, Role, Slot, Write,
 };
-use synod::time::Time;
 
 /// The time of everything.
 const NOW: Time = Time::ZERO;

@@ -5,7 +5,7 @@
 //! worlds with broken rules keep all messages. A test compares the outcomes of one world with and without them.
 
 use super::node::Node;
-use synod::paxos::{Ballot, Message, NodeId, Role};
+use synod_paxos::{Ballot, Message, NodeId, Role};
 
 /// The part of a node that decides which messages can have an effect on it.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -12,7 +12,7 @@ use super::table::{State, Table};
 use super::world::World;
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use synod::paxos::{NodeId, Slot};
+use synod_paxos::{NodeId, Slot};
 
 /// The result of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

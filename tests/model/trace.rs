@@ -5,7 +5,7 @@ use super::space::{Space, Violation};
 use super::table::State;
 use super::world::name;
 use std::fmt::Write as _;
-use synod::paxos::{Entry, Message, Write};
+use synod_paxos::{Entry, Message, Write};
 
 /// The steps to `violation`, with one or a few lines each, and the violation.
 pub(crate) fn describe(space: &mut Space, violation: &Violation) -> String {

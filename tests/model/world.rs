@@ -1,8 +1,8 @@
 //! The bounds of a small world, and the values that are proposed in it.
 
 use bytes::Bytes;
-use synod::paxos::{Ballot, Entry, EntryKind, LogTime, Message, Slot};
-use synod::rules::Rules;
+use synod_paxos::rules::Rules;
+use synod_paxos::{Ballot, Entry, EntryKind, LogTime, Message, Slot};
 
 /// The bounds of a world. Everything within them happens.
 #[derive(Clone, Debug)]

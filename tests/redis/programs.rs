@@ -8,7 +8,8 @@
 //! | `locked` | kills the leader, writes a line | checks that its lock still holds, and releases it |
 //! | `counting` | kills every node in turn, writes a line | stops, and prints the sum and the number of lost replies |
 
-use super::{INCREMENTS_MIN, REDIS_FLAGS, Redis, Restarts, wait_until_the_leader_is_named};
+use super::{Redis, wait_until_the_leader_is_named};
+use crate::support::redis::{INCREMENTS_MIN, REDIS_FLAGS, Restarts};
 use crate::support::{TLS, TestCluster, start_cluster};
 use serde_json::Value;
 use std::collections::BTreeSet;

@@ -2,7 +2,7 @@
 //! reach.
 //!
 //! The simulator tries a few paths through large worlds. This search tries all paths through small ones. Three nodes
-//! run the real replica (`synod::paxos::Replica`). In each state it tries everything that could happen next: a write of
+//! run the real replica (`synod_paxos::Replica`). In each state it tries everything that could happen next: a write of
 //! a client, a campaign, a watermark, a sync, a crash, and the arrival of any message that was ever sent. Messages stay
 //! in transit forever, so a lost message is a step that is not taken, and a duplicate is a step that is taken twice.
 //! The search is breadth-first, so it finds a shortest path to each violation.
@@ -27,7 +27,7 @@ use checks::Check;
 use coverage::{Coverage, Event};
 use space::{Found, Space};
 use std::time::Instant;
-use synod::rules::Rules;
+use synod_paxos::rules::Rules;
 use world::World;
 
 /// Visits all states of `world`, without a violation. Returns their number and the events that occurred.

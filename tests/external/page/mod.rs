@@ -35,7 +35,6 @@ fn press(browser: &mut Browser, name: &str) {
 }
 
 #[test]
-#[ignore = "needs chromium: make test-page"]
 fn the_page_shows_the_leader_and_follows_a_write_and_a_dead_node() {
     let mut cluster = start_cluster(3, &["--allow-faults"]);
     let leader = cluster.wait_for_leader();
@@ -83,7 +82,6 @@ fn the_page_shows_the_leader_and_follows_a_write_and_a_dead_node() {
 }
 
 #[test]
-#[ignore = "needs chromium: make test-page"]
 fn the_page_fits_a_phone_and_the_keyboard_and_changes_nothing_without_permission() {
     let mut cluster = start_cluster(3, &[]);
     let mut browser = Browser::start(&[]);
@@ -112,7 +110,6 @@ fn the_page_fits_a_phone_and_the_keyboard_and_changes_nothing_without_permission
 }
 
 #[test]
-#[ignore = "needs chromium: make test-page"]
 fn with_users_the_page_asks_for_an_admin_and_keeps_the_secret_to_itself() {
     let directory = tempfile::tempdir().expect("the system has room for a directory");
     let users = directory.path().join("users");

@@ -99,7 +99,6 @@ fn responses(cluster: &mut TestCluster) -> u64 {
 }
 
 #[test]
-#[ignore = "needs chromium: make test-page"]
 fn another_site_reads_nothing_and_changes_nothing() {
     let mut cluster = start_cluster(1, &["--allow-faults"]);
     let node = cluster.nodes.debug_address(1);

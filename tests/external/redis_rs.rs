@@ -1,6 +1,8 @@
 //! The `redis` crate, as a program would use it.
 
-use super::{INCREMENTS_MIN, REDIS_FLAGS, Restarts};
+#![expect(clippy::unwrap_used, reason = "the location of a failure says enough")]
+
+use crate::support::redis::{INCREMENTS_MIN, REDIS_FLAGS, Restarts};
 use crate::support::{TestCluster, start_cluster};
 use redis::sentinel::{SentinelClient, SentinelServerType};
 use redis::{Client, Commands, Connection, ErrorKind, RedisError, pipe};
