@@ -163,7 +163,7 @@ impl Round {
     /// The last conversations that had started at a time, one per line.
     fn lines_before(&self, at: Time) -> String {
         let lines = self.ended.iter().filter_map(|(ended, conversation)| {
-            let begun = conversation.requests[0].sent.filter(|begun| *begun <= at)?;
+            let begun = conversation.requests.first()?.sent.filter(|begun| *begun <= at)?;
             let client = conversation.client;
             Some(format!("\n  {begun} to {ended}, Redis client {client}: {conversation}"))
         });
