@@ -125,6 +125,11 @@ impl Reader {
         }
     }
 
+    /// Whether a part of a request has been taken from the input.
+    pub fn is_within_request(&self) -> bool {
+        !matches!(self.state, State::Start)
+    }
+
     /// How many bytes of the present word are missing, if the input has `held` bytes; 0: unknown.
     pub fn missing(&self, held: usize) -> usize {
         match self.state {

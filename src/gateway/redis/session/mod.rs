@@ -280,7 +280,8 @@ impl Session {
     /// if there is something to do all the same.
     pub fn on_pause(&mut self) -> bool {
         let rests = self.needs_input();
-        if rests {
+        // TCP may split a pipeline anywhere, but no client waits for replies in the middle of a command.
+        if rests && !self.reader.is_within_request() {
             self.pipeline = Pipeline::default();
         }
         rests

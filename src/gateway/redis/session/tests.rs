@@ -543,6 +543,15 @@ fn a_failed_request_is_an_error_that_no_client_repeats_wrongly() {
 }
 
 #[test]
+fn a_pause_within_a_command_does_not_end_the_pipeline() {
+    let (mut store, mut client) = (Store::new(), Client::new());
+    store.plan = [None, Some(not_done(Code::NoLeader, ""))].into();
+    assert_eq!(client.send(&mut store, b"INCR n\r\n*2\r\n$4\r\nINCR\r\n"), b":1\r\n");
+    let reply = client.send(&mut store, b"$1\r\nn\r\n");
+    assert!(reply.starts_with(b"-NOTDONE"), "{}", reply.escape_ascii());
+}
+
+#[test]
 fn connection_commands_need_no_cluster() {
     let (mut store, mut client) = (Store::new(), Client::new());
     let script = [
