@@ -544,6 +544,10 @@ fn a_write_without_a_reply_is_unknown_exit_code_4() {
     let output = synod(&endpoint, &["--timeout", "400ms", "put", "k", "v"]);
     assert_eq!(code(&output), 4, "{}", text(&output.stderr));
     assert!(text(&output.stderr).contains("unknown, it may or may not take effect"));
+    for (line, expected) in [("incr n", 4), ("settle token", 4), ("get k", 5)] {
+        let output = synod(&endpoint, &["debug", "1", line]);
+        assert_eq!(code(&output), expected, "{line}: {}", text(&output.stderr));
+    }
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&file, "\n{\"key\":\"k\",\"value\":\"v\"}").expect("written");
     let name = file.path().to_str().expect("a name in ASCII");
@@ -713,26 +717,35 @@ fn a_lesson_prints_its_rule_run_and_diagram_without_a_cluster() {
     assert_eq!(code(&synod("127.0.0.1:1", &["lesson", "minority"])), 2);
 }
 
-/// Starts a node that answers HELLO and opens sessions, but never replies to anything else.
+/// Starts a node that answers HELLO and opens sessions, but never replies to anything else. Its debug port reads one
+/// line and closes the connection.
 fn start_silent_node() -> String {
+    let debug_port = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let debug = debug_port.local_addr().expect("bound").to_string();
+    thread::spawn(move || {
+        for stream in debug_port.incoming() {
+            let _ = stream.expect("a connection").read(&mut [0; 4096]);
+        }
+    });
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let endpoint = listener.local_addr().expect("bound").to_string();
     thread::spawn(move || {
         for stream in listener.incoming() {
             let stream = stream.expect("a connection");
-            thread::spawn(move || keep_silent(stream));
+            let debug = debug.clone();
+            thread::spawn(move || keep_silent(stream, &debug));
         }
     });
     endpoint
 }
 
-fn keep_silent(mut stream: TcpStream) {
+fn keep_silent(mut stream: TcpStream, debug: &str) {
     let (mut inbox, mut scratch) = (BytesMut::new(), [0; 4096]);
     while let Ok(count @ 1..) = stream.read(&mut scratch) {
         inbox.extend_from_slice(&scratch[..count]);
         while let Some((header, body)) = frame::next_frame(&mut inbox, FRAME_BYTES_MAX).expect("a client's frame") {
             let answer = match frame::decode(header, body).expect("a client's body") {
-                Frame::Hello(_) => Frame::Hello(hello()),
+                Frame::Hello(_) => Frame::Hello(hello(debug)),
                 Frame::Request(request) if matches!(&request.op, RequestOp::Write(op) if op.name() == "open") => {
                     Frame::Reply(opened())
                 }
@@ -759,7 +772,7 @@ fn opened() -> Reply {
     }
 }
 
-fn hello() -> Hello {
+fn hello(debug: &str) -> Hello {
     Hello {
         version_min: 1,
         version_max: 2,
@@ -771,7 +784,7 @@ fn hello() -> Hello {
             remembered: None,
             founded: true,
             advertise: "127.0.0.1:1".into(),
-            debug: String::new(),
+            debug: debug.into(),
             listed: vec![NodeId(1)],
             base: Base::default(),
             roster: Vec::new(),

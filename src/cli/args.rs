@@ -4,16 +4,16 @@
 use super::global::Global;
 use super::{
     backup, bundle, certs, debug, doctor, exit, explain, export, import, inspect, lesson, load, lock, pages, restore,
-    shell, sim, top, trace, user,
+    sim, top, trace, user,
 };
-use crate::client::options::ENDPOINTS_DEFAULT;
 use crate::cluster::run::ClusterArgs;
 use crate::command::{DataCommand, Verb};
+use crate::environment;
 use crate::units::months_warning;
 use crate::version::VERSION;
 use crate::workload::check::CheckArgs;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{Arg, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{Arg, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 
@@ -118,9 +118,21 @@ pub(super) enum Command {
     Cluster(ClusterArgs),
     Sim(sim::SimArgs),
     Lesson(lesson::LessonArgs),
-    Shell(shell::ShellArgs),
+    Shell(ShellArgs),
     Completions(pages::CompletionsArgs),
     Man(pages::ManArgs),
+}
+
+/// Start an interactive prompt; without a terminal, run commands from standard input
+///
+/// Each line is a command without `synod`, such as: put color blue. Without a terminal, the exit code is that of the
+/// last command that failed, or 0.
+#[derive(Args, Clone, Debug)]
+#[command(mut_args(environment::clean))]
+pub struct ShellArgs {
+    /// History file, or `off`; lines that begin with a space are not saved [default: ~/.local/state/synod/history]
+    #[arg(long, env = "SYNOD_HISTORY", value_name = "FILE|off")]
+    pub history: Option<OsString>,
 }
 
 impl Command {
@@ -298,26 +310,6 @@ pub(super) fn mistyped_flags(cli: &Cli, words: &[OsString]) -> Vec<String> {
     places.into_iter().filter_map(hint).collect()
 }
 
-/// The flags, quoted for a shell, that a suggested command needs to reach the same cluster: those whose values differ
-/// from the environment's.
-pub(super) fn cluster_flags(global: &Global) -> Vec<String> {
-    flags_beyond(global, &|name| std::env::var_os(name))
-}
-
-fn flags_beyond(global: &Global, variable: &dyn Fn(&str) -> Option<OsString>) -> Vec<String> {
-    let endpoints = OsString::from(global.endpoints.join(","));
-    let implied = variable("SYNOD_ENDPOINTS").unwrap_or_else(|| ENDPOINTS_DEFAULT.into());
-    let files = global.tls.files();
-    let files = files.map(|(flag, name, file)| (flag, file.as_os_str(), variable(name)));
-    let flags = [("--endpoints", &*endpoints, Some(implied))].into_iter().chain(files);
-    let given = flags.filter(|(_, value, implied)| implied.as_deref() != Some(value));
-    let shown = given.map(|(flag, value, _)| {
-        let value = value.to_string_lossy();
-        format!("{flag} {}", shlex::try_quote(&value).unwrap_or_default())
-    });
-    shown.collect()
-}
-
 /// Whether the line lacks the `--` between the arguments of `lock` or `watch` and the command that these run.
 fn lacks_dashes(words: &[OsString]) -> bool {
     let cli = Cli::command();
@@ -437,15 +429,6 @@ mod tests {
         for line in ["synod del --odd", "synod del -- --odd k", "synod del --literal --odd k"] {
             assert_eq!(read(line).expect(line).key().expect(line), "--odd");
         }
-    }
-
-    #[test]
-    fn a_suggested_command_gets_the_flags_that_the_environment_lacks() {
-        let cli = parse(&words("synod --endpoints a:1 --tls-ca ca;1 status")).expect("it parses");
-        let flags = |name: &str, value: &str| flags_beyond(&cli.global, &|asked| (asked == name).then(|| value.into()));
-        assert_eq!(flags("SYNOD_ENDPOINTS", "b:1"), ["--endpoints a:1", "--tls-ca 'ca;1'"]);
-        assert_eq!(flags("SYNOD_ENDPOINTS", "a:1"), ["--tls-ca 'ca;1'"]);
-        assert_eq!(flags("SYNOD_TLS_CA", "ca;1"), ["--endpoints a:1"]);
     }
 
     #[test]

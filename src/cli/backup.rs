@@ -244,7 +244,7 @@ fn fetch(global: &Global, copy: &mut PartialFile, floor: Slot) -> io::Result<Res
 /// The endpoints in the order in which they are tried: followers first, to spare the leader.
 fn sources(global: &Global) -> io::Result<Vec<String>> {
     let answers = global.statuses(&global.endpoints, global.timeout)?;
-    let leads = |answer: &Result<Value, String>| answer.as_ref().is_ok_and(|status| status["role"] == "leader");
+    let leads = |answer: &Result<Value, _>| answer.as_ref().is_ok_and(|status| status["role"] == "leader");
     let mut endpoints: Vec<(bool, String)> = answers
         .iter()
         .zip(&global.endpoints)

@@ -1,21 +1,18 @@
 //! `synod debug ID|leader COMMAND`: sends a command to that node's debug port, as `nc` would.
 
 use super::{Global, Output, exit};
-use crate::client::Security;
-use crate::client::probe::Stream;
+use crate::client::probe::{DebugAddress, DebugError, DebugPort, ReplyEnd};
 use crate::command::Verb;
 use crate::console::{is_output_closed, print_all, print_error};
+use crate::paxos::NodeId;
 use clap::Args;
 use serde_json::{Value, json};
 use std::ffi::OsString;
-use std::fmt;
-use std::io::{self, BufRead, BufReader, Write};
+use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::str::FromStr;
 use std::time::{Duration, Instant};
 
-/// Default distance between the port of a node and its debug port.
-const DEBUG_PORT_DISTANCE: u16 = 100;
 /// Pause before the nodes are asked again which one leads.
 const LEADER_LOOK: Duration = Duration::from_millis(50);
 /// While a live feed is silent, the command looks after this time whether anybody reads its output.
@@ -55,9 +52,6 @@ impl FromStr for NodeChoice {
     }
 }
 
-/// The address of a node's debug port, or an error message and the exit code.
-type DebugAddress = Result<String, (String, u8)>;
-
 /// Runs the command and returns the exit code.
 ///
 /// # Errors
@@ -74,76 +68,43 @@ pub fn run(global: &Global, args: &DebugArgs) -> io::Result<u8> {
         NodeChoice::Id(id) => Ok(id),
         NodeChoice::Leader => leader(global)?,
     };
-    let security = global.security()?;
-    let found = found.and_then(|id| {
-        let address = find(&global.endpoints, id, PROBE_TIMEOUT.min(global.timeout), security)?;
-        Ok((id, address))
-    });
-    let (id, address) = match found {
-        Ok(found) => found,
+    let node = match found {
+        Ok(id) => NodeId(id),
         Err((words, code)) => {
-            print_error(&words);
+            print_error(words);
             return Ok(code);
         }
     };
-    let is_json = line.starts_with(b"json ");
+    let security = global.security()?;
     let may_change = may_change(&line);
-    match exchange(&address, &line, is_json, global.timeout, security) {
-        Ok(Reply { last, printed }) => {
+    let reply = DebugAddress::find(&global.endpoints, node, PROBE_TIMEOUT.min(global.timeout), security)
+        .and_then(|address| DebugPort::open(&address, global.timeout, security))
+        .and_then(|port| exchange(port, &line));
+    match reply {
+        Ok((end, printed)) => {
             match printed {
                 Ok(()) => {}
                 // The exit code reports what the command did, not whether the reply could be printed.
                 Err(error) if may_change => print_error(&format!("standard output cannot be written: {error}")),
                 Err(error) => return Err(error),
             }
-            Ok(exit::of_debug_line(&last))
+            Ok(exit::of_debug_reply(&end))
         }
-        Err(ExchangeError::Reply(_)) if is_crash(&line) => {
-            print_error(&format!("node {id} has ended, as requested"));
+        Err(DebugError::NoReply { .. }) if is_crash(&line) => {
+            print_error(&format!("node {} has ended, as requested", node.0));
             Ok(exit::DONE)
         }
         Err(error) => {
-            print_error(&format!("the debug port of node {id} at {address}: {error}"));
+            print_error(&error.to_string());
             Ok(match error {
-                ExchangeError::Dial(error) if error.kind() == io::ErrorKind::PermissionDenied => exit::NOT_DONE,
-                ExchangeError::Reply(_) if may_change => exit::UNKNOWN,
+                DebugError::NoSuchNode {
+                    is_any_silent: false, ..
+                } => exit::USAGE,
+                DebugError::Off(_) | DebugError::LocalOnly(_) | DebugError::Refused { .. } => exit::NOT_DONE,
+                DebugError::NotSent { error, .. } if error.kind() == io::ErrorKind::PermissionDenied => exit::NOT_DONE,
+                DebugError::NoReply { .. } if may_change => exit::UNKNOWN,
                 _ => exit::UNREACHABLE,
             })
-        }
-    }
-}
-
-/// A complete reply.
-struct Reply {
-    /// Its last line: `OK …` or `ERR code …`.
-    last: String,
-    /// Whether it could be printed.
-    printed: io::Result<()>,
-}
-
-/// Why there is no complete reply.
-enum ExchangeError {
-    /// The connection failed; nothing was sent.
-    Dial(io::Error),
-    /// The reply failed; the command may have been executed.
-    Reply(io::Error),
-}
-
-impl ExchangeError {
-    /// A node that refuses this client has not read the command.
-    fn of_reply(error: io::Error) -> ExchangeError {
-        match Stream::is_refusal(&error) {
-            true => ExchangeError::Dial(error),
-            false => ExchangeError::Reply(error),
-        }
-    }
-}
-
-impl fmt::Display for ExchangeError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            ExchangeError::Dial(error) => error.fmt(f),
-            ExchangeError::Reply(error) => write!(f, "{error}, after the command was sent"),
         }
     }
 }
@@ -174,7 +135,7 @@ fn may_change(line: &[u8]) -> bool {
 }
 
 /// The id of the leader. Waits for an election in progress, up to the timeout of an operation.
-fn leader(global: &Global) -> io::Result<Result<u16, (String, u8)>> {
+fn leader(global: &Global) -> io::Result<Result<u16, (&'static str, u8)>> {
     #[expect(clippy::disallowed_methods, reason = "a command lives in real time")]
     let now = Instant::now;
     let until = now() + global.timeout;
@@ -194,7 +155,7 @@ fn leader(global: &Global) -> io::Result<Result<u16, (String, u8)>> {
                 true => ("no endpoint is the leader: `synod status` shows them", exit::NOT_DONE),
                 false => ("no endpoint answers", exit::UNREACHABLE),
             };
-            return Ok(Err((words.into(), code)));
+            return Ok(Err((words, code)));
         }
         std::thread::sleep(LEADER_LOOK);
     }
@@ -213,86 +174,32 @@ fn line(words: &[OsString], output: Output) -> Result<Vec<u8>, String> {
     if output == Output::Json && !line.starts_with(b"json ") {
         line.splice(0..0, *b"json ");
     }
-    line.push(b'\n');
     Ok(line)
 }
 
-/// Looks for the node among the endpoints, the likeliest first. If a node does not answer, its debug port may still do
-/// so, at the default address.
-fn find(endpoints: &[String], id: u16, timeout: Duration, security: &Security) -> DebugAddress {
-    let likely = endpoints.get(usize::from(id) - 1);
-    let others = endpoints.iter().filter(|endpoint| Some(*endpoint) != likely);
-    let (mut troubles, mut silent) = (Vec::new(), Vec::new());
-    for endpoint in likely.into_iter().chain(others) {
-        match security.hello(endpoint, timeout) {
-            Ok(node) if node.node.0 != id => troubles.push(format!("{endpoint} is node {}", node.node.0)),
-            Ok(node) if node.debug.is_empty() => {
-                return Err((format!("the debug port of node {id} is off"), exit::NOT_DONE));
-            }
-            Ok(node) => return Ok(reachable_address(&node.debug, endpoint)),
-            Err(error) => {
-                troubles.push(format!("{endpoint}: {error}"));
-                silent.push(endpoint);
-            }
-        }
+/// Sends the line and prints the reply as it arrives. Returns the reply's end, and whether it could be printed. For JSON,
+/// the final `OK` or `ERR` line is omitted; if there is no other output, it becomes an object.
+fn exchange(mut port: DebugPort, line: &[u8]) -> Result<(ReplyEnd, io::Result<()>), DebugError> {
+    let (is_json, is_feed) = (line.starts_with(b"json "), is_feed(line));
+    if is_feed {
+        port.set_timeout(FEED_LOOK)?;
     }
-    let guess = likely
-        .filter(|endpoint| silent.contains(endpoint))
-        .and_then(|endpoint| default_address(endpoint));
-    guess.ok_or_else(|| {
-        let words = format!("no endpoint is node {id}: {}", troubles.join("; "));
-        let code = if silent.is_empty() {
-            exit::USAGE
-        } else {
-            exit::UNREACHABLE
-        };
-        (words, code)
-    })
-}
-
-/// The address at which a debug port can be reached: one that listens on all addresses is reached at the host of its
-/// node.
-pub(super) fn reachable_address(debug: &str, endpoint: &str) -> String {
-    let host = endpoint.rsplit_once(':').map(|(host, _)| host);
-    match (debug.rsplit_once(':'), host) {
-        (Some(("0.0.0.0" | "[::]", port)), Some(host)) => format!("{host}:{port}"),
-        _ => debug.to_string(),
-    }
-}
-
-/// The default address of the debug port.
-pub(super) fn default_address(endpoint: &str) -> Option<String> {
-    let (host, port) = endpoint.rsplit_once(':')?;
-    let port = port.parse::<u16>().ok()?.checked_add(DEBUG_PORT_DISTANCE)?;
-    Some(format!("{host}:{port}"))
-}
-
-/// Sends the line and prints the reply as it arrives. For JSON, the final `OK` or `ERR` line is omitted; an `ERR`
-/// without other output becomes an object.
-fn exchange(
-    address: &str,
-    line: &[u8],
-    is_json: bool,
-    timeout: Duration,
-    security: &Security,
-) -> Result<Reply, ExchangeError> {
-    let mut stream = Stream::dial_debug(address, timeout, security).map_err(ExchangeError::Dial)?;
-    let is_feed = is_feed(line);
-    let patience = if is_feed { FEED_LOOK } else { timeout };
-    stream.set_read_timeout(patience).map_err(ExchangeError::Dial)?;
-    stream.write_all(line).map_err(ExchangeError::Reply)?;
-    let mut reader = BufReader::new(stream);
-    let mut is_first = true;
-    let mut printed = Ok(());
+    port.send(line)?;
+    let (mut is_first, mut printed) = (true, Ok(()));
     loop {
-        let Some(mut reply) = next_line(&mut reader, is_feed).map_err(ExchangeError::of_reply)? else {
-            let last = "OK".into(); // a feed has no last line
-            return Ok(Reply { last, printed });
+        let mut reply = match port.next_line() {
+            // A feed may be silent for any time, and has no last line: it ends when its output is closed.
+            Err(DebugError::NoReply { error, .. }) if is_feed && error.kind() == io::ErrorKind::WouldBlock => {
+                match is_output_closed() {
+                    true => return Ok((ReplyEnd::Ok, printed)),
+                    false => continue,
+                }
+            }
+            reply => reply?,
         };
-        let words = String::from_utf8_lossy(&reply).into_owned();
-        let is_last = matches!(words.split_whitespace().next(), Some("OK" | "ERR"));
-        if is_last && is_json {
-            reply = if is_first { end_as_json(&words) } else { Vec::new() };
+        let end = ReplyEnd::parse(&reply);
+        if let Some(end) = end.as_ref().filter(|_| is_json) {
+            reply = if is_first { end_as_json(end) } else { Vec::new() };
         }
         is_first = false;
         let is_unread = match print_all(&reply) {
@@ -303,42 +210,19 @@ fn exchange(
             }
             Ok(()) => false,
         };
-        if is_last {
-            return Ok(Reply { last: words, printed });
-        }
-        if is_feed && is_unread {
-            let last = "OK".into(); // a feed has no last line
-            return Ok(Reply { last, printed });
+        if let Some(end) = end.or((is_feed && is_unread).then_some(ReplyEnd::Ok)) {
+            return Ok((end, printed));
         }
     }
 }
 
-/// The next line of a reply. A live feed may be silent for any time; `None`: nobody reads its output any more.
-fn next_line(reader: &mut impl BufRead, is_feed: bool) -> io::Result<Option<Vec<u8>>> {
-    let mut line = Vec::new();
-    loop {
-        match reader.read_until(b'\n', &mut line) {
-            Ok(_) if line.is_empty() => {
-                let closed = "the connection closed before the reply was complete";
-                return Err(io::Error::new(io::ErrorKind::UnexpectedEof, closed));
-            }
-            Ok(_) => return Ok(Some(line)),
-            // The part of the line that has arrived is kept.
-            Err(error) if is_feed && error.kind() == io::ErrorKind::WouldBlock => {
-                if is_output_closed() {
-                    return Ok(None);
-                }
-            }
-            Err(error) => return Err(error),
+fn end_as_json(end: &ReplyEnd) -> Vec<u8> {
+    let object = match end {
+        ReplyEnd::Ok => json!({ "outcome": "done" }),
+        ReplyEnd::Err { code, message } => {
+            let reason = Some(message).filter(|message| !message.is_empty());
+            json!({ "outcome": "not_done", "code": code, "reason": reason })
         }
-    }
-}
-
-fn end_as_json(words: &str) -> Vec<u8> {
-    let mut words = words.trim_end().splitn(3, ' ');
-    let object = match (words.next(), words.next(), words.next()) {
-        (Some("ERR"), code, reason) => json!({ "outcome": "not_done", "code": code, "reason": reason }),
-        _ => json!({ "outcome": "done" }),
     };
     format!("{object}\n").into_bytes()
 }
@@ -352,16 +236,17 @@ mod tests {
         let words = |words: &[&str]| words.iter().map(OsString::from).collect::<Vec<_>>();
         let text =
             |given: &[&str], output| line(&words(given), output).map(|line| String::from_utf8(line).expect("text"));
-        assert_eq!(text(&["status"], Output::Text), Ok("status\n".into()));
-        assert_eq!(text(&["get 'my key'"], Output::Text), Ok("get 'my key'\n".into()));
-        assert_eq!(text(&["get", "my key"], Output::Text), Ok("get 'my key'\n".into()));
-        assert_eq!(text(&["status"], Output::Json), Ok("json status\n".into()));
+        assert_eq!(text(&["status"], Output::Text), Ok("status".into()));
+        assert_eq!(text(&["get 'my key'"], Output::Text), Ok("get 'my key'".into()));
+        assert_eq!(text(&["get", "my key"], Output::Text), Ok("get 'my key'".into()));
+        assert_eq!(text(&["status"], Output::Json), Ok("json status".into()));
         assert!(text(&["status\nfault crash"], Output::Text).is_err());
     }
 
     #[test]
     fn a_lone_last_line_becomes_json_and_commands_that_write_are_recognised() {
-        let end = |words| String::from_utf8(end_as_json(words)).expect("text");
+        let end =
+            |line: &str| String::from_utf8(end_as_json(&ReplyEnd::parse(line.as_bytes()).expect(line))).expect("text");
         assert_eq!(end("OK bye\n"), "{\"outcome\":\"done\"}\n");
         let refused = end("ERR unknown_command \"x\"; try help\n");
         let refused: Value = serde_json::from_str(&refused).expect("JSON");
@@ -370,13 +255,5 @@ mod tests {
         assert!(may_change(b"incr k\n") && may_change(b"txn put k v\n") && may_change(b"settle t\n"));
         assert!(!may_change(b"json status\n") && !may_change(b"get put\n"));
         assert!(is_feed(b"json tail  -f\n") && is_feed(b"watch k\n") && !is_feed(b"put watch -f\n"));
-    }
-
-    #[test]
-    fn a_debug_port_on_all_addresses_is_reached_at_the_host_of_its_node() {
-        assert_eq!(reachable_address("0.0.0.0:7101", "10.0.0.7:7001"), "10.0.0.7:7101");
-        assert_eq!(reachable_address("127.0.0.1:7101", "10.0.0.7:7001"), "127.0.0.1:7101");
-        assert_eq!(default_address("127.0.0.1:7001").as_deref(), Some("127.0.0.1:7101"));
-        assert_eq!(default_address("127.0.0.1:65500"), None);
     }
 }

@@ -1,5 +1,6 @@
 //! The exit codes of `synod`, and the mapping of outcomes to them.
 
+use crate::client::probe::ReplyEnd;
 use crate::client::{Cause, End};
 use crate::command::{Class, render};
 use std::io;
@@ -92,12 +93,11 @@ pub fn of_start(error: &io::Error) -> u8 {
     }
 }
 
-/// The exit code of a reply of the debug port, by its last line: `OK …` or `ERR code …`.
-pub fn of_debug_line(line: &str) -> u8 {
-    let mut words = line.split_whitespace();
-    match (words.next(), words.next()) {
-        (Some("OK"), _) => DONE,
-        (_, code) => match Class::of_error_code(code.unwrap_or_default()) {
+/// The exit code of a reply of the debug port.
+pub fn of_debug_reply(end: &ReplyEnd) -> u8 {
+    match end {
+        ReplyEnd::Ok => DONE,
+        ReplyEnd::Err { code, .. } => match Class::of_error_code(code) {
             Class::Yes => DONE,
             Class::No => NO,
             Class::Invalid => USAGE,

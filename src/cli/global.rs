@@ -3,6 +3,7 @@
 use super::tls::TlsFlags;
 use crate::client::blocking::Client;
 use crate::client::options::ENDPOINTS_DEFAULT;
+use crate::client::probe::NoStatus;
 use crate::client::{Options, Security};
 use crate::environment;
 use crate::units::parse_positive_duration;
@@ -76,8 +77,8 @@ impl Global {
     ///
     /// # Errors
     /// As [`Global::client`].
-    pub fn statuses(&self, endpoints: &[String], timeout: Duration) -> io::Result<Vec<Result<Value, String>>> {
-        self.security()?.statuses(endpoints, &self.options()?, timeout)
+    pub fn statuses(&self, endpoints: &[String], timeout: Duration) -> io::Result<Vec<Result<Value, NoStatus>>> {
+        self.security()?.node_statuses(endpoints, &self.options()?, timeout)
     }
 
     /// The variables that lead another `synod` to the same cluster.
@@ -85,6 +86,26 @@ impl Global {
         let endpoints = ("SYNOD_ENDPOINTS", self.endpoints.join(",").into());
         [endpoints].into_iter().chain(self.tls.variables()).collect()
     }
+}
+
+/// The flags, quoted for a shell, that a suggested command needs to reach the same cluster: those whose values differ
+/// from the environment's.
+pub(super) fn cluster_flags(global: &Global) -> Vec<String> {
+    flags_beyond(global, &|name| std::env::var_os(name))
+}
+
+fn flags_beyond(global: &Global, variable: &dyn Fn(&str) -> Option<OsString>) -> Vec<String> {
+    let endpoints = OsString::from(global.endpoints.join(","));
+    let implied = variable("SYNOD_ENDPOINTS").unwrap_or_else(|| ENDPOINTS_DEFAULT.into());
+    let files = global.tls.files();
+    let files = files.map(|(flag, name, file)| (flag, file.as_os_str(), variable(name)));
+    let flags = [("--endpoints", &*endpoints, Some(implied))].into_iter().chain(files);
+    let given = flags.filter(|(_, value, implied)| implied.as_deref() != Some(value));
+    let shown = given.map(|(flag, value, _)| {
+        let value = value.to_string_lossy();
+        format!("{flag} {}", shlex::try_quote(&value).unwrap_or_default())
+    });
+    shown.collect()
 }
 
 /// Checks the form `HOST:PORT`. The name is resolved only when a connection is opened.
@@ -116,5 +137,22 @@ fn parse_endpoint(text: &str) -> Result<String, String> {
     match port.parse::<u16>() {
         Ok(1..) => Ok(text.to_string()),
         Ok(0) | Err(_) => wrong("the port is a number from 1 to 65535"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::FromArgMatches;
+
+    #[test]
+    fn a_suggested_command_gets_the_flags_that_the_environment_lacks() {
+        let definition = Global::augment_args(clap::Command::new("synod"));
+        let matches = definition.get_matches_from("synod --endpoints a:1 --tls-ca ca;1".split(' '));
+        let global = Global::from_arg_matches(&matches).expect("it parses");
+        let flags = |name: &str, value: &str| flags_beyond(&global, &|asked| (asked == name).then(|| value.into()));
+        assert_eq!(flags("SYNOD_ENDPOINTS", "b:1"), ["--endpoints a:1", "--tls-ca 'ca;1'"]);
+        assert_eq!(flags("SYNOD_ENDPOINTS", "a:1"), ["--tls-ca 'ca;1'"]);
+        assert_eq!(flags("SYNOD_TLS_CA", "ca;1"), ["--endpoints a:1"]);
     }
 }

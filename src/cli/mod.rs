@@ -14,7 +14,7 @@
 //! * [`load`]: `run` and `bench`; also a script under `synod cluster --run`, which may kill and start nodes.
 //! * [`certs`]: the certificates of a cluster.
 //! * `args`: the definition of the command line, and its parser. `global`: the flags that all subcommands share, with those of `tls`.
-//! * `debug_port`: questions to one node. `observe`: what all nodes show at one moment. `quota`: how full they are.
+//! * `observe`: what all nodes show at one moment. `quota`: how full they are.
 //! * [`sim`]: simulated clusters under faults. [`lesson`]: what goes wrong if a rule of the protocol is broken.
 //! * [`shell`]: a prompt for all commands. [`pages`]: completion scripts of shells, and manual pages.
 //! * [`user`]: the users file of nodes. `secret`: the secret of this program's user.
@@ -27,7 +27,6 @@ pub mod certs;
 pub mod data;
 mod data_file;
 pub mod debug;
-mod debug_port;
 pub mod doctor;
 pub mod exit;
 pub mod explain;

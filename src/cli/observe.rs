@@ -93,7 +93,7 @@ pub(super) fn observe(global: &Global, events: usize) -> io::Result<Observation>
             };
             let nodes = global.endpoints.iter().zip(answers).map(|(endpoint, answer)| Node {
                 name: endpoint.clone(),
-                answer: answer.map(facts),
+                answer: answer.map(facts).map_err(|why| why.to_string()),
             });
             Ok(Observation {
                 nodes: nodes.collect(),

@@ -4,8 +4,8 @@
 //! Not here: how nodes collect the reports (`node::collector`), and joining them ([`crate::trace`]).
 
 use super::debug::PROBE_TIMEOUT;
-use super::debug_port::DebugPort;
 use super::{Global, exit};
+use crate::client::probe::{DebugAddress, DebugError, DebugPort};
 use crate::paxos::NodeId;
 use crate::text;
 use crate::trace::{Report, Trace};
@@ -74,20 +74,20 @@ pub(super) fn collect(global: &Global, events: usize) -> Result<Reports, Failure
     let (mut problems, mut is_any_up) = (Vec::new(), false);
     for endpoint in &global.endpoints {
         let ask = || {
-            let mut port = DebugPort::open(endpoint, PROBE_TIMEOUT.min(global.timeout), security)?;
+            let timeout = PROBE_TIMEOUT.min(global.timeout);
+            let address = DebugAddress::at(endpoint, timeout, security)?;
+            let mut port = DebugPort::open(&address, timeout, security)?;
             port.set_timeout(ANSWER_TIME.max(global.timeout))?;
-            let mut answer = port.ask(&format!("trace {events}"))?;
-            Ok((answer["reports"].take(), port.status["id"].take()))
+            Ok((port.json(&format!("trace {events}"))?["reports"].take(), address.node()))
         };
         match ask() {
-            Ok((Value::Array(list), id)) => {
-                let id = id.as_u64().and_then(|id| u16::try_from(id).ok());
-                let viewpoint = NodeId(id.unwrap_or_default());
-                return Ok(Reports { list, viewpoint });
-            }
+            Ok((Value::Array(list), viewpoint)) => return Ok(Reports { list, viewpoint }),
             Ok(_) => problems.push(format!("{endpoint}: its answer has no reports")),
             Err(error) => {
-                is_any_up |= io::Error::kind(&error) == io::ErrorKind::Other;
+                is_any_up |= matches!(
+                    error,
+                    DebugError::Off(_) | DebugError::LocalOnly(_) | DebugError::Refused { .. }
+                );
                 problems.push(format!("{endpoint}: {error}"));
             }
         }

@@ -1,7 +1,7 @@
 //! `synod status`: asks every endpoint for its status at the same time, and prints one row for each.
 
 use super::{Global, Output, exit};
-use crate::client::Cause;
+use crate::client::probe::NoStatus;
 use crate::console::{counted, print};
 use crate::text::escape;
 use serde_json::{Value, json};
@@ -17,7 +17,7 @@ const COLUMNS: [&str; 9] = [
 ];
 
 /// The reply of one endpoint.
-pub(super) type Answer = Result<Value, String>;
+pub(super) type Answer = Result<Value, NoStatus>;
 
 /// Runs the command and returns the exit code.
 ///
@@ -41,7 +41,7 @@ pub fn run(global: &Global) -> io::Result<u8> {
 fn as_json(endpoints: &[String], answers: &[Answer]) -> Value {
     let nodes = endpoints.iter().zip(answers).map(|(endpoint, answer)| match answer {
         Ok(status) => json!({ "endpoint": endpoint, "status": status }),
-        Err(error) => json!({ "endpoint": endpoint, "error": error }),
+        Err(error) => json!({ "endpoint": endpoint, "error": error.to_string() }),
     });
     json!({ "nodes": nodes.collect::<Vec<_>>() })
 }
@@ -57,10 +57,10 @@ fn rows(endpoints: &[String], answers: &[Answer]) -> Vec<Vec<String>> {
     rows
 }
 
-fn failure_cell(error: &str) -> String {
-    match error.split_once(": ") {
-        Some((cause, reason)) if cause == Cause::NoEndpoint.name() => format!("down: {reason}"),
-        _ => format!("no answer: {error}"),
+fn failure_cell(why: &NoStatus) -> String {
+    match why {
+        NoStatus::Down(reason) => format!("down: {reason}"),
+        NoStatus::NoAnswer(reason) => format!("no answer: {reason}"),
     }
 }
 
@@ -213,7 +213,7 @@ mod tests {
         let answers = [
             Ok(status(1, 12)),
             Ok(faulty),
-            Err("no_endpoint: connection refused".into()),
+            Err(NoStatus::Down("connection refused".into())),
         ];
         let expected = "\
 id  address  role      leader  ballot  applied  lag  peers  note
@@ -285,7 +285,7 @@ id  address  role      leader  ballot  applied  lag  peers  note
             (vec![status("off", 1, 2, None)], None),
             (vec![status("require", 0, 0, None)], None),
             (
-                vec![status("allow", 0, 0, None), Err(String::new())],
+                vec![status("allow", 0, 0, None), Err(NoStatus::NoAnswer(String::new()))],
                 Some("a node does not answer"),
             ),
             (
@@ -316,7 +316,7 @@ id  address  role      leader  ballot  applied  lag  peers  note
     fn different_users_files_are_named() {
         let status = |id: u16, users: &str| Ok(json!({ "id": id, "users": users }));
         let older = || Ok(json!({ "id": 9 }));
-        assert_eq!(users(&[older(), Err("silent".into())]), None);
+        assert_eq!(users(&[older(), Err(NoStatus::NoAnswer("silent".into()))]), None);
         assert_eq!(users(&[status(1, "0a12"), status(2, "0a12"), older()]), None);
         let line = users(&[status(1, "0a12"), status(2, "off")]);
         let expected = "the nodes have different users files: n1 0a12, n2 off\n";

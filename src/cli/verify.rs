@@ -8,6 +8,7 @@
 
 use super::{Global, Output, debug, exit};
 use crate::client::Security;
+use crate::client::probe::{DebugAddress, DebugError, DebugPort};
 use crate::console::{print, print_error};
 use crate::text::escape;
 use serde_json::{Value, json};
@@ -23,7 +24,6 @@ type Groups = Vec<(String, Vec<u16>)>;
 #[derive(Clone, Debug)]
 struct Node {
     id: u16,
-    debug: String,
     /// First and last slot whose digest it has.
     first: u64,
     last: u64,
@@ -53,14 +53,15 @@ enum Finding {
 pub fn run(global: &Global) -> io::Result<u8> {
     let timeout = debug::PROBE_TIMEOUT.min(global.timeout);
     let security = global.security()?;
-    let (mut nodes, mut code) = (Vec::new(), exit::DONE);
+    let (mut nodes, mut ports, mut code) = (Vec::new(), BTreeMap::new(), exit::DONE);
     for endpoint in &global.endpoints {
         match query(endpoint, timeout, security) {
-            Ok((node, damage)) => {
+            Ok((node, port, damage)) => {
                 for found in &damage {
                     print_error(&format!("node {} reports damage: {found}", node.id));
                     code = exit::DAMAGED;
                 }
+                ports.insert(node.id, port);
                 nodes.push(node);
             }
             Err(error) => {
@@ -69,7 +70,9 @@ pub fn run(global: &Global) -> io::Result<u8> {
             }
         }
     }
-    let found = compare(&nodes, |node, slot| digest(node, slot, timeout, security));
+    let found = compare(&nodes, |node, slot| {
+        digest(ports.get_mut(&node.id).expect("every node has a port"), slot)
+    });
     let found = match found {
         Ok(found) => found,
         Err(error) => {
@@ -93,21 +96,22 @@ pub fn run(global: &Global) -> io::Result<u8> {
 }
 
 /// Asks a node for its id, the slots whose digests it has, and known damage.
-fn query(endpoint: &str, timeout: Duration, security: &Security) -> io::Result<(Node, Vec<String>)> {
-    let hello = security.hello(endpoint, timeout)?;
-    if hello.debug.is_empty() {
-        return Err(io::Error::other("its debug port is off"));
-    }
-    let debug = debug::reachable_address(&hello.debug, endpoint);
-    let digests = ask(&debug, "json digests", timeout, security)?;
-    let status = ask(&debug, "json status", timeout, security)?;
-    let node = Node {
-        id: hello.node.0,
-        debug,
-        first: number(&digests, "first")?,
-        last: number(&digests, "last")?,
+fn query(endpoint: &str, timeout: Duration, security: &Security) -> Result<(Node, DebugPort, Vec<String>), DebugError> {
+    let address = DebugAddress::at(endpoint, timeout, security)?;
+    let mut port = DebugPort::open(&address, timeout, security)?;
+    let (digests, status) = (port.json("digests")?, port.json("status")?);
+    let number = |name: &str| {
+        digests[name].as_u64().ok_or_else(|| DebugError::Refused {
+            command: "digests".into(),
+            reason: format!("the answer has no {name}"),
+        })
     };
-    Ok((node, damage(&status)))
+    let node = Node {
+        id: address.node().0,
+        first: number("first")?,
+        last: number("last")?,
+    };
+    Ok((node, port, damage(&status)))
 }
 
 /// The damage that a node's status reports, one line per finding.
@@ -123,23 +127,10 @@ pub(super) fn damage(status: &Value) -> Vec<String> {
 }
 
 /// The digest at a slot; `None` if the node has dropped it in the meantime.
-fn digest(node: &Node, slot: u64, timeout: Duration, security: &Security) -> io::Result<Option<String>> {
-    let answer = ask(&node.debug, &format!("json digests {slot} 1"), timeout, security)?;
+fn digest(port: &mut DebugPort, slot: u64) -> Result<Option<String>, DebugError> {
+    let answer = port.json(&format!("digests {slot} 1"))?;
     let row = answer["digests"].get(0).filter(|row| row["slot"] == slot);
     Ok(row.and_then(|row| row["digest"].as_str()).map(str::to_owned))
-}
-
-fn ask(debug: &str, line: &str, timeout: Duration, security: &Security) -> io::Result<Value> {
-    let reply = security.ask_debug(debug, line, timeout)?;
-    let object = reply.lines().find(|line| line.starts_with('{'));
-    let object = object.and_then(|line| serde_json::from_str(line).ok());
-    object.ok_or_else(|| io::Error::other(format!("{line}: {}", reply.lines().last().unwrap_or("no answer"))))
-}
-
-fn number(object: &Value, name: &str) -> io::Result<u64> {
-    object[name]
-        .as_u64()
-        .ok_or_else(|| io::Error::other(format!("its answer has no {name}")))
 }
 
 /// Finds the first slot at which the nodes differ.
@@ -268,12 +259,7 @@ mod tests {
     use std::convert::Infallible;
 
     fn node(id: u16, first: u64, last: u64) -> Node {
-        Node {
-            id,
-            debug: String::new(),
-            first,
-            last,
-        }
+        Node { id, first, last }
     }
 
     /// Compares nodes of which node 3 has another digest from `bad` on.

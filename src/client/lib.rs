@@ -65,6 +65,8 @@ mod channel;
 mod cluster_clock;
 mod connection;
 #[cfg(feature = "tools")]
+mod debug_port;
+#[cfg(feature = "tools")]
 mod dial;
 mod io;
 mod keepalive;

@@ -1,5 +1,6 @@
-//! Identity and status of a node at an address: one handshake, or one STATUS.
+//! Questions to the node at an address: its handshake, its status, and its debug port.
 
+pub use super::debug_port::{DEBUG_PORT_OFFSET, DebugAddress, DebugError, DebugPort, ReplyEnd};
 pub use super::dial::{Stream, dial};
 
 use super::Cause;
@@ -10,13 +11,32 @@ use super::pool::Pool;
 use super::security::Security;
 use super::source::Source;
 use serde_json::Value;
-use std::io::{self, BufRead, BufReader, Write};
+use std::fmt;
+use std::io;
 use std::time::Duration;
 use synod_proto::wire::hello::NodeHello;
 use synod_proto::wire::{RequestOp, Served};
 
 /// A node that refuses connections for this time is down.
 const REFUSED_GRACE: Duration = Duration::from_millis(100);
+
+/// Why a node gave no status.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum NoStatus {
+    /// It cannot be reached, for this reason.
+    Down(String),
+    /// It did not answer in time, refused the request, or sent something else.
+    NoAnswer(String),
+}
+
+impl fmt::Display for NoStatus {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            NoStatus::Down(reason) => write!(f, "{}: {reason}", Cause::NoEndpoint.name()),
+            NoStatus::NoAnswer(reason) => f.write_str(reason),
+        }
+    }
+}
 
 /// Asks every endpoint for its own status, all at once. Returns the answers in the order of the endpoints; without an
 /// answer within `timeout`, the reason.
@@ -54,6 +74,20 @@ impl Security {
         options: &Options,
         timeout: Duration,
     ) -> io::Result<Vec<Result<Value, String>>> {
+        let answers = self.node_statuses(endpoints, options, timeout)?.into_iter();
+        Ok(answers.map(|answer| answer.map_err(|why| why.to_string())).collect())
+    }
+
+    /// As [`Security::statuses`], with typed errors.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn node_statuses(
+        &self,
+        endpoints: &[String],
+        options: &Options,
+        timeout: Duration,
+    ) -> io::Result<Vec<Result<Value, NoStatus>>> {
         let mut pool = Pool::with_security(self.clone())?;
         for (seed, endpoint) in (0..).zip(endpoints) {
             let options = Options {
@@ -65,7 +99,7 @@ impl Security {
             let client = pool.add(ClientMachine::new(vec![endpoint.clone()], options));
             pool.submit(pool.now(), client, 0, RequestOp::Status, timeout);
         }
-        let mut answers: Vec<Option<Result<Value, String>>> = vec![None; endpoints.len()];
+        let mut answers = vec![None; endpoints.len()];
         let mut completions = Vec::new();
         while answers.iter().any(Option::is_none) {
             pool.turn(None, &mut completions)?;
@@ -89,34 +123,21 @@ impl Security {
     /// # Errors
     /// As there, and why one side does not accept the other.
     pub fn ask_debug(&self, address: &str, line: &str, timeout: Duration) -> io::Result<String> {
-        let mut stream = Stream::dial_debug(address, timeout, self)?;
-        writeln!(stream, "{line}")?;
-        let (mut stream, mut reply) = (BufReader::new(stream), String::new());
-        loop {
-            let begin = reply.len();
-            let is_end = stream.read_line(&mut reply)? == 0;
-            if is_end || matches!(reply[begin..].split_whitespace().next(), Some("OK" | "ERR")) {
-                return Ok(reply);
-            }
-        }
+        super::debug_port::ask(address, line, timeout, self)
     }
 }
 
-fn status(endpoint: &str, end: End) -> Result<Value, String> {
+fn status(endpoint: &str, end: End) -> Result<Value, NoStatus> {
     match end {
         End::Done(Served::Status(text)) => {
-            serde_json::from_str(&text).map_err(|error| format!("its status is not JSON: {error}"))
+            serde_json::from_str(&text).map_err(|error| NoStatus::NoAnswer(format!("its status is not JSON: {error}")))
         }
-        End::Done(_) => Err("it answered something else".into()),
+        End::Done(_) => Err(NoStatus::NoAnswer("it answered something else".into())),
         End::NotDone(failure) if failure.cause == Cause::NoEndpoint => {
             // The caller knows the endpoint, and only needs the reason.
             let reason = failure.detail.strip_prefix(&format!("{endpoint}: "));
-            Err(format!(
-                "{}: {}",
-                failure.cause.name(),
-                reason.unwrap_or(&failure.detail)
-            ))
+            Err(NoStatus::Down(reason.unwrap_or(&failure.detail).to_owned()))
         }
-        End::NotDone(failure) | End::Unknown(failure) => Err(failure.to_string()),
+        End::NotDone(failure) | End::Unknown(failure) => Err(NoStatus::NoAnswer(failure.to_string())),
     }
 }

@@ -12,7 +12,7 @@ pub(super) mod spool;
 mod text;
 mod watch;
 
-use super::args::cluster_flags;
+use super::global::cluster_flags;
 use super::{Global, Output, exit};
 use crate::client::blocking::Client;
 use crate::client::{Cause, End, Failure, WriteId};

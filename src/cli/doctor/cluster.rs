@@ -6,6 +6,7 @@ use super::Finding;
 use crate::cli::observe::{Facts, Node, Observation};
 use crate::cli::quota::{self, Usage};
 use crate::cli::{status, verify};
+use crate::client::probe::NoStatus;
 use crate::units::round_size;
 use std::collections::BTreeSet;
 
@@ -187,7 +188,7 @@ fn differences(nodes: &[Node], facts: &[&Facts]) -> Vec<Finding> {
             node.answer
                 .as_ref()
                 .map(|facts| facts.status.clone())
-                .map_err(Clone::clone)
+                .map_err(|why| NoStatus::NoAnswer(why.clone()))
         })
         .collect();
     if let Some(line) = status::upgrade(&answers) {

@@ -1,11 +1,9 @@
 //! One entry of an export: a key with its value, as a JSON object.
 
-use super::foreign::{self, Foreign};
+use super::foreign::{self, Foreign, base64};
 use crate::kv::Ttl;
 use crate::kv::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::kv::txn::TTL_MS_MAX;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use serde_json::{Map, Value};
 
@@ -33,7 +31,7 @@ impl Entry {
             Err(error) => return Err(explain(line, &error)),
         };
         let entry = match foreign.decode(&object) {
-            Some(entry) => entry?,
+            Some(pair) => Entry::without_ttl(pair?),
             None => Entry::of_object(object, line)?,
         };
         entry.check().map(|()| entry)
@@ -46,11 +44,17 @@ impl Entry {
     pub(super) fn parse_element(text: &[u8], foreign: &mut Foreign) -> Result<Entry, String> {
         let object = serde_json::from_slice(text).map_err(|error| format!("not a JSON object: {}", cause(&error)))?;
         // Consul's values are base64 and Synod's are not, so without these names the meaning is unknown.
-        let entry = foreign.decode(&object).ok_or(
+        let pair = foreign.decode(&object).ok_or(
             "an array, but not as etcd or Consul export it; if its values are plain text, import the \
              lines that `jq -c '.[]'` prints",
         )??;
+        let entry = Entry::without_ttl(pair);
         entry.check().map(|()| entry)
+    }
+
+    fn without_ttl((key, value): (Bytes, Bytes)) -> Entry {
+        let ttl = Ttl::Never;
+        Entry { key, value, ttl }
     }
 
     /// Reads an object as `synod export` writes it. `line` is its text.
@@ -107,12 +111,6 @@ fn explain(line: &str, error: &serde_json::Error) -> String {
 fn cause(error: &serde_json::Error) -> String {
     let words = error.to_string();
     words.split(" at line ").next().unwrap_or_default().to_owned()
-}
-
-/// Decodes the text of the member with this name.
-pub(super) fn base64(name: &str, text: &str) -> Result<Bytes, String> {
-    let bytes = STANDARD.decode(text).map(Bytes::from);
-    bytes.map_err(|error| format!("`{name}` is not base64: {error}"))
 }
 
 /// The number of members of an object without inner objects. A parsed object keeps only the last one of each name.

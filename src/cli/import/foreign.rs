@@ -1,10 +1,10 @@
 //! What other programs write: the entries of etcd and Consul, which are decoded, and files that are only named.
 
-use super::entry::{Entry, base64};
 use crate::cli::data_file::{container, is_etcd_snapshot};
 use crate::console::counted;
-use crate::kv::Ttl;
 use crate::storage::snapshot::SNAPSHOT_MAGIC;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use serde_json::{Map, Value};
 
@@ -41,8 +41,8 @@ pub(super) struct Foreign {
 }
 
 impl Foreign {
-    /// Decodes an object if it has the names of etcd or Consul.
-    pub(super) fn decode(&mut self, object: &Map<String, Value>) -> Option<Result<Entry, String>> {
+    /// Decodes an object's key and value, if it has the field names of etcd or Consul.
+    pub(super) fn decode(&mut self, object: &Map<String, Value>) -> Option<Result<(Bytes, Bytes), String>> {
         // The HTTP API of Consul capitalises the names.
         let get = |name: &str| object.iter().find(|(key, _)| key.eq_ignore_ascii_case(name));
         let get = |name: &str| get(name).map(|(_, value)| value).filter(|value| !value.is_null());
@@ -70,10 +70,7 @@ impl Foreign {
             Some(Some(text)) if is_encoded => base64(name, text),
             Some(Some(text)) => Ok(Bytes::copy_from_slice(text.as_bytes())),
         };
-        Some(bytes("key", is_etcd).and_then(|key| {
-            let (value, ttl) = (bytes("value", true)?, Ttl::Never);
-            Ok(Entry { key, value, ttl })
-        }))
+        Some(bytes("key", is_etcd).and_then(|key| Ok((key, bytes("value", true)?))))
     }
 
     /// Whether there were entries of etcd, and none of them had a value.
@@ -91,6 +88,12 @@ impl Foreign {
         lost.map(|(keys, what)| format!("{} had {what}", counted(keys, "key")))
             .collect()
     }
+}
+
+/// Decodes the text of the member with this name.
+pub(super) fn base64(name: &str, text: &str) -> Result<Bytes, String> {
+    let bytes = STANDARD.decode(text).map(Bytes::from);
+    bytes.map_err(|error| format!("`{name}` is not base64: {error}"))
 }
 
 /// What a file with these first bytes is, and what to do with it. `None`: it may be an export.

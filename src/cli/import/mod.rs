@@ -15,8 +15,8 @@ mod foreign;
 mod input;
 mod writer;
 
-use super::args::cluster_flags;
 use super::data::show_failure;
+use super::global::cluster_flags;
 use super::progress::Progress;
 use super::{Global, Output, exit};
 use crate::client::End;

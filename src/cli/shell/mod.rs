@@ -14,6 +14,8 @@ mod complete;
 mod prompt;
 mod statement;
 
+pub use super::args::ShellArgs;
+
 use super::args::{self, Cli, Command};
 use super::{Global, Output, data, exit};
 use crate::client::blocking::Client;
@@ -21,10 +23,8 @@ use crate::command::lexer::Token;
 use crate::command::render::quote;
 use crate::command::{DataCommand, Verb, arguments, check_one_command};
 use crate::console::{print, print_error};
-use crate::environment;
 use crate::text::stream::{self, Lines};
 use bytes::Bytes;
-use clap::Args;
 use statement::{ReadError, Source, Statement};
 use std::ffi::OsString;
 use std::io::{self, IsTerminal, Write};
@@ -50,18 +50,6 @@ Tab completes commands, flags and keys. Ctrl-C ends a running command.
 Words are split as in other shells: put 'a key' \"a value\" # a comment
 A quoted value may span lines. `txn - <<END` reads the lines up to END.
 ";
-
-/// Start an interactive prompt; without a terminal, run commands from standard input
-///
-/// Each line is a command without `synod`, such as: put color blue. Without a terminal, the exit code is that of the
-/// last command that failed, or 0.
-#[derive(Args, Clone, Debug)]
-#[command(mut_args(environment::clean))]
-pub struct ShellArgs {
-    /// History file, or `off`; lines that begin with a space are not saved [default: ~/.local/state/synod/history]
-    #[arg(long, env = "SYNOD_HISTORY", value_name = "FILE|off")]
-    pub history: Option<OsString>,
-}
 
 /// The state between two lines.
 struct Shell<'a> {

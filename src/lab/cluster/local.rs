@@ -12,13 +12,12 @@ use std::process::{Child, ChildStderr, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant, SystemTime};
 use std::{fmt, iter};
 use synod_client::Security;
+use synod_client::probe::DEBUG_PORT_OFFSET;
 use synod_client::tls::Files;
 use synod_node::certs::{CertsError, Folder, Holder};
 use synod_paxos::NodeId;
 
-/// A node's debug port is its client port plus this number.
-const DEBUG_PORT_OFFSET: u16 = 100;
-/// The same for the port for clients of Redis.
+/// A node's Redis port is its client port plus this number.
 const REDIS_PORT_OFFSET: u16 = 200;
 /// The same for the port that answers like a Sentinel.
 const SENTINEL_PORT_OFFSET: u16 = 300;

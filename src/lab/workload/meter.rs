@@ -5,7 +5,6 @@
 //! even if the request waited in a full queue. A thread sends the requests, because the event loop of the clients must
 //! not block.
 
-use super::runner::Settings;
 use super::summary::rounded;
 use serde_json::{Map, Value, json};
 use std::fmt::Write;
@@ -70,11 +69,11 @@ struct Sample {
 }
 
 impl Meter {
-    pub(super) fn new(settings: &Settings) -> Meter {
+    pub(super) fn new(endpoints: &[String], options: &Options, security: &Security) -> Meter {
         Meter {
-            endpoints: settings.endpoints.clone(),
-            options: settings.options.clone(),
-            security: settings.security.clone(),
+            endpoints: endpoints.to_vec(),
+            options: options.clone(),
+            security: security.clone(),
             begun: None,
         }
     }

@@ -7,7 +7,7 @@
 //!   linearizability.
 
 pub mod check;
-mod debug_port;
+mod faults;
 pub mod generator;
 pub mod history;
 pub mod meter;

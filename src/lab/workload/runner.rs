@@ -4,7 +4,7 @@
 //! history records each operation's times just before its sending and just after its reply. Figures measure latency
 //! from the intended start.
 
-use super::debug_port::FaultRequests;
+use super::faults::FaultRequests;
 use super::generator::seeded;
 use super::history::History;
 use super::meter::{Costs, Meter};
@@ -182,7 +182,7 @@ pub fn run<'n>(
         pool,
         plan: Plan::new(program, settings.seed, &run),
         summary: Summary::default(),
-        meter: Meter::new(settings),
+        meter: Meter::new(&settings.endpoints, &settings.options, &settings.security),
         recorder: match is_recorded {
             true => Some(Recorder::new(settings.history.as_deref(), settings.is_checked).map_err(RecordError::Io)?),
             false => None,
@@ -258,8 +258,7 @@ impl Runner<'_, '_> {
                     debug.map(|(_, debug)| debug)
                 });
                 let endpoints = &self.settings.endpoints;
-                self.fault_requests
-                    .begin(worker, node, command.to_string(), known, endpoints)?;
+                self.fault_requests.begin(worker, node, command, known, endpoints)?;
                 self.next_poll = now + REPLY_POLL_INTERVAL;
             }
             Action::Kill { worker, node } => {

@@ -3,20 +3,17 @@
 //! Each conversation has its own thread, because a node may be paused or gone, and the event loop of the clients must
 //! not block.
 
-use std::io::{self, BufRead, BufReader, Write};
+use std::io;
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread;
 use std::time::Duration;
 use synod_client::Security;
-use synod_client::probe::Stream;
+use synod_client::probe::{DebugAddress, DebugError, DebugPort};
+use synod_gateway::command::FaultCommand;
 use synod_paxos::NodeId;
 
 /// Timeout for each step of a conversation.
 const STEP_TIMEOUT: Duration = Duration::from_secs(2);
-/// By default, a node's debug port is its client port plus this number.
-const DEBUG_PORT_OFFSET: u16 = 100;
-/// Longest reply to a fault command, in bytes.
-const REPLY_BYTES_MAX: u64 = 64 << 10;
 
 /// The result of a command that was sent to a debug port.
 #[derive(Debug)]
@@ -60,16 +57,18 @@ impl FaultRequests {
         &mut self,
         worker: usize,
         node: NodeId,
-        line: String,
+        fault: FaultCommand,
         known: Option<String>,
         endpoints: &[String],
     ) -> io::Result<()> {
         let sender = self.sender.clone();
+        let known = known.and_then(|announced| DebugAddress::known(node, &announced, endpoints));
         let (endpoints, security) = (endpoints.to_vec(), self.security.clone());
         thread::Builder::new().name("debug port".into()).spawn(move || {
-            let outcome = match known.map_or_else(|| find_debug_port(&endpoints, node, &security), Ok) {
-                Ok(address) => send_line(&address, &line, &security).map_err(|why| format!("node {}: {why}", node.0)),
-                Err(why) => Err(why),
+            let outcome = match known.map_or_else(|| DebugAddress::find(&endpoints, node, STEP_TIMEOUT, &security), Ok)
+            {
+                Ok(address) => inject(&address, &fault, &security),
+                Err(error) => Err(error.to_string()),
             };
             // The run may have ended meanwhile, and the receiver with it.
             let _ = sender.send(Reply { worker, outcome });
@@ -86,70 +85,41 @@ impl FaultRequests {
     }
 }
 
-/// Finds a node's debug port by asking the endpoints, the likeliest first. If the node does not respond, its default
-/// port is assumed.
-fn find_debug_port(endpoints: &[String], node: NodeId, security: &Security) -> Result<String, String> {
-    let likely = endpoints.get(usize::from(node.0).wrapping_sub(1));
-    let others = endpoints.iter().filter(|endpoint| Some(*endpoint) != likely);
-    let mut guess = likely.and_then(|endpoint| default_debug_address(endpoint));
-    for endpoint in likely.into_iter().chain(others) {
-        match security.hello(endpoint, STEP_TIMEOUT) {
-            Ok(said) if said.node == node && said.debug.is_empty() => {
-                return Err(format!("the debug port of node {} is off", node.0));
-            }
-            Ok(said) if said.node == node => return Ok(said.debug),
-            Ok(_) if Some(endpoint) == likely => guess = None,
-            Ok(_) | Err(_) => {}
-        }
-    }
-    guess.ok_or_else(|| format!("no endpoint is node {}", node.0))
-}
-
-fn default_debug_address(endpoint: &str) -> Option<String> {
-    let (host, port) = endpoint.rsplit_once(':')?;
-    let port = port.parse::<u16>().ok()?.checked_add(DEBUG_PORT_OFFSET)?;
-    Some(format!("{host}:{port}"))
-}
-
-fn send_line(address: &str, line: &str, security: &Security) -> Result<(), String> {
-    let talk = || -> io::Result<String> {
-        let mut stream = Stream::dial_debug(address, STEP_TIMEOUT, security)?;
-        stream.write_all(format!("{line}\n").as_bytes())?;
-        for reply in BufReader::new(io::Read::take(stream, REPLY_BYTES_MAX)).lines() {
-            let reply = reply?;
-            if matches!(reply.split_whitespace().next(), Some("OK" | "ERR")) {
-                return Ok(reply);
-            }
-        }
-        Err(io::ErrorKind::UnexpectedEof.into())
+fn inject(address: &DebugAddress, fault: &FaultCommand, security: &Security) -> Result<(), String> {
+    let talk = || {
+        let mut port = DebugPort::open(address, STEP_TIMEOUT, security)?;
+        port.json(&fault.to_string())
     };
     match talk() {
-        Ok(reply) if reply.starts_with("OK") => Ok(()),
-        Ok(reply) => Err(format!("`{line}`: {reply}")),
+        Ok(_) => Ok(()),
         // A node that crashes on command cannot reply.
-        Err(_) if line == "fault crash" => Ok(()),
-        Err(error) => Err(format!("`{line}`: {address}: {error}")),
+        Err(DebugError::NotSent { .. } | DebugError::NoReply { .. }) if *fault == FaultCommand::Crash => Ok(()),
+        Err(error @ DebugError::Refused { .. }) => Err(format!("node {}: {error}", address.node().0)),
+        Err(error) => Err(format!("`{fault}`: {error}")),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::io::{BufRead, BufReader, Write};
     use std::net::TcpListener;
 
     fn reply_of(answer: &'static str, line: &str) -> Result<(), String> {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let mut fault_requests = FaultRequests::new(Security::default());
+        let words = synod_gateway::command::split_line(line.as_bytes()).unwrap();
+        let fault = FaultCommand::from_words(&words[1..]).unwrap();
         fault_requests
-            .begin(3, NodeId(2), line.to_owned(), Some(address), &[])
+            .begin(3, NodeId(2), fault, Some(address.clone()), &[address])
             .unwrap();
         let (mut stream, _) = listener.accept().unwrap();
         let mut asked = String::new();
         BufReader::new(stream.try_clone().unwrap())
             .read_line(&mut asked)
             .unwrap();
-        assert_eq!(asked, format!("{line}\n"));
+        assert_eq!(asked, format!("json {line}\n"));
         stream.write_all(answer.as_bytes()).unwrap();
         drop(stream);
         assert!(fault_requests.is_open());
@@ -160,10 +130,10 @@ mod tests {
 
     #[test]
     fn a_fault_works_if_the_node_says_so() {
-        assert_eq!(reply_of("until 5s\nOK\n", "fault isolate 5s"), Ok(()));
+        assert_eq!(reply_of("{}\nOK\n", "fault isolate 5s"), Ok(()));
         assert_eq!(
             reply_of("ERR faults_off start with --allow-faults\n", "fault isolate 5s"),
-            Err("node 2: `fault isolate 5s`: ERR faults_off start with --allow-faults".to_owned())
+            Err("node 2: fault isolate 5s: faults_off start with --allow-faults".to_owned())
         );
         assert!(reply_of("", "fault isolate 5s").is_err());
         assert_eq!(reply_of("", "fault crash"), Ok(()));
