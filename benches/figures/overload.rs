@@ -160,7 +160,7 @@ fn overload(subject: &mut Subject, rate: u64, best: f64, args: &Args) -> (Vec<(&
         ("unknown, puts/s", shown(all.unknown as f64 / elapsed.as_secs_f64())),
         (
             "most frequent cause",
-            report.summary.main_cause().unwrap_or("-").to_owned(),
+            report.summary.main_cause().map_or("-", |cause| cause.name()).to_owned(),
         ),
         (
             "p50 of what was done, from the intended start, ms",
@@ -183,7 +183,7 @@ fn overload(subject: &mut Subject, rate: u64, best: f64, args: &Args) -> (Vec<(&
         "of_best": done / best,
         "not_done": all.not_done,
         "unknown": all.unknown,
-        "main_cause": report.summary.main_cause(),
+        "main_cause": report.summary.main_cause().map(|cause| cause.name()),
         "p50_us": all.quantile_us(0.5),
         "p99_us": all.quantile_us(0.99),
         "max_us": all.max_us(),

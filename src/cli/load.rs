@@ -332,13 +332,12 @@ fn code(report: &Report, expects_results: bool, is_unmet: bool, verdict: Option<
         Some(Stop::Unexpected { .. }) => return exit::NO,
         Some(Stop::Script { .. } | Stop::Stuck { .. }) => return exit::USAGE,
         Some(Stop::Action { .. }) => return exit::NOT_DONE,
-        Some(Stop::Load { cause, .. }) => return code_of_cause(cause, false),
+        Some(Stop::Load { cause, .. }) => return code_of_cause(Some(*cause), false),
         None => {}
     }
     let all = report.summary.all();
     if all.ops() > 0 && all.done == 0 && !expects_results {
-        let cause = report.summary.main_cause().unwrap_or_default();
-        return code_of_cause(cause, all.unknown > 0);
+        return code_of_cause(report.summary.main_cause(), all.unknown > 0);
     }
     if is_unmet {
         return exit::NO;
@@ -355,15 +354,12 @@ fn code_of_run_error(error: &RunError) -> u8 {
     }
 }
 
-fn code_of_cause(cause: &str, is_maybe_done: bool) -> u8 {
-    if is_maybe_done {
-        exit::UNKNOWN
-    } else if cause == Cause::NoEndpoint.name() {
-        exit::UNREACHABLE
-    } else if cause == Cause::Protocol.name() {
-        exit::PROTOCOL
-    } else {
-        exit::NOT_DONE
+fn code_of_cause(cause: Option<Cause>, is_maybe_done: bool) -> u8 {
+    match cause {
+        _ if is_maybe_done => exit::UNKNOWN,
+        Some(Cause::NoEndpoint) => exit::UNREACHABLE,
+        Some(Cause::Protocol) => exit::PROTOCOL,
+        _ => exit::NOT_DONE,
     }
 }
 

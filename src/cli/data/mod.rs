@@ -21,6 +21,7 @@ use crate::console::{print, print_error, report};
 use crate::kv::Answer;
 use crate::text::escape;
 use crate::units::months_warning;
+use crate::wire::request::Detail;
 use crate::wire::{Code, RequestOp, Served};
 use serde_json::{Value, json};
 use std::io;
@@ -189,7 +190,7 @@ fn show_undone(global: &Global, end: &End, write: Option<WriteId>) -> Vec<u8> {
             print_error("--initial shows the present keys first, and then every change")
         }
         Cause::NoEndpoint => print_error("are the nodes up? --endpoints, or SYNOD_ENDPOINTS, says where they are"),
-        Cause::Code(Code::NotSupported) if !failure.detail.contains("finish-upgrade") => {
+        Cause::Code(code @ Code::NotSupported) if Detail::of(code, &failure.detail) != Detail::UpgradeUnfinished => {
             print_error("once all nodes run this version, `synod finish-upgrade` makes the cluster support it");
         }
         _ => {}

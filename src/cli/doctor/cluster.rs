@@ -7,6 +7,7 @@ use crate::cli::observe::{Facts, Node, Observation};
 use crate::cli::quota::{self, Usage};
 use crate::cli::{status, verify};
 use crate::client::probe::NoStatus;
+use crate::machine::awaits_confirmation;
 use crate::units::round_size;
 use std::collections::BTreeSet;
 
@@ -77,7 +78,7 @@ fn state(node: &Facts) -> Vec<Finding> {
     if status["voter"] == false {
         let reason = status["voter_reason"].as_str().unwrap_or("no reason is given");
         let text = format!("it does not count as a voter: {reason}");
-        findings.push(match reason.starts_with("not confirmed yet") {
+        findings.push(match awaits_confirmation(reason) {
             true => Finding::hint(
                 "votes",
                 text,

@@ -45,6 +45,7 @@ pub use clients::{QUEUE_WAIT_MAX, ReadIndexCounts, busy_for};
 pub use identity::{Identity, LeaseView, Origin};
 pub use io::{DamageFinding, Effect, Input, Note, RequestId, Settings};
 pub use machine::Machine;
+pub use notices::awaits_confirmation;
 pub use quota::{Quota, QuotaView};
 pub use status::Status;
 pub use views::{SlotState, SlotView};

@@ -81,6 +81,13 @@ impl Notices {
     }
 }
 
+const UNCONFIRMED: &str = "not confirmed yet";
+
+/// Whether the `voter_reason` of a status says that the node only waits for its peers to confirm its data directory.
+pub fn awaits_confirmation(voter_reason: &str) -> bool {
+    voter_reason.starts_with(UNCONFIRMED)
+}
+
 /// Whether this node's durable state allows it to vote, and if not, what it waits for.
 pub(super) fn durable_state(replica: &Replica, identity: &Identity) -> String {
     if let Some(reason) = identity.lost_state() {
@@ -93,7 +100,7 @@ pub(super) fn durable_state(replica: &Replica, identity: &Identity) -> String {
         return match identity.unconfirmed_by() {
             0 => "founded, and remembers its promises".into(),
             missing => format!(
-                "not confirmed yet: {missing} more peers must show that they know this data directory; until then it may be \
+                "{UNCONFIRMED}: {missing} more peers must show that they know this data directory; until then it may be \
                  an old copy"
             ),
         };

@@ -19,6 +19,7 @@ use crate::kv::{Answer, Done};
 use synod_paxos::time::Time;
 use synod_paxos::{EntryKind, NodeId, Role};
 use synod_proto::wire::message::ErrorCode;
+use synod_proto::wire::request::UPGRADE_DETAIL;
 use synod_proto::wire::{Code, Outcome, Request, Served, body};
 
 impl Machine {
@@ -35,7 +36,7 @@ impl Machine {
         }
         let version = self.state.version();
         Some(not_supported(format!(
-            "the cluster uses version {version} of the protocol, and this needs {needs}: run `synod finish-upgrade` once \
+            "the cluster uses version {version} of the protocol, and this needs {needs}: run `{UPGRADE_DETAIL}` once \
              all nodes run the new build"
         )))
     }

@@ -160,13 +160,23 @@ impl World {
         self.log_at(Host::Client(client), || {
             format!("is told on lane {lane}: {}", narrate::operation_end(end))
         });
-        let (cause, why) = end
-            .failure()
-            .map_or(("", String::new()), |failure| (failure.cause.name(), String::new()));
+        let why = String::new();
         let (ended, count): (Ended, fn(&mut Counts) -> &mut u64) = match end {
             OperationEnd::Done(served) => (Ended::Done(served.clone()), |counts| &mut counts.done),
-            OperationEnd::NotDone(_) => (Ended::NotDone { cause, why }, |counts| &mut counts.not_done),
-            OperationEnd::Unknown(_) => (Ended::Unknown { cause, why }, |counts| &mut counts.unknown),
+            OperationEnd::NotDone(failure) => (
+                Ended::NotDone {
+                    cause: failure.cause,
+                    why,
+                },
+                |counts| &mut counts.not_done,
+            ),
+            OperationEnd::Unknown(failure) => (
+                Ended::Unknown {
+                    cause: failure.cause,
+                    why,
+                },
+                |counts| &mut counts.unknown,
+            ),
         };
         *count(&mut self.shared.counts.borrow_mut()) += 1;
         self.record_end(client, lane, &ended)?;
@@ -286,7 +296,7 @@ impl World {
 
     /// Replaces a client with a new one that does nothing yet.
     pub(super) fn replace_client(&mut self, client: usize) -> Result<(), Violation> {
-        let (cause, why) = ("died", String::new());
+        let (cause, why) = (Cause::Closed, String::new());
         for lane in 0..self.clients[client].lanes.len() {
             if let Some(op) = self.clients[client].lanes[lane].clone() {
                 self.mark_unknown(client, &op);

@@ -34,7 +34,7 @@ use synod_proto::kv::Range;
 use synod_proto::wire::frame::{self, FRAME_BYTES_MAX, FrameType};
 use synod_proto::wire::hello::{FEATURE_ANSWERS, FEATURE_LEASES, FEATURES, PROTOCOL_VERSION_MAX};
 use synod_proto::wire::message::ErrorCode;
-use synod_proto::wire::request::QUOTA_DETAIL;
+use synod_proto::wire::request::Detail;
 use synod_proto::wire::{Code, Frame, Outcome, Record, Reply, Request, RequestOp, Served, Transfer};
 
 /// What arrives at a node.
@@ -556,7 +556,8 @@ impl Environment for SimEnvironment {
 
     fn reply(&mut self, id: RequestId, reply: Reply) {
         let asked = self.asked.remove(&id);
-        if matches!(&reply.outcome, Outcome::NotDone { detail, .. } if detail.starts_with(QUOTA_DETAIL)) {
+        if matches!(&reply.outcome, Outcome::NotDone { code, detail, .. } if Detail::of(*code, detail) == Detail::OverQuota)
+        {
             self.shared.counts.borrow_mut().mark("refused by the quota");
         }
         let checked = self

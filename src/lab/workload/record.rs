@@ -502,11 +502,11 @@ mod tests {
     #[test]
     fn a_process_is_not_used_again_after_an_info() {
         let unknown = Ended::Unknown {
-            cause: "leader_lost",
+            cause: synod_client::Cause::Code(synod_proto::wire::Code::LeaderLost),
             why: String::new(),
         };
         let not_done = Ended::NotDone {
-            cause: "no_leader",
+            cause: synod_client::Cause::Code(synod_proto::wire::Code::NoLeader),
             why: String::new(),
         };
         let text = record(&[

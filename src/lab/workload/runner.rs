@@ -391,11 +391,11 @@ fn to_ended(end: End) -> Ended {
     match end {
         End::Done(served) => Ended::Done(served),
         End::NotDone(failure) => Ended::NotDone {
-            cause: failure.cause.name(),
+            cause: failure.cause,
             why: failure.to_string(),
         },
         End::Unknown(failure) => Ended::Unknown {
-            cause: failure.cause.name(),
+            cause: failure.cause,
             why: failure.to_string(),
         },
     }

@@ -8,6 +8,7 @@ use hdrhistogram::Histogram;
 use serde_json::{Map, Value, json};
 use std::fmt::Write;
 use std::time::Duration;
+use synod_client::Cause;
 use synod_gateway::command::{Verb, render};
 use synod_paxos::time::Time;
 
@@ -55,7 +56,7 @@ pub struct Summary {
     /// End of the last one.
     last: Time,
     /// Errors of operations that were not done or are unknown: name, number, and the first message.
-    causes: Vec<(&'static str, u64, String)>,
+    causes: Vec<(Cause, u64, String)>,
 }
 
 impl Default for Figures {
@@ -194,7 +195,7 @@ impl Summary {
         self.first = Some(self.first.map_or(intended, |first| first.min(intended)));
         self.last = self.last.max(now);
         if let Ended::NotDone { cause, why } | Ended::Unknown { cause, why } = ended {
-            self.add_cause(cause, why);
+            self.add_cause(*cause, why);
         }
     }
 
@@ -216,7 +217,7 @@ impl Summary {
         micros(self.late.value_at_quantile(quantile))
     }
 
-    fn add_cause(&mut self, cause: &'static str, why: &str) {
+    fn add_cause(&mut self, cause: Cause, why: &str) {
         match self.causes.iter_mut().find(|(known, _, _)| *known == cause) {
             Some((_, count, _)) => *count += 1,
             None => self.causes.push((cause, 1, why.to_owned())),
@@ -241,7 +242,7 @@ impl Summary {
     }
 
     /// The most frequent error.
-    pub fn main_cause(&self) -> Option<&'static str> {
+    pub fn main_cause(&self) -> Option<Cause> {
         let most = self.causes.iter().max_by_key(|(_, count, _)| *count);
         most.map(|(cause, _, _)| *cause)
     }
@@ -288,6 +289,7 @@ impl Summary {
                 .expect("writing to a String cannot fail");
         }
         for (cause, count, words) in &self.causes {
+            let cause = cause.name();
             writeln!(text, "{count} times {cause}, first: {words}").expect("writing to a String cannot fail");
         }
         text
@@ -342,7 +344,7 @@ impl Summary {
         let causes = self
             .causes
             .iter()
-            .map(|(cause, count, _)| ((*cause).to_owned(), json!(count)));
+            .map(|(cause, count, _)| (cause.name().to_owned(), json!(count)));
         object.insert("causes".into(), Value::Object(causes.collect()));
         object.insert("histogram_us".into(), json!(all.histogram()));
         object.insert("seconds".into(), self.series.json());
@@ -431,7 +433,7 @@ mod tests {
         }
         let why = "the leader was lost".to_owned();
         let lost = Ended::Unknown {
-            cause: "leader_lost",
+            cause: Cause::Code(synod_proto::wire::Code::LeaderLost),
             why,
         };
         summary.add(Verb::Cas, Time::ZERO, Time::from_millis(2000), &lost);

@@ -13,6 +13,30 @@ use synod_paxos::{LogTime, NodeId, Slot};
 
 /// The detail of [`Code::NoSpace`] begins with this if the memory quota is the cause, and not a disk.
 pub const QUOTA_DETAIL: &str = "memory quota";
+/// The detail of [`Code::NotSupported`] contains this command if it is the remedy.
+pub const UPGRADE_DETAIL: &str = "synod finish-upgrade";
+
+/// A cause of a refusal that shares its [`Code`] with others. Only the detail's text carries it over the wire.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Detail {
+    /// The memory quota is used up.
+    OverQuota,
+    /// The cluster still uses an older protocol version.
+    UpgradeUnfinished,
+    /// Any other cause.
+    Other,
+}
+
+impl Detail {
+    /// Classifies the detail of a refusal.
+    pub fn of(code: Code, detail: &str) -> Detail {
+        match code {
+            Code::NoSpace if detail.starts_with(QUOTA_DETAIL) => Detail::OverQuota,
+            Code::NotSupported if detail.contains(UPGRADE_DETAIL) => Detail::UpgradeUnfinished,
+            _ => Detail::Other,
+        }
+    }
+}
 
 /// A client's request. Its id is in the frame's header and is repeated in every reply.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use crate::redis::run::Failure;
 use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_proto::wire::Code;
-use synod_proto::wire::request::QUOTA_DETAIL;
+use synod_proto::wire::request::Detail;
 
 /// For how long the commands behind a failed one are refused, if more of them keep coming.
 const REFUSAL_TIME_MAX: Duration = Duration::from_secs(1);
@@ -52,7 +52,7 @@ fn error_of(failure: &Failure, has_changed_keys: bool) -> Error {
     let (code, words) = match failure.code {
         Code::Busy if !failure.detail.is_empty() => ("TRYAGAIN", &*failure.detail),
         Code::Busy => ("TRYAGAIN", "too much to do"),
-        Code::NoSpace if failure.detail.starts_with(QUOTA_DETAIL) => {
+        Code::NoSpace if Detail::of(failure.code, &failure.detail) == Detail::OverQuota => {
             return Error::new(format!("OOM nothing was done: {}", failure.detail));
         }
         Code::NoSpace => return Error::new("MISCONF no space left on the disks, nothing was done"),

@@ -2,6 +2,7 @@
 
 use super::super::script::Position;
 use std::fmt;
+use synod_client::Cause;
 use synod_gateway::command::{FaultCommand, Verb};
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
@@ -57,12 +58,7 @@ pub enum Stop {
     /// A step cannot be executed with the current values of its variables.
     Script { at: Position, client: String, why: String },
     /// The keys could not be loaded.
-    Load {
-        /// Name of the error.
-        cause: &'static str,
-        /// Its message.
-        why: String,
-    },
+    Load { cause: Cause, why: String },
     /// A fault, kill or start failed.
     Action { at: Position, why: String },
     /// Deadlock: all remaining clients wait for each other.

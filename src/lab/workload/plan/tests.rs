@@ -164,7 +164,7 @@ impl World {
 fn unknown() -> Option<Ended> {
     let why = "the leader was lost".to_owned();
     Some(Ended::Unknown {
-        cause: "leader_lost",
+        cause: synod_client::Cause::Code(synod_proto::wire::Code::LeaderLost),
         why,
     })
 }
@@ -172,7 +172,7 @@ fn unknown() -> Option<Ended> {
 fn not_done() -> Option<Ended> {
     let why = "no leader".to_owned();
     Some(Ended::NotDone {
-        cause: "no_leader",
+        cause: synod_client::Cause::Code(synod_proto::wire::Code::NoLeader),
         why,
     })
 }

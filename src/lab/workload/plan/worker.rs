@@ -7,6 +7,7 @@ use crate::workload::script::program::{CommandTemplate, Expression, Group, Progr
 use crate::workload::script::template::{Part, Template};
 use bytes::Bytes;
 use std::str::FromStr;
+use synod_client::Cause;
 use synod_gateway::command::{DataCommand, Form, Part as Role, Reply, render};
 use synod_paxos::time::Time;
 use synod_proto::wire::Served;
@@ -58,10 +59,10 @@ impl Generators {
 pub enum Ended<A = Served> {
     /// Done, with its answer, which may be a no.
     Done(A),
-    /// Certainly not done. `cause` is the name of the error, `why` its message.
-    NotDone { cause: &'static str, why: String },
-    /// Done or not. `cause` is the name of the error, `why` its message.
-    Unknown { cause: &'static str, why: String },
+    /// Certainly not done. `why` is the error message.
+    NotDone { cause: Cause, why: String },
+    /// Done or not. `why` is the error message.
+    Unknown { cause: Cause, why: String },
 }
 
 impl<A> Ended<A> {
@@ -250,11 +251,11 @@ impl Worker {
         };
         self.load_attempts += 1;
         // With no reachable endpoint or an incompatible one, further attempts are pointless.
-        if self.load_attempts < LOAD_ATTEMPTS_MAX && !["no_endpoint", "protocol"].contains(cause) {
+        if self.load_attempts < LOAD_ATTEMPTS_MAX && !matches!(cause, Cause::NoEndpoint | Cause::Protocol) {
             return Ok(());
         }
         let why = why.clone();
-        Err(Stop::Load { cause, why })
+        Err(Stop::Load { cause: *cause, why })
     }
 
     /// A value that is unique in the run: it contains the number of the worker and a counter.

@@ -61,7 +61,7 @@ pub enum Expectation {
     /// Done, with this answer.
     Answer(AnswerKind),
     /// Not done or unknown, because of this error.
-    Cause(&'static str),
+    Cause(Cause),
     /// The key was absent.
     Absent,
     /// The value compares like this. `=` and `!=` compare text, the others numbers.
@@ -249,11 +249,8 @@ fn simple(word: &str) -> Option<Expectation> {
         Cause::Compacted,
         Cause::ClusterReplaced,
     ];
-    let causes = causes.into_iter().chain(Code::ALL.into_iter().map(Cause::Code));
-    let cause = || {
-        let mut names = causes.map(Cause::name);
-        names.find(|name| *name == word).map(Expectation::Cause)
-    };
+    let mut causes = causes.into_iter().chain(Code::ALL.into_iter().map(Cause::Code));
+    let cause = || causes.find(|cause| cause.name() == word).map(Expectation::Cause);
     class.or_else(answer).or_else(cause)
 }
 
@@ -266,7 +263,8 @@ impl Expectation {
             Expectation::Absent => "absent",
             Expectation::Value { .. } => "value",
             Expectation::Answer(kind) => kind.name(),
-            Expectation::Class(name) | Expectation::Cause(name) => name,
+            Expectation::Cause(cause) => cause.name(),
+            Expectation::Class(name) => name,
         }
     }
 }

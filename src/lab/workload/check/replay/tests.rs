@@ -75,7 +75,7 @@ impl Clients {
                 self.open[process] = Some((op, None));
             }
             Some((op, None)) if self.random.u8(0..12) == 0 => {
-                let (cause, why) = ("leader_lost", String::new());
+                let (cause, why) = (synod_client::Cause::ConnectionLost, String::new());
                 self.recorder.end(process, &Ended::Unknown { cause, why }, now).unwrap();
                 if let RequestOp::Write(op) = op {
                     self.lost.push(op);
