@@ -168,20 +168,15 @@ fn keys_are_listed_expired_counted_and_changed_together() {
         ("put user:2 b\tb --ttl 1h", 0, "OK 2\n", ""),
         ("put user:2 c --ttl 1h --if-absent", 1, "", "current \"b\\x09b\""),
         ("put z 1 --ttl 1h --prev", 0, "OK 3\nprevious absent\n", ""),
-        ("put z 1 --ttl 0s", 2, "", "a time to live is above zero; del removes"),
-        (
-            "put z 1 --ttl 100years",
-            2,
-            "",
-            "longer than a key can have to live, 3652 days",
-        ),
+        ("put z 1 --ttl 0s", 2, "", "a TTL must be above zero; del removes"),
+        ("put z 1 --ttl 100years", 2, "", "exceeds the maximum TTL of 3652 days"),
         ("list", 0, "user:1\nuser:2\nz\n", ""),
         ("ls user: --values", 0, "user:1\tann\nuser:2\t\"b\\x09b\"\n", ""),
         ("list --reverse --limit 2", 0, "z\nuser:2\n", ""),
         ("list --from user:2 --to z", 0, "user:2\n", ""),
         ("list --count", 0, "3\n", ""),
         ("list none", 0, "", ""),
-        ("list --limit 0", 2, "", "a limit is above zero"),
+        ("list --limit 0", 2, "", "a limit must be above zero"),
         ("list --from b --to a", 2, "", "--from is above --to"),
         ("get user:1 z", 0, "user:1\tann\nz\t1\n", ""),
         ("get user:1 none", 1, "user:1\tann\n", ""),
@@ -450,10 +445,14 @@ fn any_text_can_be_stored_and_compared() {
     assert!(
         ask(&["put", "k", "@nowhere"])
             .2
-            .contains("--literal takes @nowhere as it is")
+            .contains("--literal treats @nowhere as text")
     );
     assert_eq!(ask(&["put", "k", "-h"]).0, 2);
-    assert!(ask(&["put", "--if-absnt", "lock"]).2.contains("is --if-absent meant?"));
+    assert!(
+        ask(&["put", "--if-absnt", "lock"])
+            .2
+            .contains("did you mean --if-absent?")
+    );
 
     let dir = tempfile::tempdir().expect("a directory");
     std::fs::write(dir.path().join("value"), "two\nlines\n").expect("written");

@@ -213,7 +213,7 @@ fn a_write_is_followed_in_the_cluster_and_in_a_bundle() {
         Some(5)
     );
     let far = r#"{"reports":[{"node":1,"now_us":9223372036854775807}]}"#;
-    for (text, code, part) in [("{}", 2, "no bundle"), (far, 6, "now_us is not")] {
+    for (text, code, part) in [("{}", 2, "not a bundle"), (far, 6, "now_us is not")] {
         std::fs::write(&bundle, text).expect("it can be written");
         let read = synod(&cluster, &["trace", "--from", &bundle]);
         let words = String::from_utf8_lossy(&read.stderr);

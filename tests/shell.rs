@@ -58,8 +58,8 @@ fn lines_of_standard_input_run_like_command_lines() {
         ("txn -\nget n\n", 2, "name a file"),
         ("--timeout 1s get n\n", 2, "a line begins with a command"),
         ("set a b\n", 2, "'put'"),
-        ("shell\n", 2, "not for this shell"),
-        ("cluster --nodes 1\n", 2, "not for this shell"),
+        ("shell\n", 2, "cannot run in this shell"),
+        ("cluster --nodes 1\n", 2, "cannot run in this shell"),
         ("del --prefix a\n", 2, "--yes"),
         (
             "--endpoints=127.0.0.1:1\nget n --endpoints 127.0.0.1:1 --timeout 100ms\n",
@@ -111,7 +111,7 @@ fn lines_of_standard_input_run_like_command_lines() {
     std::fs::write(&file, "content").expect("written");
     let name = format!("@{}", file.path().display());
     for (line, value, message) in [
-        (format!("put f \"{name}\""), "content", "also in quotes"),
+        (format!("put f \"{name}\""), "content", "even in quotes"),
         (format!("put --literal f '{name}'"), &name, ""),
         (format!("put f @'{}'", &name[1..]), "content", ""),
         ("put f \"@\\x61\"".into(), "@a", ""),

@@ -139,7 +139,7 @@ expect txn p99 < 30s
         ("txn\n  if a odd\nend\n", "line 2, column 3: unknown condition"),
         (
             "txn\n  put a 1 --ttl 0s\nend\n",
-            "line 2, column 3: a time to live is above zero",
+            "line 2, column 3: a TTL must be above zero",
         ),
         ("txn\nend\n", "line 1, column 1: the transaction is empty"),
         ("txn\n  get a\n", "line 1, column 1: this `txn` has no `end`"),
@@ -177,11 +177,7 @@ fn an_invalid_script_is_exit_code_2(cluster: &mut TestCluster) {
             "line 2, column 3: unknown verb `frobnicate`",
         ),
         ("put bad 1\nkill 1\n", &[], "line 2, column 1: `kill` and `start` need"),
-        (
-            "put bad 1\nget bad --stale\n",
-            &["--check"],
-            "cannot stand in a history",
-        ),
+        ("put bad 1\nget bad --stale\n", &["--check"], "a history cannot contain"),
         ("put bad 1\n", &["--set", "n=3"], "the script has no `param n`"),
         ("\n", &[], "the script is empty"),
     ] {
@@ -244,7 +240,7 @@ fn unwritable_figures_do_not_change_the_exit_code(cluster: &mut TestCluster) {
     let output = child.wait_with_output().expect("a child's output");
     assert_eq!(output.status.code(), Some(0), "the key was written: {}", said(&output));
     assert!(
-        said(&output).contains("the figures of the run cannot be written"),
+        said(&output).contains("the results of the run cannot be written"),
         "{}",
         said(&output)
     );

@@ -263,7 +263,7 @@ fn explain(mut error: clap::Error, words: &[OsString]) -> clap::Error {
             .find(is_help)
             .map_or("-h".into(), |word| word.to_string_lossy());
         let message = format!(
-            "{asked} asks for help, so nothing was done; `synod {verb} {LITERAL} …` takes it as it is, `synod {verb} -h` explains"
+            "{asked} asks for help, so nothing was done; use `synod {verb} {LITERAL} …` to pass it as data, or `synod {verb} -h` for help"
         );
         return Cli::command().error(ErrorKind::ArgumentConflict, message);
     }
@@ -304,7 +304,7 @@ pub(super) fn mistyped_flags(cli: &Cli, words: &[OsString]) -> Vec<String> {
         let flag = nearest_flag(command.verb().name(), word)?;
         let word = word.to_string_lossy();
         Some(format!(
-            "{word} is taken as the {place}; is {flag} meant? ({LITERAL} silences this)"
+            "{word} is taken as the {place}; did you mean {flag}? ({LITERAL} silences this)"
         ))
     };
     places.into_iter().filter_map(hint).collect()
@@ -398,8 +398,8 @@ mod tests {
     #[test]
     fn a_mistyped_flag_gets_a_hint() {
         let hints = |line| mistyped_flags(&parse(&words(line)).expect(line), &words(line)).join("\n");
-        assert!(hints("synod put --if-absnt lock").contains("KEY; is --if-absent meant?"));
-        assert!(hints("synod put lock --if-absnt").contains("VALUE; is --if-absent meant?"));
+        assert!(hints("synod put --if-absnt lock").contains("KEY; did you mean --if-absent?"));
+        assert!(hints("synod put lock --if-absnt").contains("VALUE; did you mean --if-absent?"));
         assert!(hints("synod get --stal").contains("--stale"));
         for line in [
             "synod put k v --if-absent",

@@ -103,7 +103,7 @@ pub fn run(global: &Global, args: &BackupArgs) -> io::Result<u8> {
             let End::Done(Served::Done(done)) = &end else {
                 let what = match end.failure().map(|failure| failure.cause) {
                     Some(Cause::Code(Code::Forbidden)) => "a backup has all keys, so it needs the right admin",
-                    _ => "the cluster does not serve",
+                    _ => "the cluster is unavailable",
                 };
                 print_error(&format!("{what}: {end}"));
                 return Ok(exit::of(&end));
@@ -171,7 +171,7 @@ fn target(file: &Path, force: bool) -> Result<Target, BackupError> {
         return match fs::canonicalize(file) {
             Ok(path) => target(&path, force),
             Err(error) => Err(BackupError::Taken(format!(
-                "{name} is a symbolic link to nothing: {error}"
+                "{name} is a dangling symbolic link: {error}"
             ))),
         };
     }
@@ -275,7 +275,7 @@ fn copy_from(global: &Global, endpoint: &str, copy: &mut PartialFile, floor: Slo
             asked += length;
         }
         match source.receive(global.timeout)? {
-            None => return Err(CopyError::Source("it sends no more".into())),
+            None => return Err(CopyError::Source("it stopped sending".into())),
             Some(Transfer::Offer { slot, bytes, content }) => {
                 // A newer snapshot replaced the requested one: the node answers each request for a piece with the new
                 // offer.
@@ -316,7 +316,7 @@ fn wait_for_offer(global: &Global, endpoint: &str, source: &mut Source, floor: S
             (seen, since) = (progress, now());
         } else if since.elapsed() > global.timeout {
             let reason = match &status["diverged"] {
-                Value::Null => "it takes no snapshot (is its disk full?)",
+                Value::Null => "it cannot take a snapshot (is its disk full?)",
                 _ => "its state differs from that of the other nodes",
             };
             return Err(CopyError::Source(reason.into()));

@@ -128,22 +128,22 @@ fn act(action: &Action, now: SystemTime) -> Result<String, CertsError> {
             if *new_ca {
                 let copied = copy("ca.crt", &folder.begin_ca(now)?);
                 return Ok(format!(
-                    "Round 1 of 3: everybody will trust a new CA beside the old one.\n{copied}\
+                    "Round 1 of 3: nodes and clients will trust both the new CA and the old one.\n{copied}\
                      When all have it, round 2 makes new certificates:  synod certs renew {dir}\n\
                      When all have those, round 3 drops the old CA:     synod certs renew {dir} --drop-old-ca\n"
                 ));
             }
             if *drop_old_ca {
                 let copied = copy("ca.crt", &folder.end_ca()?);
-                return Ok(format!(
-                    "Round 3 of 3: nobody will trust the old CA any more.\n{copied}"
-                ));
+                return Ok(format!("Round 3 of 3: the old CA will no longer be trusted.\n{copied}"));
             }
             let holders = folder.renew(now)?;
             let until = holders.first().map(|holder| folder.expires(holder)).transpose()?;
             let until = until.map(date).unwrap_or_default();
             let copied = copy("tls.crt and tls.key", &holders);
-            Ok(format!("All certificates are new, until {until}.\n{copied}"))
+            Ok(format!(
+                "All certificates were renewed, and are valid until {until}.\n{copied}"
+            ))
         }
     }
 }
@@ -174,7 +174,7 @@ fn after_init(path: &Path, folder: &Folder) -> Result<String, CertsError> {
 fn copy(files: &str, holders: &[Holder]) -> String {
     let folders: Vec<String> = holders.iter().map(Holder::folder).collect();
     format!(
-        "Copy {files} from each folder to its machine: {}.\nA running node takes them within 10 s, without a restart.\n",
+        "Copy {files} from each folder to its machine: {}.\nA running node reloads them within 10 s, without a restart.\n",
         folders.join(", ")
     )
 }

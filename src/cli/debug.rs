@@ -91,7 +91,7 @@ pub fn run(global: &Global, args: &DebugArgs) -> io::Result<u8> {
             Ok(exit::of_debug_reply(&end))
         }
         Err(DebugError::NoReply { .. }) if is_crash(&line) => {
-            print_error(&format!("node {} has ended, as requested", node.0));
+            print_error(&format!("node {} has crashed, as requested", node.0));
             Ok(exit::DONE)
         }
         Err(error) => {
@@ -169,7 +169,7 @@ fn line(words: &[OsString], output: Output) -> Result<Vec<u8>, String> {
             .map_err(|_| "a word contains a zero byte".to_string())?,
     };
     if line.contains(&b'\n') {
-        return Err("a command of the debug port must be one line".into());
+        return Err("a debug port command must be one line".into());
     }
     if output == Output::Json && !line.starts_with(b"json ") {
         line.splice(0..0, *b"json ");

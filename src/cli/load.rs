@@ -258,7 +258,7 @@ pub(super) fn run_program(
     };
     // The exit code reports the run, which has written to the store, even if its figures cannot be printed.
     if let Err(error) = print(figures.as_bytes()) {
-        print_error(&format!("the figures of the run cannot be written: {error}"));
+        print_error(&format!("the results of the run cannot be written: {error}"));
     }
     if let Some(error) = &report.history_file_error {
         print_error(&format!(
@@ -373,7 +373,7 @@ fn raise_descriptors(wanted: u64) {
             maximum: limit.maximum,
         };
         if let Err(error) = setrlimit(Resource::Nofile, raised) {
-            print_error(&format!("the limit of open files could not be raised: {error}"));
+            print_error(&format!("the open file limit could not be raised: {error}"));
         }
     }
 }

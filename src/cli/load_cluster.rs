@@ -34,7 +34,7 @@ impl NodeControl for Processes {
         let id = self.check(node)?;
         match self.cluster.kill_node(id) {
             true => Ok(()),
-            false => Err(format!("node {id} does not run")),
+            false => Err(format!("node {id} is not running")),
         }
     }
 

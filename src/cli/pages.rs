@@ -64,7 +64,7 @@ pub fn man(args: &ManArgs) -> io::Result<u8> {
         Some(page) => print(&render(page)?).map(|()| exit::DONE),
         None => {
             print_error(&format!(
-                "there is no page {:?}; `synod --help` lists the commands",
+                "there is no manual page {:?}; `synod --help` lists the commands",
                 args.page
             ));
             Ok(exit::USAGE)

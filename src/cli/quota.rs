@@ -53,7 +53,7 @@ impl Usage {
             (true, false) => "; after the upgrade, writes that exceed it are refused",
         };
         let (percent, node) = (self.percent(), self.node);
-        format!("the data takes {used}, {percent}% of the {quota} memory quota of n{node}{consequence}")
+        format!("the data uses {used}, {percent}% of the {quota} memory quota of n{node}{consequence}")
     }
 }
 

@@ -92,7 +92,7 @@ pub(super) fn collect(global: &Global, events: usize) -> Result<Reports, Failure
             }
         }
     }
-    let words = format!("no debug port shows what the nodes did: {}", problems.join("; "));
+    let words = format!("no debug port returned the nodes' reports: {}", problems.join("; "));
     Err((words, if is_any_up { exit::NOT_DONE } else { exit::UNREACHABLE }))
 }
 
@@ -100,7 +100,7 @@ pub(super) fn collect(global: &Global, events: usize) -> Result<Reports, Failure
 fn read(file: &Path) -> Result<Reports, String> {
     let text = text::read(file, FILE_BYTES_MAX).map_err(|error| error.cause.to_string())?;
     let line = text.strip_suffix("OK\n").unwrap_or(&text);
-    let mut bundle: Value = serde_json::from_str(line).map_err(|error| format!("it is no bundle: {error}"))?;
+    let mut bundle: Value = serde_json::from_str(line).map_err(|error| format!("it is not a bundle: {error}"))?;
     if bundle["synod_bundle"]
         .as_u64()
         .is_some_and(|version| version > BUNDLE_VERSION)
@@ -113,6 +113,6 @@ fn read(file: &Path) -> Result<Reports, String> {
             let viewpoint = NodeId(id.and_then(|id| u16::try_from(id).ok()).unwrap_or_default());
             Ok(Reports { list, viewpoint })
         }
-        _ => Err("it is no bundle: it has no reports".into()),
+        _ => Err("it is not a bundle: it has no reports".into()),
     }
 }

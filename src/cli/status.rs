@@ -142,14 +142,14 @@ pub(super) fn tls(answers: &[Answer]) -> Option<String> {
         format!("not safe yet: {clients} and {links} between nodes do not use TLS")
     } else if let Some(ms) = last {
         let ago = humantime::format_duration(Duration::from_secs(ms / 1000));
-        format!("safe if no other client will come: the last connection without TLS was {ago} ago")
+        format!("safe if all clients have switched: the last connection without TLS was {ago} ago")
     } else {
-        "safe: nobody has connected without TLS since the nodes started".into()
+        "safe: no client or node has connected without TLS since the nodes started".into()
     };
     Some(format!("--tls-mode require is {words}\n"))
 }
 
-/// A line about nodes with different users files: a client can choose the node that permits most.
+/// A line about nodes with different users files: a client can choose the most permissive node.
 pub(super) fn users(answers: &[Answer]) -> Option<String> {
     let files = || answers.iter().flatten().filter(|status| status["users"].is_string());
     let first = &files().next()?["users"];
@@ -300,7 +300,7 @@ id  address  role      leader  ballot  applied  lag  peers  note
                 vec![status("allow", 0, 0, Some(90_000)), status("allow", 0, 0, Some(60_500))],
                 Some("was 1m ago"),
             ),
-            (vec![status("allow", 0, 0, None)], Some("safe: nobody")),
+            (vec![status("allow", 0, 0, None)], Some("safe: no client or node")),
         ] {
             let line = tls(&answers);
             let fits = |line: &String| expected.is_some_and(|words| line.contains(words));

@@ -72,7 +72,7 @@ impl TlsFlags {
     fn explain(&self, node: &Who) {
         let file = self.tls_cert.as_deref().unwrap_or(Path::new(""));
         print_note(format_args!(
-            "{} is the certificate of {node}, which is no user, so it is not shown: set SYNOD_SECRET, or give --tls-cert and \
+            "{} is the certificate of {node}, which is not a user, so it is not sent: set SYNOD_SECRET, or give --tls-cert and \
              --tls-key of a user",
             file.display()
         ));

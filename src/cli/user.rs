@@ -155,7 +155,7 @@ fn add(
             let (text, users) = read(path)?;
             if users.iter().any(|user| user.name == name) {
                 let words = format!(
-                    "{name} is in {} already: edit that line, or remove it first",
+                    "{name} is already in {}: edit that line, or remove it first",
                     path.display()
                 );
                 return Err(wrong(words));
@@ -176,7 +176,7 @@ fn add(
     })?;
     commit(path, replacement)?;
     print_note(added_note(&user));
-    print_note("nodes know this user within 10 s after each has the file");
+    print_note("each node accepts this user within 10 s of receiving the file");
     Ok(())
 }
 

@@ -219,7 +219,7 @@ impl Finding {
             }
             Finding::Equal { slot } => format!("equal: {} agree up to slot {slot}", Names(ids)),
             Finding::NoCommonSlot if ids.is_empty() => "no node can be compared".into(),
-            Finding::NoCommonSlot => format!("{}: there is no slot whose digest all of them have", Names(ids)),
+            Finding::NoCommonSlot => format!("{}: their digests have no slot in common", Names(ids)),
             Finding::Differ {
                 slot,
                 since_or_before,
@@ -244,7 +244,7 @@ struct Names<'a>(&'a [u16]);
 impl fmt::Display for Names<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.0.is_empty() {
-            return write!(f, "nobody");
+            return write!(f, "no node");
         }
         for (index, id) in self.0.iter().enumerate() {
             write!(f, "{}n{id}", if index > 0 { " " } else { "" })?;

@@ -20,13 +20,15 @@ pub(super) fn fetch_values(command: &mut DataCommand) -> Result<(), String> {
     let mut is_stdin_read = false;
     for value in command.values_mut() {
         let fetched = match value.as_ref() {
-            b"-" if is_stdin_read => return Err("only one value can be standard input; name a file by @FILE".into()),
+            b"-" if is_stdin_read => {
+                return Err("only one value can come from standard input; use @FILE for the other".into());
+            }
             b"-" => {
                 is_stdin_read = true;
                 read_bounded(io::stdin().lock()).map_err(|error| format!("standard input: {error}"))?
             }
             [b'@', path @ ..] if !path.is_empty() => read_file(path)
-                .map_err(|why| format!("{why}; --literal takes {} as it is", String::from_utf8_lossy(value)))?,
+                .map_err(|why| format!("{why}; --literal treats {} as text", String::from_utf8_lossy(value)))?,
             _ => continue,
         };
         *value = Bytes::from(fetched);

@@ -187,9 +187,9 @@ fn show_undone(global: &Global, end: &End, write: Option<WriteId>) -> Vec<u8> {
     }
     match failure.cause {
         Cause::Compacted | Cause::ClusterReplaced => {
-            print_error("--initial shows the present keys first, and then every change")
+            print_error("--initial prints the current keys first, and then every change")
         }
-        Cause::NoEndpoint => print_error("are the nodes up? --endpoints, or SYNOD_ENDPOINTS, says where they are"),
+        Cause::NoEndpoint => print_error("are the nodes up? Set their addresses with --endpoints or SYNOD_ENDPOINTS"),
         Cause::Code(code @ Code::NotSupported) if Detail::of(code, &failure.detail) != Detail::UpgradeUnfinished => {
             print_error("once all nodes run this version, `synod finish-upgrade` makes the cluster support it");
         }

@@ -24,7 +24,9 @@ const SAMPLES_MAX: u32 = 5;
 /// The operating system failed this process before anything was removed.
 pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool) -> io::Result<u8> {
     if !yes && !io::stdin().is_terminal() {
-        print_error("nobody can be asked, since standard input is no terminal; --yes removes without a question");
+        print_error(
+            "cannot ask for confirmation because standard input is not a terminal; use --yes to delete without asking",
+        );
         return Ok(exit::USAGE);
     }
     let range = Range::of_prefix(prefix.clone());
@@ -57,7 +59,7 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
             if removed == 0 && prefix.contains(&b'*') {
                 let prefix = quote(&prefix);
                 print_error(&format!(
-                    "no key begins with {prefix}; a prefix is no pattern, so leave out the *"
+                    "no key begins with {prefix}; a prefix is not a pattern, so leave out the *"
                 ));
             }
             exit::DONE
@@ -75,7 +77,7 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
     };
     if code != exit::DONE && removed > 0 {
         print_error(&format!(
-            "{removed} keys were removed before; the same command removes the others"
+            "{removed} keys were already removed; repeat the command to remove the rest"
         ));
     }
     Ok(code)

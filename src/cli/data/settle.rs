@@ -36,7 +36,7 @@ pub(super) fn run(global: &Global, client: &mut Client, token: &[u8]) -> io::Res
             (show_undone(global, "not_done", "never", words), exit::NOT_DONE)
         }
         Err(Error::Unknown(failure)) => {
-            let words = format!("nobody can say any more whether the write was done: {failure}");
+            let words = format!("it is no longer possible to tell whether the write took effect: {failure}");
             let shown = show_undone(global, "unknown", failure.cause.name(), &words);
             (shown, exit::UNKNOWN)
         }

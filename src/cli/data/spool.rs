@@ -75,7 +75,7 @@ impl Spool {
         let mut parts = [&lengths[0][..], &lengths[1], key, text].into_iter();
         parts.try_for_each(|part| self.file.write_all(part)).map_err(|error| {
             let folder = std::env::temp_dir();
-            let words = format!("so many keys need a temporary file in {}: {error}", folder.display());
+            let words = format!("this many keys need a temporary file in {}: {error}", folder.display());
             io::Error::new(error.kind(), words)
         })
     }

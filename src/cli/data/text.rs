@@ -47,7 +47,7 @@ pub(super) fn reply(reply: &Reply, is_raw: bool) -> Vec<u8> {
 
 fn show_age(age_ms: u32) {
     match age_ms {
-        u32::MAX => print_error("stale: the node cannot say how old this may be"),
+        u32::MAX => print_error("stale: the age of this answer is unknown"),
         age_ms => print_error(&format!("stale: at most {age_ms} ms old")),
     }
 }
@@ -88,7 +88,7 @@ fn answer(reply: &Reply, answer: &Answer, revision: u64, is_raw: bool) -> Vec<u8
             match failed.count() {
                 0 => {}
                 failed => print_error(&format!(
-                    "{} failed; that undoes none of the others",
+                    "{} failed; the others were not undone",
                     counted(failed as u64, "command")
                 )),
             }

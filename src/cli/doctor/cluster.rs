@@ -23,7 +23,7 @@ const FINE: [(&str, &str); 6] = [
     ("nodes", "all nodes answer"),
     ("leader", "the cluster has a leader"),
     ("votes", "all nodes vote"),
-    ("links", "the nodes are connected with each other"),
+    ("links", "the nodes are connected to each other"),
     ("lag", "no node is far behind"),
     ("data", "no node reports damage"),
 ];
@@ -67,7 +67,13 @@ fn silent(nodes: &[Node]) -> Vec<Finding> {
 fn leader(facts: &[&Facts]) -> Option<Finding> {
     let leads = |facts: &&Facts| facts.status["role"] == "leader" && facts.status["has_quorum"] == true;
     let advice = "start the missing nodes, or repair the network between them";
-    let none = || Finding::change("leader", "no node leads, so the cluster serves no writes", advice);
+    let none = || {
+        Finding::change(
+            "leader",
+            "there is no leader, so the cluster cannot serve writes",
+            advice,
+        )
+    };
     (!facts.iter().any(leads)).then(none)
 }
 
@@ -87,7 +93,7 @@ fn state(node: &Facts) -> Vec<Finding> {
             false => Finding::change("votes", text, "keep the other nodes up: it recovers by itself"),
         });
     }
-    let advice = "check the disk, and do not restart the node before a majority of the others is well";
+    let advice = "check the disk, and do not restart the node until a majority of the others is healthy";
     let damage = verify::damage(status).into_iter();
     findings.extend(damage.map(|found| Finding::change("data", format!("it reports damage: {found}"), advice)));
     if !status["diverged"].is_null() {
@@ -96,14 +102,17 @@ fn state(node: &Facts) -> Vec<Finding> {
         findings.push(Finding::change("data", text, advice));
     }
     for (name, advice) in [
-        ("faults", "they end by themselves, or with `synod debug ID fault clear`"),
+        (
+            "faults",
+            "they expire, or you can clear them with `synod debug ID fault clear`",
+        ),
         (
             "certificate_problem",
-            "correct or renew the files; the node reads them again by itself",
+            "correct or renew the files; the node reloads them automatically",
         ),
         (
             "users_problem",
-            "correct the file; the old one stays in force until then",
+            "correct the file; the old one remains in effect until then",
         ),
     ] {
         let is_empty = status[name].as_array().is_some_and(Vec::is_empty);
@@ -155,8 +164,8 @@ fn free_space(node: &Facts) -> Option<Finding> {
     let free = node.number("free_bytes")?;
     let text = format!("{} are free on its disk", round_size(free));
     let finding = match free {
-        ..FREE_BYTES_MIN => Finding::change("free_space", text, "make room outside of the data directory"),
-        FREE_BYTES_MIN..FREE_BYTES_LOW => Finding::hint("free_space", text, "make room before writes are refused"),
+        ..FREE_BYTES_MIN => Finding::change("free_space", text, "free up space outside the data directory"),
+        FREE_BYTES_MIN..FREE_BYTES_LOW => Finding::hint("free_space", text, "free up space before writes are refused"),
         _ => Finding::fine("free_space", text),
     };
     at(node, vec![finding]).pop()
@@ -180,7 +189,7 @@ fn differences(nodes: &[Node], facts: &[&Facts]) -> Vec<Finding> {
         findings.push(Finding::hint(
             "versions",
             text,
-            "go on with the upgrade, one node at a time",
+            "continue the upgrade, one node at a time",
         ));
     }
     let answers: Vec<status::Answer> = nodes
@@ -207,7 +216,7 @@ fn differences(nodes: &[Node], facts: &[&Facts]) -> Vec<Finding> {
         ));
     }
     if let Some(line) = status::users(&answers) {
-        let advice = "give all nodes the same file: a client can choose the node that permits most";
+        let advice = "give all nodes the same file: a client can choose the most permissive node";
         findings.push(Finding::change("users", line.trim_end(), advice));
     }
     findings

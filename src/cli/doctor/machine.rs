@@ -79,7 +79,7 @@ fn sync_time(directory: &Path) -> Finding {
         Err(error) => Finding::change(
             "sync",
             format!("a file in {} cannot be written: {error}", directory.display()),
-            "give the directory to the user of the node, or make room",
+            "make the node's user the owner of the directory, or free up space",
         ),
     }
 }
@@ -117,7 +117,7 @@ fn file_system(directory: &Path) -> Finding {
         Some((kind, end)) => Finding::change(
             "file_system",
             format!("{shown} is on {kind}: all of it is lost {end}"),
-            "use a directory on a disk, in a container a volume",
+            "use a directory on a disk, or a volume in a container",
         ),
         None => Finding::fine(
             "file_system",
@@ -131,12 +131,12 @@ fn free_space(directory: &Path) -> Finding {
         Ok(found) => found.f_bavail.saturating_mul(found.f_frsize),
         Err(error) => {
             let text = format!("the free space of {} is unknown: {error}", directory.display());
-            return Finding::hint("free_space", text, "look at it with df");
+            return Finding::hint("free_space", text, "check it with df");
         }
     };
     let text = format!("{} are free on this disk", round_size(free));
     match free {
-        ..FREE_BYTES_MIN => Finding::change("free_space", text, "make room: an empty node needs 400 MiB"),
+        ..FREE_BYTES_MIN => Finding::change("free_space", text, "free up space: an empty node needs 400 MiB"),
         FREE_BYTES_MIN..FREE_BYTES_LOW => {
             Finding::hint("free_space", text, "a node needs four times its data, and 400 MiB")
         }
@@ -148,11 +148,11 @@ fn open_files() -> Finding {
     match rlimit::permitted(CONNECTIONS).clients {
         CONNECTIONS => Finding::fine(
             "open_files",
-            format!("the limit of open files permits {CONNECTIONS} clients"),
+            format!("the open file limit allows {CONNECTIONS} clients"),
         ),
         clients => Finding::hint(
             "open_files",
-            format!("the limit of open files permits {clients} clients, not {CONNECTIONS}"),
+            format!("the open file limit allows {clients} clients, not {CONNECTIONS}"),
             "raise it with ulimit -Hn, or under systemd with LimitNOFILE, if more will connect",
         ),
     }
@@ -169,14 +169,14 @@ fn clock() -> Finding {
         return Finding::change(
             "clock",
             text,
-            "set it, and keep it right with NTP: certificates would be refused",
+            "set it and synchronize it with NTP, or certificates will be rejected",
         );
     }
     match crate::platform::clock_source() {
         Some(source) if !FAST_CLOCKS.contains(&source.as_str()) => Finding::hint(
             "clock",
             format!("the system reads the time from {source}, which is slow"),
-            "if the machine is sound, boot it with clocksource=tsc",
+            "if the machine's TSC is reliable, boot it with clocksource=tsc",
         ),
         _ => Finding::fine("clock", "the clock is plausible"),
     }

@@ -35,7 +35,7 @@ fn round_trips(trace: &Trace) -> Option<Finding> {
     let (micros, from, to) = known.max()?;
     let round_trip = Duration::from_micros(micros);
     let text = format!(
-        "messages of the leader take up to {} there and back (nodes {} and {})",
+        "round trips from the leader take up to {} (nodes {} and {})",
         round_duration(round_trip),
         from.0,
         to.0
@@ -59,7 +59,7 @@ fn clock(first: &Report, report: &Report, trace: &Trace) -> Option<Finding> {
         round_duration(apart),
         first.node.0
     );
-    let advice = "keep the clocks of all machines right with NTP";
+    let advice = "synchronize the clocks of all machines with NTP";
     let finding = match apart < CLOCKS_WRONG {
         true => Finding::hint("clock", text, advice),
         false => Finding::change("clock", text, advice),

@@ -106,7 +106,7 @@ impl<R: BufRead> Document<R> {
                 self.read_value()?;
                 self.has_more = self.value == b"true";
             }
-            _ => return Err(self.error("a name that an export of etcd does not have")),
+            _ => return Err(self.error("a field that etcd exports do not have")),
         }
         Ok(Expected::Member { is_first: false })
     }
@@ -143,9 +143,11 @@ impl<R: BufRead> Document<R> {
             self.input.consume(length);
             match end {
                 _ if is_at_end => return Err(self.error("the file is cut off")),
-                _ if self.value.len() > LINE_BYTES_MAX => return Err(self.error("an entry above the longest value")),
+                _ if self.value.len() > LINE_BYTES_MAX => {
+                    return Err(self.error("an entry that exceeds the maximum value size"));
+                }
                 Some(_) if self.value.is_empty() => {
-                    return Err(self.error("not JSON: a comma too many, or a missing value"));
+                    return Err(self.error("not JSON: an extra comma, or a missing value"));
                 }
                 Some(_) => return Ok(()),
                 None => {}

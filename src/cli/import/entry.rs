@@ -68,7 +68,7 @@ impl Entry {
         };
         if let Some(name) = object.keys().next() {
             return Err(format!(
-                "the name `{name}` is unknown; known are key, value, key_base64, value_base64 and ttl_ms"
+                "the name `{name}` is unknown; expected key, value, key_base64, value_base64 and ttl_ms"
             ));
         }
         if members(line) > names {

@@ -60,7 +60,7 @@ impl Foreign {
         } else {
             let namespace = [get("partition").cloned(), get("namespace").cloned()];
             if *self.namespace.get_or_insert_with(|| namespace.clone()) != namespace {
-                let why = "the export has several namespaces of Consul, whose keys would mix; export one at a time";
+                let why = "the export has several Consul namespaces, whose keys would mix; export one at a time";
                 return Some(Err(why.into()));
             }
         }
@@ -82,7 +82,7 @@ impl Foreign {
     pub(super) fn warnings(&self) -> Vec<String> {
         let lost = [
             (self.leased, "a lease or session, and will not expire here"),
-            (self.flagged, "flags of Consul, which are not kept"),
+            (self.flagged, "Consul flags, which are not kept"),
         ];
         let lost = lost.into_iter().filter(|(keys, _)| *keys > 0);
         lost.map(|(keys, what)| format!("{} had {what}", counted(keys, "key")))

@@ -131,7 +131,7 @@ fn parse(hex: &str) -> Result<Vec<u8>, String> {
             let digit = |byte: u8| char::from(byte).to_digit(16);
             match (digit(pair[0]), digit(pair[1])) {
                 (Some(high), Some(low)) => bytes.push((high << 4 | low) as u8),
-                _ => return Err(format!("line {number}: {:?} is no hex", String::from_utf8_lossy(pair))),
+                _ => return Err(format!("line {number}: {:?} is not hex", String::from_utf8_lossy(pair))),
             }
         }
     }

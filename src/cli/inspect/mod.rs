@@ -26,8 +26,8 @@ use std::path::{Path, PathBuf};
 const HEX_BYTES_MAX: u64 = 256 << 20;
 /// Suffixes of files that have no useful contents, with the reason.
 const LEFTOVERS: [(&str, &str); 3] = [
-    (".spare", "room on the disk, kept for the next start"),
-    (".tmp", "half made; the next start removes it"),
+    (".spare", "disk space reserved for the next start"),
+    (".tmp", "incomplete; the next start removes it"),
     (".damaged", "set aside as damaged by an earlier start"),
 ];
 
@@ -153,7 +153,7 @@ fn show_directory(path: &Path, printer: &mut Printer) -> Result<(), InspectError
         }
         let (file, kind, name) = open(&path)?;
         match kind {
-            None => printer.note(&name, "no file of the log and no snapshot")?,
+            None => printer.note(&name, "neither a log file nor a snapshot")?,
             Some(Kind::Segment) => {
                 printer.begin_file(&name, Kind::Segment.name())?;
                 log.segment(&file, &name, &mut |path, offset, part| printer.part(path, offset, part))?;

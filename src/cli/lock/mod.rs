@@ -55,10 +55,10 @@ fn parse_ttl(text: &str) -> Result<Duration, String> {
     let longest = Duration::from_millis(TTL_MS_MAX);
     match ttl {
         ttl if ttl < TTL_MIN => Err(format!(
-            "a lock lives for at least {}: a new leader may take a second, and until then nobody can renew the lock",
+            "a lock's TTL must be at least {}: an election may take a second, during which the lock cannot be renewed",
             format_duration(TTL_MIN)
         )),
-        ttl if ttl > longest => Err(format!("a lock lives for at most {}", format_duration(longest))),
+        ttl if ttl > longest => Err(format!("a lock's TTL must be at most {}", format_duration(longest))),
         ttl => Ok(ttl),
     }
 }
@@ -143,7 +143,7 @@ fn release(lock: Lock, code: Option<u8>, notes: &Notes) -> u8 {
             exit::UNKNOWN
         }
         Err(error) => {
-            notes.print_error(format!("the lock is not released, and expires: {error}"));
+            notes.print_error(format!("the lock was not released, and will expire: {error}"));
             code
         }
     }

@@ -18,7 +18,10 @@ pub(super) fn of(client: &mut Client, key: Bytes) -> String {
     let entry = client.entries(Range::of_key(key.clone())).next();
     match entry {
         Some(Ok(entry)) => sentence(&entry, unix_now()),
-        Some(Err(error)) => format!("another has {}, and the cluster does not say who: {error}", name(&key)),
+        Some(Err(error)) => format!(
+            "another client holds {}, and its owner could not be read: {error}",
+            name(&key)
+        ),
         None => format!("{} was free for a moment, and others were faster", name(&key)),
     }
 }
@@ -50,7 +53,7 @@ fn sentence(entry: &Entry, now: SystemTime) -> String {
             "it expires in {} unless it is renewed",
             format_duration(Duration::from_secs(ttl_ms.div_ceil(1000)))
         ),
-        None => "it never expires, so it is no lock of this command".into(),
+        None => "it never expires, so `synod lock` did not create it".into(),
     };
     format!("{key} is held by {}{held_for}; {ends}", owner.join(" "))
 }
@@ -94,7 +97,7 @@ mod tests {
             (
                 "mine",
                 None,
-                "lock/job is held by mine; it never expires, so it is no lock of this command",
+                "lock/job is held by mine; it never expires, so `synod lock` did not create it",
             ),
         ] {
             assert_eq!(sentence(&entry(value, ttl_ms), now), expected);

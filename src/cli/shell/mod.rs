@@ -164,7 +164,7 @@ impl Shell<'_> {
         let input = match (reads_stdin(cli, line), input) {
             (true, None) if self.interrupt.is_none() => {
                 print_error(
-                    "standard input has the lines of the shell; name a file, or write `- <<END` and end with END",
+                    "the shell is reading its commands from standard input; name a file, or write `- <<END` and end with END",
                 );
                 return Ok(Ran::Unclear);
             }
@@ -217,7 +217,7 @@ impl Shell<'_> {
     /// Runs a command as a process. Without `input`, it can read standard input only at a terminal.
     fn run_process(&self, words: &[OsString], input: Option<Vec<u8>>) -> io::Result<u8> {
         if words.iter().any(|word| word.as_encoded_bytes().contains(&0)) {
-            print_error("this command cannot take a word with a zero byte");
+            print_error("this command does not accept an argument with a zero byte");
             return Ok(exit::USAGE);
         }
         let stdin = match (&input, &self.interrupt) {
@@ -272,7 +272,7 @@ fn parse(tokens: &[Token], line: &[OsString]) -> Result<Cli, u8> {
     })?;
     if NOT_HERE.contains(&&*first) {
         return Err(refuse(format!(
-            "`synod {first}` is not for this shell; run it in a terminal of its own"
+            "`synod {first}` cannot run in this shell; run it in a separate terminal"
         )));
     }
     if let (Command::Data(command), false) = (&mut cli.command, cli.global.literal) {
@@ -295,7 +295,7 @@ fn are_values_literal(command: &mut DataCommand, tokens: &[Token]) -> Result<boo
         if !is_text && value.starts_with(b"@") && token.is_some_and(|token| !token.unquoted().contains(&b'@')) {
             let value = quote(value);
             print_error(&format!(
-                "{value} names a file, also in quotes; --literal takes it as text"
+                "{value} names a file, even in quotes; --literal treats it as text"
             ));
         }
         (has_text, has_source) = (has_text || is_text, has_source || !is_text);

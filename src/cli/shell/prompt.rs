@@ -124,7 +124,7 @@ impl Terminal<'_> {
     /// Drops what was pasted or typed ahead: here, in the editor and in the terminal.
     fn drop_pending(&mut self) -> io::Result<()> {
         if self.pending.drain(..).any(|line| !line.trim().is_empty()) {
-            print_error("the rest of the pasted lines was not run");
+            print_error("the remaining pasted lines were not run");
         }
         // Only a new editor has an empty buffer.
         let history = std::mem::take(self.editor.history_mut());

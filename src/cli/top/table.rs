@@ -121,7 +121,7 @@ impl<'a> Table<'a> {
         let facts = || self.nodes.iter().flat_map(|(node, _)| &node.answer);
         let leads = |facts: &&Facts| facts.status["role"] == "leader" && facts.status["has_quorum"] == true;
         let Some(leader) = facts().find(leads) else {
-            return "no node leads: the cluster serves no writes".into();
+            return "no leader: the cluster cannot serve writes".into();
         };
         let number = |name| leader.number(name).unwrap_or(0);
         let total = sum(self.nodes.iter().filter_map(|(_, figures)| figures.requests_per_s));
@@ -287,6 +287,6 @@ node 1: 20 requests/s end as busy";
     #[test]
     fn a_cluster_without_a_leader_says_so() {
         let now = observation([node(2, 1, Value::Null)]);
-        assert!(Table::new(None, &now).lines()[0].contains("no node leads"));
+        assert!(Table::new(None, &now).lines()[0].contains("no leader"));
     }
 }

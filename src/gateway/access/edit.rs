@@ -6,7 +6,7 @@ use super::users::{User, user_of_line};
 const HEADING: &str = "\
 # Users of a Synod cluster. Each line: the name, the hash of the secret (or no-secret, for a user with a certificate),
 # and rights: read=PREFIX, write=PREFIX (which includes reading), read and write for all keys, admin for everything.
-# Nodes take a changed file within 10 s.
+# Nodes reload a changed file within 10 s.
 ";
 
 /// The text with one more user, in the last line.

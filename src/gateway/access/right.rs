@@ -74,7 +74,7 @@ impl FromStr for Grant {
             "write" => Ok(Grant::Write(keys)),
             "admin" if prefix.is_empty() => Ok(Grant::Admin),
             _ => Err(format!(
-                "{} is no right; rights are read=PREFIX, write=PREFIX, read, write and admin",
+                "{} is not a right; rights are read=PREFIX, write=PREFIX, read, write and admin",
                 quote(text.as_bytes())
             )),
         }
@@ -193,8 +193,8 @@ mod tests {
         }
         for (text, part) in [
             ("read=", "read alone is for all keys"),
-            ("admin=app/", "is no right"),
-            ("READ", "is no right"),
+            ("admin=app/", "is not a right"),
+            ("READ", "is not a right"),
             ("all", "rights are read=PREFIX"),
         ] {
             let error = text.parse::<Grant>().unwrap_err();

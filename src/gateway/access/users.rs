@@ -110,14 +110,14 @@ impl Users {
     fn add(&mut self, user: User) -> Result<(), String> {
         if self.users.contains_key(&user.name) {
             return Err(format!(
-                "{} has a line already; one line has all rights of a user",
+                "{} already has a line; put all of a user's rights on one line",
                 user.name
             ));
         }
         if let Some(hash) = user.secret
             && let Some(other) = self.names.insert(hash, user.name.clone())
         {
-            return Err(format!("{} has the secret of {other}", user.name));
+            return Err(format!("{} has the same secret as {other}", user.name));
         }
         self.users.insert(user.name.clone(), user);
         Ok(())
@@ -185,7 +185,7 @@ fn check_name(name: &str) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "{name:?} is no name of a user: 1 to {NAME_BYTES_MAX} letters a to z, digits, and . _ @ -"
+        "{name:?} is not a valid user name: 1 to {NAME_BYTES_MAX} letters a to z, digits, and . _ @ -"
     ))
 }
 
@@ -362,9 +362,9 @@ mod tests {
             (
                 format!("alice {one} read\n\nalice no-secret\n"),
                 3,
-                "has a line already",
+                "already has a line",
             ),
-            ("ali/ce no-secret\n".into(), 1, "is no name of a user"),
+            ("ali/ce no-secret\n".into(), 1, "is not a valid user name"),
             (
                 "alice no-secret 'read=a\n".into(),
                 1,

@@ -26,10 +26,10 @@ pub const FAULT_FORMS: [(&str, &str); 11] = [
         "the acceptor fails, and restarts from the disk",
     ),
     ("fault acceptor up", "it restarts now"),
-    ("fault drop <peer>[:in|:out] [30%] [10s]", "messages of a link are lost"),
+    ("fault drop <peer>[:in|:out] [30%] [10s]", "drop the messages on a link"),
     (
         "fault delay <peer> 20ms [10s]",
-        "messages of a link are delayed, in both directions",
+        "delay the messages on a link, in both directions",
     ),
     ("fault isolate [10s]", "cut off from all peers"),
     ("fault pause 2s", "the whole event loop sleeps"),
@@ -118,7 +118,10 @@ impl FaultCommand {
     pub fn from_words(words: &[OsString]) -> Result<FaultCommand, ParseError> {
         let words: Vec<&str> = words
             .iter()
-            .map(|word| word.to_str().ok_or_else(|| wrong("the words of a fault are text")))
+            .map(|word| {
+                word.to_str()
+                    .ok_or_else(|| wrong("the arguments of a fault must be text"))
+            })
             .collect::<Result<_, _>>()?;
         match words.as_slice() {
             ["acceptor", "down", rest @ ..] => Ok(FaultCommand::AcceptorDown {

@@ -430,7 +430,7 @@ impl fmt::Display for WordFault {
                 "an invisible character, U+{:04X}: delete it, or put it in quotes",
                 u32::from(*character)
             ),
-            WordFault::TooManyWords => write!(f, "more than {WORDS_MAX} words, which no command takes"),
+            WordFault::TooManyWords => write!(f, "more than {WORDS_MAX} words, which no command accepts"),
             WordFault::NotText => write!(f, "this word must be text, and its bytes are not UTF-8"),
         }
     }

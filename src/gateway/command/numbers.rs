@@ -31,13 +31,13 @@ fn parsed<T: FromStr>(word: &[u8]) -> Option<T> {
 pub(super) fn time_to_live(word: &[u8]) -> Result<Ttl, ParseError> {
     let text = String::from_utf8_lossy(word);
     let time = parse_positive_duration(&text).map_err(|error| match error {
-        UnitError::ZeroDuration => ParseError::usage("a time to live is above zero; del removes a key at once"),
+        UnitError::ZeroDuration => ParseError::usage("a TTL must be above zero; del removes a key immediately"),
         error => ParseError::usage(error.to_string()),
     })?;
     let most = Duration::from_millis(TTL_MS_MAX);
     if time > most {
         let days = most.as_secs() / DAY_SECONDS;
-        let words = format!("{text} is longer than a key can have to live, {days} days; without a time it stays");
+        let words = format!("{text} exceeds the maximum TTL of {days} days; a key without a TTL never expires");
         return Err(ParseError::usage(words));
     }
     // A fraction of a millisecond counts as a whole one.
@@ -56,7 +56,7 @@ mod tests {
         }
         for (word, cause) in [
             ("0s", "above zero; del removes"),
-            ("100years", "longer than a key can have to live, 3652 days"),
+            ("100years", "exceeds the maximum TTL of 3652 days"),
             ("30", "not a duration"),
             ("-1s", "not a duration"),
             ("soon", "not a duration"),

@@ -165,7 +165,7 @@ impl DataCommand {
             }
             DataCommand::Watch { initial: true, .. } => {
                 let words =
-                    "only the command line has --initial: list shows the present keys, and its revision is for --from";
+                    "only the command line has --initial: list shows the current keys, and its revision is for --from";
                 return Err(ParseError::usage(words));
             }
             DataCommand::Watch { ref command, .. } if !command.is_empty() => {
@@ -181,7 +181,7 @@ impl DataCommand {
             DataCommand::Txn { lines, .. } => plain(Op::Txn(Box::new(lines.into_txn()?))),
             DataCommand::FinishUpgrade => (RequestOp::FinishUpgrade, Form::Plain),
             DataCommand::Settle { .. } => {
-                let words = "settle decides a write of another process, which a script has not; run it by itself";
+                let words = "settle resolves another process's write, so a script cannot use it; run it separately";
                 return Err(ParseError::usage(words));
             }
         };
@@ -209,7 +209,7 @@ impl DataCommand {
             DataCommand::Del {
                 prefix: Some(prefix), ..
             } if prefix.is_empty() => {
-                let words = "the prefix is empty, and every key begins with that: remove keys by longer prefixes";
+                let words = "the prefix is empty, so it would match every key; use a longer prefix";
                 Err(ParseError::usage(words))
             }
             DataCommand::Del {
@@ -297,13 +297,13 @@ pub fn range_of(list: DataCommand) -> Result<Range, ParseError> {
         && from > to
         && !to.is_empty()
     {
-        let words = "--from is above --to, so no key is between them; --from is the lower bound, with --reverse, too";
+        let words = "--from is above --to, so no key is between them; --from is the lower bound, even with --reverse";
         return Err(ParseError::usage(words));
     }
     let limit = limit.map(|limit| whole_number(&limit)).transpose()?;
     if limit == Some(0) {
         return Err(ParseError::usage(
-            "a limit is above zero; without it, all keys are shown",
+            "a limit must be above zero; without it, all keys are shown",
         ));
     }
     let prefix = prefix.unwrap_or_default();

@@ -308,7 +308,7 @@ fn bad_input_gets_one_sentence_that_names_the_cause() {
         ("txn if '' absent; get a", "the key is empty"),
         ("txn get a; else; get b", "needs a condition"),
         ("txn if a absent; get a; else; get b; else", "one `else`"),
-        ("txn if a absent; get a; else get b", "stands alone"),
+        ("txn if a absent; get a; else get b", "on its own"),
         ("txn cas a --old b c", "write a line `if KEY = VALUE`"),
         ("txn put a b --if-absent", "write a line `if KEY absent`"),
         ("txn list", "cannot contain list"),
@@ -333,7 +333,7 @@ fn bad_input_gets_one_sentence_that_names_the_cause() {
 fn a_wrong_line_of_a_transaction_is_named() {
     for (text, start) in [
         ("if a absent\nif b = \nput a 1", "line 2: unknown condition"),
-        ("if a absent\r\n\r\nput a 1 --ttl 0s", "line 3: a time to live"),
+        ("if a absent\r\n\r\nput a 1 --ttl 0s", "line 3: a TTL"),
         ("put a 'x", "line 1: a quote is not closed"),
         ("get a\nincr b c", "line 2: \"c\" is not"),
         ("get a\nput b “c d”", "line 2: “ is a typographic quote"),
@@ -518,11 +518,7 @@ fn answers_of_transactions_are_shown_as_those_of_their_commands() {
         ),
     ] {
         let reply = reply(line, answer);
-        let shown = (
-            render::reply_name(&reply),
-            reply.no.map(AnswerKind::name),
-            reply.value(),
-        );
+        let shown = (reply.kind().name(), reply.no.map(AnswerKind::name), reply.value());
         assert_eq!(shown, (name, no, value.map(key)), "{line}");
     }
     let previous = reply(

@@ -94,7 +94,9 @@ impl TxnLines {
                     self.otherwise = Some(Vec::new());
                     Ok(())
                 }
-                (None, _) => Err(ParseError::usage("`else` stands alone; its commands follow it")),
+                (None, _) => Err(ParseError::usage(
+                    "`else` must be on its own, with its commands after it",
+                )),
                 (Some(_), _) => Err(ParseError::usage("a transaction has one `else`")),
             };
         }

@@ -259,7 +259,7 @@ impl Summary {
             let found = figures.metric(expectation.metric, self.elapsed());
             if !expectation.comparison.holds(found, expectation.limit) {
                 let found = match expectation.metric {
-                    _ if found.is_nan() => "nothing, for nothing was done".to_owned(),
+                    _ if found.is_nan() => "nothing, because no operation completed".to_owned(),
                     Metric::Max | Metric::Quantile(_) => format_us(found),
                     _ => rounded(found).to_string(),
                 };
@@ -518,7 +518,7 @@ mod tests {
                 "line 3, column 1: expected p99 < 50ms, and it was 990ms",
                 "line 5, column 1: expected ops_per_s >= 501, and it was 500",
                 "line 7, column 1: expected no > 1000, and it was 1000",
-                "line 8, column 1: expected del p99 < 1s, and it was nothing, for nothing was done",
+                "line 8, column 1: expected del p99 < 1s, and it was nothing, because no operation completed",
             ]
         );
     }

@@ -134,7 +134,9 @@ fn set_variable(command: &mut Command, name: &str, value: Option<&[u8]>, instead
         command.env(name, OsStr::from_bytes(value));
         return;
     };
-    print_error(&format!("{name} is not set, since no variable can hold {why}{instead}"));
+    print_error(&format!(
+        "{name} is not set, because an environment variable cannot hold {why}{instead}"
+    ));
 }
 
 /// Whether there is a program of this name, so that a typing error shows at once and not with the first change.

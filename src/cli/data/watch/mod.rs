@@ -114,7 +114,7 @@ impl Sink {
         {
             if let Some(code) = self.take(&change)? {
                 // Not `--from`: the nodes may have forgotten the change that set this key.
-                return Ok(self.end(code, "--initial begins again with the present keys"));
+                return Ok(self.end(code, "--initial restarts from the current keys"));
             }
         }
         drop(present);

@@ -21,11 +21,6 @@ pub fn answer_name(served: &Served) -> &'static str {
     AnswerKind::of(served).name()
 }
 
-/// The name of a command's answer, as [`answer_name`].
-pub fn reply_name(reply: &Reply) -> &'static str {
-    reply.kind().name()
-}
-
 /// The answer of a command as lines of `name value`.
 pub fn reply_lines(reply: &Reply) -> Vec<String> {
     let Served::Done(Done { slot, revision, answer }) = &reply.served else {

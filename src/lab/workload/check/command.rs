@@ -179,9 +179,11 @@ pub fn verdict_text(verdict: &Verdict, max_time: Duration) -> String {
                                --method search needs none\n"
                     .to_owned()
             }
-            Method::Search => "undecided: the search knows no transactions and ranges; --method replay does, if every \
+            Method::Search => {
+                "undecided: the search does not support transactions and ranges; --method replay does, if every \
                                answer has its slot and revision\n"
-                .to_owned(),
+                    .to_owned()
+            }
         },
         Verdict::Undecided(checked, open) => {
             let keys: Vec<_> = open.iter().take(10).map(timeline::short_value).collect();

@@ -140,7 +140,7 @@ impl fmt::Display for ScriptErrorKind {
             ScriptErrorKind::TooManyWorkers { wanted, max } => {
                 write!(f, "clients times pipeline is {wanted}, and the maximum is {max}")
             }
-            ScriptErrorKind::NotForHistory { why } => write!(f, "this cannot stand in a history: {why}"),
+            ScriptErrorKind::NotForHistory { why } => write!(f, "a history cannot contain this: {why}"),
             ScriptErrorKind::NoCluster => write!(
                 f,
                 "`kill` and `start` need the script to run under `synod cluster`, which owns the nodes' processes"

@@ -172,7 +172,7 @@ fn a_loop_and_a_mix_know_where_they_end() {
 fn a_history_takes_no_stale_read() {
     for text in ["get a --stale", "put a b\nget a --stale"] {
         let error = read(text).check_for_history().unwrap_err();
-        assert!(error.to_string().contains("cannot stand in a history"), "{error}");
+        assert!(error.to_string().contains("a history cannot contain"), "{error}");
         assert_eq!(error.at.column, 1);
     }
     for text in [

@@ -551,9 +551,9 @@ fn a_watch_reports_exactly_the_changes_of_the_order() {
         ),
         (
             watch(1, 3, &[(1, "1"), (2, "2"), (3, "3")]),
-            "at revision 1 out of its turn",
+            "at revision 1 out of order",
         ),
-        (watch(0, 2, &[(2, "2"), (1, "1")]), "at revision 1 out of its turn"),
+        (watch(0, 2, &[(2, "2"), (1, "1")]), "at revision 1 out of order"),
         (watch(1, 2, &[(2, "9")]), "the key holds \"2\" of version 2"),
         (watch(3, 5, &[(4, "4")]), "the key holds \"3\" of version 3"),
     ] {

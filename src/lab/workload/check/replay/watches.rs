@@ -73,7 +73,7 @@ fn check(reported: &Reported, order: &[Ordered]) -> Result<(), String> {
         if !is_next || !reported.range.contains(key) || !listed.insert((*revision, key)) {
             let key = synod_gateway::command::render::quote(key);
             return Err(format!(
-                "a watch after revision {after} reports {key} at revision {revision} out of its turn"
+                "a watch after revision {after} reports {key} at revision {revision} out of order"
             ));
         }
         last = *revision;
