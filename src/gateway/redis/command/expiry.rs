@@ -12,28 +12,27 @@ const DURATION_MS_MAX: i64 = i64::MAX - (1 << 41);
 /// same reply within a transaction as after it.
 const DATE_MS_MAX: u64 = (1 << 53) - 1;
 
-/// How a number states a time.
+/// How a number states a time, named after the options of SET: in seconds (`Ex`) or milliseconds (`Px`), from now or
+/// since 1970 (`at`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Unit {
-    /// Seconds, or else milliseconds.
-    pub(super) is_seconds: bool,
-    /// Since 1970, or else from the present on.
-    pub(super) is_unix_time: bool,
+pub(super) enum Unit {
+    Ex,
+    Px,
+    Exat,
+    Pxat,
 }
 
 /// The option with this name that is followed by a time.
 pub(super) fn unit(option: &[u8]) -> Option<Unit> {
-    let table = [
-        ("EX", true, false),
-        ("PX", false, false),
-        ("EXAT", true, true),
-        ("PXAT", false, true),
+    let units = [
+        ("EX", Unit::Ex),
+        ("PX", Unit::Px),
+        ("EXAT", Unit::Exat),
+        ("PXAT", Unit::Pxat),
     ];
-    let found = table.into_iter().find(|(name, ..)| is(option, name));
-    found.map(|(_, is_seconds, is_unix_time)| Unit {
-        is_seconds,
-        is_unix_time,
-    })
+    units
+        .into_iter()
+        .find_map(|(name, unit)| is(option, name).then_some(unit))
 }
 
 impl Unit {
@@ -44,16 +43,20 @@ impl Unit {
         ms.map(|ms| self.ttl(ms)).ok_or_else(|| Error::expire_time(command))
     }
 
+    fn is_unix_time(self) -> bool {
+        matches!(self, Unit::Exat | Unit::Pxat)
+    }
+
     fn milliseconds(self, number: i64) -> Option<i64> {
-        let ms = number.checked_mul(if self.is_seconds { 1000 } else { 1 })?;
-        (self.is_unix_time || ms <= DURATION_MS_MAX).then_some(ms)
+        let ms = number.checked_mul(if matches!(self, Unit::Ex | Unit::Exat) { 1000 } else { 1 })?;
+        (self.is_unix_time() || ms <= DURATION_MS_MAX).then_some(ms)
     }
 
     /// Times in the past remove the key. A duration of more than ten years is shortened to that, and a date to
     /// [`DATE_MS_MAX`].
     fn ttl(self, ms: i64) -> Ttl {
         let ms = u64::try_from(ms).unwrap_or(0);
-        match self.is_unix_time {
+        match self.is_unix_time() {
             true => Ttl::At(ms.min(DATE_MS_MAX)),
             false if ms == 0 => Ttl::At(0),
             false => Ttl::After(ms.min(TTL_MS_MAX)),
@@ -62,47 +65,19 @@ impl Unit {
 }
 
 pub(super) fn expire(words: Words<'_>) -> Parsed {
-    parse(
-        words,
-        "expire",
-        Unit {
-            is_seconds: true,
-            is_unix_time: false,
-        },
-    )
+    parse(words, "expire", Unit::Ex)
 }
 
 pub(super) fn pexpire(words: Words<'_>) -> Parsed {
-    parse(
-        words,
-        "pexpire",
-        Unit {
-            is_seconds: false,
-            is_unix_time: false,
-        },
-    )
+    parse(words, "pexpire", Unit::Px)
 }
 
 pub(super) fn expireat(words: Words<'_>) -> Parsed {
-    parse(
-        words,
-        "expireat",
-        Unit {
-            is_seconds: true,
-            is_unix_time: true,
-        },
-    )
+    parse(words, "expireat", Unit::Exat)
 }
 
 pub(super) fn pexpireat(words: Words<'_>) -> Parsed {
-    parse(
-        words,
-        "pexpireat",
-        Unit {
-            is_seconds: false,
-            is_unix_time: true,
-        },
-    )
+    parse(words, "pexpireat", Unit::Pxat)
 }
 
 fn parse(words: Words<'_>, command: &str, unit: Unit) -> Parsed {

@@ -98,20 +98,12 @@ pub(super) fn getset(words: Words<'_>) -> Parsed {
 }
 
 pub(super) fn setex(words: Words<'_>) -> Parsed {
-    let unit = Unit {
-        is_seconds: true,
-        is_unix_time: false,
-    };
-    let ttl = unit.positive(&words[1], "setex")?;
+    let ttl = Unit::Ex.positive(&words[1], "setex")?;
     plain_set((&words[0], &words[2]), Only::Always, ttl, SetAnswer::Done)
 }
 
 pub(super) fn psetex(words: Words<'_>) -> Parsed {
-    let unit = Unit {
-        is_seconds: false,
-        is_unix_time: false,
-    };
-    let ttl = unit.positive(&words[1], "psetex")?;
+    let ttl = Unit::Px.positive(&words[1], "psetex")?;
     plain_set((&words[0], &words[2]), Only::Always, ttl, SetAnswer::Done)
 }
 
