@@ -12,7 +12,7 @@
 //! 4. [`reply`] interprets the answer. [`AnswerKind`] names it, and [`Class`] determines the exit code.
 //! 5. [`render`] formats it as text or JSON.
 //!
-//! [`fault`] has the fault injection commands. `docs/architecture.md` lists what a new command needs.
+//! [`fault`] has the fault injection commands. `docs/testing.md` lists what a new command needs.
 
 pub mod data;
 mod error;
