@@ -87,6 +87,8 @@ pub mod wire {
 #[cfg(feature = "server")]
 pub mod node {
     pub use synod_engine::{connections, damage, env, fatal, input, recover, scrub, snapshots, turn};
+    pub use synod_gateway::monitor::{event_log, metrics, readiness, status};
+    pub use synod_gateway::{Port, faults, http};
     pub use synod_node::*;
 }
 

@@ -14,9 +14,9 @@ use synod_paxos::time::Time;
 
 /// An address of `--cluster`.
 #[derive(Clone, Debug)]
-pub struct Address {
+pub(crate) struct Address {
     /// As the operator wrote it.
-    pub text: String,
+    pub(crate) text: String,
     known: Vec<SocketAddr>,
     /// Index in `known` of the one to dial.
     current: usize,
@@ -39,7 +39,7 @@ struct LookUp {
 
 impl Address {
     /// The address `host:port`.
-    pub fn new(text: &str) -> Address {
+    pub(crate) fn new(text: &str) -> Address {
         let known: Vec<SocketAddr> = text.parse().ok().into_iter().collect();
         Address {
             text: text.to_string(),
@@ -51,12 +51,12 @@ impl Address {
     }
 
     /// Whether it is a host name, which needs a look-up.
-    pub fn is_name(&self) -> bool {
+    pub(crate) fn is_name(&self) -> bool {
         self.look_up.is_some()
     }
 
     /// Whether it resolves to this IP address, as far as this node knows.
-    pub fn is_at(&self, remote: IpAddr) -> bool {
+    pub(crate) fn is_at(&self, remote: IpAddr) -> bool {
         self.known
             .iter()
             .any(|known| known.ip().to_canonical() == remote.to_canonical())
@@ -66,7 +66,7 @@ impl Address {
     ///
     /// # Errors
     /// None is known yet.
-    pub fn next(&self) -> io::Result<SocketAddr> {
+    pub(crate) fn next(&self) -> io::Result<SocketAddr> {
         self.known.get(self.current).copied().ok_or_else(|| {
             let error = self.look_up.as_ref().and_then(|look_up| look_up.error.clone());
             io::Error::new(
@@ -77,13 +77,13 @@ impl Address {
     }
 
     /// A handshake succeeded at the current address.
-    pub fn reached(&mut self) {
+    pub(crate) fn reached(&mut self) {
         self.reached_at = self.known.get(self.current).copied();
     }
 
     /// A dial of the current address failed; the next dial takes the next address. Returns whether a refusal there
     /// shows that the peer's process has ended: another address of the same name may never have been the peer's.
-    pub fn failed(&mut self) -> bool {
+    pub(crate) fn failed(&mut self) -> bool {
         let dialled = self.known.get(self.current).copied();
         let is_where_it_was = self.known.len() <= 1 || self.reached_at.is_some() && self.reached_at == dialled;
         self.current = (self.current + 1) % self.known.len().max(1);
@@ -92,7 +92,7 @@ impl Address {
 
     /// Whether a look-up must begin now, before the next dial. If so, [`Address::found`] takes its result.
     /// `has_failed`: so did the last dial.
-    pub fn must_look_up(&mut self, now: Time, has_failed: bool) -> bool {
+    pub(crate) fn must_look_up(&mut self, now: Time, has_failed: bool) -> bool {
         let is_wanted = self.known.is_empty() || has_failed;
         let due = self
             .look_up
@@ -106,7 +106,7 @@ impl Address {
 
     /// Takes the result of a look-up. Returns whether the first address became known: a dial that failed for lack of
     /// one need not wait any more.
-    pub fn found(&mut self, now: Time, found: io::Result<Vec<SocketAddr>>) -> bool {
+    pub(crate) fn found(&mut self, now: Time, found: io::Result<Vec<SocketAddr>>) -> bool {
         let Some(look_up) = &mut self.look_up else { return false };
         look_up.is_pending = false;
         let had_none = self.known.is_empty();

@@ -1,7 +1,6 @@
 //! The TLS files of a node while it runs: taken again when they change, and watched for their end.
 
 use super::file_watch::FileWatch;
-use super::flags::{Config, TlsConfig, TlsMode};
 use super::limits::{CERTIFICATE_NOTE_AHEAD, CERTIFICATE_NOTE_EVERY};
 use crate::console::counted;
 use std::fs;
@@ -9,6 +8,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 use synod_client::tls::{ChainPosition, Credentials, Expected, Files, LoadError, Validity, date, is_key_of};
+use synod_gateway::config::{Config, TlsConfig};
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::name::{Name, Who};
@@ -18,9 +18,7 @@ const READABLE_BY_OTHERS: u32 = 0o004;
 
 /// The credentials of a node, with their files.
 #[derive(Debug)]
-pub struct Certificates {
-    /// `--tls-mode`.
-    pub mode: TlsMode,
+pub(crate) struct Certificates {
     files: Files,
     own_name: Name,
     credentials: Credentials,
@@ -35,8 +33,8 @@ impl Certificates {
     ///
     /// # Errors
     /// A sentence that names the file and the cause.
-    pub fn open(config: &Config, now: Time) -> Result<Option<Certificates>, String> {
-        let Some(TlsConfig { files, mode }) = &config.tls else {
+    pub(crate) fn open(config: &Config, now: Time) -> Result<Option<Certificates>, String> {
+        let Some(TlsConfig { files, .. }) = &config.tls else {
             return Ok(None);
         };
         let own_name = Name {
@@ -48,7 +46,6 @@ impl Certificates {
         let credentials = load(files, &own_name).map_err(|error| error.to_string())?;
         warn_of_exposed_keys(files);
         Ok(Some(Certificates {
-            mode: *mode,
             files: files.clone(),
             own_name,
             credentials,
@@ -59,34 +56,34 @@ impl Certificates {
     }
 
     /// The credentials in use.
-    pub fn credentials(&self) -> &Credentials {
+    pub(crate) fn credentials(&self) -> &Credentials {
         &self.credentials
     }
 
     /// Who must answer a dial to `node`.
-    pub fn expected(&self, node: NodeId) -> Expected {
+    pub(crate) fn expected(&self, node: NodeId) -> Expected {
         let cluster = self.own_name.cluster.clone();
         Expected::Node { cluster, node }
     }
 
     /// What an operator must know: why changed files are not in use, or that the certificate ends soon.
-    pub fn problem(&self, now: SystemTime) -> Option<String> {
+    pub(crate) fn problem(&self, now: SystemTime) -> Option<String> {
         self.problem.clone().or_else(|| end_note(&self.credentials, now))
     }
 
     /// Whether the present files were refused, so that older ones are in use.
-    pub fn are_refused(&self) -> bool {
+    pub(crate) fn are_refused(&self) -> bool {
         self.problem.is_some()
     }
 
     /// When [`Certificates::refresh`] is due.
-    pub fn due_at(&self) -> Time {
+    pub(crate) fn due_at(&self) -> Time {
         self.watch.due_at().min(self.next_note)
     }
 
     /// Takes changed files, and logs once a day that the certificate ends soon. Returns whether other credentials are in
     /// use now. `is_asked`: the files are taken at once.
-    pub fn refresh(&mut self, now: Time, date: SystemTime, is_asked: bool) -> bool {
+    pub(crate) fn refresh(&mut self, now: Time, date: SystemTime, is_asked: bool) -> bool {
         let is_changed = (is_asked || self.watch.have_changed(now)) && self.reload(now, is_asked);
         if now >= self.next_note || is_changed {
             self.next_note = match end_note(&self.credentials, date) {

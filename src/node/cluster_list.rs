@@ -1,28 +1,13 @@
 //! The value of `--cluster`: the founding members and their addresses.
 
 use std::str::FromStr;
+pub use synod_gateway::config::{Member, split_port};
 use synod_paxos::NodeId;
 use synod_paxos::membership::MEMBERS_MAX;
-
-/// A founding member and its address.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Member {
-    /// The id of the node.
-    pub node: NodeId,
-    /// `HOST:PORT` as written. The host is a numeric address or a name.
-    pub address: String,
-}
 
 /// A parsed list `ID=HOST:PORT,...`, in ascending order of id. Ids and addresses are distinct.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterList(Vec<Member>);
-
-impl Member {
-    /// The port of the address.
-    pub fn port(&self) -> u16 {
-        split_port(&self.address).map_or(0, |(_, port)| port)
-    }
-}
 
 impl ClusterList {
     /// The members, ascending by id.
@@ -82,14 +67,6 @@ fn parse_member(item: &str) -> Result<Member, String> {
         node,
         address: address.to_string(),
     })
-}
-
-/// Splits `host:port`, `1.2.3.4:port` or `[v6]:port`. `None` if the address has another format or the port is 0.
-pub fn split_port(address: &str) -> Option<(&str, u16)> {
-    let (host, port) = address.rsplit_once(':')?;
-    let port = port.parse().ok().filter(|port| *port > 0)?;
-    let bare_v6 = host.contains(':') && !(host.starts_with('[') && host.ends_with(']'));
-    (!host.is_empty() && !bare_v6 && !host.contains(char::is_whitespace)).then_some((host, port))
 }
 
 #[cfg(test)]

@@ -23,7 +23,7 @@ struct Stamp {
 
 /// A group of files that are taken together.
 #[derive(Debug)]
-pub struct FileWatch {
+pub(crate) struct FileWatch {
     files: Vec<PathBuf>,
     /// The files when they were last read. `None`: the file was missing.
     taken: Vec<Option<Stamp>>,
@@ -35,7 +35,7 @@ pub struct FileWatch {
 
 impl FileWatch {
     /// Watches `files`, which are read now.
-    pub fn new(files: Vec<PathBuf>, now: Time) -> FileWatch {
+    pub(crate) fn new(files: Vec<PathBuf>, now: Time) -> FileWatch {
         let taken = look(&files);
         FileWatch {
             seen: taken.clone(),
@@ -47,13 +47,13 @@ impl FileWatch {
     }
 
     /// When [`FileWatch::have_changed`] is due.
-    pub fn due_at(&self) -> Time {
+    pub(crate) fn due_at(&self) -> Time {
         self.next_look
     }
 
     /// Whether the files must be read again: they differ from those that were taken, and stood still. Looks at them only
     /// when it is due.
-    pub fn have_changed(&mut self, now: Time) -> bool {
+    pub(crate) fn have_changed(&mut self, now: Time) -> bool {
         if now < self.next_look {
             return false;
         }
@@ -66,14 +66,14 @@ impl FileWatch {
     }
 
     /// The files are read now, whether they can be used or not.
-    pub fn take(&mut self, now: Time) {
+    pub(crate) fn take(&mut self, now: Time) {
         self.taken = look(&self.files);
         (self.seen, self.seen_since) = (self.taken.clone(), now);
     }
 
     /// The files could not be read. The cause may end while they stay the same, such as a lack of file descriptors, so
     /// they count as changed.
-    pub fn retry(&mut self) {
+    pub(crate) fn retry(&mut self) {
         self.taken.clear();
     }
 }

@@ -4,20 +4,20 @@
 //! [`Flags`] is parsed by clap. [`Flags::check`] converts it to a [`Config`], or returns an error of one line. The rest
 //! of the node sees only the checked [`Config`].
 
-use super::cluster_list::{ClusterList, Member, split_port};
-use super::http::Hosts;
+use super::cluster_list::ClusterList;
 use super::memory::{self, BUFFER_BYTES_MIN, QUEUE_BYTES_MIN};
 use crate::environment;
+use clap::Parser;
 use clap::builder::BoolishValueParser;
-use clap::{Parser, ValueEnum};
 use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 use synod_client::tls::Files;
 use synod_engine::machine::io::CLOCK_RATE_BOUND_PPM;
-use synod_engine::machine::{Quota, Settings};
 use synod_engine::version::VERSION;
 use synod_gateway::command::AcceptorFailures;
+use synod_gateway::config::split_port;
+pub use synod_gateway::config::{Config, DebugListen, TlsConfig, TlsMode};
 use synod_paxos::NodeId;
 use synod_platform as platform;
 use synod_proto::units;
@@ -218,84 +218,6 @@ pub struct Flags {
 
     /// Ends the node, as SIGTERM would, when its standard input (a pipe from its launcher) is closed
     #[arg(long, env = "SYNOD_EXIT_WITH_PARENT", value_parser = BoolishValueParser::new(), hide = true)]
-    pub exit_with_parent: bool,
-}
-
-/// What a node with a certificate asks of its connections.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum TlsMode {
-    /// Accept only TLS connections.
-    Require,
-    /// Accept TLS and plaintext connections.
-    Allow,
-}
-
-/// The TLS files of a node, and how it uses them.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TlsConfig {
-    /// `--tls-ca`, `--tls-cert` and `--tls-key`.
-    pub files: Files,
-    /// `--tls-mode`.
-    pub mode: TlsMode,
-}
-
-/// Where the debug port listens.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum DebugListen {
-    /// There is no debug port.
-    Off,
-    /// `host:port`.
-    At(String),
-}
-
-/// The checked configuration of one node. Fields without a comment are those of [`Flags`].
-#[derive(Clone, Debug)]
-#[expect(missing_docs, reason = "the flags describe them")]
-pub struct Config {
-    pub node: NodeId,
-    /// All founders, ascending, with the addresses of `--cluster`.
-    pub members: Vec<Member>,
-    pub cluster_name: String,
-    pub data_dir: PathBuf,
-    /// `host:port`.
-    pub listen: String,
-    /// `host:port`.
-    pub advertise: String,
-    pub debug: DebugListen,
-    pub debug_allow_remote: bool,
-    /// `host:port`. `None`: only the debug port serves HTTP.
-    pub http_listen: Option<String>,
-    /// `host:port`. `None`: clients of Redis are not served.
-    pub redis_listen: Option<String>,
-    /// `host:port`. `None`: the node does not answer like a Sentinel.
-    pub sentinel_listen: Option<String>,
-    /// Where clients reach the two.
-    pub redis_advertise: RedisAddresses,
-    /// The names of `--http-host`.
-    pub http_hosts: Vec<String>,
-    /// `None`: the node speaks no TLS.
-    pub tls: Option<TlsConfig>,
-    /// `None`: everybody may do everything.
-    pub users: Option<PathBuf>,
-    pub heartbeat: Duration,
-    pub election_timeout: Duration,
-    /// Zero: no leases.
-    pub read_lease: Duration,
-    pub clock_rate_bound_ppm: u32,
-    pub count_downtime: bool,
-    pub request_timeout: Duration,
-    pub max_connections: usize,
-    /// At most a quarter of `snapshot_bytes`.
-    pub segment_bytes: u64,
-    pub snapshot_bytes: u64,
-    pub disk_reserve: u64,
-    pub scrub_bytes_per_second: u64,
-    pub quota: Quota,
-    pub queue_bytes: usize,
-    pub buffer_bytes: usize,
-    pub cache_bytes: usize,
-    pub allow_faults: bool,
-    pub acceptor_failures: Option<AcceptorFailures>,
     pub exit_with_parent: bool,
 }
 
@@ -525,47 +447,6 @@ impl Flags {
                 Some(port) => Ok(DebugListen::At(format!("127.0.0.1:{port}"))),
                 None => Err(UsageError::NoDebugPort { port: own_port }),
             },
-        }
-    }
-}
-
-impl Config {
-    /// Whether SIGHUP makes the node read files again. Otherwise it ends the node.
-    pub fn has_files_to_reload(&self) -> bool {
-        self.tls.is_some()
-    }
-
-    /// The host names by which HTTP requests may address this node.
-    pub fn known_hosts(&self) -> Hosts {
-        let members = self.members.iter().map(|member| member.address.as_str());
-        Hosts::of_addresses(
-            members.chain([&self.advertise[..]]),
-            self.http_hosts.iter().map(String::as_str),
-        )
-    }
-
-    /// The machine's settings that come from flags. The data directory provides identity, seed and starts.
-    pub fn settings(&self) -> Settings {
-        Settings {
-            cluster_name: self.cluster_name.clone(),
-            advertise: self.advertise.clone(),
-            debug: match &self.debug {
-                DebugListen::Off => String::new(),
-                DebugListen::At(address) => address.clone(),
-            },
-            redis: self.redis_advertise.clone(),
-            heartbeat: self.heartbeat,
-            election_timeout: self.election_timeout,
-            read_lease: self.read_lease,
-            clock_rate_bound_ppm: self.clock_rate_bound_ppm,
-            count_downtime: self.count_downtime,
-            request_timeout: self.request_timeout,
-            queue_bytes: self.queue_bytes,
-            cache_bytes: self.cache_bytes,
-            disk_reserve: self.disk_reserve,
-            quota: self.quota,
-            progress_every: self.heartbeat,
-            ..Settings::new(self.node, self.members.iter().map(|member| member.node).collect())
         }
     }
 }

@@ -26,51 +26,37 @@
 
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))] // these macros panic if the reader is gone
 
-pub mod address;
-pub mod certificates;
+mod address;
+mod certificates;
 pub mod certs;
 pub mod cluster_list;
-pub mod collector;
-pub mod connection;
+mod connection;
 pub mod console;
-pub mod debug;
 pub mod environment;
-pub mod event_log;
-pub mod faults;
 pub mod file_replace;
-pub mod file_watch;
-pub mod first_line;
+mod file_watch;
 pub mod flags;
-pub mod http;
-pub mod joiner;
-pub mod limits;
-pub mod link;
-mod local_client;
-pub mod log_queue;
+mod limits;
+mod link;
+mod log_queue;
 pub mod logging;
 mod memory;
-pub mod metrics;
-pub mod output;
-pub mod page;
-pub mod pending_ids;
-pub mod readiness;
-pub mod redis_connection;
-pub mod resolver;
-pub mod rights;
+mod pending_ids;
+mod resolver;
 pub mod rlimit;
-pub mod run;
+mod run;
 mod server;
 pub mod signals;
-pub mod slab;
-pub mod socket;
-pub mod status;
+mod slab;
+mod socket;
 #[cfg(test)]
 #[path = "../client/tls/testing.rs"]
 mod test_ca;
-pub mod transport;
+mod transport;
 pub mod users_file;
 
 #[cfg(test)]
 use synod_client::tls; // for `test_ca`
 
 pub use run::{Node, StartError};
+pub use server::{Server, ServerError};

@@ -17,7 +17,7 @@ use super::limits::LOG_QUEUE_BYTES;
 
 /// The queue between the threads that log and the thread that writes.
 #[derive(Debug, Default)]
-pub struct LogQueue {
+pub(crate) struct LogQueue {
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -36,7 +36,7 @@ impl LogQueue {
     ///
     /// # Errors
     /// The system cannot start a thread.
-    pub fn start(mut out: impl Write + Send + 'static, report: fn(u64)) -> io::Result<Arc<LogQueue>> {
+    pub(crate) fn start(mut out: impl Write + Send + 'static, report: fn(u64)) -> io::Result<Arc<LogQueue>> {
         let queue = Arc::new(LogQueue::default());
         let lines = Arc::clone(&queue);
         let thread = std::thread::Builder::new().name("log".into());
@@ -56,7 +56,7 @@ impl LogQueue {
 
     /// Appends a line, with its newline. Urgent lines may fill the queue to twice its size, so a flood of other lines
     /// cannot keep them out.
-    pub fn push(&self, line: &[u8], is_urgent: bool) {
+    pub(crate) fn push(&self, line: &[u8], is_urgent: bool) {
         let mut state = self.lock();
         let bytes_max = if is_urgent {
             2 * LOG_QUEUE_BYTES
@@ -74,7 +74,7 @@ impl LogQueue {
     }
 
     /// Waits until everything is written, for `timeout` at most. Returns whether everything is written.
-    pub fn flush(&self, timeout: Duration) -> bool {
+    pub(crate) fn flush(&self, timeout: Duration) -> bool {
         let waited = self
             .changed
             .wait_timeout_while(self.lock(), timeout, |state| state.bytes > 0);
@@ -82,7 +82,7 @@ impl LogQueue {
     }
 
     /// Drops the lines that the thread has not begun to write, and counts them.
-    pub fn clear(&self) {
+    pub(crate) fn clear(&self) {
         let mut state = self.lock();
         let lines = std::mem::take(&mut state.lines);
         state.bytes -= lines.iter().map(Vec::len).sum::<usize>();
@@ -123,7 +123,7 @@ impl LogQueue {
 /// A file that another process can make non-blocking because both share it, such as a terminal or a pipe. A write waits
 /// instead of failing with `WouldBlock`.
 #[derive(Debug)]
-pub struct Blocking(pub File);
+pub(crate) struct Blocking(pub File);
 
 impl Write for Blocking {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {

@@ -6,33 +6,28 @@
 
 /// Ids that were added since the last [`PendingIds::take`].
 #[derive(Debug, Default)]
-pub struct PendingIds {
+pub(crate) struct PendingIds {
     noted: Vec<u64>,
 }
 
 impl PendingIds {
     /// Whether no id is pending.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.noted.is_empty()
     }
 
     /// Number of pending ids, with duplicates.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.noted.len()
     }
 
     /// Adds an id. It may be pending already.
-    pub fn note(&mut self, number: u64) {
+    pub(crate) fn note(&mut self, number: u64) {
         self.noted.push(number);
     }
 
-    /// Adds several ids.
-    pub fn note_all(&mut self, numbers: impl IntoIterator<Item = u64>) {
-        self.noted.extend(numbers);
-    }
-
     /// Moves all pending ids to `into`, ascending and without duplicates. The memory of `into` is reused.
-    pub fn take(&mut self, into: &mut Vec<u64>) {
+    pub(crate) fn take(&mut self, into: &mut Vec<u64>) {
         into.clear();
         std::mem::swap(&mut self.noted, into);
         into.sort_unstable();
@@ -50,7 +45,7 @@ mod tests {
         for number in [7, 7, 3, 7, 1] {
             marks.note(number);
         }
-        marks.note_all([3, 5]);
+        [3, 5].into_iter().for_each(|id| marks.note(id));
         marks.take(&mut taken);
         assert_eq!(taken, [1, 3, 5, 7]);
         assert!(marks.is_empty());

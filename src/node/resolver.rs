@@ -14,7 +14,7 @@ use synod_paxos::membership::MEMBERS_MAX;
 
 /// The two queues between the event loop and the thread.
 #[derive(Debug)]
-pub struct Resolver {
+pub(crate) struct Resolver {
     names: SyncSender<(NodeId, String)>,
     found: Receiver<(NodeId, io::Result<Vec<SocketAddr>>)>,
 }
@@ -24,7 +24,7 @@ impl Resolver {
     ///
     /// # Errors
     /// The system cannot start a thread.
-    pub fn start(waker: Waker) -> io::Result<Resolver> {
+    pub(crate) fn start(waker: Waker) -> io::Result<Resolver> {
         Resolver::with(waker, |name| Ok(name.to_socket_addrs()?.collect()))
     }
 
@@ -32,7 +32,7 @@ impl Resolver {
     ///
     /// # Errors
     /// As for [`Resolver::start`].
-    pub fn with(
+    pub(crate) fn with(
         waker: Waker,
         look_up: impl Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + 'static,
     ) -> io::Result<Resolver> {
@@ -52,12 +52,12 @@ impl Resolver {
     }
 
     /// Begins to look up the addresses of a node at `host:port`. Returns `false` if there will be no result.
-    pub fn ask(&self, node: NodeId, name: &str) -> bool {
+    pub(crate) fn ask(&self, node: NodeId, name: &str) -> bool {
         self.names.try_send((node, name.to_owned())).is_ok()
     }
 
     /// The next result.
-    pub fn take(&self) -> Option<(NodeId, io::Result<Vec<SocketAddr>>)> {
+    pub(crate) fn take(&self) -> Option<(NodeId, io::Result<Vec<SocketAddr>>)> {
         self.found.try_recv().ok()
     }
 }

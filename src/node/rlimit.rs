@@ -1,7 +1,8 @@
 //! The limit of open files: raised as far as possible, and converted to a number of connections.
 
-use super::limits::{DEBUG_CONNECTIONS_MAX, OTHER_DESCRIPTORS, RESERVED_CONNECTIONS};
+use super::limits::{OTHER_DESCRIPTORS, RESERVED_CONNECTIONS};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use synod_gateway::limits::DEBUG_CONNECTIONS_MAX;
 
 /// Descriptors that the node needs in addition to the connections of its clients.
 const RESERVED: usize = DEBUG_CONNECTIONS_MAX + RESERVED_CONNECTIONS + OTHER_DESCRIPTORS;

@@ -1,6 +1,5 @@
 //! A node from start to end: combines directory, sockets and machine, and runs turns until it is asked to stop.
 
-use super::flags::Config;
 use super::limits::SHUTDOWN_TIMEOUT;
 use super::rlimit;
 use super::server::{Server, ServerError};
@@ -15,6 +14,8 @@ use synod_engine::recover::{self, Progress, RecoverError};
 use synod_engine::storage::scrub::Pace;
 use synod_engine::storage::{Disk, OpenError, Options};
 use synod_engine::turn::{Flow, Turn};
+use synod_gateway::Port;
+use synod_gateway::config::Config;
 use synod_paxos::rules::Rules;
 use synod_paxos::{NodeId, Slot};
 use synod_proto::units::round_size;
@@ -71,7 +72,9 @@ impl Node {
             log::warn!("--max-connections {wanted} is reduced to {cut} by the open file limit");
         }
         // The addresses come first: a node that cannot listen must not use up a start of its directory.
-        let mut server = Server::new(&config, room.sockets).map_err(StartError::Server)?;
+        let mut secret = [0; 32];
+        getrandom::fill(&mut secret).map_err(StartError::Randomness)?;
+        let mut server = Server::new(&config, room.sockets, secret).map_err(StartError::Server)?;
         let seed = getrandom::u64().map_err(StartError::Randomness)?;
         let mut turn = open_directory(&config, seed)?;
         log_quota(turn.machine());
@@ -92,7 +95,9 @@ impl Node {
     /// # Errors
     /// The system's error.
     pub fn local_address(&self) -> std::io::Result<SocketAddr> {
-        self.server.local_address()
+        self.server
+            .address(Port::Binary)
+            .ok_or(std::io::ErrorKind::NotConnected.into())
     }
 
     /// The sockets.
@@ -103,6 +108,11 @@ impl Node {
     #[cfg(test)]
     pub(super) fn server_mut(&mut self) -> &mut Server {
         &mut self.server
+    }
+
+    #[cfg(test)]
+    pub(super) fn with_server<T>(&mut self, call: impl FnOnce(&mut Server, &Machine) -> T) -> T {
+        call(&mut self.server, self.turn.machine())
     }
 
     /// The machine.
@@ -207,7 +217,7 @@ impl StartError {
     pub fn exit_code(&self) -> u8 {
         match self {
             StartError::Server(
-                ServerError::DebugNotLoopback { .. }
+                ServerError::NotLoopback(_)
                 | ServerError::Parent(_)
                 | ServerError::Certificates(_)
                 | ServerError::Users(_),

@@ -15,7 +15,7 @@ const PLACES_MIN: usize = 16;
 /// Numbered entries. Iteration is not in the order of the numbers; a caller that needs it keeps a sorted set of
 /// numbers.
 #[derive(Debug)]
-pub struct Slab<T> {
+pub(crate) struct Slab<T> {
     /// Entries are boxed, so that the table is compact for scanning and growing.
     places: Vec<Option<(u64, Box<T>)>>,
     occupied: usize,
@@ -24,7 +24,7 @@ pub struct Slab<T> {
 
 impl<T> Slab<T> {
     /// An empty slab, whose numbers begin with `first`.
-    pub fn starting_at(first: u64) -> Slab<T> {
+    pub(crate) fn starting_at(first: u64) -> Slab<T> {
         Slab {
             places: (0..PLACES_MIN).map(|_| None).collect(),
             occupied: 0,
@@ -33,22 +33,17 @@ impl<T> Slab<T> {
     }
 
     /// Number of entries.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.occupied
     }
 
-    /// Whether there is no entry.
-    pub fn is_empty(&self) -> bool {
-        self.occupied == 0
-    }
-
     /// The number of the next entry.
-    pub fn next_number(&self) -> u64 {
+    pub(crate) fn next_number(&self) -> u64 {
         self.next
     }
 
     /// Adds an entry with the number [`Slab::next_number`], and returns the number.
-    pub fn insert(&mut self, entry: T) -> u64 {
+    pub(crate) fn insert(&mut self, entry: T) -> u64 {
         let number = self.next;
         let place = self.place(number);
         self.places[place] = Some((number, Box::new(entry)));
@@ -64,7 +59,7 @@ impl<T> Slab<T> {
     }
 
     /// The entry with this number, or `None` if it was removed.
-    pub fn get(&self, number: u64) -> Option<&T> {
+    pub(crate) fn get(&self, number: u64) -> Option<&T> {
         match &self.places[self.place(number)] {
             Some((of, entry)) if *of == number => Some(entry),
             _ => None,
@@ -72,7 +67,7 @@ impl<T> Slab<T> {
     }
 
     /// The same entry, mutable.
-    pub fn get_mut(&mut self, number: u64) -> Option<&mut T> {
+    pub(crate) fn get_mut(&mut self, number: u64) -> Option<&mut T> {
         let place = self.place(number);
         match &mut self.places[place] {
             Some((of, entry)) if *of == number => Some(entry),
@@ -81,7 +76,7 @@ impl<T> Slab<T> {
     }
 
     /// Removes and returns an entry. Its number is not used again.
-    pub fn remove(&mut self, number: u64) -> Option<T> {
+    pub(crate) fn remove(&mut self, number: u64) -> Option<T> {
         let place = self.place(number);
         let (_, entry) = self.places[place].take_if(|(of, _)| *of == number)?;
         self.occupied -= 1;
@@ -89,17 +84,17 @@ impl<T> Slab<T> {
     }
 
     /// All entries with their numbers, in no particular order.
-    pub fn iter(&self) -> impl Iterator<Item = (u64, &T)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (u64, &T)> {
         self.places.iter().flatten().map(|(number, entry)| (*number, &**entry))
     }
 
     /// All entries, in no particular order.
-    pub fn values(&self) -> impl Iterator<Item = &T> {
+    pub(crate) fn values(&self) -> impl Iterator<Item = &T> {
         self.iter().map(|(_, entry)| entry)
     }
 
     /// The numbers of all entries, in no particular order.
-    pub fn numbers(&self) -> impl Iterator<Item = u64> {
+    pub(crate) fn numbers(&self) -> impl Iterator<Item = u64> {
         self.places.iter().flatten().map(|(number, _)| *number)
     }
 
@@ -179,7 +174,7 @@ mod tests {
                 assert_eq!(table.get(number), map.get(&number));
                 assert_eq!(table.remove(number), map.remove(&number));
             }
-            assert_eq!((table.len(), table.is_empty()), (map.len(), map.is_empty()));
+            assert_eq!(table.len(), map.len());
         }
         assert!(map.iter().all(|(number, entry)| table.get(*number) == Some(entry)));
         assert_eq!(table.values().count(), map.len());

@@ -12,14 +12,14 @@ use synod_platform as platform;
 ///
 /// # Errors
 /// The error of the system call.
-pub fn lengthen_queue(listener: &TcpListener) -> io::Result<()> {
+pub(crate) fn lengthen_queue(listener: &TcpListener) -> io::Result<()> {
     SockRef::from(listener).listen(i32::MAX)
 }
 
 /// Sets the options of a connection. The connection works without them, so errors are ignored.
 ///
 /// The system sends keepalive probes on an idle connection, so that the connection of a vanished machine is closed.
-pub fn set_options(stream: &TcpStream) {
+pub(crate) fn set_options(stream: &TcpStream) {
     let socket = SockRef::from(stream);
     // Frames are written whole, so waiting for more data would only delay them.
     let _ = socket.set_tcp_nodelay(true);
@@ -32,7 +32,7 @@ pub fn set_options(stream: &TcpStream) {
 
 /// As [`set_options`], for a connection on the binary port. A program that stops reading is disconnected; a person who
 /// follows `tail -f` on the debug port may read slowly.
-pub fn set_options_of_program(stream: &TcpStream) {
+pub(crate) fn set_options_of_program(stream: &TcpStream) {
     set_options(stream);
     // The socket becomes writable after the other side has read a little. This distinguishes a slow reader from one
     // that hangs.

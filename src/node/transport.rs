@@ -8,39 +8,39 @@ use synod_proto::name::Name;
 
 /// A socket, and TLS if the connection uses it.
 #[derive(Debug)]
-pub struct Transport {
+pub(crate) struct Transport {
     stream: TcpStream,
     tls: Option<Box<Session>>,
 }
 
 impl Transport {
     /// TCP without encryption.
-    pub fn new(stream: TcpStream) -> Transport {
+    pub(crate) fn new(stream: TcpStream) -> Transport {
         Transport { stream, tls: None }
     }
 
     /// Uses TLS from now on.
-    pub fn start_tls(&mut self, session: Session) {
+    pub(crate) fn start_tls(&mut self, session: Session) {
         self.tls = Some(Box::new(session));
     }
 
     /// The socket.
-    pub fn stream(&mut self) -> &mut TcpStream {
+    pub(crate) fn stream(&mut self) -> &mut TcpStream {
         &mut self.stream
     }
 
     /// The TLS session, if the connection uses TLS.
-    pub fn tls(&self) -> Option<&Session> {
+    pub(crate) fn tls(&self) -> Option<&Session> {
         self.tls.as_deref()
     }
 
     /// The name in the certificate of the other side.
-    pub fn peer_name(&self) -> Option<&Name> {
+    pub(crate) fn peer_name(&self) -> Option<&Name> {
         self.tls().and_then(Session::peer)
     }
 
     /// Memory of TLS, without the output of the connection.
-    pub fn tls_bytes(&self) -> usize {
+    pub(crate) fn tls_bytes(&self) -> usize {
         if self.tls.is_some() { SESSION_BYTES } else { 0 }
     }
 
@@ -48,14 +48,14 @@ impl Transport {
     ///
     /// # Errors
     /// [`io::ErrorKind::WouldBlock`], or the error of the socket.
-    pub fn first_byte(&self) -> io::Result<Option<u8>> {
+    pub(crate) fn first_byte(&self) -> io::Result<Option<u8>> {
         let mut first = [0];
         let count = self.stream.peek(&mut first)?;
         Ok((count > 0).then_some(first[0]))
     }
 
     /// Whether the read that returned `count` of `wanted` bytes has left nothing unread.
-    pub fn is_drained(&self, count: usize, wanted: usize) -> bool {
+    pub(crate) fn is_drained(&self, count: usize, wanted: usize) -> bool {
         match &self.tls {
             None => count < wanted,
             Some(session) => session.is_drained(),
@@ -63,17 +63,17 @@ impl Transport {
     }
 
     /// Whether TLS has bytes to write that are no output of the connection, or the rest of it.
-    pub fn has_output(&self) -> bool {
+    pub(crate) fn has_output(&self) -> bool {
         self.tls().is_some_and(Session::has_output)
     }
 
     /// Encrypted bytes that the socket has accepted.
-    pub fn encrypted_bytes(&self) -> u64 {
+    pub(crate) fn encrypted_bytes(&self) -> u64 {
         self.tls().map_or(0, Session::sent)
     }
 
     /// Ends TLS, so that the other side knows that nobody has cut the connection off.
-    pub fn end_tls(&mut self) {
+    pub(crate) fn end_tls(&mut self) {
         if let Some(session) = &mut self.tls {
             session.end();
             // After output that the socket has not accepted, the other side misses more than the end.
@@ -82,7 +82,7 @@ impl Transport {
     }
 
     /// Closes the direction to the other side.
-    pub fn shut_write(&mut self) {
+    pub(crate) fn shut_write(&mut self) {
         self.end_tls();
         // An error means that the connection is closed already.
         let _ = self.stream.shutdown(Shutdown::Write);

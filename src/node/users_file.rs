@@ -7,8 +7,8 @@ use std::fs::{self, File, Metadata};
 use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use synod_gateway::access::Users;
 use synod_gateway::access::users::sha256;
-use synod_gateway::access::{Denied, Identity, Right, Users};
 use synod_gateway::text;
 use synod_paxos::time::Time;
 
@@ -19,11 +19,10 @@ const HASH_BYTES: usize = 6;
 /// The bits of a file's mode that let others than its owner write it.
 const WRITABLE_BY_OTHERS: u32 = 0o022;
 
-/// The users in force, and the file that they come from.
+/// The file that the users in force come from.
 #[derive(Debug)]
 pub struct UsersFile {
     path: PathBuf,
-    users: Users,
     /// The beginning of the file's SHA-256, by which nodes can be compared.
     hash: u64,
     /// Why the present file is not in force.
@@ -36,21 +35,16 @@ impl UsersFile {
     ///
     /// # Errors
     /// One line that names the file and what is wrong with it.
-    pub fn open(path: &Path, now: Time) -> Result<UsersFile, String> {
+    pub fn open(path: &Path, now: Time) -> Result<(UsersFile, Users), String> {
         let watch = FileWatch::new(vec![path.to_owned()], now);
         let (users, hash) = parse(path, read(path)?)?;
-        Ok(UsersFile {
+        let file = UsersFile {
             path: path.to_owned(),
-            users,
             hash,
             problem: None,
             watch,
-        })
-    }
-
-    /// The users in force.
-    pub fn users(&self) -> &Users {
-        &self.users
+        };
+        Ok((file, users))
     }
 
     /// The beginning of the SHA-256 of the file in force.
@@ -68,7 +62,7 @@ impl UsersFile {
         self.watch.due_at()
     }
 
-    /// Takes the file again if it has changed, or `at_once`. Returns the previous users, if they were replaced.
+    /// Takes the file again if it has changed, or `at_once`. Returns the users to put in force, if they differ.
     pub fn take_again(&mut self, now: Time, at_once: bool) -> Option<Users> {
         if !at_once && !self.watch.have_changed(now) {
             return None;
@@ -93,17 +87,9 @@ impl UsersFile {
                     self.path.display(),
                     users.iter().count()
                 );
-                Some(std::mem::replace(&mut self.users, users))
+                Some(users)
             }
         }
-    }
-
-    /// Whether an operation that needs this right may run.
-    ///
-    /// # Errors
-    /// It may not, with the reason.
-    pub fn judge(&self, identity: &Identity, needed: Right<'_>) -> Result<(), Denied> {
-        self.users.judge(identity, needed)
     }
 }
 
@@ -190,16 +176,15 @@ mod tests {
             fs::set_permissions(&path, Permissions::from_mode(0o644)).unwrap();
         };
         write("alice no-secret read\n");
-        let mut file = UsersFile::open(&path, Time::ZERO).unwrap();
+        let (mut file, _) = UsersFile::open(&path, Time::ZERO).unwrap();
         let hash = file.hash();
-        let alice = Identity::Certificate("alice".into());
         write("alice no-secret raed\n");
         assert!(file.take_again(Time::ZERO, true).is_none());
         assert!(file.problem().unwrap().contains("line 1"), "{:?}", file.problem());
-        assert_eq!(file.judge(&alice, Right::Read(b"k")), Ok(()));
+        assert_eq!(file.hash(), hash);
         write("bob no-secret read\n");
-        let before = file.take_again(Time::ZERO, true).unwrap();
-        assert!(before.user(&alice).is_some() && file.judge(&alice, Right::User).is_err());
+        let users = file.take_again(Time::ZERO, true).unwrap();
+        assert!(users.iter().map(|user| &user.name).eq(["bob"]));
         assert!(file.problem().is_none() && file.hash() != hash);
         assert!(file.take_again(Time::ZERO, true).is_none(), "the same users");
     }
@@ -211,19 +196,19 @@ mod tests {
         let chmod = |mode| fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
         fs::write(&path, "alice no-secret\nbob no-secret\n").unwrap();
         chmod(0o644);
-        let mut file = UsersFile::open(&path, Time::ZERO).unwrap();
+        let (mut file, _) = UsersFile::open(&path, Time::ZERO).unwrap();
         let mut now = Time::ZERO;
         let mut look_twice = || {
-            for _ in 0..2 {
+            let taken = (0..2).filter_map(|_| {
                 now = now + FILES_LOOKED_AT_EVERY;
-                file.take_again(now, false);
-            }
-            (file.users().iter().count(), file.problem().is_some())
+                file.take_again(now, false)
+            });
+            (taken.last().map(|users| users.iter().count()), file.problem().is_some())
         };
         fs::write(&path, "alice no-secret\n").unwrap();
         chmod(0o664);
-        assert_eq!(look_twice(), (2, true));
+        assert_eq!(look_twice(), (None, true));
         chmod(0o644);
-        assert_eq!(look_twice(), (1, false));
+        assert_eq!(look_twice(), (Some(1), false));
     }
 }

@@ -74,7 +74,7 @@ impl Fixture {
         config.debug = DebugListen::At("127.0.0.1:0".into());
         let mut node = Node::start(config).expect("the node starts");
         let address = node.local_address().expect("it listens");
-        let debug = node.server().debug_address().expect("it listens");
+        let debug = node.server().address(synod::node::Port::Debug).expect("it listens");
         let is_over = Arc::new(AtomicBool::new(false));
         let ends = Arc::clone(&is_over);
         let thread = std::thread::spawn(move || {

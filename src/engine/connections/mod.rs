@@ -118,9 +118,10 @@ impl Connections {
         &self.peers
     }
 
-    /// How many clients are connected, after their handshakes.
-    pub fn clients(&self) -> usize {
-        self.clients
+    /// Sets the number of connected clients, before a HELLO may add another. The gateway takes each client over after
+    /// its handshake, and knows when it leaves.
+    pub fn set_clients(&mut self, clients: usize) {
+        self.clients = clients;
     }
 
     /// Accepted connections without a HELLO, oldest first.
@@ -255,7 +256,6 @@ impl Connections {
             );
         }
         self.fresh.remove(&id);
-        self.clients += 1;
         state.become_role(Role::Client, now);
         Action::Write(id, Frame::Hello(own))
     }
@@ -362,10 +362,7 @@ impl Connections {
                 self.fresh.remove(&id);
                 None
             }
-            Role::Client => {
-                self.clients -= 1;
-                None
-            }
+            Role::Client => None,
             Role::From(peer) => {
                 let peer = self.peers.get_mut(&peer)?;
                 // Unless a newer connection has replaced it.

@@ -63,7 +63,7 @@ fn refusal(actions: &[Action]) -> (ConnectionId, ErrorCode, bool) {
 }
 
 #[test]
-fn a_client_is_answered_with_hello_and_counts_until_it_closes() {
+fn a_client_is_answered_with_hello_and_is_no_longer_fresh() {
     let mut node = node(1, |_| {});
     for name in ["", "test"] {
         let (state, actions) = node.accept(ID, client(name));
@@ -71,9 +71,8 @@ fn a_client_is_answered_with_hello_and_counts_until_it_closes() {
             matches!(&actions[..], [Action::Write(ID, Frame::Hello(_))]),
             "{actions:?}"
         );
-        assert_eq!((state.role(), node.connections.clients()), (Role::Client, 1));
+        assert_eq!((state.role(), node.connections.fresh().len()), (Role::Client, 0));
         assert!(node.connections.closed(NOW, ID, state, DialFailure::Other).is_none());
-        assert_eq!((node.connections.clients(), node.connections.fresh().len()), (0, 0));
     }
 }
 
@@ -90,7 +89,7 @@ fn a_client_is_refused_for_another_cluster_at_the_limit_and_during_shutdown() {
     node.connections.refuse_clients();
     assert_eq!(refuse(&mut node, "test"), (ID, ErrorCode::ShuttingDown, true));
     node.connections.is_ending = false;
-    let _served = [1, 2].map(|id| node.accept(id, client("")).0);
+    node.connections.set_clients(2);
     assert_eq!(refuse(&mut node, "test"), (ID, ErrorCode::TooManyConnections, true));
 }
 

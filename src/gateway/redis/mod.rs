@@ -9,9 +9,10 @@
 //! * [`channels`]: changes of keys as messages of channels.
 //! * [`scripts`]: the scripts of lock libraries, which are recognised and not interpreted.
 //! * [`sentinel`]: a view of the cluster for clients that ask a Sentinel for an address.
+//! * `port`: what all connections share, and when the ports are open.
 //! * [`error`]: the errors that clients recognise. [`number`], [`glob`]: numbers and patterns as Redis reads them.
 //!
-//! Not here: the sockets (`node/server`).
+//! Not here: admission, retries and the connection itself (`protocols::redis`).
 
 pub mod channels;
 pub mod command;
@@ -19,6 +20,7 @@ pub mod error;
 pub mod glob;
 pub mod keyspace;
 pub mod number;
+pub(crate) mod port;
 pub mod resp;
 pub mod run;
 pub mod scripts;

@@ -44,6 +44,23 @@ pub fn xml(text: &str) -> String {
     escaped
 }
 
+/// Writes one line. Control characters are escaped, so that it remains one line, and JSON remains valid.
+pub(crate) fn push_line(out: &mut Vec<u8>, line: &str) {
+    if line.contains(char::is_control) {
+        let escaped: String = json(line)
+            .chars()
+            .flat_map(|character| match character {
+                character if character.is_control() => character.escape_default().collect::<Vec<char>>(),
+                character => vec![character],
+            })
+            .collect();
+        out.extend_from_slice(escaped.as_bytes());
+    } else {
+        out.extend_from_slice(line.as_bytes());
+    }
+    out.push(b'\n');
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -12,7 +12,7 @@
 //! New folders are written under a temporary name and renamed, so a folder is complete or absent.
 
 use super::issue::{Authority, Pair};
-use crate::cluster_list::{ClusterList, split_port};
+use crate::cluster_list::ClusterList;
 use crate::file_replace::Replacement;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -24,6 +24,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 use synod_client::tls::{Credentials, Files};
+use synod_gateway::config::split_port;
 use synod_paxos::NodeId;
 
 /// Describes the cluster.

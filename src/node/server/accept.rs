@@ -1,36 +1,21 @@
 //! Listeners: connections are accepted within limits, and the loop does not spin when descriptors run out.
 
-use super::{
-    Config, DEBUG_LISTENER, DebugListen, HTTP_LISTENER, LISTENER, Machine, Protocol, REDIS_LISTENER, SENTINEL_LISTENER,
-    Server, ServerError, Time, debug,
-};
+use super::{FIRST_LISTENER, Server, ServerError};
 use crate::connection::Connection;
-use crate::flags::TlsMode;
-use crate::limits::{ACCEPT_PAUSE, ACCEPTS_PER_TURN, DEBUG_CONNECTIONS_MAX, RESERVED_CONNECTIONS};
-use crate::redis_connection::RedisConnection;
-use crate::{local_client, socket};
+use crate::limits::{ACCEPT_PAUSE, ACCEPTS_PER_TURN, RESERVED_CONNECTIONS};
+use crate::link::Link;
+use crate::socket;
 use mio::net::{TcpListener, TcpStream};
 use mio::{Interest, Registry, Token};
 use rustix::io::Errno;
 use std::io::{self, ErrorKind, Write};
 use std::net::{SocketAddr, ToSocketAddrs};
+use synod_engine::machine::Machine;
+use synod_gateway::Port;
+use synod_gateway::config::Config;
+use synod_paxos::time::Time;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Frame, frame};
-
-/// The ports of a node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Port {
-    /// Frames of peers and clients.
-    Binary,
-    /// Lines of text, and HTTP.
-    Debug,
-    /// Only HTTP.
-    Http,
-    /// Commands of Redis.
-    Redis,
-    /// Questions to a Sentinel.
-    Sentinel,
-}
 
 struct Listener {
     port: Port,
@@ -52,31 +37,12 @@ pub(super) struct Listeners {
 impl Listeners {
     /// Binds all listeners.
     pub(super) fn open(config: &Config, registry: &Registry) -> Result<Listeners, ServerError> {
-        let (socket, address) = bind(&config.listen)?;
-        warn_of_strangers(address, config);
-        let mut sockets = vec![(Port::Binary, LISTENER, socket)];
-        if let DebugListen::At(text) = &config.debug {
-            let (socket, address) = bind(text)?;
-            if !address.ip().is_loopback() && !config.debug_allow_remote {
-                return Err(ServerError::DebugNotLoopback { address: text.clone() });
-            }
-            sockets.push((Port::Debug, DEBUG_LISTENER, socket));
-        }
-        if let Some(text) = &config.http_listen {
-            sockets.push((Port::Http, HTTP_LISTENER, bind(text)?.0));
-        }
-        let redis = [
-            (Port::Redis, REDIS_LISTENER, &config.redis_listen),
-            (Port::Sentinel, SENTINEL_LISTENER, &config.sentinel_listen),
-        ];
-        for (port, token, text) in redis {
-            let Some(text) = text else { continue };
-            let (socket, address) = bind(text)?;
-            warn_of_strangers(address, config);
-            sockets.push((port, token, socket));
-        }
         let mut open = Vec::new();
-        for (port, token, mut socket) in sockets {
+        for (port, given) in Port::enabled(config) {
+            let (mut socket, address) = bind(given)?;
+            port.check_address(given, address, config)
+                .map_err(ServerError::NotLoopback)?;
+            let token = Token(FIRST_LISTENER + open.len());
             let registered = registry.register(&mut socket, token, Interest::READABLE);
             registered.map_err(ServerError::System)?;
             open.push(Listener {
@@ -93,10 +59,9 @@ impl Listeners {
         })
     }
 
-    /// Where a port listens. `None`: it is off.
-    pub(super) fn address(&self, port: Port) -> Option<SocketAddr> {
-        let listener = self.open.iter().find(|listener| listener.port == port)?;
-        Some(listener.address)
+    /// Where each port listens.
+    pub(super) fn addresses(&self) -> impl Iterator<Item = (Port, SocketAddr)> {
+        self.open.iter().map(|listener| (listener.port, listener.address))
     }
 
     /// Closes a port until [`Listeners::open_again`]: the system refuses connections, so clients try another address.
@@ -118,10 +83,8 @@ impl Listeners {
         Ok(())
     }
 
-    pub(super) fn note_ready(&mut self, port: Port) {
-        for listener in self.open.iter_mut().filter(|listener| listener.port == port) {
-            listener.is_ready = true;
-        }
+    pub(super) fn note_ready(&mut self, place: usize) {
+        self.open[place].is_ready = true;
     }
 
     fn has_ready(&self) -> bool {
@@ -136,17 +99,6 @@ impl Listeners {
     /// When a pause of accepting ends.
     pub(super) fn resumes_at(&self) -> Option<Time> {
         self.paused_until.filter(|_| self.has_ready())
-    }
-}
-
-/// Complains if other machines reach a port that asks nobody who they are.
-fn warn_of_strangers(address: SocketAddr, config: &Config) {
-    let has_tls = config.tls.as_ref().is_some_and(|tls| tls.mode == TlsMode::Require);
-    if !address.ip().is_loopback() && !has_tls {
-        log::warn!(
-            "listening beyond loopback, on {address}, where everybody can read and write everything: only --tls-cert, \
-             --tls-key and --tls-ca, with --tls-mode require, keep strangers out"
-        );
     }
 }
 
@@ -211,11 +163,10 @@ impl Server {
             match socket.accept() {
                 Ok((stream, remote)) => {
                     last = None;
+                    self.gateway.monitor().metrics.accepted += 1;
                     match port {
                         Port::Binary => self.add_fresh(stream, remote, machine, now),
-                        Port::Debug => self.add_debug(stream, remote, now),
-                        Port::Http => self.add_http(stream, remote, now),
-                        Port::Redis | Port::Sentinel => self.add_redis(stream, remote, port, now),
+                        _ => self.add_client(stream, remote, port, now),
                     }
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return false,
@@ -235,15 +186,14 @@ impl Server {
 
     /// Descriptors or memory ran out: for a moment, connections wait in the queue of the kernel.
     pub(super) fn pause_accepting(&mut self, error: &io::Error, now: Time) {
-        self.metrics.accept_pauses += 1;
+        self.gateway.monitor().metrics.accept_pauses += 1;
         self.listeners.paused_until = Some(now + ACCEPT_PAUSE);
         let line = format!("cannot accept connections: {error}; trying again in {ACCEPT_PAUSE:?}");
-        self.log_limited("accept", now, &line);
+        self.gateway.monitor().warn("accept", now, &line);
     }
 
     fn add_fresh(&mut self, stream: TcpStream, remote: SocketAddr, machine: &Machine, now: Time) {
-        self.metrics.accepted += 1;
-        let is_spoken_for = self.connections.clients() + self.connections.fresh().len()
+        let is_spoken_for = self.gateway.clients(Port::Binary) + self.connections.fresh().len()
             >= self.config.max_connections + RESERVED_CONNECTIONS;
         if is_spoken_for || self.links.len() >= self.sockets_max {
             let Some(oldest) = self.oldest_fresh() else {
@@ -267,48 +217,30 @@ impl Server {
         other.or_else(|| fresh.next()).copied()
     }
 
-    fn add_debug(&mut self, mut stream: TcpStream, remote: SocketAddr, now: Time) {
-        self.metrics.accepted += 1;
-        if self.debug_links >= DEBUG_CONNECTIONS_MAX || self.links.len() >= self.sockets_max {
-            self.metrics.refused += 1;
-            // A new socket has room for this line.
-            let _ = stream.write(b"ERR too_many_connections\n");
-            return;
+    fn add_client(&mut self, mut stream: TcpStream, remote: SocketAddr, port: Port, now: Time) {
+        let (number, has_descriptors) = (self.links.next_number(), self.links.len() < self.sockets_max);
+        match self.gateway.open((number, remote), port, has_descriptors, now) {
+            Ok(()) => self.add_stream(stream, remote, port, now),
+            // A new socket has room for this.
+            Err(refusal) => drop(stream.write(refusal)),
         }
-        self.add_stream(stream, remote, Port::Debug, now);
-    }
-
-    fn add_http(&mut self, stream: TcpStream, remote: SocketAddr, now: Time) {
-        self.metrics.accepted += 1;
-        if self.links.len() >= self.sockets_max {
-            self.metrics.refused += 1;
-            return;
-        }
-        self.add_stream(stream, remote, Port::Http, now);
-    }
-
-    fn add_redis(&mut self, mut stream: TcpStream, remote: SocketAddr, port: Port, now: Time) {
-        self.metrics.accepted += 1;
-        if self.redis.links >= self.config.max_connections || self.links.len() >= self.sockets_max {
-            self.metrics.refused += 1;
-            // A new socket has room for this line.
-            let _ = stream.write(b"-ERR max number of clients reached\r\n");
-            return;
-        }
-        self.add_stream(stream, remote, port, now);
+        // It may have displaced another one.
+        self.carry_out_actions();
     }
 
     /// Refuses a connection without adding it: one write, for which a new socket has room, and the socket is closed.
     fn refuse_unopened(&mut self, mut stream: TcpStream, remote: SocketAddr, now: Time) {
-        self.metrics.refused += 1;
-        self.metrics.error(ErrorCode::TooManyConnections);
+        self.gateway.monitor().metrics.refused += 1;
+        self.gateway.monitor().metrics.error(ErrorCode::TooManyConnections);
         let detail = format!("{} connections are the limit", self.config.max_connections);
         let error = Frame::Error {
             code: ErrorCode::TooManyConnections,
             detail: detail.clone(),
         };
         let _ = stream.write(&frame::encode_to_bytes(&error, 0));
-        self.log_limited("turned_away", now, &format!("{remote}: refused: {detail}"));
+        self.gateway
+            .monitor()
+            .warn("turned_away", now, &format!("{remote}: refused: {detail}"));
     }
 
     fn add_stream(&mut self, mut stream: TcpStream, remote: SocketAddr, port: Port, now: Time) {
@@ -318,55 +250,32 @@ impl Server {
             .poll
             .registry()
             .register(&mut stream, Token(number as usize), interest);
-        if let Err(error) = registered {
-            return self.pause_accepting(&error, now);
+        let is_binary = port == Port::Binary;
+        match is_binary {
+            true => socket::set_options_of_program(&stream),
+            false => socket::set_options(&stream),
         }
-        let protocol = match port {
-            Port::Binary => {
-                socket::set_options_of_program(&stream);
-                Protocol::Frames(self.connections.accepted(now, number))
-            }
-            Port::Debug => {
-                socket::set_options(&stream);
-                self.debug_links += 1;
-                Protocol::Debug(Box::<debug::Session>::default())
-            }
-            Port::Http => self.new_http(number, true, now),
-            Port::Sentinel => {
-                socket::set_options(&stream);
-                self.redis.links += 1;
-                let connection = RedisConnection::of_sentinel(number, remote.to_string(), now);
-                Protocol::Redis(Box::new(connection))
-            }
-            Port::Redis => {
-                socket::set_options(&stream);
-                let client_id = match local_client::random_id() {
-                    Ok(id) => id,
-                    Err(error) => return self.pause_accepting(&io::Error::other(error.to_string()), now),
-                };
-                self.redis.links += 1;
-                let connection = RedisConnection::new(number, remote.to_string(), client_id, now);
-                Protocol::Redis(Box::new(connection))
-            }
-        };
         let mut connection = Connection::new(stream, remote, now);
-        if port == Port::Redis {
-            connection.keep_input();
-        }
         let may_use_tls = self.tls.certificates.is_some();
         if may_use_tls {
             connection.let_choose();
         }
-        self.add(connection, protocol);
-        let user_due = self.user_due(now);
-        if let Some(link) = self.links.get_mut(number) {
-            link.user_due = user_due;
-            link.is_from_member = may_use_tls && self.addresses.values().any(|address| address.is_at(remote.ip()));
-            // The first bytes may have arrived with the connection.
-            link.connection.note_ready(true, true, false);
-            self.ready.note(number);
-        }
+        // The first bytes may have arrived with the connection.
+        connection.note_ready(true, true, false);
+        self.gateway.on_readable(number, now);
+        self.ready.note(number);
+        let mut link = Link::new(
+            connection,
+            port,
+            is_binary.then(|| self.connections.accepted(now, number)),
+        );
+        link.is_from_member = may_use_tls && self.addresses.values().any(|address| address.is_at(remote.ip()));
+        self.links.insert(link);
         self.arm(number);
+        if let Err(error) = registered {
+            self.close(number, "", now);
+            self.pause_accepting(&error, now);
+        }
     }
 }
 

@@ -1,22 +1,20 @@
 //! The [`Environment`] of a real node: output of a turn goes to sockets, the log and the event log.
 
-use super::{Protocol, Role, Server};
-use crate::connection::Connection;
-use crate::debug;
-use crate::faults::Delivery;
+use super::Server;
 use crate::limits::{DELAYED_FRAMES_MAX, PEER_BULK_MAX_BYTES, PEER_OUTPUT_MAX_BYTES, PEER_RELAYED_HIGH_BYTES};
-use crate::link::{HttpStage, Link};
-use crate::metrics::outcome_name;
-use crate::output::Flush;
+use crate::link::PeerSide;
 use bytes::Bytes;
 use rustix::time::{ClockId, clock_gettime};
 use std::collections::BTreeMap;
 use std::io;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use synod_engine::connections::Role;
 use synod_engine::env::{Environment, StorageStatus};
 use synod_engine::event::{Event, FrameSummary, Place};
 use synod_engine::input::TurnInput;
-use synod_engine::machine::{Machine, RequestId, busy_for};
+use synod_engine::machine::{Machine, RequestId};
+use synod_gateway::buffers::{Flush, Output};
+use synod_gateway::faults::Delivery;
 use synod_paxos::time::{Boottime, Time};
 use synod_paxos::{Message, NodeId, Slot};
 use synod_proto::wire::message::ErrorCode;
@@ -100,7 +98,7 @@ impl Environment for Server {
             Ok(number) => number,
             Err(why) => return self.drop_frame(now, to, summary, why),
         };
-        match self.faults.on_send(now, to) {
+        match self.gateway.faults().on_send(now, to) {
             Delivery::Drop => self.drop_frame(now, to, summary, "fault"),
             Delivery::Delay(span) => {
                 let held = HeldFrame {
@@ -119,34 +117,19 @@ impl Environment for Server {
     }
 
     fn reply(&mut self, id: RequestId, reply: Reply) {
-        self.answer(id, reply, self.clock);
+        self.gateway.reply(id, reply, self.clock);
     }
 
     fn has_room(&mut self, connection: u64) -> bool {
-        let has_room = !self.is_crowded() && self.links.get(connection).is_some_and(Link::takes_changes);
-        if !has_room {
-            self.watch_waits_at = Some(self.outgoing());
-        }
-        has_room
+        self.gateway.has_room(connection)
     }
 
     fn reply_to_watch(&mut self, id: RequestId, reply: Reply, expired: &[u64]) {
-        let RequestId { connection, request } = id;
-        match self.links.get(connection).map(|link| &link.protocol) {
-            Some(Protocol::Debug(_)) => self.show_changes(id, &reply),
-            Some(Protocol::Frames(_)) => self.push_frame(connection, request, &Frame::Reply(reply)),
-            Some(Protocol::Redis(_)) => self.report_to_redis(id, &reply, expired),
-            Some(Protocol::Http { .. } | Protocol::Closing { .. }) | None => {}
-        }
+        self.gateway.reply_to_watch(id, reply, expired, self.clock);
     }
 
     fn hand(&mut self, connection: u64, transfer: Transfer) {
-        if self.is_full() {
-            // A client cannot be told to repeat a single piece, so its connection is closed.
-            let detail = "no room for a piece of a snapshot: other connections hold all of --buffer-bytes";
-            return self.refuse_link(connection, ErrorCode::SlowReader, detail, None, self.clock);
-        }
-        self.push_frame(connection, 0, &Frame::Transfer(transfer));
+        self.gateway.transfer(connection, transfer, self.clock);
     }
 
     fn refuse(&mut self, peer: NodeId, code: ErrorCode, detail: &str) {
@@ -160,12 +143,13 @@ impl Environment for Server {
     }
 
     fn report_storage(&mut self, status: StorageStatus) {
-        self.storage = status;
+        self.gateway.monitor().storage = status;
     }
 
     fn flush(&mut self) {
         let now = self.clock;
-        self.send_events();
+        self.gateway.before_flush(now);
+        self.carry_out_actions();
         if self.dirty.is_empty() {
             return;
         }
@@ -175,41 +159,42 @@ impl Environment for Server {
             self.flush_link(*number, now);
         }
         self.taken = dirty;
+        self.carry_out_actions();
     }
 
     fn before_sync(&mut self, records: &[Record]) {
-        self.event_log.recorder.append(records);
-        let delay = self.faults.sync_delay(self.clock);
+        self.gateway.monitor().event_log.recorder.append(records);
+        let delay = self.gateway.faults().sync_delay(self.clock);
         if !delay.is_zero() {
             std::thread::sleep(delay);
         }
     }
 
     fn sliced(&mut self, took: Duration) {
-        self.metrics.sliced(took);
+        self.gateway.monitor().metrics.sliced(took);
     }
 
     fn progress(&mut self, at: Time, chosen: Slot, applied: Slot) {
-        self.event_log.recorder.progress(at, chosen, applied);
+        self.gateway.monitor().event_log.recorder.progress(at, chosen, applied);
     }
 
     fn forwarded(&mut self, id: RequestId, to: NodeId, relay: u64) {
-        self.event_log.recorder.forwarded(id, to, relay);
+        self.gateway.monitor().event_log.recorder.forwarded(id, to, relay);
     }
 
     fn event(&mut self, at: Time, what: Event) {
         match &what {
             Event::Note(note) if note.is_alarm() => log::error!("{note}"),
             Event::Note(note) => log::info!("{note}"),
-            Event::Synced { records, took, .. } => self.metrics.synced(*records, *took),
+            Event::Synced { records, took, .. } => self.gateway.monitor().metrics.synced(*records, *took),
             _ => {}
         }
-        self.event_log.push(at, what);
+        self.gateway.monitor().event_log.push(at, what);
     }
 }
 
 /// Unix time in milliseconds.
-pub(super) fn unix_ms() -> u64 {
+fn unix_ms() -> u64 {
     unix_us() / 1_000
 }
 
@@ -227,12 +212,10 @@ pub(super) fn unix_time() -> SystemTime {
 
 impl Server {
     fn move_inputs(&mut self, inputs: &mut Vec<TurnInput>) {
-        self.metrics.inputs += self.inputs.len() as u64;
-        if inputs.is_empty() {
-            std::mem::swap(inputs, &mut self.inputs);
-        } else {
-            inputs.append(&mut self.inputs);
-        }
+        let before = inputs.len();
+        inputs.append(&mut self.inputs);
+        inputs.append(self.gateway.inputs());
+        self.gateway.monitor().metrics.inputs += (inputs.len() - before) as u64;
     }
 
     /// The connection for a frame to a peer, or the reason why the frame is dropped.
@@ -247,28 +230,29 @@ impl Server {
                 Message::Accept { .. } | Message::Chosen { .. } | Message::Promise(_) | Message::RecoverAnswer(_)
             ) | Frame::Transfer(Transfer::Chunk { .. })
         );
-        if is_bulk && link.connection.output_len() > PEER_BULK_MAX_BYTES {
+        if is_bulk && link.unsent_bytes() > PEER_BULK_MAX_BYTES {
             return Err("the peer is slow");
         }
         Ok(number)
     }
 
     /// The place of the frame that was just taken from a connection with a peer, or queued on it. `last`: its number.
-    pub(super) fn place_of(&self, number: u64, last: fn(&Connection) -> u64) -> Option<Place> {
-        let link = self.links.get(number)?;
-        let dialled_by = match link.role()? {
+    pub(super) fn place_of(&self, number: u64, last: fn(&PeerSide) -> u64) -> Option<Place> {
+        let side = self.links.get(number)?.peer_side.as_ref()?;
+        let dialled_by = match side.state.role() {
             Role::From(peer) => peer,
             _ => self.config.node,
         };
-        Some(Place {
-            dialled_by,
-            number: last(&link.connection),
-        })
+        let number = last(side);
+        Some(Place { dialled_by, number })
     }
 
-    fn drop_frame(&mut self, now: Time, to: NodeId, summary: FrameSummary, why: &'static str) {
-        self.metrics.frame_dropped(summary.name);
-        self.event_log.push(now, Event::Dropped(to, summary, why));
+    pub(super) fn drop_frame(&mut self, now: Time, to: NodeId, summary: FrameSummary, why: &'static str) {
+        self.gateway.monitor().metrics.frame_dropped(summary.name);
+        self.gateway
+            .monitor()
+            .event_log
+            .push(now, Event::Dropped(to, summary, why));
     }
 
     /// The bytes of a frame. An ACCEPT that goes to several peers in a row is encoded once.
@@ -289,56 +273,44 @@ impl Server {
     /// own until there is room in the output. Their order relative to other frames does not matter.
     fn push_or_hold(&mut self, (number, to): (u64, NodeId), request_id: u64, frame: Frame, summary: FrameSummary) {
         let is_relayed = matches!(frame, Frame::Forward { .. } | Frame::ForwardReply(_));
-        match self.links.get_mut(number) {
-            Some(link) if is_relayed => {
-                link.relayed.push_back((request_id, frame));
+        match self.links.get_mut(number).and_then(|link| link.peer_side.as_mut()) {
+            Some(side) if is_relayed => {
+                side.relayed.push_back((request_id, frame));
                 self.push_relayed(number);
             }
             _ if is_accept(&frame) => {
                 let bytes = self.encode_once(request_id, frame);
-                self.push_to_peer((number, to), summary, |connection| connection.push(bytes));
+                self.push_to_peer((number, to), summary, |output| output.push(bytes));
             }
-            _ => self.push_to_peer((number, to), summary, |connection| {
-                connection.push_frame(&frame, request_id)
-            }),
+            _ => self.push_to_peer((number, to), summary, |output| output.push_frame(&frame, request_id)),
         }
     }
 
     /// Encodes waiting relayed frames of a link while there is room in its output.
     fn push_relayed(&mut self, number: u64) {
-        while let Some(link) = self.links.get_mut(number)
-            && !link.relayed.is_empty()
-            && link.connection.output_len() <= PEER_RELAYED_HIGH_BYTES
-            && let Some(to) = link.peer()
-            && let Some((request_id, frame)) = link.relayed.pop_front()
+        while let Some(side) = self.links.get_mut(number).and_then(|link| link.peer_side.as_mut())
+            && side.buffers.output.len() <= PEER_RELAYED_HIGH_BYTES
+            && let Some(to) = side.state.role().peer()
+            && let Some((request_id, frame)) = side.relayed.pop_front()
         {
             let summary = FrameSummary::of(&frame, request_id);
-            self.push_to_peer((number, to), summary, |connection| {
-                connection.push_frame(&frame, request_id)
-            });
+            self.push_to_peer((number, to), summary, |output| output.push_frame(&frame, request_id));
         }
     }
 
-    /// Appends a frame to the output of a connection with a peer. `push` returns the number of bytes that it appended.
-    fn push_to_peer(
-        &mut self,
-        (number, to): (u64, NodeId),
-        summary: FrameSummary,
-        push: impl FnOnce(&mut Connection) -> usize,
-    ) {
-        let Some(link) = self.links.get_mut(number) else {
+    /// Appends a frame to the output of a connection with a peer.
+    fn push_to_peer(&mut self, (number, to): (u64, NodeId), summary: FrameSummary, push: impl FnOnce(&mut Output)) {
+        self.push(number, push);
+        let place = self.place_of(number, |side| side.frames_out);
+        let Some(link) = self.links.get(number).filter(|_| place.is_some()) else {
             return self.drop_frame(self.clock, to, summary, "no link");
         };
-        // With other output queued it is dirty already, or its socket reports when it accepts more.
-        if link.connection.output_len() == 0 {
-            self.dirty.note(number);
-        }
-        self.queued += push(&mut link.connection);
-        let is_full = link.connection.output_len() > PEER_OUTPUT_MAX_BYTES;
-        let place = self.place_of(number, Connection::last_frame_out);
-        self.metrics.frame_out(summary.name);
-        self.event_log
-            .push(self.time(), Event::Sent(to, FrameSummary { place, ..summary }));
+        let (is_full, at) = (link.unsent_bytes() > PEER_OUTPUT_MAX_BYTES, self.time());
+        self.gateway.monitor().metrics.frame_out(summary.name);
+        self.gateway
+            .monitor()
+            .event_log
+            .push(at, Event::Sent(to, FrameSummary { place, ..summary }));
         if is_full {
             let now = self.clock;
             self.count_error(number, None, ErrorCode::SlowReader, "its queue is full", now);
@@ -353,124 +325,35 @@ impl Server {
                 Some((_, Held::In(input))) => self.inputs.push(*input),
                 Some((_, Held::Out(held))) => {
                     let bytes = held.bytes;
-                    self.push_to_peer((held.link, held.to), held.summary, |connection| connection.push(bytes));
+                    self.push_to_peer((held.link, held.to), held.summary, |output| output.push(bytes));
                 }
                 None => return,
             }
         }
     }
 
-    /// Queues the reply to a request of a client or of the debug port.
-    pub(super) fn answer(&mut self, id: RequestId, mut reply: Reply, now: Time) {
-        let RequestId { connection, request } = id;
-        if self.must_refuse_answer(connection, request, &reply) {
-            reply.outcome = busy_for(Duration::ZERO);
-        }
-        self.metrics.reply(&reply);
-        let outcome = outcome_name(&reply);
-        self.event_log.recorder.reply(now, id, &reply, outcome);
-        self.event_log.push(
-            now,
-            Event::Reply {
-                connection,
-                request,
-                outcome,
-            },
-        );
-        let Some(link) = self.links.get_mut(connection) else {
-            if !self.answer_command(id, &reply, now) {
-                self.metrics.replies_dropped += 1;
-            }
-            return;
-        };
-        let was_paused = link.paused;
-        match &mut link.protocol {
-            Protocol::Frames(state) if state.role() == Role::Client => {
-                if let Some(arrival) = link.in_flight.arrival(request) {
-                    self.metrics.answered(arrival, now);
-                }
-                let at_once = link.take_answer(request, reply);
-                self.budget.count(link);
-                if let Some(reply) = at_once {
-                    self.push_frame(connection, request, &Frame::Reply(reply));
-                }
-            }
-            Protocol::Debug(session) => {
-                let mut out = Vec::new();
-                let asked = debug::answer(session, now, request, &reply, &mut out);
-                link.text_bytes = 0;
-                self.budget.count(link);
-                self.submit(connection, asked, now);
-                self.push_bytes(connection, out.into());
-                self.arm(connection);
-            }
-            Protocol::Redis(_) => self.answer_redis(id, reply, now),
-            _ => self.metrics.replies_dropped += 1,
-        }
-        if was_paused {
-            self.resume(connection);
-        }
-    }
-
-    /// Encodes waiting replies while there is room in the output.
-    fn encode_answers(&mut self, number: u64) {
-        while let Some(link) = self.links.get_mut(number)
-            && let Some((request, reply)) = link.next_answer()
-        {
-            self.budget.count(link);
-            self.push_frame(number, request, &Frame::Reply(reply));
-        }
-    }
-
     pub(super) fn flush_link(&mut self, number: u64, now: Time) {
-        let Some(link) = self.links.get_mut(number) else {
+        let Some(link) = self.links.get_mut(number) else { return };
+        let Some((connection, buffers)) = link.io(number, &mut self.gateway) else {
             return;
         };
-        if !link.connection.may_write() {
+        if !connection.may_write(buffers) {
             return;
         }
-        match link.connection.flush(now) {
-            Ok((written, flush)) => {
-                self.queued -= written;
-                self.metrics.bytes_out += written as u64;
-                self.on_flushed(number, flush, now);
-                self.arm(number);
-            }
-            Err(error) => self.close(number, &error.to_string(), now),
-        }
-    }
-
-    fn on_flushed(&mut self, number: u64, flush: Flush, now: Time) {
-        let Some(link) = self.links.get_mut(number) else {
-            return;
+        let (written, flush) = match connection.flush(buffers, now) {
+            Ok(flushed) => flushed,
+            Err(error) => return self.close(number, &error.to_string(), now),
         };
-        match flush {
-            Flush::Budget => {
-                self.dirty.note(number);
-            }
-            Flush::Empty
-                if matches!(
-                    link.protocol,
-                    Protocol::Http {
-                        stage: HttpStage::Answered,
-                        ..
-                    } | Protocol::Closing { .. }
-                ) =>
-            {
-                link.connection.shut_write();
-                if link.ended {
-                    return self.close(number, "", now);
-                }
-            }
-            Flush::Empty if link.is_over() => {
-                link.connection.shut_write();
-                return self.close(number, "", now);
-            }
-            Flush::Empty | Flush::Blocked => {}
+        self.gateway.monitor().metrics.bytes_out += written as u64;
+        if flush == Flush::Budget {
+            self.dirty.note(number);
         }
+        if link.peer_side.is_none() {
+            return self.gateway.on_written(number, now);
+        }
+        link.count(self.gateway.budget());
         self.push_relayed(number);
-        self.encode_answers(number);
-        self.resume(number);
+        self.arm(number);
     }
 }
 

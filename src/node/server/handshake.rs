@@ -1,36 +1,42 @@
 //! Handshakes over sockets: reports events to [`Connections`](synod_engine::connections::Connections), and carries out
 //! its actions.
 
-use super::{Protocol, Role, Server};
-use crate::http::Response;
+use super::Server;
+use crate::link::Link;
 use bytes::Bytes;
 use std::io::{self, ErrorKind};
+use synod_engine::connections::Role;
 use synod_engine::connections::{Action, Channel, DialFailure, Refusal, error_follows};
 use synod_engine::event::Event;
 use synod_engine::machine::{Input, Machine};
+use synod_gateway::Port;
 use synod_paxos::time::Time;
 use synod_proto::wire::Hello;
 use synod_proto::wire::message::ErrorCode;
 
 impl Server {
     pub(super) fn on_hello(&mut self, number: u64, hello: Hello, machine: &Machine, now: Time) {
-        self.identify(number, &hello);
-        let Some(link) = self.links.get_mut(number) else { return };
-        let Protocol::Frames(state) = &mut link.protocol else {
+        let Some(side) = self.links.get_mut(number).and_then(|link| link.peer_side.as_mut()) else {
             return;
         };
-        let mut actions = Vec::new();
-        let hello = (hello, error_follows(&link.connection.input));
+        let (state, mut actions) = (&mut side.state, Vec::new());
+        let received = (hello.clone(), error_follows(&side.buffers.input));
+        self.connections.set_clients(self.gateway.clients(Port::Binary));
         self.connections
-            .on_hello(now, (number, state), hello, machine.identity(), &mut actions);
-        if state.role() == Role::Client {
-            link.connection.keep_input();
-        }
-        if *state.channel() == Channel::Plain {
+            .on_hello(now, (number, state), received, machine.identity(), &mut actions);
+        let (is_client, channel) = (state.role() == Role::Client, state.channel().clone());
+        if channel == Channel::Plain {
             self.tls.plain_seen = Some(now);
         }
         self.arm(number);
         actions.into_iter().for_each(|action| self.carry_out(action, now));
+        if is_client && let Some(connection) = self.detach(number, "", now) {
+            self.gateway.adopt(connection, channel, &hello, now);
+            self.links
+                .get_mut(number)
+                .into_iter()
+                .for_each(|link| link.is_adopted = true);
+        }
     }
 
     /// A deadline of the protocol has passed.
@@ -39,8 +45,8 @@ impl Server {
             self.note_tls_failure(peer, "the handshake took too long", false, now);
         }
         let Some(link) = self.links.get_mut(number) else { return };
-        if let Protocol::Frames(state) = &mut link.protocol {
-            let received_at = link.connection.received_at();
+        let received_at = link.connection.received_at();
+        if let Some(state) = link.state() {
             let action = self
                 .connections
                 .on_deadline(now, (number, state), received_at, machine.identity());
@@ -66,15 +72,15 @@ impl Server {
                 if let Some(address) = self.addresses.get_mut(peer) {
                     address.reached();
                 }
-                self.event_log.push(now, Event::LinkUp(*peer));
+                self.gateway.monitor().event_log.push(now, Event::LinkUp(*peer));
                 log::info!("link to {peer} up");
             }
             Input::LinkDown { peer } => {
-                self.event_log.push(now, Event::LinkDown(*peer));
+                self.gateway.monitor().event_log.push(now, Event::LinkDown(*peer));
                 log::info!("link to {peer} down: {why}");
             }
             Input::Died { peer } => {
-                self.event_log.push(now, Event::PeerDied(*peer));
+                self.gateway.monitor().event_log.push(now, Event::PeerDied(*peer));
                 log::info!("{peer} is gone: its connection closed and a new one was refused");
             }
             _ => {}
@@ -92,8 +98,10 @@ impl Server {
         machine: Option<&Machine>,
         now: Time,
     ) {
-        let role = self.links.get(number).and_then(|link| link.role());
-        let machine = machine.filter(|_| role == Some(Role::Fresh));
+        let Some(role) = self.links.get(number).and_then(Link::role) else {
+            return self.gateway.refuse(number, code, detail, now);
+        };
+        let machine = machine.filter(|_| role == Role::Fresh);
         let refusal = Refusal {
             hello: machine.map(|machine| machine.identity().hello_to(None)),
             ..Refusal::of(None, code, detail.to_string())
@@ -103,20 +111,20 @@ impl Server {
 
     fn refuse_with(&mut self, number: u64, refusal: Refusal, now: Time) {
         let Refusal { code, detail, .. } = &refusal;
-        self.metrics.refused += u64::from(*code == ErrorCode::TooManyConnections);
+        self.gateway.monitor().metrics.refused += u64::from(*code == ErrorCode::TooManyConnections);
         match code {
             // Routine: the peer has dialled again.
-            ErrorCode::Replaced => self.metrics.error(*code),
+            ErrorCode::Replaced => self.gateway.monitor().metrics.error(*code),
             _ => self.count_error(number, refusal.peer, *code, detail, now),
         }
-        let Some(link) = self.links.get(number) else { return };
-        let words = match &link.protocol {
-            Protocol::Debug(_) => Bytes::from(format!("ERR {code} {detail}\n")),
-            Protocol::Redis(_) => Bytes::from(format!("-ERR {detail}\r\n")),
-            Protocol::Http { .. } => Bytes::from(Response::unavailable(detail).encode(false)),
-            Protocol::Frames(_) | Protocol::Closing { .. } => refusal.encode(),
-        };
-        self.close_after(number, words, now);
+        let may_speak = self
+            .links
+            .get(number)
+            .is_some_and(|link| !link.connection.is_handshaking());
+        if let Some(connection) = self.detach(number, "refused", now) {
+            let bytes = if may_speak { refusal.encode() } else { Bytes::new() };
+            self.gateway.dismiss(connection, bytes, now);
+        }
     }
 
     /// Sends HELLO on a dialled connection that is established by now. False if it is not, or failed.
@@ -124,7 +132,7 @@ impl Server {
         let Some(link) = self.links.get_mut(number) else {
             return false;
         };
-        let Protocol::Frames(state) = &mut link.protocol else {
+        let Some(state) = link.peer_side.as_mut().map(|side| &mut side.state) else {
             return true;
         };
         if !matches!(state.role(), Role::Dialling(_)) {

@@ -1,17 +1,19 @@
-//! The sockets of links: writing to them, closing them, and dialling peers.
+//! Links with peers: queueing frames, closing, and dialling.
 
+use super::Server;
 use super::handshake::dial_failure;
-use super::{Protocol, Role, Server, debug};
 use crate::connection::Connection;
+use crate::link::Link;
 use crate::resolver::Resolver;
 use crate::socket;
-use bytes::Bytes;
 use mio::net::TcpStream;
 use mio::{Interest, Token};
 use std::io;
 use std::net::SocketAddr;
-use synod_engine::connections::DialFailure;
+use synod_engine::connections::{DialFailure, Role};
 use synod_engine::machine::Input;
+use synod_gateway::buffers::Output;
+use synod_gateway::{Handover, Held, Port};
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::wire::Frame;
@@ -20,109 +22,84 @@ use synod_proto::wire::Frame;
 const DIALS_BEFORE_A_LINE: u32 = 8;
 
 impl Server {
-    /// Queues a frame on one connection.
+    /// Queues a frame on a connection that the gateway does not have.
     pub(super) fn push_frame(&mut self, number: u64, request_id: u64, frame: &Frame) {
-        self.metrics.frame_out(frame.name());
-        if let Some(link) = self.links.get_mut(number) {
-            // With other output queued it is dirty already, or its socket reports when it accepts more.
-            if link.connection.output_len() == 0 {
-                self.dirty.note(number);
-            }
-            self.queued += link.connection.push_frame(frame, request_id);
-        }
+        self.gateway.monitor().metrics.frame_out(frame.name());
+        self.push(number, |output| output.push_frame(frame, request_id));
     }
 
-    pub(super) fn push_bytes(&mut self, number: u64, bytes: Bytes) {
-        if let Some(link) = self.links.get_mut(number) {
-            self.queued += link.connection.push(bytes);
+    /// Lets `push` append one frame to the output of such a connection.
+    pub(super) fn push(&mut self, number: u64, push: impl FnOnce(&mut Output)) {
+        let Some(link) = self.links.get_mut(number) else { return };
+        let Some(side) = &mut link.peer_side else { return };
+        // With other output queued it is dirty already, or its socket reports when it accepts more.
+        if side.buffers.output.is_empty() {
             self.dirty.note(number);
         }
-    }
-
-    /// Queues the last bytes of a connection. It closes when they are written and the other side has closed, or after a
-    /// moment.
-    pub(super) fn close_after(&mut self, number: u64, words: Bytes, now: Time) {
-        self.detach(number, DialFailure::Other, "refused", now);
-        let link = self.links.get(number);
-        let may_speak = link.is_some_and(|link| !link.connection.is_handshaking());
-        self.push_bytes(number, if may_speak { words } else { Bytes::new() });
-        if let Some(link) = self.links.get_mut(number) {
-            link.connection.discard_input();
-            self.budget.count(link);
-        }
-        self.arm(number);
+        side.frames_out += 1;
+        push(&mut side.buffers.output);
+        link.count(self.gateway.budget());
     }
 
     /// Closes a connection now. `why` is logged for links with peers.
     pub(super) fn close(&mut self, number: u64, why: &str, now: Time) {
-        let Some(link) = self.links.get(number) else { return };
-        if let Some(peer) = link.peer() {
+        if let Some(peer) = self.links.get(number).and_then(Link::peer) {
             log::debug!("connection {number} with {peer} closed: {why}");
         }
-        self.detach(number, DialFailure::Other, why, now);
+        self.detach(number, why, now);
+        self.gateway.close(number, now);
         self.forget(number);
     }
 
     /// A dial failed before its connection was established.
     pub(super) fn dial_failed(&mut self, number: u64, failure: DialFailure, why: &str, now: Time) {
-        self.detach(number, failure, why, now);
+        self.detach_after(failure, number, why, now);
         self.forget(number);
     }
 
-    /// Drops the socket and its buffers.
-    fn forget(&mut self, number: u64) {
+    /// Drops a socket that neither the connection protocol nor the gateway knows any more.
+    pub(super) fn forget(&mut self, number: u64) {
         let Some(mut link) = self.links.remove(number) else {
             return;
         };
-        self.queued -= link.connection.output_len();
-        self.budget.forget(number, &link);
-        if let Some(at) = link.armed {
-            self.timers.remove(&(at, number));
-        }
-        self.followers.remove(&number);
-        self.http_links.remove(&number);
-        self.collector.forget(number);
+        self.gateway.budget().update(&mut link.counted, Held::default());
+        self.timers.disarm(number, &mut link.timer);
         self.leave_handshakes(number);
         link.connection.end_tls();
         // Closing the socket removes it from the poll as well; mio asks for this call first.
         let _ = self.poll.registry().deregister(link.connection.stream());
     }
 
-    /// Ends the protocol of a connection (`link-detaches-once`). From now on it counts neither as a client nor as a
-    /// link with a peer.
-    pub(super) fn detach(&mut self, number: u64, failure: DialFailure, why: &str, now: Time) {
-        let Some(link) = self.links.get_mut(number) else { return };
-        if std::mem::take(&mut link.has_watched) {
-            self.inputs.push(Input::ClientGone { connection: number }.into());
-        }
-        match link.end_protocol(now) {
-            Protocol::Frames(state) => match state.role() {
-                Role::Dialling(peer) | Role::Securing(peer) | Role::Greeting(peer) => {
-                    let failure = self.failure_at_address(peer, failure);
-                    let died = self.connections.closed(now, number, state, failure);
-                    self.after_failed_dial(peer, died, why, now);
-                }
-                role => {
-                    if let Role::To(peer) = role {
-                        self.collector.lose(peer);
-                    }
-                    if let Some(input) = self.connections.closed(now, number, state, failure) {
-                        self.deliver(input, why, now);
-                    }
-                }
-            },
-            Protocol::Debug(session) => self.debug_gone(number, *session, now),
-            Protocol::Redis(connection) => self.redis_gone(number, *connection, now),
-            Protocol::Http { .. } | Protocol::Closing { .. } => {}
-        }
+    /// Takes a connection out of the connection protocol (`link-detaches-once`). Its bytes go to the gateway, or it is
+    /// closed. `None`: the gateway has them already.
+    pub(super) fn detach(&mut self, number: u64, why: &str, now: Time) -> Option<Handover> {
+        self.detach_after(DialFailure::Other, number, why, now)
     }
 
-    /// Closes the session that a debug connection opened through the log.
-    fn debug_gone(&mut self, number: u64, mut session: debug::Session, now: Time) {
-        self.debug_links -= 1;
-        self.followers.remove(&number);
-        let asked = session.close(self.config.request_timeout);
-        self.submit(number, asked, now);
+    fn detach_after(&mut self, failure: DialFailure, number: u64, why: &str, now: Time) -> Option<Handover> {
+        let link = self.links.get_mut(number)?;
+        let (side, remote) = (link.peer_side.take()?, link.connection.remote());
+        link.count(self.gateway.budget());
+        match side.state.role() {
+            Role::Dialling(peer) | Role::Securing(peer) | Role::Greeting(peer) => {
+                let failure = self.failure_at_address(peer, failure);
+                let died = self.connections.closed(now, number, side.state, failure);
+                self.after_failed_dial(peer, died, why, now);
+            }
+            role => {
+                if let Role::To(peer) = role {
+                    self.gateway.on_peer_lost(peer);
+                }
+                if let Some(input) = self.connections.closed(now, number, side.state, failure) {
+                    self.deliver(input, why, now);
+                }
+            }
+        }
+        Some(Handover {
+            id: number,
+            remote,
+            buffers: side.buffers,
+        })
     }
 
     /// Dials every peer that is due.
@@ -133,7 +110,7 @@ impl Server {
     }
 
     fn dial(&mut self, peer: NodeId, now: Time) {
-        self.metrics.dials += 1;
+        self.gateway.monitor().metrics.dials += 1;
         let dialled = self.address_of(peer, now).and_then(|remote| {
             let number = self.links.next_number();
             Ok((self.connect(remote, number)?, remote, number))
@@ -143,7 +120,8 @@ impl Server {
                 let state = self.connections.dialled(now, number, peer);
                 let mut connection = Connection::new(stream, remote, now);
                 connection.decide(self.tls.dial(peer), now);
-                self.add(connection, Protocol::Frames(state));
+                self.links.insert(Link::new(connection, Port::Binary, Some(state)));
+                self.arm(number);
             }
             Err(error) => {
                 let failure = self.failure_at_address(peer, dial_failure(&error));
@@ -184,7 +162,7 @@ impl Server {
         let failed_dials = self.connections.peers().get(&peer).map(|peer| peer.failed_dials());
         if failed_dials >= Some(DIALS_BEFORE_A_LINE)
             && let Some(address) = self.addresses.get(&peer)
-            && self.log_limiter.allow_repeat("dial", peer, now)
+            && self.gateway.monitor().log_limiter.allow_repeat("dial", peer, now)
         {
             log::warn!("{peer} at {} is unreachable: {why}; retrying", address.text);
         }

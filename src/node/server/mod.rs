@@ -6,86 +6,61 @@
 //!   and the end of the pause puts it there, or its socket will report new bytes. The same holds for `dirty` and unsent
 //!   bytes.
 //! * `poll-waits-only-when-idle`: The poll waits only while `ready`, `dirty` and `inputs` are empty.
-//! * `timer-matches-link`: `timers` holds the deadline of each connection, or an earlier time (`Link::armed`).
 //! * `link-detaches-once`: A connection that ends is removed from the records of its peer once (`Server::detach`).
-//! * `waiting-client-is-read-again`: A client that is not read for lack of memory is read again when there is memory.
 //!
-//! * `accept`: listeners and their limits. `read`: bytes to frames, frames to inputs. `handshake`: carries out the
-//!   actions of the connection protocol. `links`: writing, dialling and closing.
-//! * `environment`: the [`Environment`](synod_engine::env::Environment) for the turn. `debug_port`: lines of text. `http`:
-//!   requests of machines. `redis`: commands of Redis. `redis_ports`: when those ports are open. `observe`: what all of them
-//!   show. `tls`: TLS handshakes. `users`: who is at the other end, and what that user may do. `collect`: commands that
-//!   nodes carry out for each other. `budget`: the memory limit of all connections together.
+//! The server speaks only to peers. It reads and writes the sockets of clients for the [`Gateway`], which has their bytes.
+//!
+//! * `accept`: listeners. `read`: bytes to frames, frames to inputs. `handshake`: carries out the actions of the
+//!   connection protocol. `links`: dialling and closing. `tls`: TLS handshakes.
+//! * `environment`: the [`Environment`](synod_engine::env::Environment) for the turn. `host`: the same for the gateway.
 
 mod accept;
-mod budget;
-mod collect;
-mod debug_port;
 mod environment;
 mod handshake;
-mod http;
+mod host;
 mod links;
-mod observe;
 mod read;
-mod redis;
-mod redis_ports;
 #[cfg(test)]
 mod tests;
 mod tls;
-mod users;
 
 use super::address::Address;
 use super::certificates::Certificates;
-use super::collector::Collector;
-use super::connection::Connection;
-use super::debug;
-use super::event_log::EventLog;
-use super::faults::Faults;
-use super::first_line::Foreign;
-use super::flags::{Config, DebugListen};
-use super::http::Hosts;
-use super::joiner::Joiner;
 use super::limits::{
     BUSY_POLL_TIME, EVENTS_PER_POLL, POLLS_PER_GATHER, POSTPONED_CLIENTS_MIN, READ_CHUNK_BYTES, TURN_CLOSES_MAX,
     TURN_INPUTS_MAX, TURN_READ_BYTES,
 };
-use super::link::{Link, Overdue, Protocol};
-use super::logging::LogLimiter;
-use super::metrics::Metrics;
+use super::link::{Link, Overdue};
 use super::pending_ids::PendingIds;
 use super::resolver::Resolver;
 use super::signals::{self, Signals};
 use super::slab::Slab;
 use super::users_file::UsersFile;
-use accept::{Listeners, Port};
-use budget::Budget;
+use accept::Listeners;
 use bytes::Bytes;
-use collect::NodeCommands;
-use environment::{Delayed, unix_ms};
+use environment::{Delayed, unix_us};
 use mio::{Events, Poll, Token, Waker};
-use redis::RedisPort;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
-use synod_engine::connections::{Connections, Role};
-use synod_engine::env::StorageStatus;
+use synod_engine::connections::Connections;
 use synod_engine::input::TurnInput;
 use synod_engine::machine::{Input, Machine};
+use synod_gateway::config::Config;
+use synod_gateway::timers::Timers;
+use synod_gateway::{Action, Gateway, NotLoopback, Port};
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::wire::Frame;
 use synod_proto::wire::message::ErrorCode;
 use tls::Tls;
 
-const LISTENER: Token = Token(0);
-const DEBUG_LISTENER: Token = Token(1);
-const SIGNALS: Token = Token(2);
-const PARENT: Token = Token(3);
-const RESOLVER: Token = Token(4);
-const HTTP_LISTENER: Token = Token(5);
-const REDIS_LISTENER: Token = Token(6);
-const SENTINEL_LISTENER: Token = Token(7);
+const SIGNALS: Token = Token(0);
+const PARENT: Token = Token(1);
+const RESOLVER: Token = Token(2);
+/// The listeners have the tokens from here on, in their order.
+const FIRST_LISTENER: usize = 3;
 /// Lower numbers are tokens of other sources than connections.
 const FIRST_CONNECTION: u64 = 16;
 
@@ -94,7 +69,6 @@ pub struct Server {
     poll: Poll,
     events: Events,
     origin: Instant,
-    started_unix_ms: u64,
     /// The time that the clock last showed. It is read when a part of the turn begins, and after the poll; everything
     /// in between happens at this time.
     clock: Time,
@@ -108,11 +82,10 @@ pub struct Server {
     links: Slab<Link>,
     /// Every read from a socket goes here first.
     scratch: Box<[u8]>,
-    debug_links: usize,
-    /// Connections that speak HTTP, on either port. The lowest number is the oldest.
-    http_links: BTreeSet<u64>,
-    http_hosts: Hosts,
-    redis: RedisPort,
+    /// The sessions of clients, with the memory budget and the metrics of the whole node.
+    gateway: Gateway,
+    /// Reused memory for the actions of the gateway.
+    actions: Vec<Action>,
     /// Connections to read in this turn, or in the next one, which then does not wait.
     ready: PendingIds,
     /// Those of them that are no peers, from the poll until they are read. Empty between turns.
@@ -123,44 +96,25 @@ pub struct Server {
     dirty: PendingIds,
     /// Reused memory for the numbers taken from `ready` and `dirty`.
     taken: Vec<u64>,
-    /// Connections of the debug port that follow the event log.
-    followers: BTreeSet<u64>,
-    timers: BTreeSet<(Time, u64)>,
+    /// The deadlines of links, without those that the gateway keeps.
+    timers: Timers,
     /// The connection protocol: roles, handshakes and dialling.
     connections: Connections,
     /// Addresses of the peers.
     addresses: BTreeMap<NodeId, Address>,
     /// None if all peers have numeric addresses.
     resolver: Option<Resolver>,
-    /// Inputs for the machine, until the turn fetches them.
+    /// Inputs from peers, until the turn fetches them.
     inputs: Vec<TurnInput>,
-    /// Unsent bytes of all connections.
-    queued: usize,
-    /// The unsent bytes of all connections when a watch last waited for room in this turn.
-    watch_waits_at: Option<usize>,
-    budget: Budget,
     tls: Tls,
     /// Frames that an injected fault delays.
     delayed: Delayed,
     /// The last ACCEPT, encoded once for all peers.
     encoded: Option<(Frame, Bytes)>,
-    faults: Faults,
-    /// Questions to other nodes.
-    collector: Collector,
-    commands: NodeCommands,
-    joiner: Joiner,
-    /// `None`: everybody may do everything.
+    /// `None`: authorization is off.
     users: Option<UsersFile>,
     /// SIGHUP asks for the users file to be read again.
     must_take_users: bool,
-    /// A command of the debug port asked for a snapshot.
-    wants_snapshot: bool,
-    wants_scrub: bool,
-    event_log: EventLog,
-    /// As the last turn left it.
-    storage: StorageStatus,
-    metrics: Metrics,
-    log_limiter: LogLimiter,
     /// When the node was first asked to shut down.
     ending_since: Option<Time>,
 }
@@ -175,11 +129,8 @@ pub enum ServerError {
         /// Why.
         source: io::Error,
     },
-    /// The debug port would be open to other machines.
-    DebugNotLoopback {
-        /// The address.
-        address: String,
-    },
+    /// A port would be open to other machines, and must not be.
+    NotLoopback(NotLoopback),
     /// The users file cannot be used, with the reason.
     Users(String),
     /// Standard input, whose end would show that the launcher has exited, cannot be polled.
@@ -192,6 +143,7 @@ pub enum ServerError {
 
 impl Server {
     /// Listens; dialling begins with the first turn. At most `sockets_max` connections of all kinds are accepted.
+    /// `seed` is random and secret.
     ///
     /// # Errors
     /// [`ServerError`].
@@ -199,23 +151,23 @@ impl Server {
         clippy::disallowed_methods,
         reason = "the loop reads the clock, so that the machine need not"
     )]
-    pub fn new(config: &Config, sockets_max: usize) -> Result<Server, ServerError> {
+    pub fn new(config: &Config, sockets_max: usize, seed: [u8; 32]) -> Result<Server, ServerError> {
         let certificates = Certificates::open(config, Time::ZERO).map_err(ServerError::Certificates)?;
         let users = config.users.as_deref().map(|path| UsersFile::open(path, Time::ZERO));
-        let users = users.transpose().map_err(ServerError::Users)?;
+        let (users_file, users) = users.transpose().map_err(ServerError::Users)?.unzip();
         let poll = Poll::new().map_err(ServerError::System)?;
         let listeners = Listeners::open(config, poll.registry())?;
-        let debug = listeners.address(Port::Debug);
-        let is_debug_remote = debug.is_some_and(|address| !address.ip().is_loopback());
-        let tls = Tls::new(certificates, is_debug_remote, users.is_some());
-        let redis = RedisPort::new(config, listeners.address(Port::Redis));
+        let mut gateway = Gateway::new(config.clone(), users, seed, unix_us());
+        listeners
+            .addresses()
+            .for_each(|(port, address)| gateway.listening(port, address));
         let others = config.members.iter().filter(|member| member.node != config.node);
         let addresses: BTreeMap<NodeId, Address> = others
             .map(|member| (member.node, Address::new(&member.address)))
             .collect();
         let peers = addresses.keys().copied();
         let mut connections = Connections::new(peers, config.max_connections, Time::ZERO, fastrand::u64(..));
-        connections.demand(tls.security());
+        connections.demand(config.security());
         let resolver = if addresses.values().any(Address::is_name) {
             let waker = Waker::new(poll.registry(), RESOLVER);
             Some(waker.and_then(Resolver::start).map_err(ServerError::System)?)
@@ -226,7 +178,6 @@ impl Server {
             poll,
             events: Events::with_capacity(EVENTS_PER_POLL),
             origin: Instant::now(),
-            started_unix_ms: unix_ms(),
             clock: Time::ZERO,
             awake_since: None,
             config: config.clone(),
@@ -235,39 +186,23 @@ impl Server {
             signals: None,
             links: Slab::starting_at(FIRST_CONNECTION),
             scratch: vec![0; READ_CHUNK_BYTES].into(),
-            debug_links: 0,
-            http_links: BTreeSet::new(),
-            http_hosts: config.known_hosts(),
-            redis,
+            gateway,
+            actions: Vec::new(),
             ready: PendingIds::default(),
             ready_clients: PendingIds::default(),
             served_last: 0,
             dirty: PendingIds::default(),
             taken: Vec::new(),
-            followers: BTreeSet::new(),
-            timers: BTreeSet::new(),
+            timers: Timers::default(),
             connections,
             addresses,
             resolver,
             inputs: Vec::new(),
-            queued: 0,
-            watch_waits_at: None,
-            budget: Budget::new(config.buffer_bytes),
-            tls,
+            tls: Tls::new(certificates, config.security()),
             delayed: Delayed::default(),
             encoded: None,
-            faults: Faults::new(config.node, config.acceptor_failures),
-            collector: Collector::default(),
-            commands: NodeCommands::default(),
-            joiner: Joiner::default(),
-            users,
+            users: users_file,
             must_take_users: false,
-            wants_snapshot: false,
-            wants_scrub: false,
-            event_log: EventLog::default(),
-            storage: StorageStatus::default(),
-            metrics: Metrics::default(),
-            log_limiter: LogLimiter::default(),
             ending_since: None,
         })
     }
@@ -286,34 +221,11 @@ impl Server {
         Ok(())
     }
 
-    /// The address of the port for peers and clients.
-    ///
-    /// # Errors
-    /// The error of the system call.
-    pub fn local_address(&self) -> io::Result<SocketAddr> {
+    /// Where a port listens. `None`: it is off.
+    pub fn address(&self, port: Port) -> Option<SocketAddr> {
         self.listeners
-            .address(Port::Binary)
-            .ok_or(ErrorKind::NotConnected.into())
-    }
-
-    /// The address of the debug port, if it is on.
-    pub fn debug_address(&self) -> Option<SocketAddr> {
-        self.listeners.address(Port::Debug)
-    }
-
-    /// The address of the port that serves only HTTP, if there is one.
-    pub fn http_address(&self) -> Option<SocketAddr> {
-        self.listeners.address(Port::Http)
-    }
-
-    /// The address of the port for clients of Redis, if there is one.
-    pub fn redis_address(&self) -> Option<SocketAddr> {
-        self.listeners.address(Port::Redis)
-    }
-
-    /// The counters.
-    pub fn metrics(&self) -> &Metrics {
-        &self.metrics
+            .addresses()
+            .find_map(|(open, address)| (open == port).then_some(address))
     }
 
     /// When the shutdown began; `None`: the node is not shutting down.
@@ -326,14 +238,15 @@ impl Server {
         if self.ending_since.is_none() {
             log::info!("ending: {why}");
             self.connections.refuse_clients();
+            self.gateway.end();
             self.ending_since = Some(self.read_clock());
             self.inputs.push(Input::Shutdown.into());
         }
     }
 
     /// Whether all output was written.
-    pub fn is_flushed(&self) -> bool {
-        self.queued == 0
+    pub fn is_flushed(&mut self) -> bool {
+        self.gateway.budget().held().output == 0
     }
 
     fn read_clock(&mut self) -> Time {
@@ -348,42 +261,42 @@ impl Server {
     /// Measures how long the loop was busy since the last poll. A sync waits for the disk.
     fn measure_turn(&mut self) {
         if let Some((since, synced)) = self.awake_since {
-            let waited = self.metrics.syncs.sum() - synced;
+            let waited = self.gateway.monitor().metrics.syncs.sum() - synced;
             let took = self.time().since(since).saturating_sub(waited);
-            self.metrics.turn_times.record(took);
+            self.gateway.monitor().metrics.turn_times.record(took);
         }
     }
 
     /// Collects the inputs of a new turn: from sockets, deadlines, dials and faults.
     fn gather_inputs(&mut self, machine: &Machine, wait: Option<Duration>) -> io::Result<()> {
-        self.metrics.turns += 1;
+        self.gateway.monitor().metrics.turns += 1;
         self.tls.begin_turn();
-        self.commands.begin_turn();
         self.pause();
-        self.take_users(machine, self.clock);
+        self.reload_users(machine);
         self.poll_and_read_peers(machine, wait)?;
         if !self.should_answer_first(machine) {
             self.read_clients(machine);
         }
-        self.watch_waits_at = None;
         let now = self.clock;
-        // After a signal to end, this may be the last turn.
-        self.keep_redis_ports(machine, now);
         self.on_timers(machine, now);
-        self.continue_commands(machine, now);
+        self.with_node(machine, |gateway, node| gateway.on_turn(node, now));
         self.keep_certificates(now);
         self.dial_all(now);
         self.release_delayed(now);
-        let mut faults = Vec::new();
-        self.faults.end_due(now, &mut faults);
-        self.inputs.extend(faults.into_iter().map(TurnInput::from));
-        if std::mem::take(&mut self.wants_snapshot) {
-            self.inputs.push(TurnInput::TakeSnapshot);
-        }
-        if std::mem::take(&mut self.wants_scrub) {
-            self.inputs.push(TurnInput::Scrub);
-        }
+        self.carry_out_actions();
         Ok(())
+    }
+
+    /// Puts a changed users file in force.
+    fn reload_users(&mut self, machine: &Machine) {
+        let at_once = std::mem::take(&mut self.must_take_users);
+        if let Some(users) = self
+            .users
+            .as_mut()
+            .and_then(|file| file.take_again(self.clock, at_once))
+        {
+            self.gateway.set_users(users, machine, self.clock);
+        }
     }
 
     /// Waits for the sockets, and reads the peers that are ready. All other connections move to `ready_clients`.
@@ -391,9 +304,10 @@ impl Server {
         self.measure_turn();
         self.poll_all(wait, machine.awaits_few_reads_only())?;
         let now = self.clock;
-        self.awake_since = Some((now, self.metrics.syncs.sum()));
+        self.awake_since = Some((now, self.gateway.monitor().metrics.syncs.sum()));
+        self.gateway.after_poll(now, unix_us());
         self.accept_all(machine, now);
-        self.resume_stalled();
+        self.carry_out_actions();
         let mut ready = std::mem::take(&mut self.taken);
         self.ready.take(&mut ready);
         for number in &ready {
@@ -413,7 +327,10 @@ impl Server {
         self.ready_clients.len() >= POSTPONED_CLIENTS_MIN
             && !self.inputs.is_empty()
             && machine.has_proposed_writes()
-            && !self.has_due_timer(self.clock)
+            && [self.timers.next(), self.gateway.deadline()]
+                .into_iter()
+                .flatten()
+                .all(|at| at > self.clock)
     }
 
     /// Reads the clients that are ready, until the turn has enough input. The remaining clients come first in the next
@@ -422,12 +339,13 @@ impl Server {
         let now = self.clock;
         let mut others = std::mem::take(&mut self.taken);
         self.ready_clients.take(&mut others);
-        let (bytes_before, links_before) = (self.metrics.bytes_in, self.links.len());
+        let (bytes_before, links_before) = (self.gateway.monitor().metrics.bytes_in, self.links.len());
         let first = others.partition_point(|number| *number <= self.served_last);
         for number in others[first..].iter().chain(&others[..first]).copied() {
             let closed = links_before.saturating_sub(self.links.len());
-            let has_enough = self.metrics.bytes_in - bytes_before >= TURN_READ_BYTES || closed >= TURN_CLOSES_MAX;
-            if has_enough || self.inputs.len() >= TURN_INPUTS_MAX {
+            let has_enough =
+                self.gateway.monitor().metrics.bytes_in - bytes_before >= TURN_READ_BYTES || closed >= TURN_CLOSES_MAX;
+            if has_enough || self.inputs.len() + self.gateway.inputs().len() >= TURN_INPUTS_MAX {
                 self.ready.note(number);
             } else {
                 self.served_last = number;
@@ -439,7 +357,7 @@ impl Server {
 
     /// Carries out the injected fault `pause`: the whole loop sleeps.
     fn pause(&mut self) {
-        if let Some(span) = self.faults.take_pause() {
+        if let Some(span) = self.gateway.faults().take_pause() {
             std::thread::sleep(span);
             self.read_clock();
         }
@@ -495,22 +413,17 @@ impl Server {
     fn wait(&self, wait: Option<Duration>) -> Option<Duration> {
         let now = self.clock;
         let busy = !self.ready.is_empty() || !self.dirty.is_empty() || !self.inputs.is_empty();
-        let busy =
-            busy || self.tls.is_busy() || self.must_take_users || self.collector.is_ready() || self.joiner.is_busy();
-        // Output that left after a watch was refused room may have made that room, and no event reports it.
-        let busy = busy || self.watch_waits_at.is_some_and(|unsent| self.outgoing() < unsent);
-        if busy || self.can_resume_stalled() || self.listeners.is_ready(now) {
+        let busy = busy || self.tls.is_busy() || self.must_take_users || self.gateway.is_busy();
+        if busy || self.listeners.is_ready(now) {
             return Some(Duration::ZERO);
         }
         let own = [
-            self.timers.first().map(|(at, _)| *at),
+            self.timers.next(),
+            self.gateway.deadline(),
             self.connections.dials_at(),
             self.listeners.resumes_at(),
             self.delayed.next(),
-            self.faults.deadline(),
             self.tls.due_at(),
-            self.collector.deadline(),
-            self.commands.deadline(),
             self.users.as_ref().map(UsersFile::due_at),
         ];
         let own = own.into_iter().flatten().min().map(|at| at.since(now));
@@ -519,11 +432,6 @@ impl Server {
 
     fn note(&mut self, event: &Ready, now: Time) {
         match event.token {
-            LISTENER => self.listeners.note_ready(Port::Binary),
-            DEBUG_LISTENER => self.listeners.note_ready(Port::Debug),
-            HTTP_LISTENER => self.listeners.note_ready(Port::Http),
-            REDIS_LISTENER => self.listeners.note_ready(Port::Redis),
-            SENTINEL_LISTENER => self.listeners.note_ready(Port::Sentinel),
             SIGNALS => {
                 if let Some(asked) = self.signals.as_mut().map(Signals::take) {
                     self.tls.must_reload |= asked.reload;
@@ -536,63 +444,40 @@ impl Server {
             PARENT if event.closed => self.end("the launcher is gone"),
             PARENT => {}
             RESOLVER => self.take_resolved(now),
+            Token(token) if token < FIRST_CONNECTION as usize => self.listeners.note_ready(token - FIRST_LISTENER),
             Token(number) => {
                 let number = number as u64;
                 // The connection may be closed already. Its number is not used again.
                 let Some(link) = self.links.get_mut(number) else {
                     return;
                 };
-                link.connection.note_ready(event.readable, event.writable, event.closed);
-                if event.readable {
-                    link.unread.note(now);
-                }
-                self.ready.note(number);
-                if link.connection.may_write() {
+                if event.writable && link.connection.awaits_write() {
                     self.dirty.note(number);
                 }
+                link.connection.note_ready(event.readable, event.writable, event.closed);
+                if event.readable && link.peer_side.is_none() {
+                    self.gateway.on_readable(number, now);
+                }
+                self.ready.note(number);
             }
         }
     }
 
-    /// Adds a connection that was registered in the poll under the next number.
-    fn add(&mut self, connection: Connection, protocol: Protocol) {
-        let number = self.links.insert(Link::new(connection, protocol));
-        self.arm(number);
-    }
-
-    /// Puts the deadline of a connection into the timer queue (`timer-matches-link`). An earlier time stays there until
-    /// it is due: most deadlines end or move with the next reply, and each would cost two changes of the queue.
+    /// Puts the first deadline of a link into the timer queue.
     fn arm(&mut self, number: u64) {
-        let Some(link) = self.links.get_mut(number) else {
-            return;
-        };
-        let is_earlier = |deadline: &Time| link.armed.is_none_or(|armed| *deadline < armed);
-        let Some(deadline) = link.deadline().filter(is_earlier) else {
-            return;
-        };
-        if let Some(old) = link.armed.replace(deadline) {
-            self.timers.remove(&(old, number));
+        if let Some(link) = self.links.get_mut(number) {
+            let deadline = link.deadlines().map(|(at, _)| at).min();
+            self.timers.arm(number, &mut link.timer, deadline);
         }
-        self.timers.insert((deadline, number));
-    }
-
-    fn has_due_timer(&self, now: Time) -> bool {
-        self.timers.first().is_some_and(|(at, _)| *at <= now)
     }
 
     fn on_timers(&mut self, machine: &Machine, now: Time) {
-        let mut due = Vec::new();
-        while self.has_due_timer(now)
-            && let Some((_, number)) = self.timers.pop_first()
-        {
-            if let Some(link) = self.links.get_mut(number) {
-                link.armed = None;
-                due.push(number);
-            }
-        }
-        for number in due {
-            let overdue = self.links.get(number).and_then(|link| link.overdue(now));
-            if let Some(overdue) = overdue {
+        for number in self.timers.due(now) {
+            let Some(link) = self.links.get_mut(number) else {
+                continue;
+            };
+            self.timers.disarm(number, &mut link.timer);
+            if let Some((_, overdue)) = link.deadlines().find(|(at, _)| *at <= now) {
                 self.on_overdue(number, overdue, machine, now);
             }
             self.arm(number);
@@ -602,49 +487,35 @@ impl Server {
     fn on_overdue(&mut self, number: u64, overdue: Overdue, machine: &Machine, now: Time) {
         match overdue {
             Overdue::Protocol if self.tls.is_waiting(number) => self.wait_longer(number, now),
-            Overdue::Protocol if self.has_begun_foreign(number) => self.refuse_foreign(number, Foreign::Other, now),
-            Overdue::Protocol => self.on_protocol_deadline(number, machine, now),
+            Overdue::Protocol => match self.unfinished_foreign(number) {
+                Some(foreign) => self.refuse_foreign(number, foreign, now),
+                None => self.on_protocol_deadline(number, machine, now),
+            },
             Overdue::Frame => self.refuse_link(number, ErrorCode::TooSlow, "a frame not finished in time", None, now),
-            Overdue::Output => self.on_slow_reader(number, now),
-            Overdue::User => self.on_user_due(number, now),
-            Overdue::Session => self.on_session_due(number, machine, now),
-            Overdue::Http => self.on_http_due(number, machine, now),
-            Overdue::Linger => self.close(number, "", now),
+            // If the peer continues to read, it finds the reason at the end.
+            Overdue::Output => self.refuse_link(number, ErrorCode::SlowReader, "did not read its frames", None, now),
+            Overdue::Handshake => self.close(number, "", now),
         }
     }
 
-    fn has_begun_foreign(&self, number: u64) -> bool {
-        let link = self.links.get(number);
-        link.is_some_and(|link| link.role() == Some(Role::Fresh) && read::is_no_frame(&link.connection.input))
-    }
-
-    /// The other side accepts no output. If it continues to read, it finds the reason at the end.
-    fn on_slow_reader(&mut self, number: u64, now: Time) {
-        let detail = "took nothing of what waits for it";
-        self.refuse_link(number, ErrorCode::SlowReader, detail, None, now);
-    }
-
-    /// Counts and logs an error of a connection. The log has a limit for each kind of error. `peer`: the node that the
-    /// other side claims to be, if the handshake is not complete.
+    /// Counts and logs an error of a connection. `peer`: the node that the other side claims to be, if the handshake is
+    /// not complete.
     fn count_error(&mut self, number: u64, peer: Option<NodeId>, code: ErrorCode, detail: &str, now: Time) {
-        self.metrics.error(code);
-        let Some(link) = self.links.get(number) else { return };
-        let (remote, peer) = (link.connection.remote(), link.peer().or(peer));
-        let who = match peer {
-            // A peer dials again and again.
-            Some(peer) if !self.log_limiter.allow_repeat(code.name(), peer, now) => return,
-            Some(peer) => format!("{peer} at {remote}"),
-            None => remote.to_string(),
-        };
-        self.log_limited(code.name(), now, &format!("{who}: {code}: {detail}"));
+        match self.name_for_log(number, peer, code, now) {
+            Some(who) => self.gateway.monitor().connection_error(&who, code, detail, now),
+            None => self.gateway.monitor().metrics.error(code),
+        }
     }
 
-    fn log_limited(&mut self, kind: &'static str, now: Time, line: &str) {
-        match self.log_limiter.allow(kind, now) {
-            None => self.metrics.log_lines_held += 1,
-            Some(0) => log::warn!("{line}"),
-            Some(held) => log::warn!("{line} (and {held} more of this kind since the last line)"),
-        }
+    /// Who is at the other end. `None`: this error was logged recently for the same peer, which dials again and again.
+    fn name_for_log(&mut self, number: u64, peer: Option<NodeId>, code: ErrorCode, now: Time) -> Option<String> {
+        let link = self.links.get(number)?;
+        let remote = link.connection.remote();
+        let Some(peer) = link.peer().or(peer) else {
+            return Some(remote.to_string());
+        };
+        let is_news = self.gateway.monitor().log_limiter.allow_repeat(code.name(), peer, now);
+        is_news.then(|| format!("{peer} at {remote}"))
     }
 }
 
@@ -672,11 +543,7 @@ impl std::fmt::Display for ServerError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             ServerError::Listen { address, source } => write!(f, "cannot listen on {address}: {source}"),
-            ServerError::DebugNotLoopback { address } => write!(
-                f,
-                "--debug-listen {address} is not loopback: whoever reaches it can read and write everything; say \
-                 --debug-allow-remote if you mean it"
-            ),
+            ServerError::NotLoopback(error) => error.fmt(f),
             ServerError::Certificates(why) => f.write_str(why),
             ServerError::Users(reason) => f.write_str(reason),
             ServerError::Parent(source) => {
@@ -693,7 +560,7 @@ impl std::error::Error for ServerError {
             ServerError::Listen { source, .. } | ServerError::Parent(source) | ServerError::System(source) => {
                 Some(source)
             }
-            ServerError::DebugNotLoopback { .. } | ServerError::Certificates(_) | ServerError::Users(_) => None,
+            ServerError::NotLoopback(_) | ServerError::Certificates(_) | ServerError::Users(_) => None,
         }
     }
 }

@@ -7,13 +7,11 @@
 //!
 //! Not here: what a certificate allows (`connections`), files (`certificates`).
 
+use super::Server;
 use super::environment::unix_time;
-use super::{Protocol, Role, Server};
 use crate::certificates::Certificates;
 use crate::connection::Fill;
-use crate::first_line;
-use crate::flags::TlsMode;
-use crate::limits::{HANDSHAKE_TIME_PER_TURN, HANDSHAKES_MAX, SMALL_READ_BYTES};
+use crate::limits::{HANDSHAKE_TIME_PER_TURN, HANDSHAKES_MAX};
 use crate::link::Link;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,8 +19,11 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use synod_client::tls::{Failure, Session};
-use synod_engine::connections::{Channel, DialFailure, Security};
+use synod_engine::connections::Role;
+use synod_engine::connections::Security;
 use synod_engine::machine::Machine;
+use synod_gateway::first_line;
+use synod_gateway::limits::SMALL_READ_BYTES;
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::wire::message::ErrorCode;
@@ -34,10 +35,8 @@ pub(super) struct Tls {
     pub(super) certificates: Option<Certificates>,
     /// SIGHUP asks for the files to be read again.
     pub(super) must_reload: bool,
-    /// The debug port can be reached from other machines.
-    pub(super) is_debug_remote: bool,
-    /// The node has users, and a client may name one by a secret instead of a certificate.
-    pub(super) takes_secrets: bool,
+    /// What connections must present.
+    pub(super) security: Security,
     /// Accepted connections whose handshakes are under way.
     under_way: BTreeSet<u64>,
     /// Accepted connections that wait unread until one of these ends.
@@ -57,23 +56,11 @@ pub(super) struct Tls {
 }
 
 impl Tls {
-    pub(super) fn new(certificates: Option<Certificates>, is_debug_remote: bool, takes_secrets: bool) -> Tls {
+    pub(super) fn new(certificates: Option<Certificates>, security: Security) -> Tls {
         Tls {
             certificates,
-            is_debug_remote,
-            takes_secrets,
+            security,
             ..Tls::default()
-        }
-    }
-
-    /// What connections must show.
-    pub(super) fn security(&self) -> Security {
-        match self.certificates.as_ref().map(|certificates| certificates.mode) {
-            None => Security::Off,
-            Some(TlsMode::Allow) => Security::Allow,
-            Some(TlsMode::Require) => Security::Require {
-                takes_secrets: self.takes_secrets,
-            },
         }
     }
 
@@ -150,24 +137,24 @@ impl Server {
                 self.tls.waiting.insert(number);
                 return false;
             }
-            if !self.budget.has_room_for_tls() {
-                self.metrics.refused += 1;
+            if !self.gateway.budget().has_room_for_tls() {
+                self.gateway.monitor().metrics.refused += 1;
                 let remote = link.connection.remote();
                 let line = format!("{remote}: refused: TLS connections hold most of --buffer-bytes");
-                self.log_limited("turned_away", now, &line);
+                self.gateway.monitor().warn("turned_away", now, &line);
                 self.close(number, "no memory for TLS", now);
                 return false;
             }
         }
-        let session = match link.protocol {
-            Protocol::Redis(_) => Session::accept_old(certificates.credentials()),
-            _ => Session::accept(certificates.credentials()),
+        let session = match link.port.accepts_tls_1_2() {
+            true => Session::accept_old(certificates.credentials()),
+            false => Session::accept(certificates.credentials()),
         };
         link.connection.decide(Some(session), now);
-        if let Protocol::Frames(state) = &mut link.protocol {
+        if let Some(state) = link.state() {
             state.restart(now);
         }
-        self.budget.count(link);
+        link.count(self.gateway.budget());
         self.tls.under_way.insert(number);
         self.arm(number);
         self.shake_hands(number, machine, now)
@@ -176,7 +163,7 @@ impl Server {
     /// A connection waits for its handshake, and the time for its HELLO is over. The node would only shift its work to
     /// the next attempt of the same client, so the connection waits until the client ends it.
     pub(super) fn wait_longer(&mut self, number: u64, now: Time) {
-        if let Some(Protocol::Frames(state)) = self.links.get_mut(number).map(|link| &mut link.protocol) {
+        if let Some(state) = self.links.get_mut(number).and_then(Link::state) {
             state.restart(now);
         }
     }
@@ -187,17 +174,19 @@ impl Server {
             self.ready.note(number);
             return false;
         }
-        let Some(link) = self.links.get_mut(number).filter(|link| link.connection.may_read()) else {
+        let link = self.links.get_mut(number).filter(|link| link.connection.may_read());
+        let Some((connection, buffers)) = link.and_then(|link| link.io(number, &mut self.gateway)) else {
             return false;
         };
         let began = self.origin.elapsed();
         let scratch = &mut self.scratch[..SMALL_READ_BYTES]; // what follows the handshake has limits of its own
-        let (count, fill) = link.connection.fill(now, SMALL_READ_BYTES, scratch);
+        let (count, fill) = connection.fill(buffers, now, SMALL_READ_BYTES, scratch);
         self.tls.spent += self.origin.elapsed().saturating_sub(began);
-        self.metrics.bytes_in += count as u64;
-        if link.connection.may_write() {
+        let is_complete = !connection.is_handshaking();
+        if connection.may_write(buffers) {
             self.dirty.note(number);
         }
+        self.gateway.monitor().metrics.bytes_in += count as u64;
         match fill {
             Fill::Failed(error) => {
                 self.on_read_error(number, &error, now);
@@ -209,7 +198,6 @@ impl Server {
             }
             Fill::Drained | Fill::Budget => {}
         }
-        let is_complete = !link.connection.is_handshaking();
         if is_complete {
             self.on_secured(number, machine, now);
         }
@@ -226,11 +214,13 @@ impl Server {
             .tls()
             .and_then(|session| session.next_expiry(UNIX_EPOCH));
         self.tls.expiries.extend(expiry.map(|at| (number, at)));
-        if let Protocol::Frames(state) = &mut link.protocol {
+        if let Some(state) = link.state() {
             state.restart(now); // for its HELLO
             state.secured(name);
             let hello = self.connections.connected(now, state, machine.identity());
             hello.iter().for_each(|hello| self.push_frame(number, 0, hello));
+        } else {
+            self.gateway.secured(number, name);
         }
         self.arm(number);
     }
@@ -254,10 +244,10 @@ impl Server {
         let Some(link) = self.links.get(number) else { return };
         let is_refused = Failure::of(error).is_some();
         let is_of_tls = is_refused || link.connection.is_handshaking();
-        if !is_of_tls || matches!(link.protocol, Protocol::Closing { .. }) {
+        if !is_of_tls || self.gateway.is_lingering(number) {
             return self.close(number, &why, now);
         }
-        self.metrics.tls_failures += 1;
+        self.gateway.monitor().metrics.tls_failures += 1;
         match link.role() {
             // A peer that does not accept this node's certificate says so after its own part of the handshake.
             Some(Role::Securing(peer) | Role::Greeting(peer)) => self.note_tls_failure(peer, &why, is_refused, now),
@@ -266,8 +256,11 @@ impl Server {
         if !is_refused {
             return self.close(number, &why, now);
         }
-        self.detach(number, DialFailure::Other, &why, now);
-        self.close_after(number, Bytes::new(), now);
+        match self.detach(number, &why, now) {
+            Some(connection) => self.gateway.dismiss(connection, Bytes::new(), now),
+            None => self.gateway.end_session(number, now),
+        }
+        self.dirty.note(number);
     }
 
     /// Logs why an accepted connection got no TLS. A member dials again and again, and clients may run beside it.
@@ -282,8 +275,10 @@ impl Server {
             .find(|(_, address)| address.is_at(remote.ip()))
             .map(|(node, _)| *node);
         let why = error.to_string();
-        if member.is_none_or(|member| self.log_limiter.allow_reason(kind, member, &why, now)) {
-            self.log_limited(kind, now, &format!("{remote}: TLS failed: {why}"));
+        if member.is_none_or(|member| self.gateway.monitor().log_limiter.allow_reason(kind, member, &why, now)) {
+            self.gateway
+                .monitor()
+                .warn(kind, now, &format!("{remote}: TLS failed: {why}"));
         }
     }
 
@@ -291,11 +286,11 @@ impl Server {
     /// sides does not want this connection. Otherwise the peer may just be restarting, and TLS gets a second chance.
     pub(super) fn note_tls_failure(&mut self, peer: NodeId, why: &str, is_refused: bool, now: Time) {
         let is_first = self.tls.failures.insert(peer, why.to_string()).is_none();
-        let falls_back = self.tls.security() == Security::Allow && (is_refused || !is_first);
+        let falls_back = self.tls.security == Security::Allow && (is_refused || !is_first);
         if falls_back {
             self.tls.plain_next.insert(peer);
         }
-        if self.log_limiter.allow_repeat("tls", peer, now) {
+        if self.gateway.monitor().log_limiter.allow_repeat("tls", peer, now) {
             let address = self.addresses.get(&peer).map_or("", |address| &address.text);
             let then = if falls_back { "; dialling without TLS" } else { "" };
             log::warn!("no TLS connection to {peer} at {address}: {why}{then}");
@@ -345,7 +340,7 @@ impl Server {
     fn check_again(&mut self, number: u64, now: Time, date: SystemTime) {
         let has_expired = self.tls.expiries.remove(&number).is_some_and(|at| at <= date);
         let link = self.links.get(number);
-        let link = link.filter(|link| !matches!(link.protocol, Protocol::Closing { .. }));
+        let link = link.filter(|_| !self.gateway.is_lingering(number));
         let (Some(link), Some(certificates)) = (link, &self.tls.certificates) else {
             return;
         };
@@ -363,7 +358,7 @@ impl Server {
             // No refusal is sent: the client may have a renewed certificate, and should connect again at once.
             Err(why) if has_expired => {
                 let line = format!("{}: disconnected: {why}", link.connection.remote());
-                self.log_limited("tls_expired", now, &line);
+                self.gateway.monitor().warn("tls_expired", now, &line);
                 self.close(number, "its certificate has expired", now);
             }
             Err(why) => {
@@ -371,22 +366,5 @@ impl Server {
                 self.refuse_link(number, ErrorCode::NotAllowed, &detail, None, now);
             }
         }
-    }
-
-    /// Whether a connection may use the debug port. Everybody on this machine may, as long as nobody else can reach it.
-    pub(super) fn check_debug(&self, link: &Link) -> Result<(), String> {
-        if !self.tls.is_debug_remote {
-            return Ok(());
-        }
-        self.check_client(link)
-    }
-
-    /// Whether a connection may read and write, as far as its certificate decides that.
-    pub(super) fn check_client(&self, link: &Link) -> Result<(), String> {
-        let channel = match link.connection.tls() {
-            None => Channel::Plain,
-            Some(session) => Channel::Tls(session.peer().cloned()),
-        };
-        self.tls.security().check_client(&channel)
     }
 }

@@ -197,21 +197,12 @@ fn who_says_no_hello_or_finishes_no_frame_is_closed_in_time() {
     let mut slow = node.client();
     let idle = node.client();
     slow.stream.write_all(&[0, 0, 0, 90, 1]).unwrap();
-    while node.ask(|node| {
-        node.server()
-            .links
-            .values()
-            .all(|link| link.connection.frame_deadline().is_none())
-    }) {
+    while node.gauges().input_bytes == 0 {
         std::thread::sleep(Duration::from_millis(1));
     }
     node.move_clock(FRAME_TIMEOUT);
     assert_eq!(slow.error(), Some(ErrorCode::TooSlow));
-    assert_eq!(
-        node.ask(|node| node.server().connections.clients()),
-        1,
-        "who is idle between frames may stay"
-    );
+    assert_eq!(node.gauges().clients, 1, "who is idle between frames may stay");
     drop(idle);
 }
 
@@ -226,18 +217,18 @@ fn a_client_that_does_not_read_is_not_read_and_then_closed() {
         client.send(id, &Frame::Request(get(b"big")));
     }
     // Requests that were read before are answered. The node reads no more while their replies wait.
-    while !node.ask(|node| node.server().links.values().any(|link| link.paused)) {
+    while node.gauges().output_bytes <= CLIENT_OUTPUT_HIGH_BYTES {
         client.send(fastrand::u64(1000..), &Frame::Ping { nonce: 1 });
         std::thread::sleep(Duration::from_millis(1));
     }
-    assert!(node.ask(|node| node.server().queued) <= CLIENT_OUTPUT_HIGH_BYTES + (2 << 20));
+    assert!(node.gauges().output_bytes <= CLIENT_OUTPUT_HIGH_BYTES + (2 << 20));
     node.assert_serves();
     node.move_clock(SLOW_READER_TIMEOUT);
     while node.errors(ErrorCode::SlowReader) == 0 {
         std::thread::sleep(Duration::from_millis(1));
     }
     node.move_clock(LINGER);
-    while node.ask(|node| node.server().queued) > 0 {
+    while node.gauges().output_bytes > 0 {
         std::thread::sleep(Duration::from_millis(1));
     }
     node.assert_serves();
@@ -268,7 +259,10 @@ fn a_client_that_reads_at_last_gets_every_answer() {
 #[test]
 fn when_all_connections_together_hold_too_much_clients_wait_and_each_gets_its_answer() {
     let node = OneNode::start(100);
-    let held = || node.ask(|node| (node.server().budget.input(), node.server().budget.stalled()));
+    let held = || {
+        let gauges = node.gauges();
+        (gauges.input_bytes, gauges.stalled)
+    };
     // Each frame lacks only its last byte, and together they exceed the limit for all connections. The clients begin
     // one after another: each waits until the node has read the frame before, or has paused its client.
     let mut clients: Vec<Client> = Vec::new();
@@ -330,8 +324,8 @@ fn node_with_a_large_value() -> OneNode {
 /// Bytes that all connections of a node hold.
 fn held_bytes(node: &OneNode) -> usize {
     node.ask(|node| {
-        let server = node.server();
-        server.queued + server.budget.input() + server.budget.answers()
+        let held = node.server_mut().gateway.budget().held();
+        held.output + held.input + held.answers
     })
 }
 
@@ -351,7 +345,7 @@ fn new_clients_that_ask_for_much_at_once_and_read_nothing_stay_within_the_bound_
     for client in &mut clients {
         client.stream.write_all(&greeting).unwrap();
     }
-    while node.ask(|node| node.server().connections.clients()) < clients.len() {
+    while node.gauges().clients < clients.len() {
         assert!(held_bytes(&node) <= BUFFER_BYTES);
     }
     assert!(held_bytes(&node) <= BUFFER_BYTES);
@@ -390,11 +384,11 @@ fn a_value_that_grew_after_its_readers_were_taken_stays_within_the_bound() {
         };
         reader.send(1, &Frame::Request(Request { op, ..get(b"") }));
     }
-    while node.ask(|node| node.server().gauges(node.machine()).in_flight) < readers.len() {
+    while node.gauges().in_flight < readers.len() {
         std::thread::sleep(Duration::from_millis(1));
     }
     writer.ask(1, put(session, 1, b"grows", &vec![7; 1 << 20]));
-    while node.ask(|node| node.server().gauges(node.machine()).in_flight) > 0 {
+    while node.gauges().in_flight > 0 {
         writer.ask(2, get(b"no key"));
     }
     assert!(held_bytes(&node) <= BUFFER_BYTES);
@@ -449,7 +443,7 @@ fn without_descriptors_the_loop_rests_and_then_accepts_again() {
     let node = OneNode::start(100);
     let (wait, pause) = node.ask(|node| {
         let server = node.server_mut();
-        server.listeners.note_ready(Port::Binary);
+        server.listeners.note_ready(0);
         let now = server.read_clock();
         server.pause_accepting(
             &io::Error::from_raw_os_error(rustix::io::Errno::MFILE.raw_os_error()),
@@ -476,7 +470,7 @@ fn above_the_limit_clients_are_refused_politely_and_peers_keep_their_reserve() {
     // Connections that send no HELLO take no places from clients.
     let silent: Vec<Client> = (0..RESERVED_CONNECTIONS + 5).map(|_| node.connect()).collect();
     clients.pop();
-    while node.ask(|node| node.server().connections.clients()) > 2 {
+    while node.gauges().clients > 2 {
         std::thread::sleep(Duration::from_millis(1));
     }
     node.assert_serves();
@@ -530,12 +524,6 @@ fn a_slow_reader_receives_every_change_and_an_ended_watch_leaves_nothing_in_flig
     assert_eq!(revisions, (1..=CHANGES).collect::<Vec<_>>());
     let unwatch = Request::without_session(RequestOp::Unwatch { request_id: 1 });
     assert_eq!(watcher.ask(2, unwatch).outcome, Outcome::Done(Served::Unwatched));
-    let (watches, in_flight) = node.ask(|node| {
-        let links = node.server().links.values();
-        (
-            node.machine().status(Time::ZERO).watches,
-            links.map(|link| link.in_flight.len()).sum::<usize>(),
-        )
-    });
-    assert_eq!((watches, in_flight), (0, 0));
+    let watches = node.ask(|node| node.machine().status(Time::ZERO).watches);
+    assert_eq!((watches, node.gauges().in_flight), (0, 0));
 }

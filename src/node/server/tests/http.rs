@@ -2,8 +2,8 @@
 
 use super::clients::say;
 use super::*;
-use crate::limits::{HTTP_CONNECTIONS_MAX, HTTP_TIMEOUT};
 use std::collections::BTreeMap;
+use synod_gateway::limits::{HTTP_CONNECTIONS_MAX, HTTP_TIMEOUT};
 use synod_proto::kv::query::Range;
 
 /// The status and the body of the response to a GET.
@@ -162,8 +162,8 @@ fn an_unfinished_request_ends_in_time_and_silent_connections_keep_no_probe_away(
     let mut cut = Client::new(TcpStream::connect(node.http).unwrap());
     cut.stream.write_all(b"GET /livez HTTP/1.1\r\nHost:").unwrap();
     let silent = Client::new(TcpStream::connect(node.http).unwrap());
-    let open = || node.ask(|node| node.server().http_links.len());
-    while open() < 2 || node.ask(|node| node.server().gauges(node.machine()).input_bytes) == 0 {
+    let open = || node.gauges().http;
+    while open() < 2 || node.gauges().input_bytes == 0 {
         std::thread::sleep(Duration::from_millis(1));
     }
     node.move_clock(HTTP_TIMEOUT);
@@ -196,5 +196,5 @@ fn a_watch_and_its_end_are_not_in_flight() {
             ..get(b"")
         },
     );
-    assert_eq!(node.ask(|node| node.server().gauges(node.machine()).in_flight), 0);
+    assert_eq!(node.gauges().in_flight, 0);
 }

@@ -8,9 +8,7 @@ mod tls;
 mod users;
 
 use super::*;
-use crate::cluster_list::Member;
-use crate::flags::DebugListen;
-use crate::limits::{CLIENT_OUTPUT_HIGH_BYTES, FRAME_TIMEOUT, LINGER, RESERVED_CONNECTIONS, SLOW_READER_TIMEOUT};
+use crate::limits::RESERVED_CONNECTIONS;
 use crate::run::Node;
 use bytes::BytesMut;
 use std::io::{IoSlice, Read, Write};
@@ -20,6 +18,10 @@ use std::thread::JoinHandle;
 use synod_client::tls::Session;
 use synod_engine::event::Event;
 use synod_engine::limits::HELLO_TIMEOUT;
+use synod_gateway::config::{DebugListen, Member};
+use synod_gateway::limits::{CLIENT_OUTPUT_HIGH_BYTES, FRAME_TIMEOUT, LINGER, SLOW_READER_TIMEOUT};
+use synod_gateway::monitor::metrics::Gauges;
+use synod_gateway::monitor::status::SecurityStatus;
 use synod_paxos::Slot;
 use synod_proto::kv::{Answer, Done, Op, Previous, Range, SessionRef};
 use synod_proto::wire::frame::{self, FRAME_BYTES_MAX};
@@ -57,44 +59,23 @@ impl OneNode {
             address: "127.0.0.1:1".into(),
         };
         let mut config = Config {
-            node: NodeId(1),
-            members: [vec![own], others].concat(),
-            cluster_name: "test".into(),
             data_dir: directory.path().join("data"),
             listen: "127.0.0.1:0".into(),
             advertise: "127.0.0.1:1".into(),
             debug: DebugListen::At("127.0.0.1:0".into()),
-            debug_allow_remote: false,
             http_listen: Some("127.0.0.1:0".into()),
-            http_hosts: Vec::new(),
             redis_listen: Some("127.0.0.1:0".into()),
-            sentinel_listen: None,
-            redis_advertise: Default::default(),
-            tls: None,
-            users: None,
-            heartbeat: Duration::from_millis(50),
-            election_timeout: Duration::from_millis(300),
-            read_lease: Duration::ZERO,
-            clock_rate_bound_ppm: 0,
-            count_downtime: true,
-            request_timeout: Duration::from_secs(5),
             max_connections,
-            segment_bytes: 64 << 20,
-            scrub_bytes_per_second: 0,
-            snapshot_bytes: 64 << 20,
-            disk_reserve: 1 << 20,
-            quota: synod_engine::machine::Quota::NONE,
-            queue_bytes: 64 << 20,
             buffer_bytes: BUFFER_BYTES,
-            cache_bytes: 64 << 20,
-            allow_faults: false,
-            acceptor_failures: None,
-            exit_with_parent: false,
+            ..Config::new(NodeId(1), [vec![own], others].concat())
         };
         change(&mut config);
         let mut node = Node::start(config).unwrap();
-        let (address, debug) = (node.local_address().unwrap(), node.server().debug_address().unwrap());
-        let http = node.server().http_address().unwrap();
+        let (address, debug) = (
+            node.local_address().unwrap(),
+            node.server().address(Port::Debug).unwrap(),
+        );
+        let http = node.server().address(Port::Http).unwrap();
         let (errands, inbox) = mpsc::channel::<Option<Errand>>();
         let thread = std::thread::spawn(move || {
             loop {
@@ -126,7 +107,17 @@ impl OneNode {
     }
 
     fn errors(&self, code: ErrorCode) -> u64 {
-        self.ask(move |node| node.server().metrics().errors(code))
+        self.ask(move |node| node.server_mut().gateway.monitor().metrics.errors(code))
+    }
+
+    fn gauges(&self) -> Gauges {
+        self.ask(|node| {
+            node.with_server(|server, machine| server.with_node(machine, |gateway, node| gateway.gauges(node)))
+        })
+    }
+
+    fn security(&self) -> SecurityStatus {
+        self.ask(|node| node.with_server(|server, machine| server.with_node(machine, |_, node| node.host.security())))
     }
 
     fn move_clock(&self, span: Duration) {

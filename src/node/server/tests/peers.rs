@@ -1,9 +1,10 @@
 //! Connections between nodes. The test plays one of the peers.
 
 use super::*;
-use crate::limits::{PEER_BULK_MAX_BYTES, TRACE_TIMEOUT, UNSENT_BYTES_MAX};
+use crate::limits::{PEER_BULK_MAX_BYTES, UNSENT_BYTES_MAX};
 use synod_engine::env::Environment;
 use synod_engine::event::{FrameSummary, Place};
+use synod_gateway::limits::TRACE_TIMEOUT;
 use synod_paxos::{Ballot, Message};
 use synod_proto::wire::Transfer;
 
@@ -65,7 +66,7 @@ fn happened(node: &OneNode, what: Event) -> bool {
 /// The place of each frame with this event, which `what` does not name.
 fn places_of(node: &OneNode, what: Event) -> impl Iterator<Item = Option<Place>> {
     let places = node.ask(move |node| {
-        let event_log = &node.server().event_log;
+        let event_log = &node.server_mut().gateway.monitor().event_log;
         let (_, events) = event_log.since(event_log.last(1000));
         let places = events.filter_map(|logged| {
             let mut event = logged.event.clone();
@@ -291,7 +292,7 @@ fn a_peer_that_does_not_read_misses_bulk_and_keeps_its_link_and_its_heartbeats()
         }
         node.server_mut().send(NodeId(2), 77, last);
     });
-    let waits = node.ask(|node| node.server().queued);
+    let waits = node.gauges().output_bytes;
     assert!(waits <= PEER_BULK_MAX_BYTES + (1 << 20), "{waits} bytes");
     let mut pieces = 0;
     loop {
@@ -338,13 +339,13 @@ fn the_system_looks_after_machines_that_vanish_on_every_connection() {
     let _dialled = take_dialled(&node, &listener);
     let _client = node.client();
     let _debug = TcpStream::connect(node.debug).unwrap();
-    while node.ask(|node| node.server().debug_links) == 0 {}
+    while node.gauges().debug == 0 {}
     let options = node.ask(|node| {
         let server = node.server_mut();
         let numbers = FIRST_CONNECTION..server.links.next_number();
         let of = |number| {
             let link = server.links.get_mut(number)?;
-            let is_program = !matches!(link.protocol, Protocol::Debug(_));
+            let is_program = link.port == Port::Binary;
             let socket = socket2::SockRef::from(&*link.connection.stream());
             let is_kept_alive = socket.keepalive().unwrap();
             // Without the limit, a slow reader looks for a long time like one that hangs.

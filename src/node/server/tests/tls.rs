@@ -1,14 +1,14 @@
 //! Who gets a connection over TLS, and who does not. The tests play peers and clients with certificates of their own.
 
 use super::*;
-use crate::first_line::is_tls;
-use crate::flags::{TlsConfig, TlsMode};
 use crate::limits::HANDSHAKES_MAX;
 use crate::test_ca::Authority;
 use socket2::{Domain, Socket, Type};
 use std::fs;
 use std::net::TcpListener;
 use synod_client::tls::{Credentials, Expected, Failure, Files};
+use synod_gateway::config::{TlsConfig, TlsMode};
+use synod_gateway::first_line::is_tls;
 
 /// The request of a probe.
 const PROBE: &str = "GET /livez HTTP/1.0\r\nHost: localhost\r\n\r\n";
@@ -73,7 +73,7 @@ impl Played {
 
     /// Why TLS with node 2 failed last.
     fn failure(&self) -> String {
-        let why = self.node.ask(|node| node.server().security_status().failures);
+        let why = self.node.security().failures;
         why.into_iter().map(|(_, why)| why).collect()
     }
 }
@@ -146,7 +146,7 @@ fn a_node_that_allows_both_dials_again_without_tls() {
         std::thread::sleep(Duration::from_millis(1));
     }
     assert_eq!(played.failure(), "the other side speaks no TLS");
-    let status = played.node.ask(|node| node.server().security_status());
+    let status = played.node.security();
     assert_eq!((status.mode, status.plain_links), ("allow", 1));
     drop(played.node.client());
 }
@@ -205,7 +205,7 @@ fn a_connection_ends_when_a_certificate_of_its_user_expires() {
         played.node.ask(move |node| {
             let server = node.server_mut();
             server.keep_certificates_at(server.clock, date);
-            server.connections.clients()
+            server.gateway.clients(Port::Binary)
         })
     };
     for (credentials, before) in credentials.iter().zip([2, 1]) {
@@ -256,7 +256,11 @@ fn every_port_speaks_both() {
 #[test]
 fn a_debug_port_that_others_can_reach_asks_for_a_certificate() {
     let played = Played::start(TlsMode::Require);
-    played.node.ask(|node| node.server_mut().tls.is_debug_remote = true);
+    played.node.ask(|node| {
+        node.server_mut()
+            .gateway
+            .listening(Port::Debug, ([192, 0, 2, 1], 1).into())
+    });
     let (debug, alice) = (
         played.node.debug,
         played.authority.credentials("synod://test/user/alice"),

@@ -2,10 +2,11 @@
 
 use super::clients::say;
 use super::*;
-use crate::limits::{FILES_LOOKED_AT_EVERY, FILES_SETTLE_TIME, USER_TIMEOUT};
+use crate::limits::{FILES_LOOKED_AT_EVERY, FILES_SETTLE_TIME};
 use std::fs;
 use std::path::PathBuf;
 use synod_gateway::access::SecretHash;
+use synod_gateway::limits::USER_TIMEOUT;
 use synod_proto::wire::Secret;
 
 /// A node whose users are `reader`, `writer` and `admin`. Their secrets are bits of 1, 2 and 3.
@@ -88,7 +89,7 @@ fn a_request_without_the_right_to_it_never_reaches_the_store() {
     assert!(matches!(done.outcome, Outcome::Done(_)), "{done:?}");
 
     let begun = |node: &mut Node| {
-        let log = &node.server().event_log;
+        let log = &node.server_mut().gateway.monitor().event_log;
         let events = log.since(log.last(1000)).1;
         events
             .filter(|logged| matches!(logged.event, Event::Request { .. }))
@@ -155,7 +156,7 @@ fn who_is_no_user_holds_no_connection_for_ever() {
     for client in [stranger, unknown] {
         assert_eq!(client.error(), Some(ErrorCode::TooSlow));
     }
-    assert_eq!(silent.text(), "ERR too_slow showed no user in time\n");
+    assert_eq!(silent.text(), "ERR too_slow did not authenticate in time\n");
 }
 
 #[test]

@@ -1,0 +1,192 @@
+//! The memory limit of all connections together (`--buffer-bytes`), and which clients are read near it.
+//!
+//! The sum has four parts: unfinished requests, unsent output, the largest possible reply to each request in flight,
+//! and the memory of TLS, which leaves a quarter of the limit to the others.
+//!
+//! Replies. Above half of the limit, a client's next request is taken only while little output waits for that client, so
+//! each client gets its turn. Above three quarters, a request with a large reply is refused as `busy` before it begins.
+//! Small replies may use the rest, so clients that do not read their replies do not block the others.
+//!
+//! Input. Near the limit, a client without an unfinished request is read in small pieces, which is enough for most
+//! requests. Clients with an unfinished request wait. Otherwise such requests could fill the memory, and none could be
+//! completed; so one client at a time may complete its request, whose deadline still applies. At the limit, no other
+//! client is read. `waiting-client-is-read-again`: a client that waits for memory is read again when there is some.
+//!
+//! Peers are always read, because their frames free memory. Each has its own limits, and their bytes count, too.
+
+use crate::limits::{READ_BUDGET_BYTES, SMALL_ANSWER_BYTES, SMALL_READ_BYTES};
+use std::collections::BTreeSet;
+use std::ops::Bound;
+use synod_client::tls::SESSION_BYTES;
+use synod_proto::wire::frame::FRAME_BYTES_MAX;
+
+/// What one connection holds, or all of them together.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Held {
+    /// Bytes that were received and not processed yet.
+    pub input: usize,
+    /// Encoded bytes that were not written yet.
+    pub output: usize,
+    /// Upper bound on the bytes of replies that are not encoded yet.
+    pub answers: usize,
+    /// Memory of TLS, bytes.
+    pub tls: usize,
+    /// Number of requests in flight.
+    pub requests: usize,
+}
+
+/// How close output and replies are to the limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Pressure {
+    Low,
+    /// They hold half of it.
+    High,
+    /// They hold all of it.
+    Full,
+}
+
+/// The sums over all connections, and the clients that wait for memory.
+#[derive(Debug, Default)]
+pub struct Budget {
+    bytes_max: usize,
+    held: Held,
+    /// Clients that are read again when the sum is below the limit.
+    stalled: BTreeSet<u64>,
+    /// Clients with an unfinished request. They are read again when the sum is far enough below the limit, or one at a
+    /// time.
+    unfinished: BTreeSet<u64>,
+    /// The client that was last allowed to complete its request.
+    favoured: u64,
+    /// Whether it is still doing so.
+    is_favoured_receiving: bool,
+}
+
+impl Budget {
+    pub(crate) fn new(bytes_max: usize) -> Budget {
+        Budget {
+            bytes_max,
+            ..Budget::default()
+        }
+    }
+
+    /// The sums.
+    pub fn held(&self) -> Held {
+        self.held
+    }
+
+    /// Replaces a connection's part of the sums. The connection stores that part in `counted`.
+    pub fn update(&mut self, counted: &mut Held, held: Held) {
+        let sum = &mut self.held;
+        sum.input = sum.input - counted.input + held.input;
+        sum.output = sum.output - counted.output + held.output;
+        sum.answers = sum.answers - counted.answers + held.answers;
+        sum.tls = sum.tls - counted.tls + held.tls;
+        sum.requests = sum.requests - counted.requests + held.requests;
+        *counted = held;
+    }
+
+    /// Whether another connection may use TLS.
+    pub fn has_room_for_tls(&self) -> bool {
+        self.held.tls + SESSION_BYTES <= self.bytes_max / 4 * 3
+    }
+
+    /// Unsent bytes, including replies that are not encoded yet.
+    pub(crate) fn outgoing(&self) -> usize {
+        self.held.output + self.held.answers
+    }
+
+    fn total(&self) -> usize {
+        self.outgoing() + self.held.input + self.held.tls
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.total() >= self.bytes_max
+    }
+
+    /// Whether the rest is reserved for small requests and for the one large request that may be completed.
+    fn is_nearly_full(&self) -> bool {
+        self.total() + FRAME_BYTES_MAX >= self.bytes_max / 8 * 7
+    }
+
+    pub(crate) fn pressure(&self) -> Pressure {
+        match self.outgoing() {
+            bytes if bytes >= self.bytes_max => Pressure::Full,
+            bytes if bytes >= self.bytes_max / 2 => Pressure::High,
+            _ => Pressure::Low,
+        }
+    }
+
+    pub(crate) fn has_room_for_answer(&self, bytes: usize) -> bool {
+        bytes <= SMALL_ANSWER_BYTES || self.outgoing() + bytes <= self.bytes_max / 4 * 3
+    }
+
+    /// Whether a reply of this size would leave most of the memory free.
+    pub(crate) fn has_plenty_for(&self, bytes: usize) -> bool {
+        self.outgoing() + bytes <= self.bytes_max / 4
+    }
+
+    /// How many bytes may be read from a client now. `missing`: the rest of its unfinished request, if it has one.
+    /// `None`: it waits for memory.
+    pub(crate) fn read_allowance(&mut self, id: u64, missing: Option<usize>) -> Option<usize> {
+        match missing {
+            Some(missing) if id == self.favoured => return Some(missing.max(SMALL_READ_BYTES)),
+            _ if self.is_full() => self.stall(id),
+            _ if !self.is_nearly_full() => return Some(READ_BUDGET_BYTES),
+            Some(_) => drop(self.unfinished.insert(id)),
+            None => return Some(SMALL_READ_BYTES),
+        }
+        None
+    }
+
+    /// Makes a client wait until the sum is below the limit.
+    pub(crate) fn stall(&mut self, id: u64) {
+        self.stalled.insert(id);
+    }
+
+    /// Records whether a client is in the middle of sending a request.
+    pub(crate) fn note_receiving(&mut self, id: u64, is_receiving: bool) {
+        if id == self.favoured {
+            self.is_favoured_receiving = is_receiving;
+        }
+    }
+
+    /// Number of clients that are not read because of the limit.
+    pub(crate) fn stalled(&self) -> usize {
+        self.stalled.len() + self.unfinished.len()
+    }
+
+    /// Removes a client that has closed.
+    pub(crate) fn forget(&mut self, id: u64, counted: &mut Held) {
+        self.update(counted, Held::default());
+        self.note_receiving(id, false);
+        self.stalled.remove(&id);
+        self.unfinished.remove(&id);
+    }
+
+    /// Whether [`Budget::resume`] would name a client.
+    pub(crate) fn can_resume(&self) -> bool {
+        (!self.stalled.is_empty() && !self.is_full())
+            || (!self.unfinished.is_empty() && (!self.is_nearly_full() || !self.is_favoured_receiving))
+    }
+
+    /// The clients for which there is memory now, and the next one that may complete its request.
+    pub(crate) fn resume(&mut self) -> BTreeSet<u64> {
+        let mut resumed = BTreeSet::new();
+        if !self.is_full() {
+            resumed.append(&mut self.stalled);
+        }
+        if !self.is_nearly_full() {
+            resumed.append(&mut self.unfinished);
+        } else if !self.is_favoured_receiving {
+            let mut later = self
+                .unfinished
+                .range((Bound::Excluded(self.favoured), Bound::Unbounded));
+            if let Some(next) = later.next().or_else(|| self.unfinished.first()).copied() {
+                (self.favoured, self.is_favoured_receiving) = (next, true);
+                self.unfinished.remove(&next);
+                resumed.insert(next);
+            }
+        }
+        resumed
+    }
+}

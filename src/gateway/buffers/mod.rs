@@ -1,0 +1,148 @@
+//! The bytes of one connection that wait in memory, and the deadlines that keep them from waiting for ever.
+//!
+//! The owner of the socket appends what it reads, and writes what is queued. It reads through one buffer for all
+//! connections, so an idle connection holds only its unfinished request, or at most `KEPT_BYTES` for the next one.
+
+mod output;
+
+pub use output::{Flush, Output};
+
+use crate::limits::{FRAME_TIMEOUT, SLOW_READER_TIMEOUT};
+use bytes::BytesMut;
+use synod_paxos::time::Time;
+
+/// Most requests fit into this size, and then need no allocation.
+const KEPT_BYTES: usize = 512;
+
+/// Unprocessed input and unsent output.
+#[derive(Debug, Default)]
+pub struct Buffers {
+    /// Received bytes that were not processed yet.
+    pub input: BytesMut,
+    /// Bytes to write.
+    pub output: Output,
+    /// Memory that `input` keeps when it is empty: 0 or [`KEPT_BYTES`].
+    kept_bytes: usize,
+    /// `input` has more memory than `kept_bytes`.
+    is_large: bool,
+    /// Missing bytes of the first request in `input`; 0 if its length is not known.
+    missing: usize,
+    /// Since when a request has been incomplete.
+    unfinished_since: Option<Time>,
+    /// Since when the socket has accepted none of the waiting output.
+    stuck_since: Option<Time>,
+}
+
+impl Buffers {
+    /// Keeps memory for the next request. Only for clients: a peer's entries stay in the cache of recent entries, and
+    /// would hold more memory there than the cache counts.
+    pub(crate) fn keep_input(&mut self) {
+        self.kept_bytes = KEPT_BYTES;
+    }
+
+    /// Appends received bytes.
+    pub fn append(&mut self, bytes: &[u8]) {
+        // Memory for all of a long frame at once, so that its first bytes are not copied again with each read.
+        self.input.reserve(bytes.len().max(self.missing).max(self.kept_bytes));
+        self.is_large |= self.input.capacity() > self.kept_bytes;
+        self.input.extend_from_slice(bytes);
+        self.missing = self.missing.saturating_sub(bytes.len());
+    }
+
+    /// Called when all complete requests were processed. `missing`: the rest of the next one, whose length was checked; 0
+    /// if it is not known. Starts or ends the deadline of an unfinished request, and frees unused memory.
+    pub fn settle(&mut self, now: Time, missing: usize) {
+        self.missing = missing;
+        if self.input.is_empty() {
+            self.unfinished_since = None;
+            if std::mem::take(&mut self.is_large) {
+                self.input = BytesMut::new();
+            }
+        } else if self.unfinished_since.is_none() {
+            self.unfinished_since = Some(now);
+        }
+    }
+
+    /// Missing bytes of the first request in the input; 0 if its length is not known.
+    pub(crate) fn missing(&self) -> usize {
+        self.missing
+    }
+
+    /// A complete frame was taken: the next one has a deadline of its own.
+    pub fn frame_taken(&mut self) {
+        self.unfinished_since = None;
+    }
+
+    /// When the unfinished request must be complete.
+    pub fn frame_deadline(&self) -> Option<Time> {
+        self.unfinished_since.map(|since| since + FRAME_TIMEOUT)
+    }
+
+    /// When the socket must have accepted some output.
+    pub fn output_deadline(&self) -> Option<Time> {
+        self.stuck_since.map(|since| since + SLOW_READER_TIMEOUT)
+    }
+
+    /// Records how a write ended. `has_progressed`: the socket accepted some bytes.
+    pub fn note_flush(&mut self, flush: Flush, has_progressed: bool, now: Time) {
+        self.stuck_since = match flush {
+            Flush::Empty => None,
+            Flush::Blocked if !has_progressed => self.stuck_since.or(Some(now)),
+            Flush::Blocked | Flush::Budget => Some(now),
+        };
+    }
+
+    /// Whether the socket has accepted all output, including any that TLS had buffered.
+    pub(crate) fn is_flushed(&self) -> bool {
+        self.output.is_empty() && self.stuck_since.is_none()
+    }
+
+    /// Discards the input.
+    pub(crate) fn discard_input(&mut self) {
+        self.input = BytesMut::new();
+        self.missing = 0;
+        self.unfinished_since = None;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_keeps_memory_for_a_small_frame_gives_a_large_one_back_and_a_peer_keeps_none() {
+        let mut buffers = Buffers::default();
+        let take = |buffers: &mut Buffers, bytes: usize| {
+            buffers.append(&vec![1; bytes]);
+            drop(buffers.input.split_to(bytes).freeze());
+            buffers.settle(Time::ZERO, 0);
+            buffers.input.capacity()
+        };
+        assert_eq!(take(&mut buffers, 100), 0);
+        buffers.keep_input();
+        assert_eq!(take(&mut buffers, 100), KEPT_BYTES - 100);
+        let place = buffers.input.as_ptr();
+        assert_eq!(take(&mut buffers, 200), KEPT_BYTES - 200);
+        assert_eq!(buffers.input.as_ptr(), place.wrapping_add(100), "the same memory");
+        assert_eq!(take(&mut buffers, KEPT_BYTES + 1), 0);
+        assert_eq!(take(&mut buffers, 100), KEPT_BYTES - 100);
+    }
+
+    #[test]
+    fn an_unfinished_frame_and_a_reader_that_stands_still_have_deadlines() {
+        let (mut buffers, ms) = (Buffers::default(), Time::from_millis);
+        buffers.append(b"abc");
+        buffers.settle(ms(5), 10);
+        buffers.settle(ms(9), 10);
+        assert_eq!(buffers.frame_deadline(), Some(ms(5) + FRAME_TIMEOUT));
+        buffers.discard_input();
+        assert_eq!(buffers.frame_deadline(), None);
+
+        buffers.note_flush(Flush::Blocked, true, ms(7));
+        buffers.note_flush(Flush::Blocked, false, ms(8));
+        assert_eq!(buffers.output_deadline(), Some(ms(7) + SLOW_READER_TIMEOUT));
+        buffers.note_flush(Flush::Blocked, true, ms(9));
+        assert_eq!(buffers.output_deadline(), Some(ms(9) + SLOW_READER_TIMEOUT));
+        assert!(!buffers.is_flushed(), "TLS may still hold bytes");
+    }
+}

@@ -1,0 +1,148 @@
+//! What the gateway keeps for every client, whatever its protocol.
+
+use crate::access::Identity;
+use crate::budget::Held;
+use crate::buffers::Buffers;
+use crate::in_flight::InFlight;
+use crate::limits::{CLIENT_OUTPUT_HIGH_BYTES, CLIENT_OUTPUT_LOW_BYTES, LINGER, TYPED_BYTES_MAX};
+use crate::port::Port;
+use crate::timers::Timer;
+use std::net::SocketAddr;
+use std::time::Duration;
+use synod_engine::connections::Channel;
+use synod_paxos::time::Time;
+use synod_proto::name::Who;
+
+/// One client connection.
+#[derive(Debug)]
+pub(crate) struct Client {
+    /// Names the connection in requests to the machine. Never used again, so a late reply cannot reach another client.
+    pub(crate) id: u64,
+    /// `None`: there is no socket. Another node has sent this command, and has authorized it.
+    pub(crate) remote: Option<SocketAddr>,
+    /// The port whose connection limit it counts towards.
+    pub(crate) port: Option<Port>,
+    pub(crate) channel: Channel,
+    pub(crate) identity: Identity,
+    /// The connection closes then, unless the client has authenticated. `None`: it need not.
+    pub(crate) authenticate_by: Option<Time>,
+    pub(crate) buffers: Buffers,
+    pub(crate) in_flight: InFlight,
+    pub(crate) limits: Limits,
+    /// Since when the socket may have had unread input. An overloaded node leaves clients unread for several turns.
+    pub(crate) unread_since: Option<Time>,
+    /// No input is processed for now.
+    pub(crate) is_paused: bool,
+    /// The client has closed its direction. Its requests still get their replies.
+    pub(crate) has_input_ended: bool,
+    /// It has begun a watch, so the machine must learn when it closes.
+    pub(crate) has_watched: bool,
+    pub(crate) state: State,
+    /// Its part of the budget's sums.
+    pub(crate) counted: Held,
+    pub(crate) timer: Timer,
+}
+
+/// How far a connection is from its end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum State {
+    Open,
+    /// The session has queued its last bytes, and ends after this step.
+    Ending,
+    /// Input is discarded until the client has read the last bytes and closed, or until this time.
+    Lingering(Time),
+    /// The connection closes after this step.
+    Closed,
+}
+
+/// The limits in which protocols differ.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Limits {
+    /// An incomplete request up to this size may come from a person at a keyboard, so it has no deadline.
+    pub(crate) typed_bytes: usize,
+    /// Most requests that are taken in one turn.
+    pub(crate) requests_per_turn: usize,
+    /// Bytes that may be read in each turn even at the memory limit. `None`: the budget decides.
+    pub(crate) reserved_read_bytes: Option<usize>,
+    /// Time for the client to read the last bytes.
+    pub(crate) linger: Duration,
+    /// Whether the connection counts towards the limit of its port while it lingers.
+    pub(crate) counts_while_lingering: bool,
+}
+
+impl Limits {
+    /// The limits of a protocol that people may type.
+    pub(crate) const TEXT: Limits = Limits {
+        typed_bytes: TYPED_BYTES_MAX,
+        requests_per_turn: usize::MAX,
+        reserved_read_bytes: None,
+        linger: LINGER,
+        counts_while_lingering: false,
+    };
+}
+
+impl Client {
+    pub(crate) fn new(id: u64, remote: Option<SocketAddr>, buffers: Buffers) -> Client {
+        Client {
+            id,
+            remote,
+            port: None,
+            channel: Channel::Plain,
+            identity: Identity::Nobody,
+            authenticate_by: None,
+            buffers,
+            in_flight: InFlight::default(),
+            limits: Limits::TEXT,
+            unread_since: None,
+            is_paused: false,
+            has_input_ended: false,
+            has_watched: false,
+            state: State::Open,
+            counted: Held::default(),
+            timer: Timer::default(),
+        }
+    }
+
+    /// The address for logs and CLIENT LIST.
+    pub(crate) fn address(&self) -> String {
+        self.remote.map_or("another node".into(), |remote| remote.to_string())
+    }
+
+    /// Unless the client has given a secret, it is the user that its certificate names.
+    pub(crate) fn identify_by_certificate(&mut self) {
+        if self.identity == Identity::Nobody
+            && let Some(Who::User(user)) = self.channel.name().map(|name| &name.who)
+        {
+            self.identity = Identity::Certificate(user.clone());
+        }
+    }
+
+    /// Upper bound on how long the input that is now being read has waited in the socket.
+    pub(crate) fn waited(&self, now: Time) -> Duration {
+        self.unread_since.map_or(Duration::ZERO, |since| now.since(since))
+    }
+
+    pub(crate) fn unsent_bytes(&self) -> usize {
+        self.buffers.output.len()
+    }
+
+    /// Whether so much output is unsent that input should wait. The threshold is lower during a pause, so that a client
+    /// does not alternate with every write.
+    pub(crate) fn is_output_high(&self) -> bool {
+        self.unsent_bytes()
+            > match self.is_paused {
+                true => CLIENT_OUTPUT_LOW_BYTES,
+                false => CLIENT_OUTPUT_HIGH_BYTES,
+            }
+    }
+
+    /// Whether the input holds the beginning of a request that has a deadline.
+    pub(crate) fn has_unfinished_request(&self) -> bool {
+        self.buffers.input.len() > self.limits.typed_bytes
+    }
+
+    /// Whether there is no input to process, in memory or in the socket.
+    pub(crate) fn is_silent(&self) -> bool {
+        self.unread_since.is_none() && self.buffers.input.is_empty()
+    }
+}

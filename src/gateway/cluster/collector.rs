@@ -1,0 +1,186 @@
+//! Questions to several nodes at once, for traces and for the page: who has answered, and why the others have not.
+//!
+//! Each question belongs to the connection that waits for it. It is complete when every node has answered, has been
+//! given up, or has had enough time. Agreement never waits for any of this. Invariants:
+//! * Every question ends: [`Collector::deadline`] wakes the event loop for it.
+//! * An answer counts once, and only for the question that it names.
+//!
+//! Not here: how a question reaches a node ([`super`]), and what is made of the answers (the session that asked).
+
+use crate::limits::QUESTIONS_MAX;
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use synod_paxos::NodeId;
+use synod_paxos::time::Time;
+use synod_proto::units::format_duration;
+
+/// The reply of a node's debug port to the command of a question, or the reason why there is none.
+pub(crate) type Answer = Result<Bytes, String>;
+
+/// A question that some nodes have not answered yet.
+#[derive(Debug)]
+struct Question {
+    connection: u64,
+    /// `None`: the node has not answered yet.
+    answers: BTreeMap<NodeId, Option<Answer>>,
+    began: Time,
+    until: Time,
+}
+
+/// A question with its answers.
+#[derive(Debug)]
+pub(crate) struct Answered {
+    /// The connection that waits for it.
+    pub(crate) connection: u64,
+    /// One answer for each node, by id.
+    pub(crate) answers: BTreeMap<NodeId, Answer>,
+}
+
+/// The open questions of one node, at most [`QUESTIONS_MAX`].
+#[derive(Debug, Default)]
+pub(crate) struct Collector {
+    questions: BTreeMap<u64, Question>,
+    /// Number of the last question. Numbers are never used again, so that late answers are recognised.
+    last: u64,
+}
+
+impl Collector {
+    /// Begins a question to these nodes, and returns its number. `None`: too many are open.
+    pub(crate) fn begin(
+        &mut self,
+        now: Time,
+        connection: u64,
+        nodes: impl IntoIterator<Item = NodeId>,
+        patience: Duration,
+    ) -> Option<u64> {
+        if self.questions.len() >= QUESTIONS_MAX {
+            return None;
+        }
+        self.last += 1;
+        let question = Question {
+            connection,
+            answers: nodes.into_iter().map(|node| (node, None)).collect(),
+            began: now,
+            until: now + patience,
+        };
+        self.questions.insert(self.last, question);
+        Some(self.last)
+    }
+
+    /// The answer of a node. The first one counts.
+    pub(crate) fn answer(&mut self, number: u64, node: NodeId, answer: Answer) {
+        let question = self.questions.get_mut(&number);
+        if let Some(place @ None) = question.and_then(|question| question.answers.get_mut(&node)) {
+            *place = Some(answer);
+        }
+    }
+
+    /// The connection with a node closed. Answers that were expected on it do not come any more.
+    pub(crate) fn lose(&mut self, node: NodeId) {
+        for question in self.questions.values_mut() {
+            if let Some(place @ None) = question.answers.get_mut(&node) {
+                *place = Some(Err("the connection closed before it answered".into()));
+            }
+        }
+    }
+
+    /// The connection that waits for a question closed.
+    pub(crate) fn forget(&mut self, connection: u64) {
+        self.questions.retain(|_, question| question.connection != connection);
+    }
+
+    /// Whether a question is complete, so that [`Collector::take`] has something before any time is over.
+    pub(crate) fn is_ready(&self) -> bool {
+        self.questions.values().any(Question::is_complete)
+    }
+
+    /// When the next question ends without all answers.
+    pub(crate) fn deadline(&self) -> Option<Time> {
+        self.questions.values().map(|question| question.until).min()
+    }
+
+    /// Takes the next question that is complete, or whose time is over.
+    pub(crate) fn take(&mut self, now: Time) -> Option<Answered> {
+        let is_over = |question: &Question| question.until <= now || question.is_complete();
+        let (number, _) = self.questions.iter().find(|(_, question)| is_over(question))?;
+        let number = *number;
+        let question = self.questions.remove(&number)?;
+        let patience = format_duration(question.until.since(question.began));
+        let silent = || Err(format!("no answer within {patience}"));
+        let answers = question.answers.into_iter();
+        Some(Answered {
+            connection: question.connection,
+            answers: answers
+                .map(|(node, answer)| (node, answer.unwrap_or_else(silent)))
+                .collect(),
+        })
+    }
+}
+
+impl Question {
+    fn is_complete(&self) -> bool {
+        self.answers.values().all(Option::is_some)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PATIENCE: Duration = Duration::from_secs(1);
+    const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
+
+    fn begin(collector: &mut Collector, ms: u64, connection: u64) -> u64 {
+        let asker = connection;
+        collector
+            .begin(Time::from_millis(ms), asker, NODES, PATIENCE)
+            .expect("there is room")
+    }
+
+    #[test]
+    fn a_question_ends_with_the_last_answer_or_when_its_time_is_over() {
+        let (ms, mut collector) = (Time::from_millis, Collector::default());
+        let (first, second) = (begin(&mut collector, 0, 16), begin(&mut collector, 500, 17));
+        for node in NODES {
+            assert!(collector.take(ms(600)).is_none());
+            collector.answer(second, node, Ok(Bytes::from_static(b"OK\n")));
+        }
+        let done = collector.take(ms(600)).expect("all have answered");
+        assert_eq!((done.connection, done.answers.len()), (17, 3));
+
+        collector.answer(first, NodeId(1), Ok(Bytes::new()));
+        collector.lose(NodeId(2));
+        collector.answer(first, NodeId(2), Ok(Bytes::from_static(b"too late")));
+        collector.answer(first + 9, NodeId(3), Ok(Bytes::new()));
+        assert_eq!(collector.deadline(), Some(ms(1000)));
+        assert!(collector.take(ms(999)).is_none());
+        let late = collector.take(ms(1000)).expect("its time is over");
+        let reasons: Vec<Option<&str>> = late
+            .answers
+            .values()
+            .map(|answer| answer.as_ref().err().map(|why| &**why))
+            .collect();
+        assert_eq!(
+            reasons,
+            [
+                None,
+                Some("the connection closed before it answered"),
+                Some("no answer within 1s")
+            ]
+        );
+        assert_eq!(collector.deadline(), None);
+    }
+
+    #[test]
+    fn questions_are_few_and_end_with_their_connection() {
+        let mut collector = Collector::default();
+        for connection in 0..QUESTIONS_MAX as u64 {
+            begin(&mut collector, 0, connection);
+        }
+        let one_more = collector.begin(Time::ZERO, 99, [NodeId(1)], PATIENCE);
+        assert_eq!(one_more, None);
+        collector.forget(3);
+        begin(&mut collector, 0, 99);
+    }
+}

@@ -1,0 +1,197 @@
+//! The checked configuration of a node.
+//!
+//! Not here: the flags that it comes from, with their defaults (`synod_node::flags`).
+
+use crate::command::AcceptorFailures;
+use clap::ValueEnum;
+use std::path::PathBuf;
+use std::time::Duration;
+use synod_client::tls::Files;
+use synod_engine::connections::Security;
+use synod_engine::machine::{Quota, Settings};
+use synod_paxos::NodeId;
+use synod_proto::wire::hello::RedisAddresses;
+
+/// What a node with a certificate asks of its connections.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum TlsMode {
+    /// Accept only TLS connections.
+    Require,
+    /// Accept TLS and plaintext connections.
+    Allow,
+}
+
+/// The TLS files of a node, and how it uses them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TlsConfig {
+    /// `--tls-ca`, `--tls-cert` and `--tls-key`.
+    pub files: Files,
+    /// `--tls-mode`.
+    pub mode: TlsMode,
+}
+
+/// Where the debug port listens.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DebugListen {
+    /// There is no debug port.
+    Off,
+    /// `host:port`.
+    At(String),
+}
+
+/// The checked configuration of one node. Fields without a comment are the `synodd` flags of the same name.
+#[derive(Clone, Debug)]
+#[expect(missing_docs, reason = "the flags describe them")]
+pub struct Config {
+    pub node: NodeId,
+    /// All founders, ascending, with the addresses of `--cluster`.
+    pub members: Vec<Member>,
+    pub cluster_name: String,
+    pub data_dir: PathBuf,
+    /// `host:port`.
+    pub listen: String,
+    /// `host:port`.
+    pub advertise: String,
+    pub debug: DebugListen,
+    pub debug_allow_remote: bool,
+    /// `host:port`. `None`: only the debug port serves HTTP.
+    pub http_listen: Option<String>,
+    /// `host:port`. `None`: there is no Redis port.
+    pub redis_listen: Option<String>,
+    /// `host:port`. `None`: the node does not answer like a Sentinel.
+    pub sentinel_listen: Option<String>,
+    /// Where clients reach the two.
+    pub redis_advertise: RedisAddresses,
+    /// The names of `--http-host`.
+    pub http_hosts: Vec<String>,
+    /// `None`: the node speaks no TLS.
+    pub tls: Option<TlsConfig>,
+    /// `None`: authorization is off.
+    pub users: Option<PathBuf>,
+    pub heartbeat: Duration,
+    pub election_timeout: Duration,
+    /// Zero: no leases.
+    pub read_lease: Duration,
+    pub clock_rate_bound_ppm: u32,
+    pub count_downtime: bool,
+    pub request_timeout: Duration,
+    pub max_connections: usize,
+    /// At most a quarter of `snapshot_bytes`.
+    pub segment_bytes: u64,
+    pub snapshot_bytes: u64,
+    pub disk_reserve: u64,
+    pub scrub_bytes_per_second: u64,
+    pub quota: Quota,
+    pub queue_bytes: usize,
+    pub buffer_bytes: usize,
+    pub cache_bytes: usize,
+    pub allow_faults: bool,
+    pub acceptor_failures: Option<AcceptorFailures>,
+    pub exit_with_parent: bool,
+}
+
+/// A founding member and its address.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Member {
+    /// The id of the node.
+    pub node: NodeId,
+    /// `HOST:PORT` as written. The host is a numeric address or a name.
+    pub address: String,
+}
+
+impl Member {
+    /// The port of the address.
+    pub fn port(&self) -> u16 {
+        split_port(&self.address).map_or(0, |(_, port)| port)
+    }
+}
+
+impl Config {
+    /// A node without a directory, addresses or TLS, and with small limits: the base for tests and the simulator.
+    pub fn new(node: NodeId, members: Vec<Member>) -> Config {
+        Config {
+            node,
+            members,
+            cluster_name: "test".into(),
+            data_dir: PathBuf::new(),
+            listen: String::new(),
+            advertise: String::new(),
+            debug: DebugListen::Off,
+            debug_allow_remote: false,
+            http_listen: None,
+            redis_listen: None,
+            sentinel_listen: None,
+            redis_advertise: RedisAddresses::default(),
+            http_hosts: Vec::new(),
+            tls: None,
+            users: None,
+            heartbeat: Duration::from_millis(50),
+            election_timeout: Duration::from_millis(300),
+            read_lease: Duration::ZERO,
+            clock_rate_bound_ppm: 0,
+            count_downtime: true,
+            request_timeout: Duration::from_secs(5),
+            max_connections: 1000,
+            segment_bytes: 64 << 20,
+            snapshot_bytes: 64 << 20,
+            disk_reserve: 1 << 20,
+            scrub_bytes_per_second: 0,
+            quota: Quota::NONE,
+            queue_bytes: 64 << 20,
+            buffer_bytes: 8 << 20,
+            cache_bytes: 64 << 20,
+            allow_faults: false,
+            acceptor_failures: None,
+            exit_with_parent: false,
+        }
+    }
+
+    /// What connections must present.
+    pub fn security(&self) -> Security {
+        match self.tls.as_ref().map(|tls| tls.mode) {
+            None => Security::Off,
+            Some(TlsMode::Allow) => Security::Allow,
+            Some(TlsMode::Require) => Security::Require {
+                takes_secrets: self.users.is_some(),
+            },
+        }
+    }
+
+    /// Whether SIGHUP makes the node read files again. Otherwise it ends the node.
+    pub fn has_files_to_reload(&self) -> bool {
+        self.tls.is_some()
+    }
+
+    /// The machine's settings that come from flags. The data directory provides identity, seed and starts.
+    pub fn settings(&self) -> Settings {
+        Settings {
+            cluster_name: self.cluster_name.clone(),
+            advertise: self.advertise.clone(),
+            debug: match &self.debug {
+                DebugListen::Off => String::new(),
+                DebugListen::At(address) => address.clone(),
+            },
+            redis: self.redis_advertise.clone(),
+            heartbeat: self.heartbeat,
+            election_timeout: self.election_timeout,
+            read_lease: self.read_lease,
+            clock_rate_bound_ppm: self.clock_rate_bound_ppm,
+            count_downtime: self.count_downtime,
+            request_timeout: self.request_timeout,
+            queue_bytes: self.queue_bytes,
+            cache_bytes: self.cache_bytes,
+            disk_reserve: self.disk_reserve,
+            quota: self.quota,
+            progress_every: self.heartbeat,
+            ..Settings::new(self.node, self.members.iter().map(|member| member.node).collect())
+        }
+    }
+}
+
+/// Splits `host:port`, `1.2.3.4:port` or `[v6]:port`. `None` if the address has another format or the port is 0.
+pub fn split_port(address: &str) -> Option<(&str, u16)> {
+    let (host, port) = address.rsplit_once(':')?;
+    let port = port.parse().ok().filter(|port| *port > 0)?;
+    let bare_v6 = host.contains(':') && !(host.starts_with('[') && host.ends_with(']'));
+    (!host.is_empty() && !bare_v6 && !host.contains(char::is_whitespace)).then_some((host, port))
+}

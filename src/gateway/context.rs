@@ -1,0 +1,241 @@
+//! What a session can do in one step: admit requests, check rights, write, and end.
+//!
+//! [`Context::admit`] is the only way from a client to the machine (`one-admission`). So every protocol has the same
+//! authorization, memory limit, load shedding, log and metrics.
+
+use crate::access::{Denied, Right};
+use crate::client::{Client, State};
+use crate::host::{Action, Node};
+use crate::limits::ANSWER_HEAD_BYTES;
+use crate::monitor::metrics::{Arrival, RequestKind};
+use crate::monitor::status;
+use crate::rights;
+use crate::shared::Shared;
+use bytes::Bytes;
+use std::time::Duration;
+use synod_engine::machine::{Input, QUEUE_WAIT_MAX, RequestId, busy_for};
+use synod_paxos::NodeId;
+use synod_paxos::time::Time;
+use synod_proto::wire::{Code, Outcome, Request, RequestOp};
+
+/// Output up to this size is copied to the end of the queue, so that many small replies need one write.
+const COPIED_BYTES_MAX: usize = 16 * 1024;
+
+/// One client and the shared state, for the duration of one step of its session.
+pub(crate) struct Context<'a> {
+    pub(crate) now: Time,
+    pub(crate) client: &'a mut Client,
+    pub(crate) shared: &'a mut Shared,
+    pub(crate) others: &'a dyn OtherClients,
+    /// Requests that were answered without the machine. The session gets these replies after its step, like any others.
+    pub(crate) answered: Vec<LocalAnswer>,
+}
+
+/// The clients other than the one that is being served.
+pub(crate) trait OtherClients {
+    /// The id and description of each that has one, for CLIENT LIST. `user` names the user of a client.
+    fn describe(&self, now: Time, user: &dyn Fn(&Client) -> String) -> Vec<(u64, String)>;
+}
+
+/// The outcome of a request that did not reach the machine.
+pub(crate) struct LocalAnswer {
+    pub(crate) request: u64,
+    pub(crate) is_watch: bool,
+    pub(crate) outcome: Outcome,
+}
+
+/// What a request costs the node.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Cost {
+    /// Upper bound on its reply. The request is refused as `busy` unless this much memory is free.
+    pub(crate) reply_bytes: usize,
+    /// The part of that which is reserved until the reply comes.
+    pub(crate) reserved_bytes: usize,
+    /// How much of the request's deadline has already passed in the socket.
+    pub(crate) waited: Duration,
+}
+
+impl Cost {
+    /// A request with a short reply, whose deadline begins now.
+    pub(crate) const SMALL: Cost = Cost::reserving(ANSWER_HEAD_BYTES);
+
+    pub(crate) const fn reserving(bytes: usize) -> Cost {
+        Cost {
+            reply_bytes: bytes,
+            reserved_bytes: bytes,
+            waited: Duration::ZERO,
+        }
+    }
+}
+
+impl Context<'_> {
+    /// Passes a request to the machine, or refuses it. Either way the session gets a reply under this id.
+    pub(crate) fn admit(&mut self, request_id: u64, request: Request, cost: Cost) {
+        if self.accept(request_id, &request.op, cost) {
+            let id = self.request_id(request_id);
+            self.shared.inputs.push(Input::Client { id, request }.into());
+        }
+    }
+
+    /// Admits a request that the gateway answers itself.
+    pub(crate) fn admit_local(&mut self, request_id: u64, op: &RequestOp, answer: impl FnOnce(&Self) -> Outcome) {
+        if self.accept(request_id, op, Cost::SMALL) {
+            self.answer(request_id, op, answer(self));
+        }
+    }
+
+    /// Records a request, and decides whether it may begin. If not, it is answered.
+    fn accept(&mut self, request_id: u64, op: &RequestOp, cost: Cost) -> bool {
+        let (id, at) = (self.request_id(request_id), self.now - cost.waited);
+        if let Err(denied) = self.authorize_request(op) {
+            self.shared.monitor.event_log.recorder.request(at, id, op);
+            self.log_denial(&format!("{}: {denied}", op.name()));
+            let outcome = Outcome::NotDone {
+                code: Code::Forbidden,
+                retry_after_ms: 0,
+                detail: denied.0,
+            };
+            self.answer(request_id, op, outcome);
+            return false;
+        }
+        self.shared.monitor.request(at, id, op);
+        // A watch has any number of replies, which wait in the machine until there is room for them.
+        if let RequestOp::Watch { .. } | RequestOp::Unwatch { .. } = op {
+            self.client.has_watched = true;
+            return true;
+        }
+        // After a long wait the deadline is near, and the requests of other clients are more likely to be in time.
+        let is_accepted = cost.waited <= QUEUE_WAIT_MAX && self.shared.budget.has_room_for_answer(cost.reply_bytes);
+        let reserved_bytes = if is_accepted { cost.reserved_bytes } else { 0 };
+        let kind = RequestKind::of(op);
+        self.client
+            .in_flight
+            .insert(request_id, reserved_bytes, Arrival { kind, at });
+        if !is_accepted {
+            self.answer(request_id, op, busy_for(cost.waited));
+        }
+        is_accepted
+    }
+
+    fn answer(&mut self, request: u64, op: &RequestOp, outcome: Outcome) {
+        self.answered.push(LocalAnswer {
+            request,
+            is_watch: matches!(op, RequestOp::Watch { .. }),
+            outcome,
+        });
+    }
+
+    fn authorize_request(&self, op: &RequestOp) -> Result<(), Denied> {
+        match op {
+            _ if self.shared.users.is_none() => Ok(()),
+            // A client that has logged out must still be able to end its watches.
+            RequestOp::Unwatch { .. } if self.client.has_watched => Ok(()),
+            _ => rights::of_request(op, &mut |needed| self.authorize(needed)),
+        }
+    }
+
+    pub(crate) fn request_id(&self, request: u64) -> RequestId {
+        let connection = self.client.id;
+        RequestId { connection, request }
+    }
+
+    /// Checks that the client's user has a right.
+    pub(crate) fn authorize(&self, needed: Right<'_>) -> Result<(), Denied> {
+        match &self.shared.users {
+            Some(users) if self.client.remote.is_some() => users.judge(&self.client.identity, needed),
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that the client's connection is secured as `--tls-mode` demands.
+    pub(crate) fn check_channel(&self) -> Result<(), String> {
+        self.shared.config.security().check_client(&self.client.channel)
+    }
+
+    pub(crate) fn log_denial(&mut self, denial: &str) {
+        let line = format!("{}: {denial}", self.client.address());
+        self.shared.monitor.warn("forbidden", self.now, &line);
+    }
+
+    /// Queues output, and leaves `bytes` empty.
+    pub(crate) fn write(&mut self, bytes: &mut Vec<u8>) {
+        let output = &mut self.client.buffers.output;
+        if bytes.len() > COPIED_BYTES_MAX {
+            output.push(std::mem::take(bytes).into());
+        } else {
+            output.push_copy(bytes);
+            bytes.clear();
+        }
+    }
+
+    /// Queues the last bytes, and ends the session. The client gets a moment to read them.
+    pub(crate) fn finish(&mut self, bytes: impl Into<Bytes>) {
+        self.client.buffers.output.push(bytes.into());
+        self.client.state = State::Ending;
+    }
+
+    /// Closes the connection, and drops its unsent output.
+    pub(crate) fn close(&mut self) {
+        self.client.state = State::Closed;
+    }
+
+    pub(crate) fn unix_us(&self) -> u64 {
+        let (at, unix_us) = self.shared.clock;
+        unix_us.saturating_add(self.now.since(at).as_micros() as u64)
+    }
+
+    /// The node's status, without the fields that this client may not see.
+    pub(crate) fn status(&self, node: &Node<'_>) -> serde_json::Value {
+        let (shared, security) = (&self.shared, node.host.security());
+        let mut status = status::json(
+            node.machine,
+            &shared.monitor.storage,
+            &security,
+            self.now,
+            &shared.faults,
+        );
+        status::add_users(&mut status, &security, self.authorize(Right::Admin).is_ok());
+        status
+    }
+
+    /// Has these nodes run a command of the debug port. The session gets all answers at once, within `timeout`. Returns
+    /// `false` if too many questions are open.
+    pub(crate) fn ask_nodes(&mut self, node: &Node<'_>, nodes: &[NodeId], line: &[u8], timeout: Duration) -> bool {
+        let Shared {
+            queries,
+            actions,
+            config,
+            ..
+        } = &mut *self.shared;
+        let Some(question) = queries
+            .collector
+            .begin(self.now, self.client.id, nodes.iter().copied(), timeout)
+        else {
+            return false;
+        };
+        let line = Bytes::copy_from_slice(line);
+        for id in nodes.iter().copied() {
+            match node
+                .host
+                .peers()
+                .get(&id)
+                .map_or(Err("no such node"), |peer| peer.debug_link())
+            {
+                _ if id == config.node => queries.own_commands.push((question, line.clone())),
+                Ok(link) => {
+                    let frame = synod_proto::wire::Frame::Debug { line: line.clone() };
+                    actions.push(Action::Send(link, question, Box::new(frame)));
+                }
+                Err(reason) => queries.collector.answer(question, id, Err(reason.into())),
+            }
+        }
+        true
+    }
+
+    /// Asks all nodes for their reports, as [`Context::ask_nodes`] does.
+    pub(crate) fn ask_for_reports(&mut self, node: &Node<'_>, events: usize, is_for_page: bool) -> bool {
+        let nodes: Vec<NodeId> = self.shared.config.members.iter().map(|member| member.node).collect();
+        let line = crate::cluster::trace::report_command(events, is_for_page);
+        self.ask_nodes(node, &nodes, line.as_bytes(), crate::limits::TRACE_TIMEOUT)
+    }
+}

@@ -1,0 +1,345 @@
+//! One step of one session, with the rules that are the same for every protocol: pauses, deadlines, memory accounting,
+//! and the end of a connection.
+
+use crate::budget::{Held, Pressure};
+use crate::client::{Client, Limits, State};
+use crate::context::Context;
+use crate::host::{Action, Node};
+use crate::limits::{READ_BUDGET_BYTES, SMALL_ANSWER_BYTES, USER_TIMEOUT};
+use crate::port::Port;
+use crate::reply_size::answer_bytes;
+use crate::session::{Session, Step};
+use bytes::Bytes;
+use std::time::Duration;
+use synod_engine::machine::{Input, Machine, busy_for};
+use synod_paxos::time::Time;
+use synod_proto::kv::{Answer, Done};
+use synod_proto::wire::message::ErrorCode;
+use synod_proto::wire::{Code, Outcome, Reply, Served};
+
+/// A session with its context.
+pub(crate) struct Driver<'a> {
+    pub(crate) session: &'a mut Box<dyn Session>,
+    pub(crate) context: Context<'a>,
+}
+
+impl Driver<'_> {
+    /// Takes requests from the input until it has no complete one. Returns `false` if the client is paused: the end of the
+    /// pause has it served again (`no-readiness-is-lost`).
+    pub(crate) fn process(&mut self, node: &Node<'_>) -> bool {
+        let mut taken = 0;
+        while self.context.client.state == State::Open && !self.session.has_quit() {
+            self.count_memory();
+            let Context { client, shared, .. } = &mut self.context;
+            let pressure = shared.budget.pressure();
+            client.is_paused = self.session.must_pause(client, pressure);
+            if client.is_paused {
+                if pressure == Pressure::Full {
+                    shared.budget.stall(client.id);
+                }
+                return false;
+            }
+            if taken == client.limits.requests_per_turn {
+                client.is_paused = true;
+                shared.actions.push(Action::Read(client.id));
+                return false;
+            }
+            taken += 1;
+            let step = self.session.on_input(&mut self.context, node);
+            self.deliver_local_answers(Some(node.machine));
+            match step {
+                Step::Taken => {}
+                Step::NeedsInput if self.context.client.state == State::Open => return true,
+                Step::NeedsInput => {}
+                Step::Refuse(code, detail) => self.refuse(code, &detail),
+                Step::Become(port, session) => {
+                    *self.session = session;
+                    self.enter(Some(port));
+                }
+            }
+        }
+        self.context.client.is_paused = false;
+        self.context.client.buffers.discard_input();
+        true
+    }
+
+    /// Applies the session's limits, and counts the connection towards the limit of `port` instead of its last one.
+    pub(crate) fn enter(&mut self, port: Option<Port>) {
+        let Context { client, shared, .. } = &mut self.context;
+        client.limits = self.session.limits();
+        if let Some(left) = std::mem::replace(&mut client.port, port) {
+            shared.connections_mut(left).remove(&client.id);
+        }
+        if let Some(port) = port {
+            shared.connections_mut(port).insert(client.id);
+        }
+    }
+
+    /// Handles the reply to a request.
+    pub(crate) fn reply(&mut self, request: u64, mut reply: Reply) {
+        let (id, now) = (self.context.request_id(request), self.context.now);
+        let Context { client, shared, .. } = &mut self.context;
+        if let Some(open) = client.in_flight.remove(request) {
+            // The value may have grown since the request was admitted. Only a read can still be refused.
+            let bytes = if is_value(&reply) { answer_bytes(&reply) } else { 0 };
+            let excess = bytes.saturating_sub(open.answer_bytes);
+            if excess > SMALL_ANSWER_BYTES && !shared.budget.has_room_for_answer(excess) {
+                reply.outcome = busy_for(Duration::ZERO);
+            }
+            shared.monitor.metrics.answered(open.arrival, now);
+        }
+        shared.monitor.reply(now, id, &reply);
+        self.session.on_reply(&mut self.context, request, reply);
+    }
+
+    fn deliver_local_answers(&mut self, machine: Option<&Machine>) {
+        while !self.context.answered.is_empty() {
+            let answer = self.context.answered.remove(0);
+            let is_denied = matches!(
+                answer.outcome,
+                Outcome::NotDone {
+                    code: Code::Forbidden,
+                    ..
+                }
+            );
+            let reply = Reply {
+                outcome: answer.outcome,
+                leader: machine.filter(|_| !is_denied).and_then(Machine::leader_hint),
+            };
+            if answer.is_watch {
+                let (id, now) = (self.context.request_id(answer.request), self.context.now);
+                self.context.shared.monitor.reply(now, id, &reply);
+                self.session.on_changes(&mut self.context, answer.request, reply, &[]);
+            } else {
+                self.reply(answer.request, reply);
+            }
+        }
+    }
+
+    /// Counts and logs what the client did wrong, tells it why, and ends its session.
+    pub(crate) fn refuse(&mut self, code: ErrorCode, detail: &str) {
+        let Context {
+            client, shared, now, ..
+        } = &mut self.context;
+        if client.state == State::Open {
+            shared.monitor.connection_error(&client.address(), code, detail, *now);
+            self.context.finish(self.session.refusal(code, detail));
+        }
+    }
+
+    /// Ends a pause whose reason is gone.
+    pub(crate) fn resume(&mut self) {
+        self.deliver_local_answers(None);
+        if !self.context.client.is_paused {
+            return;
+        }
+        self.count_memory();
+        let Context {
+            client, shared, now, ..
+        } = &mut self.context;
+        let pressure = match shared.budget.pressure() {
+            // When it is served, it joins the clients that wait for memory.
+            Pressure::Full => Pressure::High,
+            other => other,
+        };
+        if self.session.must_pause(client, pressure) {
+            return;
+        }
+        // Most clients send their next request only after the reply. Serving them in between would cost a turn.
+        if client.is_silent() && !client.has_input_ended && self.session.on_idle() {
+            client.buffers.settle(*now, 0);
+            client.is_paused = false;
+        } else {
+            shared.actions.push(Action::Read(client.id));
+        }
+    }
+
+    /// Some output was written.
+    pub(crate) fn on_written(&mut self) {
+        self.session.on_written(&mut self.context);
+        self.resume();
+        let client = &self.context.client;
+        if self.is_over() || (matches!(client.state, State::Lingering(_)) && client.buffers.is_flushed()) {
+            self.context.shared.actions.push(Action::ShutWrite(client.id));
+        }
+    }
+
+    /// Whether the client has ended the connection, and all replies are written.
+    fn is_over(&self) -> bool {
+        let client = &*self.context.client;
+        let is_done = (client.has_input_ended && !client.is_paused) || self.session.has_quit();
+        is_done && client.buffers.is_flushed() && !self.session.is_waiting(client)
+    }
+
+    /// Whether the session waits for nothing but the client's next request.
+    pub(crate) fn is_idle(&self) -> bool {
+        let client = &*self.context.client;
+        client.is_silent() && client.buffers.is_flushed() && !self.session.is_waiting(client)
+    }
+
+    /// The deadlines of the connection: that of its session, of authentication, of unread output, and of an unfinished
+    /// request.
+    fn deadlines(&self) -> [Option<Time>; 4] {
+        let client = &self.context.client;
+        if let State::Lingering(until) = client.state {
+            return [Some(until), None, None, None];
+        }
+        let output = client.buffers.output_deadline();
+        let request = client.buffers.frame_deadline();
+        [
+            self.session.deadline(),
+            client.authenticate_by,
+            output.and_then(|deadline| Some(deadline + self.session.reader_patience()?)),
+            request.filter(|_| !client.is_paused && client.has_unfinished_request()),
+        ]
+    }
+
+    /// The connection's time in the timer queue has come.
+    pub(crate) fn on_timer(&mut self, node: &Node<'_>) {
+        let Context { client, shared, .. } = &mut self.context;
+        shared.timers.disarm(client.id, &mut client.timer);
+        let now = self.context.now;
+        match self.deadlines().map(|deadline| deadline.is_some_and(|at| at <= now)) {
+            [true, ..] => {
+                self.session.on_deadline(&mut self.context, node);
+                self.resume();
+            }
+            [_, true, ..] => self.check_authentication(),
+            [_, _, true, _] => self.refuse(ErrorCode::SlowReader, "did not read its replies"),
+            [_, _, _, true] => self.refuse(ErrorCode::TooSlow, "a frame not finished in time"),
+            [false, false, false, false] => {}
+        }
+    }
+
+    /// Closes a connection without a user, so that strangers cannot hold one for ever. A Redis client can log out again,
+    /// so the check is repeated.
+    fn check_authentication(&mut self) {
+        let Context {
+            client, shared, now, ..
+        } = &mut self.context;
+        if shared
+            .users
+            .as_ref()
+            .is_none_or(|users| users.user(&client.identity).is_some())
+        {
+            client.authenticate_by = Some(*now + USER_TIMEOUT);
+        } else {
+            self.refuse(ErrorCode::TooSlow, "did not authenticate in time");
+        }
+    }
+
+    fn count_memory(&mut self) {
+        let Context { client, shared, .. } = &mut self.context;
+        let held = Held {
+            input: client.buffers.input.len(),
+            output: client.unsent_bytes(),
+            answers: client.in_flight.bytes() + self.session.held_bytes(),
+            tls: 0, // the owner of the socket counts that
+            requests: client.in_flight.len(),
+        };
+        shared.budget.update(&mut client.counted, held);
+    }
+
+    /// Completes a step. `had_output`: whether output was queued before it. Returns `false` if the connection has closed.
+    pub(crate) fn finish_step(&mut self, had_output: bool) -> bool {
+        self.deliver_local_answers(None);
+        if self.context.client.state == State::Ending {
+            self.end_session();
+        }
+        if self.context.client.state == State::Closed || self.is_over() {
+            self.end_session();
+            self.enter(None);
+            let Context { client, shared, .. } = &mut self.context;
+            shared.budget.forget(client.id, &mut client.counted);
+            shared.timers.disarm(client.id, &mut client.timer);
+            shared.actions.extend(client.remote.map(|_| Action::Close(client.id)));
+            return false;
+        }
+        self.count_memory();
+        let deadline = self.deadlines().into_iter().flatten().min();
+        let Context { client, shared, .. } = &mut self.context;
+        shared.timers.arm(client.id, &mut client.timer, deadline);
+        let is_receiving = !client.is_paused && client.has_unfinished_request();
+        shared.budget.note_receiving(client.id, is_receiving);
+        // With earlier output, the write is pending already, or the socket reports when it accepts more.
+        if !had_output && client.unsent_bytes() > 0 {
+            shared.actions.push(Action::Write(client.id));
+        }
+        true
+    }
+
+    /// Lets the session clean up, and replaces it by one that only lingers.
+    fn end_session(&mut self) {
+        std::mem::replace(self.session, Box::new(Lingering)).on_close(&mut self.context);
+        let Context {
+            client, shared, now, ..
+        } = &mut self.context;
+        let connection = client.id;
+        if std::mem::take(&mut client.has_watched) {
+            shared.inputs.push(Input::ClientGone { connection }.into());
+        }
+        shared.followers.remove(&connection);
+        shared.queries.collector.forget(connection);
+        shared.queries.joiner.forget(connection);
+        if std::mem::take(&mut client.is_paused) {
+            shared.actions.push(Action::Read(connection));
+        }
+        client.state = State::Lingering(*now + client.limits.linger);
+        client.in_flight = Default::default();
+        client.buffers.discard_input();
+        let port = client.port.filter(|_| client.limits.counts_while_lingering);
+        self.context.answered.clear();
+        self.enter(port);
+    }
+}
+
+/// Whether a reply carries the value that a read has found.
+fn is_value(reply: &Reply) -> bool {
+    matches!(
+        &reply.outcome,
+        Outcome::Done(
+            Served::Done(Done {
+                answer: Answer::Found(_),
+                ..
+            }) | Served::Stale { .. }
+        )
+    )
+}
+
+/// The session of a connection whose last bytes are queued. Closing a socket with unread input would reset it, and the
+/// client might lose those bytes. So input is read and discarded for a moment.
+#[derive(Debug)]
+pub(crate) struct Lingering;
+
+impl Session for Lingering {
+    fn on_input(&mut self, _: &mut Context<'_>, _: &Node<'_>) -> Step {
+        Step::NeedsInput
+    }
+
+    fn must_pause(&self, _: &Client, _: Pressure) -> bool {
+        false
+    }
+
+    fn is_waiting(&self, _: &Client) -> bool {
+        false
+    }
+
+    fn refusal(&self, _: ErrorCode, _: &str) -> Bytes {
+        Bytes::new()
+    }
+
+    fn on_reply(&mut self, context: &mut Context<'_>, _: u64, _: Reply) {
+        context.shared.monitor.metrics.replies_dropped += 1;
+    }
+
+    fn on_deadline(&mut self, context: &mut Context<'_>, _: &Node<'_>) {
+        context.close();
+    }
+
+    fn limits(&self) -> Limits {
+        Limits {
+            reserved_read_bytes: Some(READ_BUDGET_BYTES),
+            ..Limits::TEXT
+        }
+    }
+}

@@ -1,0 +1,466 @@
+//! The interface of the gateway, for the event loop and the simulator.
+
+use crate::access::{Right, Users};
+use crate::budget::{Budget, Pressure};
+use crate::buffers::Buffers;
+use crate::client::{Client, State};
+use crate::config::Config;
+use crate::driver::{Driver, Lingering};
+use crate::faults::Faults;
+use crate::first_line::Foreign;
+use crate::host::{Action, Node};
+use crate::limits::{CLIENT_OUTPUT_LOW_BYTES, USER_TIMEOUT};
+use crate::monitor::Monitor;
+use crate::monitor::metrics::Gauges;
+use crate::port::Port;
+use crate::protocols::{self, Requester, Room, binary};
+use crate::session::Session;
+use crate::shared::Shared;
+use crate::table::{Connection, Table};
+use bytes::Bytes;
+use std::net::SocketAddr;
+use synod_engine::connections::Channel;
+use synod_engine::input::TurnInput;
+use synod_engine::machine::{Input, Machine, RequestId};
+use synod_paxos::NodeId;
+use synod_paxos::time::Time;
+use synod_proto::name::Name;
+use synod_proto::wire::message::ErrorCode;
+use synod_proto::wire::{Frame, Hello, Reply, Transfer};
+
+/// Lowest id of a command that another node has sent. Connections do not get this far, and JavaScript can count it.
+const FIRST_COMMAND: u64 = 1 << 40;
+
+/// The client sessions of one node. The [crate documentation](crate) shows how it is driven.
+///
+/// The owner of the sockets names each connection by an id that ascends and is never used again. A call with the id of a
+/// connection that has closed does nothing.
+#[derive(Debug)]
+pub struct Gateway {
+    table: Table,
+    shared: Shared,
+    /// The unsent bytes of all connections when a watch last waited for room in this turn.
+    watch_waits_at: Option<usize>,
+}
+
+/// A connection of the binary port that the owner of the sockets hands over.
+#[derive(Debug)]
+pub struct Handover {
+    /// The id of the connection.
+    pub id: u64,
+    /// The address of the other side.
+    pub remote: SocketAddr,
+    /// What it has sent after the part that was processed, and what it has not been sent yet.
+    pub buffers: Buffers,
+}
+
+/// Setup and shared state.
+impl Gateway {
+    /// A gateway without connections. Time begins at [`Time::ZERO`], which is the Unix time `unix_us`. Without `users`,
+    /// authorization is off. `seed` is secret, and differs for every start: the ids of local clients come from it.
+    pub fn new(config: Config, users: Option<Users>, seed: [u8; 32], unix_us: u64) -> Gateway {
+        Gateway {
+            table: Table::default(),
+            shared: Shared::new(config, users, seed, unix_us),
+            watch_waits_at: None,
+        }
+    }
+
+    /// Reports the address that a port listens on.
+    pub fn listening(&mut self, port: Port, address: SocketAddr) {
+        protocols::listening(&mut self.shared, port, address);
+    }
+
+    /// Puts a users file in force, and ends what it no longer permits (`permit-by-present-file`): the connections of users
+    /// who were removed, and watches of keys that their users may not read any more.
+    pub fn set_users(&mut self, users: Users, machine: &Machine, now: Time) {
+        let is_denied = |Connection { client, session }: &&Connection| {
+            let before = self.shared.users.as_ref();
+            before.is_some_and(|before| users.have_lost(before, &client.identity))
+                || users.judge(&client.identity, session.standing_right()).is_err()
+        };
+        let closed = self.table.sorted().into_iter().filter(is_denied);
+        let closed: Vec<u64> = closed.map(|connection| connection.client.id).collect();
+        let watches = machine.watched().filter(|(id, range)| {
+            let client = self.table.client(id.connection);
+            client.is_some_and(|client| users.judge(&client.identity, Right::ReadRange(range)).is_err())
+        });
+        let watches: Vec<RequestId> = watches.map(|(id, _)| id).collect();
+        closed.into_iter().for_each(|id| self.close(id, now));
+        if !watches.is_empty() {
+            self.shared.inputs.push(Input::ForbidWatches { watches }.into());
+        }
+        self.shared.users = Some(users);
+    }
+
+    /// The node begins to shut down.
+    pub fn end(&mut self) {
+        self.shared.is_ending = true;
+    }
+
+    /// The node's metrics and logs.
+    pub fn monitor(&mut self) -> &mut Monitor {
+        &mut self.shared.monitor
+    }
+
+    /// The faults that were injected through the debug port.
+    pub fn faults(&mut self) -> &mut Faults {
+        &mut self.shared.faults
+    }
+
+    /// The memory of all connections. The owner of the sockets adds that of peers and of TLS.
+    pub fn budget(&mut self) -> &mut Budget {
+        &mut self.shared.budget
+    }
+
+    /// The number of clients on a port.
+    pub fn clients(&self, port: Port) -> usize {
+        self.shared.connections(port).len()
+    }
+
+    /// The metrics that are not counters.
+    pub fn gauges(&self, node: &Node<'_>) -> Gauges {
+        self.shared.gauges(node)
+    }
+}
+
+/// Connections and their bytes.
+impl Gateway {
+    /// Opens a session for a connection that was accepted on any port but [`Port::Binary`]. `has_descriptors`: the node can
+    /// afford another socket.
+    ///
+    /// # Errors
+    /// The connection must be closed, after an attempt to write these bytes.
+    pub fn open(
+        &mut self,
+        (id, remote): (u64, SocketAddr),
+        port: Port,
+        has_descriptors: bool,
+        now: Time,
+    ) -> Result<(), &'static [u8]> {
+        if let Room::Full(refusal) = protocols::room(&self.shared, port, has_descriptors) {
+            self.shared.monitor.metrics.refused += 1;
+            return Err(refusal);
+        }
+        let mut client = Client::new(id, Some(remote), Buffers::default());
+        let session = protocols::open(&mut self.shared, port, &mut client, now);
+        self.add(client, Some(port), session, now);
+        self.evict(now);
+        Ok(())
+    }
+
+    /// Opens a session for a client of the binary port, after its HELLO was accepted.
+    pub fn adopt(&mut self, connection: Handover, channel: Channel, hello: &Hello, now: Time) {
+        let mut client = Client::new(connection.id, Some(connection.remote), connection.buffers);
+        client.channel = channel;
+        let session = binary::open(&mut client, hello);
+        self.add(client, Some(Port::Binary), session, now);
+    }
+
+    /// Sends the last bytes of a connection of the binary port that was refused, and closes it after a moment.
+    pub fn dismiss(&mut self, connection: Handover, bytes: Bytes, now: Time) {
+        let id = connection.id;
+        let client = Client::new(id, Some(connection.remote), connection.buffers);
+        self.table.insert(client, Box::new(Lingering));
+        self.step(id, now, |driver| driver.context.finish(bytes));
+    }
+
+    /// Dismisses a connection that speaks another protocol on the binary port, and says so in that protocol.
+    pub fn dismiss_foreign(&mut self, connection: Handover, foreign: Foreign, now: Time) {
+        let bytes = protocols::wrong_port(
+            &mut self.shared,
+            Port::Binary,
+            &connection.remote.to_string(),
+            foreign,
+            now,
+        );
+        self.dismiss(connection, bytes, now);
+    }
+
+    fn add(&mut self, mut client: Client, port: Option<Port>, session: Box<dyn Session>, now: Time) {
+        let id = client.id;
+        client.identify_by_certificate();
+        client.authenticate_by = self.shared.users.as_ref().and(port).map(|_| now + USER_TIMEOUT);
+        self.table.insert(client, session);
+        self.step(id, now, |driver| driver.enter(port));
+    }
+
+    /// Closes connections that newer ones displace.
+    fn evict(&mut self, now: Time) {
+        while let Some(id) = protocols::evicted(&self.shared) {
+            self.close(id, now);
+        }
+    }
+
+    /// The TLS handshake of a connection is complete. `name`: the client has presented this certificate.
+    pub fn secured(&mut self, id: u64, name: Option<Name>) {
+        if let Some(Connection { client, .. }) = self.table.get_mut(id) {
+            client.channel = Channel::Tls(name);
+            client.identify_by_certificate();
+        }
+    }
+
+    /// The buffers of a connection. [`Gateway::process`] must follow new input, and [`Gateway::on_written`] a write.
+    pub fn buffers(&mut self, id: u64) -> Option<&mut Buffers> {
+        Some(&mut self.table.get_mut(id)?.client.buffers)
+    }
+
+    /// The socket has unread input.
+    pub fn on_readable(&mut self, id: u64, now: Time) {
+        if let Some(connection) = self.table.get_mut(id) {
+            connection.client.unread_since.get_or_insert(now);
+        }
+    }
+
+    /// The client has closed its direction. [`Gateway::process`] must follow.
+    pub fn on_input_ended(&mut self, id: u64) {
+        if let Some(connection) = self.table.get_mut(id) {
+            connection.client.has_input_ended = true;
+        }
+    }
+
+    /// Takes the requests in the input. Returns whether the socket may be read further now.
+    pub fn process(&mut self, id: u64, node: &Node<'_>, now: Time) -> bool {
+        let may_read = self.step(id, now, |driver| {
+            driver.process(node) && !driver.context.client.has_input_ended
+        });
+        for (question, line) in std::mem::take(&mut self.shared.queries.own_commands) {
+            self.run_command(Requester::Own(question), &line, node, now);
+        }
+        self.evict(now);
+        may_read == Some(true)
+    }
+
+    /// How many bytes may be read from a socket in this turn. `None`: it waits for memory, until an [`Action::Read`].
+    pub fn read_allowance(&mut self, id: u64) -> Option<usize> {
+        let client = self.table.client(id)?;
+        let missing = client.has_unfinished_request().then(|| client.buffers.missing());
+        let reserved = client.limits.reserved_read_bytes;
+        reserved.or_else(|| self.shared.budget.read_allowance(id, missing))
+    }
+
+    /// The owner has stopped reading a socket for this turn. `is_left`: the socket may have more.
+    pub fn on_read(&mut self, id: u64, is_left: bool, now: Time) {
+        if let Some(Connection { client, session }) = self.table.get_mut(id) {
+            // A client that is read in every turn is not late, however much it sends.
+            client.unread_since = is_left.then_some(now);
+            if client.is_silent() && !client.is_paused {
+                session.on_idle();
+            }
+        }
+    }
+
+    /// Output of a connection was written.
+    pub fn on_written(&mut self, id: u64, now: Time) {
+        self.step(id, now, |driver| driver.on_written());
+    }
+
+    /// Tells a client why it is refused, and closes its connection.
+    pub fn refuse(&mut self, id: u64, code: ErrorCode, detail: &str, now: Time) {
+        self.step(id, now, |driver| driver.refuse(code, detail));
+    }
+
+    /// Ends a session without a message, and closes the connection after a moment.
+    pub fn end_session(&mut self, id: u64, now: Time) {
+        self.step(id, now, |driver| driver.context.finish(Bytes::new()));
+    }
+
+    /// Whether the session of a connection has ended, so that it is about to close.
+    pub fn is_lingering(&self, id: u64) -> bool {
+        self.table.client(id).is_some_and(|client| client.state != State::Open)
+    }
+
+    /// Closes a connection now.
+    pub fn close(&mut self, id: u64, now: Time) {
+        self.step(id, now, |driver| driver.context.close());
+    }
+
+    fn step<T>(&mut self, id: u64, now: Time, step: impl FnOnce(&mut Driver<'_>) -> T) -> Option<T> {
+        self.table.step(&mut self.shared, id, now, step)
+    }
+}
+
+/// The turn of the event loop.
+impl Gateway {
+    /// Called after each poll, before connections are read. `unix_us` is the Unix time of `now`.
+    pub fn after_poll(&mut self, now: Time, unix_us: u64) {
+        self.shared.clock = (now, unix_us);
+        if self.shared.budget.can_resume() {
+            let resumed = self.shared.budget.resume();
+            self.shared.actions.extend(resumed.into_iter().map(Action::Read));
+        }
+    }
+
+    /// Does what is due, once in each turn, after connections were read.
+    pub fn on_turn(&mut self, node: &Node<'_>, now: Time) {
+        self.watch_waits_at = None;
+        self.shared.queries.commands_in_turn = 0;
+        for (port, is_open) in protocols::open_ports(&mut self.shared, node.machine, now) {
+            self.keep_port(port, is_open, now);
+        }
+        for id in protocols::notified(&self.shared) {
+            self.step(id, now, |driver| driver.session.on_notice(&mut driver.context));
+        }
+        for id in self.shared.timers.due(now) {
+            self.step(id, now, |driver| driver.on_timer(node));
+        }
+        if let Some((id, trace)) = self.shared.queries.joiner.step(self.shared.config.node) {
+            self.step(id, now, |driver| {
+                driver.session.on_trace(&mut driver.context, trace);
+                driver.resume();
+            });
+        }
+        while let Some(answered) = self.shared.queries.collector.take(now) {
+            self.step(answered.connection, now, |driver| {
+                driver.session.on_answers(&mut driver.context, node, answered.answers);
+                driver.resume();
+            });
+        }
+        let mut faults = Vec::new();
+        self.shared.faults.end_due(now, &mut faults);
+        self.shared.inputs.extend(faults.into_iter().map(TurnInput::from));
+    }
+
+    /// Opens or closes a port. With the port, its idle connections close; the others first get their replies.
+    fn keep_port(&mut self, port: Port, is_open: bool, now: Time) {
+        self.shared.actions.push(Action::Listen(port, is_open));
+        if is_open {
+            return;
+        }
+        for id in self.shared.connections(port).clone() {
+            self.step(id, now, |driver| {
+                if driver.is_idle() {
+                    driver.context.close();
+                }
+            });
+        }
+    }
+
+    /// Called before output is written: sessions that follow the event log get its new events.
+    pub fn before_flush(&mut self, now: Time) {
+        if !self.shared.followers.is_empty() {
+            for id in self.shared.followers.clone() {
+                self.step(id, now, |driver| driver.session.on_notice(&mut driver.context));
+            }
+            self.shared.feeds.clear();
+        }
+    }
+
+    /// The inputs for the machine. The caller takes them out.
+    pub fn inputs(&mut self) -> &mut Vec<TurnInput> {
+        &mut self.shared.inputs
+    }
+
+    /// What the owner of the sockets must do, in order. The caller takes them out.
+    pub fn actions(&mut self) -> &mut Vec<Action> {
+        &mut self.shared.actions
+    }
+
+    /// Whether there is work, so that the next turn must not wait.
+    pub fn is_busy(&self) -> bool {
+        let Shared { budget, queries, .. } = &self.shared;
+        !self.shared.inputs.is_empty()
+            || !self.shared.actions.is_empty()
+            || budget.can_resume()
+            || queries.collector.is_ready()
+            || queries.joiner.is_busy()
+            // Output that left after a watch was refused room may have made that room, and no event reports it.
+            || self.watch_waits_at.is_some_and(|unsent| budget.outgoing() < unsent)
+    }
+
+    /// When [`Gateway::on_turn`] is due.
+    pub fn deadline(&self) -> Option<Time> {
+        let Shared {
+            timers,
+            faults,
+            queries,
+            ..
+        } = &self.shared;
+        [timers.next(), faults.deadline(), queries.collector.deadline()]
+            .into_iter()
+            .flatten()
+            .min()
+    }
+}
+
+/// The machine's output for clients.
+impl Gateway {
+    /// Delivers the reply to a request.
+    pub fn reply(&mut self, id: RequestId, reply: Reply, now: Time) {
+        let mut reply = Some(reply);
+        self.step(id.connection, now, |driver| {
+            reply
+                .take()
+                .into_iter()
+                .for_each(|reply| driver.reply(id.request, reply));
+            driver.resume();
+        });
+        if let Some(dropped) = reply {
+            self.shared.monitor.reply(now, id, &dropped);
+            self.shared.monitor.metrics.replies_dropped += 1;
+        }
+    }
+
+    /// Whether a connection takes further changes that it watches. If not, they wait in the machine.
+    pub fn has_room(&mut self, id: u64) -> bool {
+        let budget = &self.shared.budget;
+        let reads = |client: &Client| client.unsent_bytes() <= CLIENT_OUTPUT_LOW_BYTES;
+        let has_room = budget.pressure() == Pressure::Low && self.table.client(id).is_some_and(reads);
+        if !has_room {
+            self.watch_waits_at = Some(budget.outgoing());
+        }
+        has_room
+    }
+
+    /// Delivers one of the replies to a watch. `expired`: the revisions at which a key expired.
+    pub fn reply_to_watch(&mut self, id: RequestId, reply: Reply, expired: &[u64], now: Time) {
+        self.step(id.connection, now, |driver| {
+            driver
+                .session
+                .on_changes(&mut driver.context, id.request, reply, expired);
+        });
+    }
+
+    /// Delivers the offer or a chunk of a snapshot, for a backup.
+    pub fn transfer(&mut self, id: u64, transfer: Transfer, now: Time) {
+        self.step(id, now, |driver| {
+            if driver.context.shared.budget.is_full() {
+                // A client cannot be told to ask for a single chunk again.
+                let detail = "no room for a piece of a snapshot: other connections hold all of --buffer-bytes";
+                driver.refuse(ErrorCode::SlowReader, detail);
+            } else if driver.context.client.port == Some(Port::Binary) {
+                binary::send(&mut driver.context, 0, &Frame::Transfer(transfer));
+            }
+        });
+    }
+}
+
+/// Commands that nodes run for each other.
+impl Gateway {
+    /// A peer asks this node to run a command, in a DEBUG frame with this request id.
+    pub fn on_peer_command(&mut self, (connection, request): (u64, u64), line: &[u8], node: &Node<'_>, now: Time) {
+        self.run_command(Requester::Peer { connection, request }, line, node, now);
+    }
+
+    /// A peer has answered a question of this node.
+    pub fn on_peer_answer(&mut self, peer: NodeId, question: u64, text: Bytes) {
+        self.shared.queries.collector.answer(question, peer, Ok(text));
+    }
+
+    /// The connection to a peer has closed, so its answers will not come.
+    pub fn on_peer_lost(&mut self, peer: NodeId) {
+        self.shared.queries.collector.lose(peer);
+    }
+
+    /// Runs a command in a session without a socket.
+    fn run_command(&mut self, requester: Requester, line: &[u8], node: &Node<'_>, now: Time) {
+        let Some(session) = protocols::open_command(&mut self.shared, requester) else {
+            return;
+        };
+        let id = FIRST_COMMAND + self.shared.queries.commands_begun;
+        let mut client = Client::new(id, None, Buffers::default());
+        client.buffers.append(line);
+        self.add(client, None, session, now);
+        self.step(id, now, |driver| driver.process(node));
+    }
+}

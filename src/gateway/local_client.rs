@@ -1,0 +1,566 @@
+//! The client that a connection of the debug port or the Redis port uses: one operation at a time, through consensus.
+//!
+//! The client library names each write, repeats attempts and decides what is certain about the outcome. Its one endpoint
+//! is this node, whose machine serves or forwards each request. Time is an argument; nothing here waits.
+
+use std::time::Duration;
+use synod_client::machine::FirstAttempt;
+use synod_client::{Cause, ClientMachine, Effect, End, Input, Options, WriteId};
+use synod_engine::machine::Machine;
+use synod_paxos::LogTime;
+use synod_paxos::time::Time;
+use synod_proto::kv::{Answer, Op};
+use synod_proto::wire::{Code, Frame, Outcome, Reply, Request, RequestOp, Served};
+
+/// What this node knows of the cluster.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ClusterView {
+    pub(crate) id: u64,
+    /// The version of the protocol in force.
+    pub(crate) version: u16,
+    pub(crate) log_time: LogTime,
+    /// When this was so.
+    pub(crate) at: Time,
+}
+
+impl ClusterView {
+    /// What `machine` knows at `now`.
+    pub(crate) fn of(machine: &Machine, now: Time) -> ClusterView {
+        ClusterView {
+            id: machine.cluster_id(),
+            version: machine.state().version(),
+            log_time: machine.log_time(now),
+            at: now,
+        }
+    }
+}
+
+/// An operation to run.
+#[derive(Debug)]
+pub(crate) enum Task {
+    Request(RequestOp),
+    /// Decides a write whose outcome is unknown.
+    Settle(WriteId),
+}
+
+/// The client of one connection, and the operation that is under way.
+#[derive(Debug, Default)]
+pub(crate) struct LocalClient {
+    /// The last view of the cluster.
+    cluster: ClusterView,
+    /// Made for the first operation.
+    client: Option<ClientMachine>,
+    /// The operation, until `client` has to take it over.
+    first: Option<FirstAttempt>,
+    /// Number of operations so far.
+    operations: u64,
+    /// Id of the last request.
+    request_id: u64,
+    /// The last reply to the operation, if it was a refusal.
+    refusal: Option<Outcome>,
+    /// Why the fate of an attempt is unknown, from the first such reply.
+    lost: Option<Code>,
+}
+
+/// What an input leads to.
+#[derive(Debug)]
+pub(crate) enum Next {
+    /// A request to this node, under its id.
+    Ask(u64, Request),
+    /// Nothing yet.
+    Wait,
+    /// The end of the operation.
+    End(Outcome),
+}
+
+impl LocalClient {
+    /// Whether an operation is under way.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.first.is_some() || self.client.as_ref().is_some_and(|client| client.open_operations() > 0)
+    }
+
+    /// Sets the present view of the cluster, before [`LocalClient::begin`] and [`LocalClient::on_deadline`]: both may
+    /// name a write by its log time. Without a view, writes use version 1 of the protocol.
+    pub(crate) fn set_cluster(&mut self, cluster: ClusterView) {
+        self.cluster = cluster;
+    }
+
+    /// The last write, if its outcome is unknown and can be decided with [`Task::Settle`].
+    pub(crate) fn unknown_write(&self) -> Option<WriteId> {
+        let write = self.client.as_ref()?.unknown_write(self.operations)?;
+        let cluster = self.cluster.id; // a client within a node does not know it
+        Some(WriteId { cluster, ..write })
+    }
+
+    /// Begins an operation that ends within `timeout`. `client_id` is random, and used if there is no client yet. No
+    /// other operation may be under way.
+    pub(crate) fn begin(&mut self, now: Time, task: Task, timeout: Duration, client_id: u128) -> Next {
+        let client = self.client.get_or_insert_with(|| {
+            ClientMachine::within_node(Options {
+                attempt_timeout: timeout, // the machine answers every request, if only that its time is up
+                ..Options::new(client_id as u64, client_id)
+            })
+        });
+        client.set_cluster_clock(self.cluster.version, self.cluster.log_time, self.cluster.at);
+        (self.refusal, self.lost) = (None, None);
+        self.operations += 1;
+        let (token, deadline) = (self.operations, now + timeout);
+        let input = match task {
+            Task::Request(op) => match client.begin_first(now, token, op, deadline) {
+                Ok((first, request)) => {
+                    self.request_id = first.request_id;
+                    self.first = Some(first);
+                    return Next::Ask(self.request_id, request);
+                }
+                Err(op) => Input::Submit { token, op, deadline },
+            },
+            Task::Settle(write) => Input::Settle { token, write, deadline },
+        };
+        self.step(now, input)
+    }
+
+    /// When [`LocalClient::on_deadline`] is due.
+    pub(crate) fn deadline(&self) -> Option<Time> {
+        if let Some(first) = &self.first {
+            return Some(first.deadline);
+        }
+        let client = self.client.as_ref().filter(|_| self.is_busy());
+        client.and_then(ClientMachine::deadline)
+    }
+
+    /// A backoff is over, or the operation's time is up.
+    pub(crate) fn on_deadline(&mut self, now: Time) -> Next {
+        if let Some(client) = &mut self.client {
+            client.set_cluster_clock(self.cluster.version, self.cluster.log_time, self.cluster.at);
+        }
+        self.step(now, Input::Deadline)
+    }
+
+    /// The answer to one request.
+    pub(crate) fn on_reply(&mut self, now: Time, request_id: u64, reply: Reply) -> Next {
+        if request_id != self.request_id || !self.is_busy() {
+            return Next::Wait; // the operation that it belongs to has ended
+        }
+        if let (Some(client), Some(first)) = (&mut self.client, &self.first)
+            && is_carried_out(&reply.outcome)
+        {
+            client.end_first(first);
+            self.first = None;
+            return Next::End(reply.outcome);
+        }
+        self.refusal = None;
+        let mut is_final = false;
+        match &reply.outcome {
+            Outcome::Done(_) => self.lost = None, // of the session's OPEN, or the operation ends with it
+            Outcome::NotDone { code, .. } => {
+                is_final = is_final_here(*code);
+                self.refusal = Some(reply.outcome.clone());
+            }
+            Outcome::Unknown { code } => {
+                self.lost.get_or_insert(*code);
+            }
+        }
+        let next = self.step(
+            now,
+            Input::Frame {
+                endpoint: 0,
+                request_id,
+                frame: Frame::Reply(reply),
+            },
+        );
+        if is_final { self.give_up().unwrap_or(next) } else { next }
+    }
+
+    /// The request that closes the session when the connection ends. Nobody waits for its answer.
+    pub(crate) fn close(&mut self, timeout: Duration) -> Option<(u64, Request)> {
+        self.first = None;
+        let session = self.client.take()?.session()?;
+        let request = Request {
+            deadline_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX),
+            session,
+            number: 0,
+            low: 0,
+            op: RequestOp::Write(Op::Close),
+        };
+        Some((self.request_id + 1, request))
+    }
+
+    fn step(&mut self, now: Time, input: Input) -> Next {
+        let mut effects = Vec::new();
+        if let Some(client) = &mut self.client {
+            if let Some(first) = self.first.take() {
+                client.take_over(now, first);
+            }
+            client.step(now, input, &mut effects);
+        }
+        self.next(effects).unwrap_or(Next::Wait)
+    }
+
+    /// Ends the operation without another attempt.
+    fn give_up(&mut self) -> Option<Next> {
+        let mut effects = Vec::new();
+        let client = self.client.as_mut()?;
+        client.give_up_callers(&mut effects);
+        if client.session().is_none() {
+            self.client = None; // it would go on trying to open one
+        }
+        self.next(effects)
+    }
+
+    fn next(&mut self, effects: Vec<Effect>) -> Option<Next> {
+        effects.into_iter().find_map(|effect| match effect {
+            Effect::Send {
+                request_id,
+                frame: Frame::Request(request),
+                ..
+            } => {
+                self.request_id = request_id;
+                Some(Next::Ask(request_id, request))
+            }
+            Effect::Finished { end, .. } => Some(Next::End(self.outcome(end))),
+            Effect::Send { .. } | Effect::Connect { .. } | Effect::Close { .. } | Effect::Closed => None,
+        })
+    }
+
+    /// The end in the node's own words: the client's name the last failure, and speak of connections.
+    fn outcome(&mut self, end: End) -> Outcome {
+        match end {
+            End::Done(served) => Outcome::Done(served),
+            End::NotDone(failure) => self.refusal.take().unwrap_or_else(|| match failure.cause {
+                Cause::Code(code) if !code.is_retryable() => not_done(code, failure.detail),
+                _ => not_done(Code::Expired, String::new()),
+            }),
+            End::Unknown(_) => Outcome::Unknown {
+                code: self.lost.unwrap_or(Code::DeadlinePassed),
+            },
+        }
+    }
+}
+
+/// Whether this is the result of an operation. A write that another client has settled has none.
+fn is_carried_out(outcome: &Outcome) -> bool {
+    match outcome {
+        Outcome::Done(Served::Done(done)) => !matches!(done.answer, Answer::Never),
+        Outcome::Done(_) => true,
+        Outcome::NotDone { .. } | Outcome::Unknown { .. } => false,
+    }
+}
+
+/// Whether a refusal stays the same for as long as an operation lasts, though another node might answer otherwise.
+fn is_final_here(code: Code) -> bool {
+    matches!(
+        code,
+        Code::Expired | Code::ShuttingDown | Code::NotCaughtUp | Code::NoSpace
+    )
+}
+
+fn not_done(code: Code, detail: String) -> Outcome {
+    Outcome::NotDone {
+        code,
+        retry_after_ms: 0,
+        detail,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use bytes::Bytes;
+    use synod_paxos::{NodeId, Slot};
+    use synod_proto::kv::{Done, Previous, SessionRef};
+
+    const TIMEOUT: Duration = Duration::from_secs(5);
+    const ID: u128 = 77;
+
+    fn at(ms: u64) -> Time {
+        Time::from_millis(ms)
+    }
+
+    fn del() -> Task {
+        Task::Request(RequestOp::Write(Op::Del {
+            key: Bytes::from_static(b"k"),
+            want_previous: false,
+        }))
+    }
+
+    fn get() -> Task {
+        Task::Request(RequestOp::Get {
+            key: Bytes::from_static(b"k"),
+        })
+    }
+
+    fn reply(outcome: Outcome) -> Reply {
+        Reply { outcome, leader: None }
+    }
+
+    fn done(answer: Answer) -> Reply {
+        reply(Outcome::Done(Served::Done(Done {
+            slot: Slot(9),
+            revision: 1,
+            answer,
+        })))
+    }
+
+    fn opened() -> Reply {
+        done(Answer::Opened { opened: Slot(7) })
+    }
+
+    fn written() -> Reply {
+        done(Answer::Written {
+            previous: Previous::NotAsked,
+        })
+    }
+
+    fn refused(code: Code) -> Reply {
+        reply(not_done(code, "words of the node".into()))
+    }
+
+    fn lost() -> Reply {
+        reply(Outcome::Unknown { code: Code::LeaderLost })
+    }
+
+    fn asked(next: Next) -> (u64, Request) {
+        match next {
+            Next::Ask(id, request) => (id, request),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn ended(next: Next) -> Outcome {
+        match next {
+            Next::End(outcome) => outcome,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// A client whose session is open, with a write on its way under the returned id.
+    fn writing() -> (LocalClient, u64, Request) {
+        let mut client = LocalClient::default();
+        let (id, _) = asked(client.begin(at(0), del(), TIMEOUT, ID));
+        let (id, request) = asked(client.on_reply(at(1), id, opened()));
+        (client, id, request)
+    }
+
+    /// Refuses every attempt, or leaves its fate open, until the operation ends; the time and the outcome.
+    fn end_of(client: &mut LocalClient, mut id: u64, reply: &Reply) -> (Time, Outcome) {
+        let mut now = at(1);
+        let mut next = client.on_reply(now, id, reply.clone());
+        loop {
+            match next {
+                Next::End(outcome) => return (now, outcome),
+                Next::Ask(asked, _) => {
+                    id = asked;
+                    next = client.on_reply(now, id, reply.clone());
+                }
+                Next::Wait => {
+                    now = client.deadline().expect("an operation is under way");
+                    next = client.on_deadline(now);
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn the_first_write_opens_the_session_and_the_end_closes_it() {
+        let mut client = LocalClient::default();
+        assert!(client.close(TIMEOUT).is_none());
+        let (id, open) = asked(client.begin(at(0), del(), TIMEOUT, ID));
+        assert_eq!(
+            (open.op, open.session.id, open.number),
+            (RequestOp::Write(Op::Open), ID, 0)
+        );
+        let (id, write) = asked(client.on_reply(at(1), id, opened()));
+        assert_eq!((write.session.opened, write.number, write.low), (Slot(7), 1, 1));
+        assert!(matches!(ended(client.on_reply(at(2), id, written())), Outcome::Done(_)));
+        let (_, second) = asked(client.begin(at(3), del(), TIMEOUT, 1));
+        assert_eq!((second.session.id, second.number, second.low), (ID, 2, 2));
+        let (_, close) = client.close(TIMEOUT).unwrap();
+        assert_eq!((close.op, close.session.id), (RequestOp::Write(Op::Close), ID));
+        assert!(!client.is_busy());
+    }
+
+    #[test]
+    fn an_attempt_is_repeated_under_the_same_number_while_the_node_finds_a_leader() {
+        let (mut client, id, first) = writing();
+        assert!(matches!(
+            client.on_reply(at(2), id, refused(Code::NoLeader)),
+            Next::Wait
+        ));
+        let (id, second) = asked(client.on_deadline(client.deadline().unwrap()));
+        assert_eq!((second.session, second.number, second.op), (first.session, 1, first.op));
+        assert!(matches!(
+            ended(client.on_reply(at(60), id, written())),
+            Outcome::Done(_)
+        ));
+    }
+
+    #[test]
+    fn without_a_leader_until_the_deadline_nothing_was_done_and_the_node_says_why() {
+        let refusal = refused(Code::NoLeader);
+        let (mut client, id, _) = writing();
+        assert_eq!(end_of(&mut client, id, &refusal), (at(5000), refusal.outcome.clone()));
+        let mut client = LocalClient::default();
+        let (id, _) = asked(client.begin(at(0), del(), TIMEOUT, ID));
+        assert_eq!(end_of(&mut client, id, &refusal), (at(5000), refusal.outcome));
+    }
+
+    #[test]
+    fn a_refusal_after_a_lost_attempt_leaves_the_outcome_unknown() {
+        let (mut client, id, _) = writing();
+        assert!(matches!(client.on_reply(at(2), id, lost()), Next::Wait));
+        let (id, _) = asked(client.on_deadline(client.deadline().unwrap()));
+        let end = ended(client.on_reply(at(20), id, refused(Code::SessionExpired)));
+        assert_eq!(end, Outcome::Unknown { code: Code::LeaderLost });
+    }
+
+    #[test]
+    fn a_refusal_that_only_another_node_could_lift_ends_the_operation_at_once() {
+        for code in [Code::ShuttingDown, Code::NoSpace] {
+            let refusal = refused(code);
+            let (mut client, id, _) = writing();
+            assert_eq!(ended(client.on_reply(at(2), id, refusal.clone())), refusal.outcome);
+            assert!(client.close(TIMEOUT).is_some(), "the session is still open");
+            let mut client = LocalClient::default();
+            let (id, _) = asked(client.begin(at(0), del(), TIMEOUT, ID));
+            assert_eq!(ended(client.on_reply(at(2), id, refusal.clone())), refusal.outcome);
+            assert_eq!(client.deadline(), None, "no session is opened for nobody");
+        }
+    }
+
+    #[test]
+    fn an_answer_that_never_comes_is_unknown_for_a_write_and_nothing_for_a_read() {
+        let (mut client, ..) = writing();
+        let end = ended(client.on_deadline(at(5000)));
+        assert_eq!(
+            end,
+            Outcome::Unknown {
+                code: Code::DeadlinePassed
+            }
+        );
+        let mut reader = LocalClient::default();
+        let (id, request) = asked(reader.begin(at(0), get(), TIMEOUT, ID));
+        assert_eq!((request.session, request.number), (SessionRef::default(), 0));
+        let end = ended(reader.on_deadline(at(5000)));
+        assert_eq!(end, not_done(Code::Expired, String::new()));
+        assert!(
+            matches!(reader.on_reply(at(9000), id, written()), Next::Wait),
+            "too late"
+        );
+    }
+
+    /// A cluster of version 2, as seen at `now`.
+    fn cluster(log_time: u64, now: Time) -> ClusterView {
+        ClusterView {
+            id: 5,
+            version: 2,
+            log_time: LogTime(log_time),
+            at: now,
+        }
+    }
+
+    #[test]
+    fn the_address_of_a_leader_does_not_delay_the_next_attempt() {
+        let (mut client, id, _) = writing();
+        let refusal = Reply {
+            leader: Some((NodeId(2), "db2:7001".into())),
+            ..refused(Code::NoLeader)
+        };
+        assert!(matches!(client.on_reply(at(2), id, refusal), Next::Wait));
+        let again = client.deadline().unwrap();
+        assert!(again < at(100), "{again}");
+        asked(client.on_deadline(again));
+    }
+
+    #[test]
+    fn a_write_that_names_a_wrong_log_time_is_repeated_with_the_present_one() {
+        for (code, log_time) in [(Code::TooLate, 210_000), (Code::TooEarly, 1_000)] {
+            let mut client = LocalClient::default();
+            client.set_cluster(cluster(200_000, at(0)));
+            let (id, _) = asked(client.begin(at(0), del(), TIMEOUT, ID));
+            assert!(matches!(client.on_reply(at(1), id, refused(code)), Next::Wait));
+            client.set_cluster(cluster(log_time, at(1000)));
+            let (id, second) = asked(client.on_deadline(at(1000)));
+            let RequestOp::WriteOnce { valid_until, .. } = second.op else {
+                panic!("{second:?}");
+            };
+            assert_eq!((second.number, valid_until), (2, LogTime(log_time + 5_000)));
+            assert_eq!(ended(client.on_reply(at(1001), id, written())), written().outcome);
+            asked(client.begin(at(1002), get(), TIMEOUT, ID));
+        }
+    }
+
+    #[test]
+    fn a_first_attempt_keeps_its_name_and_its_doubt_when_the_client_takes_over() {
+        let mut client = LocalClient::default();
+        client.set_cluster(cluster(70_000, at(0)));
+        let (id, _) = asked(client.begin(at(0), del(), TIMEOUT, ID));
+        assert_eq!(ended(client.on_reply(at(1), id, written())), written().outcome);
+        assert_eq!(client.deadline(), None);
+
+        let (lost_id, first) = asked(client.begin(at(2), del(), TIMEOUT, ID));
+        assert_eq!((first.number, first.low), (2, 2));
+        assert!(
+            matches!(client.on_reply(at(3), id, written()), Next::Wait),
+            "an old reply"
+        );
+        assert!(matches!(client.on_reply(at(3), lost_id, lost()), Next::Wait));
+        client.set_cluster(cluster(71_000, at(100)));
+        let (id, second) = asked(client.on_deadline(at(100)));
+        assert_eq!((second.session, second.number, second.op), (first.session, 2, first.op));
+        assert_eq!(ended(client.on_reply(at(101), id, written())), written().outcome);
+
+        let (id, _) = asked(client.begin(at(102), del(), TIMEOUT, ID));
+        let settled = ended(client.on_reply(at(103), id, done(Answer::Never)));
+        assert!(matches!(settled, Outcome::NotDone { .. }), "{settled:?}");
+
+        asked(client.begin(at(200), del(), TIMEOUT, ID));
+        assert_eq!(client.deadline(), Some(at(5200)));
+        assert!(matches!(ended(client.on_deadline(at(5200))), Outcome::Unknown { .. }));
+        assert_eq!(client.unknown_write().map(|write| write.number), Some(4));
+    }
+
+    #[test]
+    fn an_open_that_is_lost_never_leaves_the_write_in_doubt() {
+        let mut client = LocalClient::default();
+        let (id, _) = asked(client.begin(at(0), del(), TIMEOUT, ID));
+        assert_eq!(
+            end_of(&mut client, id, &lost()),
+            (at(5000), not_done(Code::Expired, String::new()))
+        );
+    }
+
+    #[test]
+    fn in_a_cluster_of_version_2_a_write_needs_no_session_and_can_be_settled() {
+        let mut client = LocalClient::default();
+        client.set_cluster(cluster(70_000, at(0)));
+        let (id, write) = asked(client.begin(at(0), del(), TIMEOUT, ID));
+        let valid_until = LogTime(76_000);
+        assert!(
+            matches!(write.op, RequestOp::WriteOnce { valid_until: until, .. } if until == valid_until),
+            "{write:?}"
+        );
+        assert_eq!(client.unknown_write(), None);
+        let (_, end) = end_of(&mut client, id, &lost());
+        assert_eq!(end, Outcome::Unknown { code: Code::LeaderLost });
+        let unknown = client.unknown_write().expect("it has a name");
+        let expected = WriteId {
+            cluster: 5,
+            client: ID,
+            number: 1,
+            valid_until,
+        };
+        assert_eq!(unknown, expected);
+
+        let mut another = LocalClient::default();
+        let (_, settle) = asked(another.begin(at(0), Task::Settle(unknown), TIMEOUT, 1));
+        assert_eq!((settle.session.id, settle.number), (ID, 1));
+        assert_eq!(
+            settle.op,
+            RequestOp::WriteOnce {
+                valid_until,
+                op: Op::Settle
+            }
+        );
+        assert!(another.close(TIMEOUT).is_none(), "there is no session to close");
+    }
+}

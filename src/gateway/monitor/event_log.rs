@@ -1,0 +1,238 @@
+//! A ring buffer with the latest protocol events, which `tail` reads.
+//!
+//! Events are stored as plain data, and formatted only when they are read. When the buffer is full, the oldest event is
+//! overwritten. A reader has a [`Position`], and is told how many events it has missed. The times of events never fall.
+//!
+//! Not here: the JSON of an event (`trace::event`).
+
+use crate::trace::Recorder;
+use crate::trace::event::{self, What};
+use crate::trace::report::{at_us, micros};
+use std::borrow::Cow;
+use std::collections::VecDeque;
+use std::fmt;
+use synod_engine::event::{Event, FrameSummary};
+use synod_paxos::NodeId;
+use synod_paxos::time::Time;
+
+/// Capacity of the buffer.
+pub const EVENTS_MAX: usize = 4096;
+
+/// An event with its time.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct LoggedEvent {
+    pub at: Time,
+    pub event: Event,
+}
+
+/// A reader's position: the number of events recorded before its next one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Position(u64);
+
+/// The ring buffer.
+#[derive(Debug, Default)]
+pub struct EventLog {
+    /// What it remembers of requests and slots for longer than their events.
+    pub recorder: Recorder,
+    events: VecDeque<LoggedEvent>,
+    /// Number of overwritten events.
+    gone: u64,
+}
+
+impl EventLog {
+    /// Records one event.
+    pub fn push(&mut self, at: Time, event: Event) {
+        // Reports between all pairs of nodes would soon displace everything else.
+        if let Event::Sent(_, frame) | Event::Received(_, frame) | Event::Dropped(_, frame, _) = &event
+            && frame.name == "PROGRESS"
+        {
+            return;
+        }
+        if self.events.len() == EVENTS_MAX {
+            self.events.pop_front();
+            self.gone += 1;
+        }
+        // Frames have the exact time, and other events that of their part of the turn.
+        let at = self.events.back().map_or(at, |last| at.max(last.at));
+        self.record(at, &event);
+        self.events.push_back(LoggedEvent { at, event });
+    }
+
+    /// Passes on the events that are steps of a slot.
+    fn record(&mut self, at: Time, event: &Event) {
+        match event {
+            Event::Dropped(_, frame, _) if frame.place.is_some() => {} // on its arrival
+            // The leader has proposed an entry, even if the message was dropped.
+            Event::Sent(_, frame) | Event::Received(_, frame) | Event::Dropped(_, frame, _)
+                if frame.name == "ACCEPT" =>
+            {
+                if let Some((slot, ballot)) = frame.slot.zip(frame.ballot) {
+                    self.recorder.accept(at, slot, ballot);
+                }
+            }
+            Event::Received(from, frame) if frame.name == "ACCEPTED" => {
+                if let Some((first, ballot)) = frame.slot.zip(frame.ballot) {
+                    let slots = (first, frame.last_slot.unwrap_or(first));
+                    self.recorder.vote(at, *from, ballot, slots);
+                }
+            }
+            Event::Synced { took, .. } => self.recorder.synced(at, *took),
+            _ => {}
+        }
+    }
+
+    /// Number of events so far.
+    pub fn count(&self) -> u64 {
+        self.end().0
+    }
+
+    /// The position after the newest event.
+    pub fn end(&self) -> Position {
+        Position(self.gone + self.events.len() as u64)
+    }
+
+    /// The position before the last `count` events.
+    pub fn last(&self, count: usize) -> Position {
+        Position(self.gone + self.events.len().saturating_sub(count) as u64)
+    }
+
+    /// The events since `position`, and how many of them were overwritten. The reader continues at [`EventLog::end`],
+    /// or at `position` plus the number of events that it has read and missed.
+    pub fn since(&self, position: Position) -> (u64, impl Iterator<Item = &LoggedEvent>) {
+        let missed = self.gone.saturating_sub(position.0);
+        let skip = usize::try_from(position.0.saturating_sub(self.gone)).unwrap_or(usize::MAX);
+        (missed, self.events.iter().skip(skip))
+    }
+}
+
+impl Position {
+    /// The position after another `events` events.
+    pub fn plus(self, events: u64) -> Position {
+        Position(self.0 + events)
+    }
+}
+
+/// The frame as reports show it. `peer`: the other node.
+fn report_frame(summary: &FrameSummary, peer: NodeId) -> event::Frame {
+    event::Frame {
+        peer,
+        kind: Cow::Borrowed(summary.name),
+        ballot: summary.ballot,
+        slot: summary.slot,
+        last_slot: summary.last_slot,
+        request: summary.request,
+        place: summary.place,
+        delayed_us: micros(summary.delayed),
+    }
+}
+
+impl LoggedEvent {
+    /// The event as `json tail` and reports show it.
+    pub fn report(&self) -> event::Event {
+        let what = match &self.event {
+            Event::Received(peer, summary) => What::Received(report_frame(summary, *peer)),
+            Event::Sent(peer, summary) => What::Sent(report_frame(summary, *peer)),
+            Event::Dropped(peer, summary, why) => What::Dropped(report_frame(summary, *peer), Cow::Borrowed(why)),
+            Event::Request {
+                connection,
+                request,
+                name,
+            } => What::Request {
+                connection: *connection,
+                request: *request,
+                op: Cow::Borrowed(name),
+            },
+            Event::Reply {
+                connection,
+                request,
+                outcome,
+            } => What::Reply {
+                connection: *connection,
+                request: *request,
+                outcome: Cow::Borrowed(outcome),
+            },
+            Event::Synced { records, up_to, took } => What::Synced {
+                records: *records as u64,
+                up_to: *up_to,
+                took_us: micros(*took),
+            },
+            Event::LinkUp(peer) => What::LinkUp(*peer),
+            Event::LinkDown(peer) => What::LinkDown(*peer),
+            Event::PeerDied(peer) => What::Died(*peer),
+            Event::Note(note) => What::Note(note.to_string()),
+        };
+        event::Event {
+            at_us: at_us(self.at),
+            what,
+        }
+    }
+}
+
+impl fmt::Display for LoggedEvent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} ", self.at)?;
+        match &self.event {
+            Event::Received(peer, summary) => write!(f, "<- {peer} {summary}"),
+            Event::Sent(peer, summary) => write!(f, "-> {peer} {summary}"),
+            Event::Dropped(peer, summary, why) => write!(f, "-x {peer} {summary} dropped: {why}"),
+            Event::Request {
+                connection,
+                request,
+                name,
+            } => write!(f, "<- client {connection} {name} request={request}"),
+            Event::Reply {
+                connection,
+                request,
+                outcome,
+            } => write!(f, "-> client {connection} {outcome} request={request}"),
+            Event::Synced { records, up_to, took } => {
+                write!(f, "synced records={records} up_to={up_to} took={}us", took.as_micros())
+            }
+            Event::LinkUp(peer) => write!(f, "link to {peer} up"),
+            Event::LinkDown(peer) => write!(f, "link to {peer} down"),
+            Event::PeerDied(peer) => write!(f, "{peer} is gone"),
+            Event::Note(note) => write!(f, "{note}"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn numbers(event_log: &EventLog, from: Position) -> (u64, Vec<u16>) {
+        let (missed, events) = event_log.since(from);
+        let numbers = events
+            .map(|event| match event.event {
+                Event::LinkUp(node) => node.0,
+                _ => 0,
+            })
+            .collect();
+        (missed, numbers)
+    }
+
+    #[test]
+    fn a_slow_reader_learns_how_much_it_missed() {
+        let mut event_log = EventLog::default();
+        let start = event_log.end();
+        for number in 0..EVENTS_MAX as u16 + 3 {
+            event_log.push(Time::ZERO, Event::LinkUp(NodeId(number)));
+        }
+        let (missed, kept) = numbers(&event_log, start);
+        assert_eq!((missed, kept.len(), kept[0]), (3, EVENTS_MAX, 3));
+        assert_eq!(numbers(&event_log, event_log.last(2)).1, [4097, 4098]);
+        assert_eq!(numbers(&event_log, event_log.end()), (0, vec![]));
+    }
+
+    #[test]
+    fn a_position_survives_what_comes_after_it() {
+        let mut event_log = EventLog::default();
+        event_log.push(Time::ZERO, Event::LinkUp(NodeId(1)));
+        let position = event_log.end();
+        event_log.push(Time::ZERO, Event::LinkUp(NodeId(2)));
+        event_log.push(Time::ZERO, Event::LinkUp(NodeId(3)));
+        assert_eq!(numbers(&event_log, position).1, [2, 3]);
+        assert_eq!(numbers(&event_log, position.plus(1)).1, [3]);
+    }
+}

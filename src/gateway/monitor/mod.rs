@@ -1,0 +1,74 @@
+//! What a node records about itself, and the forms in which it shows that.
+//!
+//! * [`metrics`]: counters and histograms. [`event_log`]: the latest protocol events. `log_limiter`: rate limits for the
+//!   log.
+//! * [`status`], [`readiness`]: the current state, for people and for probes.
+
+pub mod event_log;
+mod log_limiter;
+pub mod metrics;
+pub mod readiness;
+pub mod status;
+
+pub use log_limiter::LogLimiter;
+
+use event_log::EventLog;
+use metrics::{Metrics, outcome_name};
+use synod_engine::env::StorageStatus;
+use synod_engine::event::Event;
+use synod_engine::machine::RequestId;
+use synod_paxos::time::Time;
+use synod_proto::wire::message::ErrorCode;
+use synod_proto::wire::{Reply, RequestOp};
+
+/// The records of one node. The gateway writes those of clients, and the owner of the sockets those of peers and disk.
+#[derive(Debug, Default)]
+pub struct Monitor {
+    /// Counters since the start.
+    pub metrics: Metrics,
+    /// The latest events.
+    pub event_log: EventLog,
+    /// What was logged recently.
+    pub log_limiter: LogLimiter,
+    /// The state of the files, as the last turn left it.
+    pub storage: StorageStatus,
+}
+
+impl Monitor {
+    /// Logs a warning, unless there were too many of this kind in the last second.
+    pub fn warn(&mut self, kind: &'static str, now: Time, line: &str) {
+        match self.log_limiter.allow(kind, now) {
+            None => self.metrics.log_lines_held += 1,
+            Some(0) => log::warn!("{line}"),
+            Some(held) => log::warn!("{line} (and {held} more of this kind since the last line)"),
+        }
+    }
+
+    /// Counts and logs an error on the connection with `who`.
+    pub fn connection_error(&mut self, who: &str, code: ErrorCode, detail: &str, now: Time) {
+        self.metrics.error(code);
+        self.warn(code.name(), now, &format!("{who}: {code}: {detail}"));
+    }
+
+    pub(crate) fn request(&mut self, at: Time, id: RequestId, op: &RequestOp) {
+        self.event_log.recorder.request(at, id, op);
+        let event = Event::Request {
+            connection: id.connection,
+            request: id.request,
+            name: op.name(),
+        };
+        self.event_log.push(at, event);
+    }
+
+    pub(crate) fn reply(&mut self, at: Time, id: RequestId, reply: &Reply) {
+        self.metrics.reply(reply);
+        let outcome = outcome_name(reply);
+        self.event_log.recorder.reply(at, id, reply, outcome);
+        let event = Event::Reply {
+            connection: id.connection,
+            request: id.request,
+            outcome,
+        };
+        self.event_log.push(at, event);
+    }
+}

@@ -1,0 +1,199 @@
+//! Clients of the binary protocol, after their handshake. Requests are pipelined, and replies may overtake each other.
+
+use crate::access::{Identity, Right, SecretHash};
+use crate::budget::Pressure;
+use crate::client::{Client, Limits};
+use crate::context::{Context, Cost};
+use crate::host::Node;
+use crate::limits::{
+    ANSWER_BYTES_MAX, ANSWER_HEAD_BYTES, CLIENT_ANSWERS_CROWDED_BYTES, CLIENT_ANSWERS_MAX_BYTES, CLIENT_IN_FLIGHT_MAX,
+    CLIENT_OUTPUT_HIGH_BYTES,
+};
+use crate::reply_size::{AnswerSize, answer_bytes, answer_size};
+use crate::session::{Session, Step};
+use bytes::Bytes;
+use std::collections::VecDeque;
+use synod_engine::connections::{Refusal, Role};
+use synod_engine::input::TurnInput;
+use synod_engine::snapshots::transfer::Remote;
+use synod_proto::wire::message::ErrorCode;
+use synod_proto::wire::{Code, Frame, Hello, HelloKind, Outcome, Reply, Request, RequestOp, Served, frame};
+
+#[derive(Debug)]
+struct BinarySession {
+    /// Version 1 of the protocol has no code `forbidden`.
+    is_version_1: bool,
+    /// Replies that wait for room in the output, with their request ids. Unencoded, they share their values with the store.
+    backlog: VecDeque<(u64, Reply)>,
+    backlog_bytes: usize,
+}
+
+/// The session of a client that has sent this HELLO.
+pub(crate) fn open(client: &mut Client, hello: &Hello) -> Box<dyn Session> {
+    if let HelloKind::Client { secret: Some(secret) } = &hello.kind {
+        client.identity = Identity::Secret(SecretHash::of(secret));
+    }
+    client.buffers.keep_input();
+    Box::new(BinarySession {
+        is_version_1: hello.version_max == 1,
+        backlog: VecDeque::new(),
+        backlog_bytes: 0,
+    })
+}
+
+/// Queues a frame.
+pub(crate) fn send(context: &mut Context<'_>, request_id: u64, frame: &Frame) {
+    context.shared.monitor.metrics.frame_out(frame.name());
+    context.client.buffers.output.push_frame(frame, request_id);
+}
+
+impl Session for BinarySession {
+    fn on_input(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
+        let (header, body) = match Role::Client.next_frame(&mut context.client.buffers.input) {
+            Ok(Some(next)) => next,
+            Ok(None) => return await_rest(context),
+            Err((code, detail)) => return Step::Refuse(code, detail),
+        };
+        context.client.buffers.frame_taken();
+        let frame = match frame::decode(header, body) {
+            Ok(frame) => frame,
+            Err(error) => return Step::Refuse(error.code(), format!("{:?}: {error}", header.frame_type)),
+        };
+        context.shared.monitor.metrics.frame_in(frame.name());
+        match frame {
+            Frame::Request(request) => return self.on_request(context, node, header.request_id, request),
+            Frame::Ping { nonce } => send(context, 0, &Frame::Pong { nonce }),
+            // A snapshot has all keys.
+            Frame::Transfer(transfer) => match context.authorize(Right::Admin) {
+                Ok(()) => {
+                    let from = Remote::Client(context.client.id);
+                    context.shared.inputs.push(TurnInput::Transfer { from, transfer });
+                }
+                Err(denied) => return Step::Refuse(ErrorCode::NotAllowed, denied.0),
+            },
+            Frame::Error { code, detail } => {
+                // Text from outside is quoted in the log.
+                let line = format!(
+                    "{} refuses this node's connection: {code}: {detail:?}",
+                    context.client.address()
+                );
+                context.shared.monitor.warn("refused_by", context.now, &line);
+                context.close();
+            }
+            // PONG. The role permits nothing else.
+            _ => {}
+        }
+        Step::Taken
+    }
+
+    fn must_pause(&self, client: &Client, pressure: Pressure) -> bool {
+        let answers_max = match pressure {
+            Pressure::Low => CLIENT_ANSWERS_MAX_BYTES,
+            Pressure::High => CLIENT_ANSWERS_CROWDED_BYTES,
+            Pressure::Full => return true,
+        };
+        client.in_flight.len() + self.backlog.len() >= CLIENT_IN_FLIGHT_MAX
+            || client.is_output_high()
+            || client.unsent_bytes() + client.in_flight.bytes() + self.backlog_bytes > answers_max
+    }
+
+    fn is_waiting(&self, client: &Client) -> bool {
+        !client.in_flight.is_empty() || !self.backlog.is_empty()
+    }
+
+    fn refusal(&self, code: ErrorCode, detail: &str) -> Bytes {
+        Refusal::of(None, code, detail.to_string()).encode()
+    }
+
+    fn on_reply(&mut self, context: &mut Context<'_>, request: u64, mut reply: Reply) {
+        if self.is_version_1
+            && let Outcome::NotDone {
+                code: code @ Code::Forbidden,
+                ..
+            } = &mut reply.outcome
+        {
+            *code = Code::BadRequest;
+        }
+        if self.backlog.is_empty() && context.client.unsent_bytes() <= CLIENT_OUTPUT_HIGH_BYTES {
+            return send(context, request, &Frame::Reply(reply));
+        }
+        self.backlog_bytes += answer_bytes(&reply);
+        self.backlog.push_back((request, reply));
+    }
+
+    fn on_changes(&mut self, context: &mut Context<'_>, request: u64, reply: Reply, _: &[u64]) {
+        match reply.outcome {
+            // A refusal counts towards the limits of the client, which may send any number of such watches.
+            Outcome::NotDone {
+                code: Code::Forbidden, ..
+            } => self.on_reply(context, request, reply),
+            _ => send(context, request, &Frame::Reply(reply)),
+        }
+    }
+
+    fn on_written(&mut self, context: &mut Context<'_>) {
+        while context.client.unsent_bytes() <= CLIENT_OUTPUT_HIGH_BYTES
+            && let Some((request, reply)) = self.backlog.pop_front()
+        {
+            self.backlog_bytes -= answer_bytes(&reply);
+            send(context, request, &Frame::Reply(reply));
+        }
+    }
+
+    fn limits(&self) -> Limits {
+        Limits {
+            typed_bytes: 0,
+            ..Limits::TEXT
+        }
+    }
+
+    fn held_bytes(&self) -> usize {
+        self.backlog_bytes
+    }
+}
+
+impl BinarySession {
+    fn on_request(&self, context: &mut Context<'_>, node: &Node<'_>, id: u64, request: Request) -> Step {
+        if context.client.in_flight.contains(id) {
+            return Step::Refuse(ErrorCode::NotAllowed, format!("request id {id} is in flight already"));
+        }
+        if matches!(request.op, RequestOp::Status) {
+            let status = |context: &Context<'_>| Outcome::Done(Served::Status(context.status(node).to_string()));
+            context.admit_local(id, &request.op, status);
+            return Step::Taken;
+        }
+        let bytes = match answer_size(&request.op) {
+            AnswerSize::Bytes(bytes) => bytes,
+            // A lone request may reserve the largest reply, which saves a lookup.
+            AnswerSize::Value(_)
+                if !self.is_waiting(context.client) && context.shared.budget.has_plenty_for(ANSWER_BYTES_MAX) =>
+            {
+                ANSWER_BYTES_MAX
+            }
+            AnswerSize::Value(key) => ANSWER_HEAD_BYTES + node.machine.state().value_bytes(key),
+        };
+        let cost = Cost {
+            waited: context.client.waited(context.now),
+            ..Cost::reserving(bytes)
+        };
+        context.admit(id, request, cost);
+        Step::Taken
+    }
+}
+
+/// The input holds no complete frame.
+fn await_rest(context: &mut Context<'_>) -> Step {
+    let Context {
+        client, shared, now, ..
+    } = context;
+    if client.has_input_ended && !client.buffers.input.is_empty() {
+        let detail = "the connection ended within a frame";
+        shared
+            .monitor
+            .connection_error(&client.address(), ErrorCode::BadBody, detail, *now);
+        client.buffers.discard_input();
+    }
+    let missing = frame::bytes_missing(&client.buffers.input);
+    client.buffers.settle(*now, missing);
+    Step::NeedsInput
+}

@@ -1,0 +1,420 @@
+//! Parses the commands of the debug port.
+//!
+//! Data commands and faults are defined in `command`, because the command line and scripts have them, too. This file
+//! has the others. `help` is generated from the same table as the error messages.
+
+use crate::access::Right;
+use crate::command::fault::FAULT_FORMS;
+use crate::command::{self, DataCommand, FaultCommand, ParseError, Verb, split_line};
+use crate::limits::{ROWS_MAX, TRACE_EVENTS_DEFAULT};
+use crate::monitor::event_log::EVENTS_MAX;
+use std::ffi::OsString;
+use synod_proto::wire::Secret;
+
+/// Default number of rows of `slots`, `digests` and `tail`.
+pub(super) const ROWS_DEFAULT: usize = 20;
+
+/// A parsed line.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Line {
+    /// Whether the reply is JSON.
+    pub(super) json: bool,
+    pub(super) command: Command,
+}
+
+/// A command of the debug port.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Command {
+    Help,
+    Ping,
+    Auth {
+        secret: Secret,
+    },
+    Status,
+    Ready,
+    Peers,
+    Ballots,
+    Slots {
+        /// `None`: the newest rows.
+        from: Option<u64>,
+        count: usize,
+    },
+    Digests {
+        /// `None`: the newest rows.
+        from: Option<u64>,
+        count: usize,
+    },
+    Sessions {
+        count: usize,
+    },
+    Timers,
+    Config,
+    Metrics,
+    Snapshot,
+    Scrub {
+        /// Whether to begin a pass immediately.
+        now: bool,
+    },
+    Tail {
+        count: usize,
+    },
+    Follow,
+    Report {
+        /// Number of events.
+        events: usize,
+        /// Most requests, and most slots.
+        rows: (usize, usize),
+    },
+    Trace {
+        /// Number of events of each node.
+        events: usize,
+    },
+    Data(DataCommand),
+    Fault(FaultCommand),
+    Quit,
+}
+
+impl Command {
+    /// The right that the command needs.
+    pub(crate) fn right(&self) -> Right<'static> {
+        match self {
+            Command::Help | Command::Ping | Command::Ready | Command::Auth { .. } | Command::Quit => Right::Nothing,
+            // They become requests, which are authorized by the keys that they name.
+            Command::Data(_) => Right::Nothing,
+            Command::Status => Right::User,
+            Command::Peers
+            | Command::Ballots
+            | Command::Slots { .. }
+            | Command::Digests { .. }
+            | Command::Sessions { .. }
+            | Command::Timers
+            | Command::Config
+            | Command::Metrics
+            | Command::Snapshot
+            | Command::Scrub { .. }
+            | Command::Tail { .. }
+            | Command::Follow
+            | Command::Report { .. }
+            | Command::Trace { .. }
+            | Command::Fault(_) => Right::Admin,
+        }
+    }
+
+    /// Whether a node runs the command for another node, which has authorized its user.
+    pub(super) fn is_for_nodes(&self) -> bool {
+        match self {
+            Command::Status | Command::Peers | Command::Slots { .. } | Command::Report { .. } => true,
+            _ => self.is_for_page(),
+        }
+    }
+
+    /// Whether the page may have a node run the command.
+    fn is_for_page(&self) -> bool {
+        match self {
+            Command::Data(command) => !matches!(command, DataCommand::Watch { .. }),
+            Command::Fault(_) => true,
+            _ => false,
+        }
+    }
+}
+
+/// The form and description of the node's own commands. `command` has those of data commands and faults.
+const HELP: [(&str, &str); 19] = [
+    ("help", "this list"),
+    ("ping", "replies OK pong"),
+    ("auth SECRET", "names your user, on a node with --users"),
+    ("status", "role, ballots, slots, queues, faults of this node"),
+    (
+        "ready",
+        "whether the node is alive, has a quorum and can write: OK only if all hold",
+    ),
+    ("peers", "connections to the other nodes, and the progress of each"),
+    ("ballots", "the ballots that this node has promised, used and seen"),
+    (
+        "slots [FROM] [N]",
+        "N slots of the log (20; at most 1000) beginning with FROM, or the newest",
+    ),
+    (
+        "digests [FROM] [N]",
+        "digests of N applied slots (20; at most 1000) beginning with FROM, or the newest",
+    ),
+    (
+        "sessions [N]",
+        "N sessions (at most 1000), the one idle for longest first",
+    ),
+    ("timers", "timers of this node, and when they are due"),
+    ("config", "flags, addresses and versions"),
+    ("metrics", "counters since the start, as NAME VALUE"),
+    ("snapshot", "take a snapshot soon; status shows its progress"),
+    (
+        "scrub [now]",
+        "progress of the check for damaged files, and its results; now: begin a pass",
+    ),
+    (
+        "tail [N]",
+        "the last N events (20; at most 1000): messages, syncs, elections",
+    ),
+    ("tail -f", "events as they happen, until another line arrives"),
+    (
+        "report [N]",
+        "status, and the last N events, requests and slots with their times (1000; at most 4096)",
+    ),
+    (
+        "trace [N]",
+        "what all nodes did lately, with the last N events of each (400; at most 4096)",
+    ),
+];
+
+/// The commands that `help` lists after the data commands.
+const HELP_END: [(&str, &str); 2] = [
+    ("json COMMAND", "the reply of COMMAND as one line of JSON"),
+    ("quit", "close this connection"),
+];
+
+/// Parses a line. `None`: it has only blanks or a comment.
+///
+/// # Errors
+/// [`ParseError`], which is a single line.
+pub(super) fn parse(line: &[u8]) -> Result<Option<Line>, ParseError> {
+    let words = split_line(line)?;
+    let json = match words.first() {
+        None => return Ok(None),
+        Some(first) => first == "json",
+    };
+    let (words, line) = match json {
+        true => (
+            &words[1..],
+            line.trim_ascii_start().strip_prefix(b"json").unwrap_or(line),
+        ),
+        false => (&words[..], line),
+    };
+    let command = parse_words(words, line)?;
+    Ok(Some(Line { json, command }))
+}
+
+/// Checks that `line` is one command that the page may have a node run: a data command or a fault.
+///
+/// # Errors
+/// [`ParseError`], which is a single line.
+pub(crate) fn parse_for_page(line: &[u8]) -> Result<(), ParseError> {
+    if line.contains(&b'\n') {
+        return Err(ParseError::usage("a command is one line"));
+    }
+    match parse(line)? {
+        Some(Line { json: false, command }) if command.is_for_page() => Ok(()),
+        _ => Err(ParseError::usage(
+            "the page sends data commands, except watch, and faults",
+        )),
+    }
+}
+
+/// Parses a command. `line` is the same in one piece, for a transaction with its semicolons.
+fn parse_words(words: &[OsString], line: &[u8]) -> Result<Command, ParseError> {
+    let verb = words.first().ok_or(ParseError::Empty)?;
+    if verb == "txn" {
+        return command::parse_line(line).map(Command::Data);
+    }
+    if Verb::parse(verb.as_encoded_bytes()).is_some() {
+        return DataCommand::from_words(words).map(Command::Data);
+    }
+    if verb == "fault" {
+        return FaultCommand::from_words(&words[1..]).map(Command::Fault);
+    }
+    let text: Vec<&str> = words.iter().map(|word| word.to_str().unwrap_or_default()).collect();
+    let (verb, rest) = text.split_first().ok_or(ParseError::Empty)?;
+    match (*verb, rest) {
+        ("help", []) => Ok(Command::Help),
+        ("ping", []) => Ok(Command::Ping),
+        ("auth", [secret]) => match secret.parse() {
+            Ok(secret) => Ok(Command::Auth { secret }),
+            Err(error) => Err(ParseError::usage(format!("{error}"))),
+        },
+        ("status", []) => Ok(Command::Status),
+        ("ready", []) => Ok(Command::Ready),
+        ("peers", []) => Ok(Command::Peers),
+        ("ballots", []) => Ok(Command::Ballots),
+        ("timers", []) => Ok(Command::Timers),
+        ("config", []) => Ok(Command::Config),
+        ("metrics", []) => Ok(Command::Metrics),
+        ("quit", []) => Ok(Command::Quit),
+        ("snapshot", []) => Ok(Command::Snapshot),
+        ("scrub", []) => Ok(Command::Scrub { now: false }),
+        ("scrub", ["now"]) => Ok(Command::Scrub { now: true }),
+        ("slots", _) => {
+            let (from, count) = range("slots [FROM] [N]", rest)?;
+            Ok(Command::Slots { from, count })
+        }
+        ("digests", _) => {
+            let (from, count) = range("digests [FROM] [N]", rest)?;
+            Ok(Command::Digests { from, count })
+        }
+        ("sessions", []) => Ok(Command::Sessions { count: ROWS_MAX }),
+        ("sessions", [count]) => Ok(Command::Sessions { count: rows(count)? }),
+        ("tail", []) => Ok(Command::Tail { count: ROWS_DEFAULT }),
+        ("tail", ["-f"]) => Ok(Command::Follow),
+        ("report", []) => Ok(Command::Report {
+            events: ROWS_MAX,
+            rows: (ROWS_MAX, ROWS_MAX),
+        }),
+        ("report", [count]) => Ok(Command::Report {
+            events: events(count)?,
+            rows: (ROWS_MAX, ROWS_MAX),
+        }),
+        ("tail", [count]) => Ok(Command::Tail { count: rows(count)? }),
+        ("report", [count, requests, slots]) => Ok(Command::Report {
+            events: events(count)?,
+            rows: (rows(requests)?, rows(slots)?),
+        }),
+        ("trace", []) => Ok(Command::Trace {
+            events: TRACE_EVENTS_DEFAULT,
+        }),
+        ("trace", [count]) => Ok(Command::Trace { events: events(count)? }),
+        _ => Err(wrong(verb, words)),
+    }
+}
+
+/// The first row, if given, and the number of rows.
+fn range(form: &str, rest: &[&str]) -> Result<(Option<u64>, usize), ParseError> {
+    match rest {
+        [] => Ok((None, ROWS_DEFAULT)),
+        [from] => Ok((Some(number(from)?), ROWS_DEFAULT)),
+        [from, count] => Ok((Some(number(from)?), rows(count)?)),
+        _ => Err(usage(form)),
+    }
+}
+
+fn rows(text: &str) -> Result<usize, ParseError> {
+    let count = usize::try_from(number(text)?).unwrap_or(usize::MAX);
+    Ok(count.min(ROWS_MAX))
+}
+
+/// Number of events in a trace.
+fn events(text: &str) -> Result<usize, ParseError> {
+    let count = usize::try_from(number(text)?).unwrap_or(usize::MAX);
+    Ok(count.min(EVENTS_MAX))
+}
+
+fn number(text: &str) -> Result<u64, ParseError> {
+    let bad = |_| ParseError::Usage {
+        message: format!("{} is not a whole number", command::render::quote(text.as_bytes())),
+    };
+    text.parse().map_err(bad)
+}
+
+/// The error for a known command with invalid arguments, or for an unknown one.
+fn wrong(verb: &str, words: &[OsString]) -> ParseError {
+    let form = help().find(|(form, _)| form.split(' ').next() == Some(verb));
+    match form {
+        Some((form, _)) => usage(form),
+        None => ParseError::UnknownCommand {
+            verb: words[0].to_string_lossy().into_owned(),
+        },
+    }
+}
+
+fn usage(form: &str) -> ParseError {
+    ParseError::Usage {
+        message: format!("write {form}"),
+    }
+}
+
+/// The form and description of every command.
+pub(super) fn help() -> impl Iterator<Item = (&'static str, &'static str)> {
+    let data = Verb::all().map(Verb::help);
+    HELP.into_iter().chain(data).chain(HELP_END).chain(FAULT_FORMS)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use bytes::Bytes;
+
+    fn command(line: &str) -> Command {
+        parse(line.as_bytes()).unwrap().expect(line).command
+    }
+
+    #[test]
+    fn every_form_of_help_is_understood() {
+        for (form, _) in help().filter(|row| !FAULT_FORMS.contains(row)) {
+            // Replace the placeholders by values.
+            let line = form
+                .replace("COMMAND; …", "get k")
+                .replace("COMMAND", "status")
+                .replace("(--old VALUE|--version N)", "--version 1")
+                .replace("(KEY|--prefix PREFIX)", "--prefix p")
+                .replace("REV", "1")
+                .replace(['[', ']'], "")
+                .replace("FROM", "1")
+                .replace("SLOT", "1")
+                .replace("TIME", "5s")
+                .replace("SECRET", "syn_or3wk3tupeqheylomrxw2idcpf2gk4zb")
+                .replace(" --count", "")
+                .replace('…', "")
+                .replace(" N", " 2");
+            assert!(parse(line.as_bytes()).is_ok(), "{form}: {line}");
+        }
+    }
+
+    #[test]
+    fn numbers_are_optional_and_rows_are_cut() {
+        let slots = |from, count| Command::Slots { from, count };
+        assert_eq!(command("slots"), slots(None, 20));
+        assert_eq!(command("slots 7"), slots(Some(7), 20));
+        assert_eq!(command("slots 7 5"), slots(Some(7), 5));
+        let digests = Command::Digests {
+            from: Some(7),
+            count: 1,
+        };
+        assert_eq!(command("digests 7 1"), digests);
+        assert_eq!(command("slots 7 99999999999"), slots(Some(7), 1000));
+        assert_eq!(command("tail -f"), Command::Follow);
+        assert_eq!(command("tail 3"), Command::Tail { count: 3 });
+        assert_eq!(
+            command("report 5000"),
+            Command::Report {
+                events: EVENTS_MAX,
+                rows: (ROWS_MAX, ROWS_MAX)
+            }
+        );
+    }
+
+    #[test]
+    fn json_and_the_shared_definitions_go_together() {
+        let line = parse(b"json get 'my key'").unwrap().unwrap();
+        assert!(line.json);
+        let Command::Data(DataCommand::Get { key, .. }) = line.command else {
+            panic!("{line:?}")
+        };
+        assert_eq!(key, Bytes::from_static(b"my key"));
+        assert!(matches!(command("fault clear"), Command::Fault(FaultCommand::Clear)));
+        assert_eq!(parse(b"  # a comment").unwrap(), None);
+        let line = b" json  txn if a absent; put a 'b;c'; get a";
+        let txn = parse(line).unwrap().unwrap();
+        assert_eq!(
+            (txn.json, txn.command),
+            (true, command("txn if a absent; put a b\\;c; get a"))
+        );
+    }
+
+    #[test]
+    fn what_is_wrong_is_told_apart() {
+        for (line, code) in [
+            ("frobnicate", "unknown_command"),
+            ("json frobnicate", "unknown_command"),
+            ("json", "bad_request"),
+            ("json json status", "bad_request"),
+            ("status now", "bad_request"),
+            ("tail -x", "bad_request"),
+            ("slots 1 2 3", "bad_request"),
+            ("sessions -1", "bad_request"),
+            ("get", "bad_request"),
+            ("fault", "bad_request"),
+            ("status 'x", "bad_request"),
+            ("auth password", "bad_request"),
+        ] {
+            let error = parse(line.as_bytes()).expect_err(line);
+            assert_eq!(error.code(), code, "{line}: {error}");
+            assert!(!error.to_string().contains('\n'), "{line}: {error}");
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! What this node knows of the recent past, for a trace of the cluster.
+//!
+//! Not here: its JSON, and joining the reports of several nodes ([`trace`](crate::trace)).
+
+use super::views;
+use crate::context::Context;
+use crate::host::Node;
+use crate::trace::Report;
+use serde_json::Value;
+
+/// The report of this node, with at most `count` of its newest events, requests and slots. `rows`: further limits for
+/// requests and for slots.
+pub(crate) fn report(context: &Context<'_>, node: &Node<'_>, count: usize, rows: (usize, usize)) -> Report {
+    let log = &context.shared.monitor.event_log;
+    let (_, last) = log.since(log.last(count));
+    let events: Vec<_> = last.map(|event| event.report()).collect();
+    let now_us = context.now.0 / 1000;
+    let rates = match views::metrics(context, node) {
+        Value::Object(counters) => counters,
+        _ => serde_json::Map::new(),
+    };
+    Report {
+        node: context.shared.config.node,
+        problem: None,
+        unix_us: context.unix_us(),
+        now_us,
+        start: node.machine.identity().own_start().to_string(),
+        build: env!("CARGO_PKG_VERSION").into(),
+        status: context.status(node),
+        events_from_us: events.first().map_or(now_us, |event| event.at_us),
+        events_missed: log.count() - events.len() as u64,
+        events,
+        requests: newest(log.recorder.requests(), count.min(rows.0)),
+        slowest: log.recorder.slowest(context.now, context.shared.config.node),
+        slots: newest(log.recorder.slots(context.shared.config.node), count.min(rows.1)),
+        sync_us: log.recorder.syncs(),
+        rates,
+    }
+}
+
+/// The last `count` of them.
+fn newest<T>(mut all: Vec<T>, count: usize) -> Vec<T> {
+    all.drain(..all.len().saturating_sub(count));
+    all
+}

@@ -1,0 +1,298 @@
+//! The results of the commands, each as one JSON object. `reply` generates the text. The names are stable, and
+//! documented in `docs/debug-port.md`.
+
+use super::command;
+use crate::command::render::quote;
+use crate::config::{Config, DebugListen};
+use crate::context::Context;
+use crate::host::Node;
+use crate::monitor::readiness::Readiness;
+use crate::monitor::status::{self, ballot, millis};
+use serde_json::{Map, Value, json};
+use std::path::Path;
+use synod_engine::connections::Peer;
+use synod_engine::machine::{SlotView, Status};
+use synod_engine::storage;
+use synod_paxos::time::Time;
+use synod_paxos::{NodeId, Slot};
+use synod_proto::kv::Command;
+use synod_proto::units::format_duration;
+use synod_proto::wire::hello::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
+
+/// Most accepted entries that `ballots` shows.
+const ACCEPTED_MAX: usize = 100;
+/// Most commands of a slot that `slots` shows.
+const OPS_MAX: usize = 4;
+
+pub(super) fn help() -> Value {
+    let commands: Vec<Value> = command::help()
+        .map(|(form, about)| json!({ "form": form, "about": about }))
+        .collect();
+    json!({ "commands": commands })
+}
+
+/// The three parts of readiness with reasons, and whether all hold.
+pub(super) fn ready(context: &Context<'_>, node: &Node<'_>) -> (Value, bool) {
+    let status = node.machine.status(context.now);
+    let readiness = Readiness::of(node.machine, &status, context.now);
+    let is_ready = readiness.is_ready();
+    let view = json!({
+        "ready": is_ready,
+        "alive": readiness.alive.holds,
+        "alive_reason": readiness.alive.reason,
+        "has_quorum": readiness.has_quorum.holds,
+        "has_quorum_reason": readiness.has_quorum.reason,
+        "can_write": readiness.can_write.holds,
+        "can_write_reason": readiness.can_write.reason,
+    });
+    (view, is_ready)
+}
+
+/// The progress of snapshots at the time of the command.
+pub(super) fn snapshot(context: &Context<'_>, node: &Node<'_>) -> Value {
+    let state = node.machine.state();
+    let newest = context
+        .shared
+        .monitor
+        .storage
+        .snapshots
+        .kept
+        .first()
+        .map(|newest| newest.slot.0);
+    json!({ "applied": state.applied().0, "newest": newest })
+}
+
+pub(super) fn peers(context: &Context<'_>, node: &Node<'_>) -> Value {
+    let status = node.machine.status(context.now);
+    let rows = node
+        .host
+        .peers()
+        .values()
+        .map(|peer| peer_row(context, node, peer, &status));
+    json!({ "peers": rows.collect::<Vec<Value>>() })
+}
+
+fn peer_row(context: &Context<'_>, node: &Node<'_>, peer: &Peer, status: &Status) -> Value {
+    let now = context.now;
+    let since = |at: Time| millis(now.since(at));
+    let progress = status.followers.iter().find(|(follower, ..)| *follower == peer.node);
+    let chosen = progress.map(|(_, chosen, _)| chosen.0);
+    let links = [peer.outgoing, peer.incoming].into_iter().flatten();
+    let mut members = context.shared.config.members.iter();
+    let member = members.find(|member| member.node == peer.node);
+    json!({
+        "id": peer.node.0,
+        "address": member.map(|member| &member.address),
+        "up": peer.is_up(),
+        "up_ms": peer.up_since.map(since),
+        "dials_in_ms": peer.dial_at().map(|at| millis(at.since(now))),
+        "accepted": peer.incoming.is_some(),
+        "output_bytes": links.map(|id| node.host.unsent_bytes(id)).sum::<usize>(),
+        "chosen": chosen,
+        "lag": chosen.map(|chosen| status.chosen.0.saturating_sub(chosen)),
+        "heard_ms": progress.map(|(_, _, heard)| millis(*heard)),
+    })
+}
+
+pub(super) fn ballots(node: &Node<'_>) -> Value {
+    let replica = node.machine.replica();
+    let accepted = replica.acceptor().map_or_else(Vec::new, |acceptor| {
+        let votes = acceptor.votes_from(replica.learner().chosen_upto().next());
+        votes
+            .take(ACCEPTED_MAX)
+            .map(|(slot, vote)| json!({ "slot": slot.0, "ballot": ballot(vote.ballot) }))
+            .collect()
+    });
+    json!({
+        "promised": ballot(replica.promised()),
+        "used": ballot(replica.used()),
+        "leader": ballot(replica.leader().unwrap_or_default()),
+        "highest_seen": ballot(replica.highest_seen()),
+        "campaigns_lost": replica.election().tries(),
+        "accepted": accepted,
+    })
+}
+
+pub(super) fn slots(node: &Node<'_>, from: Option<u64>, count: usize) -> Value {
+    let machine = node.machine;
+    let last = machine.last_slot();
+    let newest = last.0.saturating_sub(count as u64) + 1;
+    let rows = machine.slots(Slot(from.unwrap_or(newest)), count);
+    json!({
+        "last": last.0,
+        "slots": rows.iter().map(slot_row).collect::<Vec<Value>>(),
+    })
+}
+
+fn slot_row(view: &SlotView) -> Value {
+    let commands = view.commands();
+    let ops: Vec<String> = commands.iter().take(OPS_MAX).map(describe).collect();
+    let entry = view.entry.as_ref();
+    json!({
+        "slot": view.slot.0,
+        "state": view.state.name(),
+        "ballot": view.ballot.map(|at| at.to_string()),
+        "votes": view.votes.iter().map(|node| node.0).collect::<Vec<u16>>(),
+        "entry": entry.map(ToString::to_string),
+        "stamp_ms": entry.map(|entry| entry.stamp.0),
+        "commands": entry.map(|_| commands.len()),
+        "ops": ops,
+    })
+}
+
+/// A command as text: its operation, and the key or session that it concerns.
+fn describe(command: &Command) -> String {
+    let name = command.op.name();
+    match command.op.key() {
+        Some(key) => format!("{name} {}", quote(key)),
+        None => format!("{name} {}", id_name(command.writer.id())),
+    }
+}
+
+fn id_name(id: u128) -> String {
+    format!("{id:032x}")
+}
+
+pub(super) fn digests(node: &Node<'_>, from: Option<u64>, count: usize) -> Value {
+    let digests = node.machine.replica().digests();
+    let (first, (last, _)) = (digests.first(), digests.newest());
+    let newest = (last.0 + 1).saturating_sub(count as u64);
+    let begin = from.unwrap_or(newest).max(first.0);
+    let rows = (begin..=last.0).take(count).filter_map(|slot| {
+        let digest = digests.digest_at(Slot(slot))?;
+        Some(json!({ "slot": slot, "digest": format!("{digest:016x}") }))
+    });
+    json!({
+        "first": first.0,
+        "last": last.0,
+        "agreed": digests.agreed().0.0,
+        "digests": rows.collect::<Vec<Value>>(),
+    })
+}
+
+pub(super) fn sessions(node: &Node<'_>, count: usize) -> Value {
+    let rows = node.machine.sessions().take(count).map(|(view, idle_ms)| {
+        json!({
+            "id": id_name(view.session.id),
+            "opened": view.session.opened.0,
+            "low": view.low,
+            "kept": view.kept,
+            "kept_bytes": view.kept_bytes,
+            "last_slot": view.last_slot.0,
+            "idle_ms": idle_ms,
+        })
+    });
+    let rows: Vec<Value> = rows.collect();
+    let state = node.machine.state();
+    json!({ "living": state.sessions(), "sessions": rows, "clients": state.clients().len() })
+}
+
+pub(super) fn timers(context: &Context<'_>, node: &Node<'_>) -> Value {
+    let mut timers: Vec<(String, Time)> = Vec::new();
+    let own = node.machine.timers();
+    timers.extend(own.into_iter().map(|(name, due)| (name.to_string(), due)));
+    let dials = node
+        .host
+        .peers()
+        .values()
+        .filter_map(|peer| Some((peer, peer.dial_at()?)));
+    timers.extend(dials.map(|(peer, due)| (format!("dial_{}", peer.node), due)));
+    timers.extend(context.shared.faults.deadline().map(|due| ("fault".to_string(), due)));
+    let connection = [node.host.deadline(), context.shared.timers.next()]
+        .into_iter()
+        .flatten()
+        .min();
+    timers.extend(connection.map(|due| ("connection".to_string(), due)));
+    timers.sort_by_key(|(_, due)| *due);
+    let rows = timers
+        .into_iter()
+        .map(|(name, due)| json!({ "name": name, "due_in_ms": millis(due.since(context.now)) }));
+    json!({ "timers": rows.collect::<Vec<Value>>() })
+}
+
+pub(super) fn config(config: &Config) -> Value {
+    let members = config.members.iter();
+    let members: Vec<String> = members
+        .map(|member| {
+            let NodeId(id) = member.node;
+            format!("{id}={}", member.address)
+        })
+        .collect();
+    let debug = match &config.debug {
+        DebugListen::Off => "off",
+        DebugListen::At(address) => address,
+    };
+    let files = config.tls.as_ref().map(|tls| &tls.files);
+    let own = files.and_then(|files| files.own.as_ref());
+    let text = |path: &Path| path.to_string_lossy().into_owned();
+    json!({
+        "id": config.node.0,
+        "version": env!("CARGO_PKG_VERSION"),
+        "protocol_min": PROTOCOL_VERSION_MIN,
+        "protocol_max": PROTOCOL_VERSION_MAX,
+        "disk_format": storage::DISK_FORMAT,
+        "cluster_name": config.cluster_name,
+        "cluster": members,
+        "data_dir": config.data_dir.to_string_lossy(),
+        "listen": config.listen,
+        "advertise": config.advertise,
+        "debug_listen": debug,
+        "debug_allow_remote": config.debug_allow_remote,
+        "http_listen": config.http_listen,
+        "http_hosts": config.http_hosts,
+        "users": config.users.as_ref().map(|path| path.to_string_lossy()),
+        "redis_listen": config.redis_listen,
+        "redis_advertise": config.redis_listen.as_ref().map(|_| &config.redis_advertise.store),
+        "sentinel_listen": config.sentinel_listen,
+        "tls_ca": files.map(|files| text(&files.ca)),
+        "tls_cert": own.map(|(certificate, _)| text(certificate)),
+        "tls_key": own.map(|(_, key)| text(key)),
+        "heartbeat": format_duration(config.heartbeat),
+        "election_timeout": format_duration(config.election_timeout),
+        "request_timeout": format_duration(config.request_timeout),
+        "max_connections": config.max_connections,
+        "segment_bytes": config.segment_bytes,
+        "snapshot_bytes": config.snapshot_bytes,
+        "scrub_bytes_per_second": config.scrub_bytes_per_second,
+        "disk_reserve": config.disk_reserve,
+        "quota": config.quota.bytes,
+        "queue_bytes": config.queue_bytes,
+        "buffer_bytes": config.buffer_bytes,
+        "cache_bytes": config.cache_bytes,
+        "allow_faults": config.allow_faults,
+        "acceptor_failures": config.acceptor_failures.map(|spec| spec.to_string()),
+    })
+}
+
+/// The progress of the scrub, and unrepaired damage.
+pub(super) fn scrub(context: &Context<'_>) -> Value {
+    let (scrub, damage, now) = (
+        &context.shared.monitor.storage.scrub,
+        &context.shared.monitor.storage.damage,
+        context.now,
+    );
+    let state = match (scrub.bytes_per_second, scrub.under_way) {
+        (0, _) => "off",
+        (_, Some(_)) => "reads",
+        (_, None) => "rests",
+    };
+    json!({
+        "state": state,
+        "bytes_per_second": scrub.bytes_per_second,
+        "pass_bytes": scrub.under_way.map(|(_, bytes)| bytes),
+        "pass_ms": scrub.under_way.map(|(began, _)| millis(now.since(began))),
+        "passes": scrub.passes,
+        "last_pass_age_ms": scrub.last.map(|(ended, ..)| millis(now.since(ended))),
+        "last_pass_ms": scrub.last.map(|(_, took, _)| millis(took)),
+        "last_pass_bytes": scrub.last.map(|(.., bytes)| bytes),
+        "found": damage.found(),
+        "repaired": damage.repaired(),
+        "damage": status::damage(damage.findings()),
+    })
+}
+
+pub(super) fn metrics(context: &Context<'_>, node: &Node<'_>) -> Value {
+    let counters = context.shared.monitor.metrics.list(&context.shared.gauges(node));
+    let fields = counters.into_iter().map(|(name, value)| (name, value.into()));
+    Value::Object(fields.collect::<Map<String, Value>>())
+}

@@ -1,0 +1,88 @@
+//! The beginning of a connection to the debug port, whose first line decides between commands and HTTP
+//! (`first-line-decides`).
+
+use super::debug::{self, DebugSession, LINE_BYTES_MAX, LineReader};
+use super::http::HttpSession;
+use super::http::request::Response;
+use super::wrong_port::wrong_port;
+use crate::budget::Pressure;
+use crate::client::{Client, Limits};
+use crate::context::Context;
+use crate::first_line::{self, Foreign};
+use crate::host::Node;
+use crate::port::Port;
+use crate::session::{Session, Step};
+use bytes::Bytes;
+use synod_proto::wire::message::ErrorCode;
+
+/// A connection that has sent only blank lines so far.
+#[derive(Debug, Default)]
+pub(super) struct FirstLine(LineReader);
+
+impl Session for FirstLine {
+    fn on_input(&mut self, context: &mut Context<'_>, _: &Node<'_>) -> Step {
+        let Client {
+            buffers,
+            has_input_ended,
+            ..
+        } = &mut *context.client;
+        let input = &mut buffers.input;
+        let foreign = match self.0.find_end(input) {
+            Some(end) if input[..end].trim_ascii().is_empty() => {
+                self.0.take(input);
+                return Step::Taken;
+            }
+            Some(end) => first_line::foreign(&input[..end]),
+            None if *has_input_ended => first_line::foreign(input),
+            None => match first_line::foreign_beginning(input) {
+                None if input.len() <= LINE_BYTES_MAX => {
+                    buffers.settle(context.now, 0);
+                    return Step::NeedsInput;
+                }
+                foreign => foreign,
+            },
+        };
+        // Anyone on this machine may use the port, as long as no other machine can reach it.
+        let is_allowed = if context.shared.is_debug_remote {
+            context.check_channel()
+        } else {
+            Ok(())
+        };
+        match (foreign, is_allowed) {
+            (None, Ok(())) => return Step::Become(Port::Debug, Box::<DebugSession>::default()),
+            (None, Err(why)) => return Step::Refuse(ErrorCode::NotAllowed, why),
+            (Some(Foreign::Http { .. }), Ok(())) => {
+                context.client.authenticate_by = None; // each request names its user
+                return Step::Become(Port::Http, Box::new(HttpSession::new(false, context.now)));
+            }
+            (Some(Foreign::Http { .. }), Err(why)) => context.finish(Response::bad_request(&why).encode(false)),
+            (Some(foreign), _) => {
+                let bytes = wrong_port(
+                    context.shared,
+                    Port::Debug,
+                    &context.client.address(),
+                    foreign,
+                    context.now,
+                );
+                context.finish(bytes);
+            }
+        }
+        Step::NeedsInput
+    }
+
+    fn must_pause(&self, client: &Client, pressure: Pressure) -> bool {
+        debug::holds_too_much(client, pressure)
+    }
+
+    fn is_waiting(&self, _: &Client) -> bool {
+        false
+    }
+
+    fn refusal(&self, code: ErrorCode, detail: &str) -> Bytes {
+        debug::refusal(code, detail)
+    }
+
+    fn limits(&self) -> Limits {
+        debug::LIMITS
+    }
+}

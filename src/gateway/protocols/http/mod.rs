@@ -1,0 +1,290 @@
+//! HTTP for probes, scrapers and the web UI: one request on each connection, and one response.
+//!
+//! * [`request`]: from the bytes of a request to those of its response, with the rules for browsers. `page`: the web UI.
+
+mod page;
+pub mod request;
+
+use super::debug;
+use crate::access::{Identity, SecretHash};
+use crate::budget::Pressure;
+use crate::client::{Client, Limits};
+use crate::cluster::TOO_MANY_QUESTIONS;
+use crate::cluster::collector::Answer;
+use crate::cluster::trace::{TraceForm, split_reply};
+use crate::command::parse_node;
+use crate::config::{Config, split_port};
+use crate::context::Context;
+use crate::host::Node;
+use crate::limits::{HTTP_TIMEOUT, PAGE_COMMAND_TIMEOUT, SMALL_READ_BYTES};
+use crate::monitor::metrics::prometheus::{self, Observation};
+use crate::monitor::readiness::Readiness;
+use crate::session::{Session, Step};
+use crate::trace::words;
+use bytes::Bytes;
+use request::{Hosts, HttpRequest, Page, Response, Site};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use synod_paxos::NodeId;
+use synod_paxos::time::Time;
+use synod_proto::wire::message::ErrorCode;
+use synod_proto::wire::nodes::NodeRecord;
+
+/// One request.
+#[derive(Debug)]
+pub(super) struct HttpSession {
+    /// The port serves only HTTP, to probes and scrapers without a user.
+    is_public: bool,
+    /// The connection closes then, unless the response is queued.
+    until: Time,
+    /// The complete request, while its response waits for other nodes.
+    waiting: Option<HttpRequest>,
+}
+
+impl Session for HttpSession {
+    fn on_input(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
+        if self.waiting.is_some() {
+            context.client.buffers.discard_input();
+        } else {
+            self.read_request(context, node, context.client.has_input_ended);
+        }
+        Step::NeedsInput
+    }
+
+    fn must_pause(&self, _: &Client, _: Pressure) -> bool {
+        false
+    }
+
+    fn is_waiting(&self, _: &Client) -> bool {
+        self.waiting.is_some()
+    }
+
+    fn refusal(&self, _: ErrorCode, detail: &str) -> Bytes {
+        Response::unavailable(detail).encode(false).into()
+    }
+
+    fn on_answers(&mut self, context: &mut Context<'_>, node: &Node<'_>, answers: BTreeMap<NodeId, Answer>) {
+        let is_command = self
+            .waiting
+            .as_ref()
+            .is_some_and(|request| request.page == Page::Command);
+        let response = match answers.first_key_value().filter(|_| is_command) {
+            Some((id, Ok(text))) => Response::json(command_json(*id, text)),
+            Some((id, Err(reason))) => Response::timeout(&format!("node {}: {reason}", id.0)),
+            None => {
+                let form = trace_form(context, node);
+                match context.shared.queries.joiner.begin(context.client.id, answers, form) {
+                    true => return,
+                    false => Response::unavailable(TOO_MANY_QUESTIONS),
+                }
+            }
+        };
+        self.respond(context, response);
+    }
+
+    fn on_trace(&mut self, context: &mut Context<'_>, trace: String) {
+        self.respond(context, Response::json(trace));
+    }
+
+    fn deadline(&self) -> Option<Time> {
+        Some(self.until)
+    }
+
+    /// The sender of an incomplete request learns why it gets no page.
+    fn on_deadline(&mut self, context: &mut Context<'_>, node: &Node<'_>) {
+        if self.waiting.is_some() || !self.read_request(context, node, true) {
+            context.close();
+        }
+    }
+
+    fn limits(&self) -> Limits {
+        Limits {
+            // Probes must be answered even at the memory limit.
+            reserved_read_bytes: Some(SMALL_READ_BYTES),
+            linger: HTTP_TIMEOUT,
+            counts_while_lingering: true,
+            ..Limits::TEXT
+        }
+    }
+}
+
+impl HttpSession {
+    pub(super) fn new(is_public: bool, now: Time) -> HttpSession {
+        HttpSession {
+            is_public,
+            until: now + HTTP_TIMEOUT,
+            waiting: None,
+        }
+    }
+
+    /// Returns whether the request is complete, or refused. `has_ended`: no more bytes will come.
+    fn read_request(&mut self, context: &mut Context<'_>, node: &Node<'_>, has_ended: bool) -> bool {
+        let site = Site {
+            hosts: &known_hosts(&context.shared.config),
+            is_public: self.is_public,
+        };
+        let Some(parsed) = request::parse(&context.client.buffers.input, has_ended, site) else {
+            return false;
+        };
+        context.shared.monitor.metrics.http += 1;
+        context.client.buffers.discard_input();
+        match parsed {
+            Err(refusal) => context.finish(refusal),
+            Ok(request) => {
+                let response = self
+                    .deny(context, &request)
+                    .or_else(|| self.answer(context, node, &request));
+                (self.waiting, self.until) = (Some(request), context.now + HTTP_TIMEOUT);
+                response
+                    .into_iter()
+                    .for_each(|response| self.respond(context, response));
+            }
+        }
+        true
+    }
+
+    fn respond(&mut self, context: &mut Context<'_>, response: Response) {
+        if let Some(request) = self.waiting.take() {
+            context.finish(response.encode(request.is_head));
+        }
+    }
+
+    /// The response to a request whose user lacks the right for it.
+    fn deny(&self, context: &mut Context<'_>, request: &HttpRequest) -> Option<Response> {
+        if let Some(secret) = &request.secret {
+            context.client.identity = Identity::Secret(SecretHash::of(secret));
+        }
+        let denied = context.authorize(request.page.right(self.is_public)).err()?;
+        context.log_denial(&format!("HTTP: {denied}"));
+        let identity = &context.client.identity;
+        Some(
+            match context.shared.users.as_ref().and_then(|users| users.user(identity)) {
+                Some(_) => Response::forbidden(&denied.0),
+                None if *identity == Identity::Nobody => {
+                    Response::unauthorized("this needs a user: write Authorization: Bearer, and the secret")
+                }
+                None => Response::unauthorized(&denied.0),
+            },
+        )
+    }
+
+    /// The response. `None`: other nodes were asked.
+    fn answer(&self, context: &mut Context<'_>, node: &Node<'_>, request: &HttpRequest) -> Option<Response> {
+        let is_asked = match request.page {
+            Page::Index if self.is_public => return Some(index(&context.shared.config)),
+            Page::Index => return Some(Response::html(page::HTML, page::security_policy())),
+            Page::Live | Page::Ready | Page::Metrics => return Some(observe(context, node, request.page)),
+            Page::Trace { events } => context.ask_for_reports(node, events, true),
+            Page::Command => match parse_command(context, node, &request.body) {
+                Ok((id, line)) => context.ask_nodes(node, &[id], &line, PAGE_COMMAND_TIMEOUT),
+                Err(response) => return Some(response),
+            },
+        };
+        (!is_asked).then(|| Response::unavailable(TOO_MANY_QUESTIONS))
+    }
+}
+
+/// The host names by which requests may address this node.
+fn known_hosts(config: &Config) -> Hosts {
+    let members = config.members.iter().map(|member| member.address.as_str());
+    Hosts::of_addresses(
+        members.chain([&config.advertise[..]]),
+        config.http_hosts.iter().map(String::as_str),
+    )
+}
+
+/// The node and the line for it, from the body of a POST: the id of the node or `leader`, and a command.
+fn parse_command(context: &Context<'_>, node: &Node<'_>, body: &[u8]) -> Result<(NodeId, Vec<u8>), Response> {
+    if !context.shared.config.allow_faults {
+        let message = "this page only shows: start the node with --allow-faults to try things";
+        return Err(Response::forbidden(message));
+    }
+    let body = body.trim_ascii();
+    let (id, command) = body.split_at(body.iter().position(|byte| *byte == b' ').unwrap_or(body.len()));
+    let id = match std::str::from_utf8(id).unwrap_or_default() {
+        "leader" => {
+            let leader = node.machine.status(context.now).leader;
+            leader.ok_or_else(|| Response::unavailable("no leader is known now"))?
+        }
+        id => parse_node(id).ok_or_else(|| Response::bad_request("write NODE COMMAND, such as: 2 put color blue"))?,
+    };
+    debug::parse_for_page(command).map_err(|error| Response::bad_request(&error.to_string()))?;
+    Ok((id, [b"json", command].concat()))
+}
+
+/// What the web UI needs besides the trace: the addresses of the other nodes' UIs, what each kind of message means, and
+/// whether this node allows faults.
+fn trace_form(context: &Context<'_>, node: &Node<'_>) -> TraceForm {
+    let (config, members) = (&context.shared.config, node.machine.node_list(context.now).nodes);
+    let own = members.iter().find(|member| member.node == config.node);
+    let address = |member: &NodeRecord| Some((member.node, page_address(member, own?)?.to_string()));
+    TraceForm::Page {
+        pages: members.iter().filter_map(address).collect(),
+        more: vec![
+            ("cluster_name", config.cluster_name.as_str().into()),
+            ("allow_faults", config.allow_faults.into()),
+            ("words", words::to_json()),
+        ],
+    }
+}
+
+/// The response to a probe, or to `/metrics`.
+fn observe(context: &Context<'_>, node: &Node<'_>, page: Page) -> Response {
+    let (shared, status) = (&context.shared, node.machine.status(context.now));
+    let readiness = Readiness::of(node.machine, &status, context.now);
+    if page == Page::Metrics {
+        return Response::metrics(prometheus::render(&Observation {
+            config: &shared.config,
+            status: &status,
+            storage: &shared.monitor.storage,
+            metrics: &shared.monitor.metrics,
+            gauges: &shared.gauges(node),
+            security: &node.host.security(),
+            is_ready: readiness.is_ready(),
+            started_unix_ms: shared.started_unix_ms,
+        }));
+    }
+    match if page == Page::Live {
+        &readiness.alive
+    } else {
+        readiness.decisive()
+    } {
+        part if part.holds => Response::ok(&format!("ok: {}", part.reason)),
+        part => Response::unavailable(&part.reason),
+    }
+}
+
+fn index(config: &Config) -> Response {
+    Response::ok(&format!(
+        "node {} of the Synod cluster {:?}\n\n\
+         /metrics  measurements in Prometheus' text format\n\
+         /livez    200 while the node runs, 503 while it shuts down\n\
+         /readyz   200 while it can serve reads and writes, else 503 with the reason",
+        config.node.0, config.cluster_name
+    ))
+}
+
+/// The address of the web UI of a node, for a reader at the node `own`. A debug port on a loopback address can only be
+/// reached on its own machine.
+fn page_address<'a>(member: &'a NodeRecord, own: &NodeRecord) -> Option<&'a str> {
+    let host = |address: &'a str| split_port(address).map(|(host, _)| host.trim_matches(['[', ']']));
+    let is_loopback = host(&member.debug)?
+        .parse::<IpAddr>()
+        .is_ok_and(|address| address.is_loopback());
+    let is_here =
+        split_port(&own.advertise).map(|(host, _)| host) == split_port(&member.advertise).map(|(host, _)| host);
+    (is_here || !is_loopback).then_some(&member.debug)
+}
+
+/// The reply of a node's debug port to a command, as an object.
+fn command_json(node: NodeId, reply: &[u8]) -> String {
+    let (view, end) = split_reply(reply);
+    let view: Value = serde_json::from_str(view).unwrap_or_default();
+    let (code, text) = match end.strip_prefix("ERR ") {
+        Some(refusal) => refusal.split_once(' ').unwrap_or((refusal, "")),
+        None => ("", end.trim_start_matches("OK").trim_start()),
+    };
+    let code = Some(code).filter(|code| !code.is_empty());
+    json!({ "node": node.0, "code": code, "text": text, "reply": view }).to_string()
+}

@@ -1,0 +1,97 @@
+//! The client protocols. Each is a module that implements [`Session`], and a few lines in this file.
+//!
+//! * [`binary`]: frames, as in `protocol.md`. [`redis`]: Redis and Sentinel commands. [`http`]: probes, metrics and the
+//!   web UI. [`debug`]: lines of text.
+//! * [`debug_port`]: decides between the last two by the first line. [`remote`]: a command that another node has sent.
+
+pub(crate) mod binary;
+mod debug;
+mod debug_port;
+pub(crate) mod http;
+mod redis;
+mod remote;
+#[cfg(test)]
+mod rights_tests;
+mod wrong_port;
+
+pub(crate) use remote::{Requester, open_command};
+pub(crate) use wrong_port::wrong_port;
+
+use crate::client::Client;
+use crate::limits::{DEBUG_CONNECTIONS_MAX, HTTP_CONNECTIONS_MAX};
+use crate::port::Port;
+use crate::session::Session;
+use crate::shared::Shared;
+use std::net::SocketAddr;
+use synod_engine::machine::Machine;
+use synod_paxos::time::Time;
+
+/// Whether a port takes another connection.
+pub(crate) enum Room {
+    Free,
+    /// The client is sent these bytes.
+    Full(&'static [u8]),
+}
+
+/// Whether a port is below its connection limit.
+pub(crate) fn room(shared: &Shared, port: Port, has_descriptors: bool) -> Room {
+    let (is_free, refusal): (bool, &[u8]) = match port {
+        Port::Binary => (false, b""), // the handshake decides
+        Port::Debug => (
+            shared.connections(port).len() < DEBUG_CONNECTIONS_MAX,
+            b"ERR too_many_connections\n",
+        ),
+        Port::Http => (true, b""),
+        Port::Redis | Port::Sentinel => (
+            shared.redis_connections() < shared.config.max_connections,
+            b"-ERR max number of clients reached\r\n",
+        ),
+    };
+    match is_free && has_descriptors {
+        true => Room::Free,
+        false => Room::Full(refusal),
+    }
+}
+
+/// The session for a new connection, for which there is [`room`].
+pub(crate) fn open(shared: &mut Shared, port: Port, client: &mut Client, now: Time) -> Box<dyn Session> {
+    match port {
+        Port::Binary => unreachable!("clients of the binary port are adopted after their HELLO"),
+        Port::Debug => Box::<debug_port::FirstLine>::default(),
+        Port::Http => Box::new(http::HttpSession::new(true, now)),
+        Port::Redis => Box::new(redis::RedisSession::new(shared, client, now)),
+        Port::Sentinel => Box::new(redis::SentinelSession::new(client, now)),
+    }
+}
+
+/// A connection that must make way for a newer one. For HTTP that is the oldest, so that silent connections cannot keep
+/// probes out.
+pub(crate) fn evicted(shared: &Shared) -> Option<u64> {
+    let http = shared.connections(Port::Http);
+    (http.len() > HTTP_CONNECTIONS_MAX).then(|| http.first().copied())?
+}
+
+/// Records the address of a port, for the protocols that depend on it.
+pub(crate) fn listening(shared: &mut Shared, port: Port, address: SocketAddr) {
+    match port {
+        Port::Debug => shared.is_debug_remote = !address.ip().is_loopback(),
+        Port::Redis => shared.redis.facts.port = address.port(),
+        Port::Binary | Port::Http | Port::Sentinel => {}
+    }
+}
+
+/// The ports that open and close with the state of the cluster, and whether each should be open. Called in each turn.
+pub(crate) fn open_ports(shared: &mut Shared, machine: &Machine, now: Time) -> Vec<(Port, bool)> {
+    match shared.redis.look(&shared.config, machine, shared.is_ending, now) {
+        Some(open) => vec![(Port::Redis, open.redis), (Port::Sentinel, open.sentinel)],
+        None => Vec::new(),
+    }
+}
+
+/// The sessions for which [`open_ports`] has found news.
+pub(crate) fn notified(shared: &Shared) -> Vec<u64> {
+    match shared.redis.switch {
+        Some(_) => shared.connections(Port::Sentinel).iter().copied().collect(),
+        None => Vec::new(),
+    }
+}

@@ -1,0 +1,318 @@
+//! Every operation of every port, for every kind of user. The examples follow from the operations: each `match` below
+//! leads from one variant to the next, so a new variant does not compile until it has an example.
+
+use super::debug::Command;
+use super::http::request::Page;
+use crate::access::Right;
+use crate::access::{Denied, Identity, SecretHash, Users};
+use crate::command::{DataCommand, FaultCommand};
+use crate::rights::*;
+use bytes::Bytes;
+use synod_paxos::{LogTime, Slot};
+use synod_proto::kv::{Action, Condition, Op, Query, Txn};
+use synod_proto::kv::{Expect, Range, Test, Ttl};
+use synod_proto::wire::{Frame, RequestOp};
+use synod_proto::wire::{Request, Secret, frame};
+
+/// All keys in the examples begin with this, and nothing else contains it.
+const PREFIX: &[u8] = b"app/";
+const KEY: Bytes = Bytes::from_static(b"app/x");
+const VALUE: Bytes = Bytes::from_static(b"value");
+
+/// The examples that a chain of variants gives.
+fn all<T>(next: impl Fn(Option<&T>) -> Option<T>) -> Vec<T> {
+    let mut all: Vec<T> = Vec::new();
+    while let Some(more) = next(all.last()) {
+        all.push(more);
+    }
+    all
+}
+
+fn next_action(last: Option<&Action>) -> Option<Action> {
+    let (key, ttl) = (KEY, Ttl::Never);
+    Some(match last {
+        None => Action::Get { key },
+        Some(Action::Get { .. }) => Action::Put { key, value: VALUE, ttl },
+        Some(Action::Put { .. }) => Action::Del { key },
+        Some(Action::Del { .. }) => Action::Expire { key, ttl },
+        Some(Action::Expire { .. }) => Action::Add { key, by: 1 },
+        Some(Action::Add { .. }) => Action::AddDecimal { key, by: VALUE },
+        Some(Action::AddDecimal { .. }) => Action::Append { key, suffix: VALUE },
+        Some(Action::Append { .. }) => Action::SetRange {
+            key,
+            offset: 0,
+            part: VALUE,
+        },
+        Some(Action::SetRange { .. }) => return None,
+    })
+}
+
+fn next_write(last: Option<&Op>) -> Option<Op> {
+    let (key, value, want_previous) = (KEY, VALUE, false);
+    Some(match last {
+        None => Op::Open,
+        Some(Op::Open) => Op::Close,
+        Some(Op::Close) => Op::Put {
+            key,
+            value,
+            if_absent: false,
+            want_previous,
+        },
+        Some(Op::Put { .. }) => Op::Del { key, want_previous },
+        Some(Op::Del { .. }) => Op::Cas {
+            key,
+            expect: Expect::Version(1),
+            value,
+            want_previous,
+        },
+        Some(Op::Cas { .. }) => Op::Settle,
+        Some(Op::Settle) => Op::Txn(Box::default()),
+        Some(Op::Txn(_)) => return None,
+    })
+}
+
+/// Transactions with one key each, in every place where a transaction can name one.
+fn transactions() -> Vec<Txn> {
+    let condition = Condition {
+        key: KEY,
+        test: Test::Absent,
+    };
+    let conditional = Txn {
+        conditions: vec![condition],
+        ..Txn::default()
+    };
+    let then = all(next_action).into_iter().map(Txn::of);
+    let otherwise = all(next_action).into_iter().map(|action| Txn {
+        otherwise: vec![action],
+        ..Txn::default()
+    });
+    [conditional].into_iter().chain(then).chain(otherwise).collect()
+}
+
+fn next_query(last: Option<&Query>) -> Option<Query> {
+    let range = Range::of_prefix(PREFIX);
+    Some(match last {
+        None => Query::Keys(vec![KEY]),
+        Some(Query::Keys(_)) => Query::Range(range),
+        Some(Query::Range(_)) => Query::Changes { range, after: 1 },
+        Some(Query::Changes { .. }) => return None,
+    })
+}
+
+fn next_request(last: Option<&RequestOp>) -> Option<RequestOp> {
+    let (key, at_least, valid_until) = (KEY, Slot(1), LogTime(1));
+    Some(match last {
+        None => RequestOp::Write(Op::Open),
+        Some(RequestOp::Write(_)) => RequestOp::WriteOnce {
+            valid_until,
+            op: Op::Settle,
+        },
+        Some(RequestOp::WriteOnce { .. }) => RequestOp::Get { key },
+        Some(RequestOp::Get { .. }) => RequestOp::GetStale { key, at_least },
+        Some(RequestOp::GetStale { .. }) => RequestOp::Query(Query::Keys(vec![key])),
+        Some(RequestOp::Query(_)) => RequestOp::QueryStale {
+            query: Query::Keys(vec![key]),
+            at_least,
+        },
+        Some(RequestOp::QueryStale { .. }) => RequestOp::Watch {
+            range: Range::of_key(key),
+            after: 1,
+        },
+        Some(RequestOp::Watch { .. }) => RequestOp::Unwatch { request_id: 1 },
+        Some(RequestOp::Unwatch { .. }) => RequestOp::Status,
+        Some(RequestOp::Status) => RequestOp::Nodes,
+        Some(RequestOp::Nodes) => RequestOp::FinishUpgrade,
+        Some(RequestOp::FinishUpgrade) => return None,
+    })
+}
+
+/// Every request, with every write and every query in it.
+fn requests() -> Vec<RequestOp> {
+    let writes = all(next_write).into_iter();
+    let writes = writes.chain(transactions().into_iter().map(|txn| Op::Txn(Box::new(txn))));
+    let writes = writes.flat_map(|op| {
+        let once = RequestOp::WriteOnce {
+            valid_until: LogTime(1),
+            op: op.clone(),
+        };
+        [RequestOp::Write(op), once]
+    });
+    let queries = all(next_query).into_iter().flat_map(|query| {
+        let stale = RequestOp::QueryStale {
+            query: query.clone(),
+            at_least: Slot(1),
+        };
+        [RequestOp::Query(query), stale]
+    });
+    all(next_request).into_iter().chain(writes).chain(queries).collect()
+}
+
+/// Whether the bytes of a request contain a key.
+fn names_keys(op: &RequestOp) -> bool {
+    let request = Frame::Request(Request::without_session(op.clone()));
+    let bytes = frame::encode_to_bytes(&request, 1);
+    bytes.windows(PREFIX.len()).any(|window| window == PREFIX)
+}
+
+fn changes_keys(op: &RequestOp) -> bool {
+    op.write().is_some_and(|op| match op {
+        Op::Txn(txn) => txn.may_write(),
+        Op::Open | Op::Settle | Op::Put { .. } | Op::Del { .. } | Op::Cas { .. } => true,
+        Op::Close => false,
+    })
+}
+
+fn identity(byte: u8) -> Identity {
+    Identity::Secret(SecretHash::of(&Secret::of_bits([byte; 20])))
+}
+
+fn users() -> Users {
+    let hash = |byte| SecretHash::of(&Secret::of_bits([byte; 20]));
+    let lines = [
+        format!("other {} write=other/ read=apple", hash(1)),
+        format!("reader {} read=app/", hash(2)),
+        format!("writer {} write=app/", hash(3)),
+        format!("admin {} admin", hash(4)),
+    ];
+    lines.join("\n").parse().unwrap()
+}
+
+const NOBODY: Identity = Identity::Nobody;
+
+/// A store that knows by itself what it may be asked.
+fn serve(user: u8, op: &RequestOp) {
+    let is_admin = user == 4;
+    assert!((1..=4).contains(&user), "{op:?} of a stranger");
+    assert!(user != 1 || !names_keys(op), "{op:?} of a user with another prefix");
+    assert!(user != 2 || !changes_keys(op), "{op:?} of a user who may only read");
+    assert!(
+        is_admin || *op != RequestOp::FinishUpgrade,
+        "{op:?} of a user who is no admin"
+    );
+}
+
+#[test]
+fn every_request_needs_the_right_to_every_key_that_it_names() {
+    let users = users();
+    let judge = |identity: &Identity, op: &RequestOp| -> Result<(), Denied> {
+        of_request(op, &mut |needed| users.judge(identity, needed))
+    };
+    for op in requests() {
+        assert!(judge(&NOBODY, &op).is_err(), "{op:?}");
+        for user in 0..=4 {
+            // User 0 has a secret that is not in the file.
+            let verdict = judge(&identity(user), &op);
+            if verdict.is_ok() {
+                serve(user, &op);
+            }
+            let is_for_admins = op == RequestOp::FinishUpgrade;
+            let expected = match user {
+                0 => false,
+                1 => !names_keys(&op) && !is_for_admins,
+                2 => !changes_keys(&op) && !is_for_admins,
+                3 => !is_for_admins,
+                _ => true,
+            };
+            assert_eq!(verdict.is_ok(), expected, "user {user}: {op:?}: {verdict:?}");
+        }
+    }
+}
+
+#[test]
+fn a_request_for_keys_of_several_prefixes_needs_the_right_to_all_of_them() {
+    let users = users();
+    let (own, foreign) = (KEY, Bytes::from_static(b"other/x"));
+    let put = |key: &Bytes| Action::Put {
+        key: key.clone(),
+        value: VALUE,
+        ttl: Ttl::Never,
+    };
+    let txn = |keys: [&Bytes; 2]| {
+        RequestOp::Write(Op::Txn(Box::new(Txn {
+            then: keys.map(put).into(),
+            ..Txn::default()
+        })))
+    };
+    let range = |start: &'static [u8], end: &'static [u8]| {
+        RequestOp::Query(Query::Range(Range {
+            start: Bytes::from_static(start),
+            end: Bytes::from_static(end),
+            ..Range::default()
+        }))
+    };
+    let keys = |keys: [&Bytes; 2]| RequestOp::Query(Query::Keys(keys.map(Bytes::clone).into()));
+    for (op, is_permitted) in [
+        (txn([&own, &own]), true),
+        (txn([&own, &foreign]), false),
+        (txn([&foreign, &own]), false),
+        (keys([&own, &own]), true),
+        (keys([&own, &foreign]), false),
+        (range(b"app/a", b"app/b"), true),
+        (range(b"app/a", b"b"), false),
+        (range(b"", b""), false),
+    ] {
+        let verdict = of_request(&op, &mut |needed| users.judge(&identity(3), needed));
+        assert_eq!(verdict.is_ok(), is_permitted, "{op:?}: {verdict:?}");
+    }
+}
+
+fn next_command(last: Option<&Command>) -> Option<Command> {
+    Some(match last {
+        None => Command::Help,
+        Some(Command::Help) => Command::Ping,
+        Some(Command::Ping) => Command::Ready,
+        Some(Command::Ready) => Command::Auth {
+            secret: Secret::of_bits([0; 20]),
+        },
+        Some(Command::Auth { .. }) => Command::Quit,
+        Some(Command::Quit) => Command::Data(DataCommand::FinishUpgrade),
+        Some(Command::Data(_)) => Command::Status,
+        Some(Command::Status) => Command::Peers,
+        Some(Command::Peers) => Command::Ballots,
+        Some(Command::Ballots) => Command::Slots { from: None, count: 1 },
+        Some(Command::Slots { .. }) => Command::Digests { from: None, count: 1 },
+        Some(Command::Digests { .. }) => Command::Sessions { count: 1 },
+        Some(Command::Sessions { .. }) => Command::Timers,
+        Some(Command::Timers) => Command::Config,
+        Some(Command::Config) => Command::Metrics,
+        Some(Command::Metrics) => Command::Snapshot,
+        Some(Command::Snapshot) => Command::Scrub { now: true },
+        Some(Command::Scrub { .. }) => Command::Tail { count: 1 },
+        Some(Command::Tail { .. }) => Command::Follow,
+        Some(Command::Follow) => Command::Report {
+            events: 1,
+            rows: (1, 1),
+        },
+        Some(Command::Report { .. }) => Command::Trace { events: 1 },
+        Some(Command::Trace { .. }) => Command::Fault(FaultCommand::Clear),
+        Some(Command::Fault(_)) => return None,
+    })
+}
+
+#[test]
+fn the_debug_port_is_for_admins_except_for_a_few_commands() {
+    let users = users();
+    for (place, command) in all(next_command).into_iter().enumerate() {
+        // The first six show nothing, or are judged as a request. `status` is for every user.
+        let expected = match place {
+            0..6 => [true; 4],
+            6 => [false, false, true, true],
+            _ => [false, false, false, true],
+        };
+        let who = [NOBODY, identity(0), identity(3), identity(4)];
+        let verdicts = who.map(|who| users.judge(&who, command.right()).is_ok());
+        assert_eq!(verdicts, expected, "{command:?}");
+    }
+}
+
+#[test]
+fn probes_need_no_user_and_measurements_have_a_port_of_their_own() {
+    for page in [Page::Index, Page::Live, Page::Ready] {
+        assert_eq!(
+            [true, false].map(|is_public| page.right(is_public)),
+            [Right::Nothing; 2]
+        );
+    }
+    assert_eq!(Page::Metrics.right(true), Right::Nothing);
+    assert_eq!(Page::Metrics.right(false), Right::Admin);
+}

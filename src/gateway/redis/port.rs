@@ -1,0 +1,113 @@
+//! What the connections of the Redis and Sentinel ports share, and when those ports are open.
+//!
+//! Redis clients stay with a node that accepts connections, even if it cannot serve them. So a node without a leader
+//! closes its ports after a moment. The system then refuses clients, and they try the next address that they know. A node
+//! that shuts down does so at once.
+
+use super::sentinel::{Place, Switch, Switches, View};
+use super::session::{Facts, Shared};
+use crate::config::Config;
+use crate::limits::REDIS_LEADERLESS_MAX;
+use crate::local_client::ClusterView;
+use std::time::Duration;
+use synod_engine::machine::Machine;
+use synod_paxos::NodeId;
+use synod_paxos::time::Time;
+
+/// Time between two checks of the cluster.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+
+/// The state of both ports.
+#[derive(Debug, Default)]
+pub(crate) struct RedisPort {
+    pub(crate) shared: Shared,
+    /// These three are as of the last [`RedisPort::observe`], because replies arrive without access to the machine.
+    pub(crate) facts: Facts,
+    pub(crate) cluster: ClusterView,
+    pub(crate) revision: u64,
+    /// Empty between steps. Replies are encoded here first, so that they need no allocation.
+    pub(crate) out: Vec<u8>,
+    /// What Sentinel clients are told.
+    pub(crate) view: View,
+    /// What their subscribers must be told in this turn.
+    pub(crate) switch: Option<Switch>,
+    switches: Switches,
+    next_look: Time,
+    leaderless_since: Option<Time>,
+    was_lost: bool,
+}
+
+/// Which ports should be open.
+pub(crate) struct OpenPorts {
+    pub(crate) redis: bool,
+    pub(crate) sentinel: bool,
+}
+
+impl RedisPort {
+    /// Notes the state of the machine. `clients`: the number of connections.
+    pub(crate) fn observe(&mut self, config: &Config, machine: &Machine, clients: usize, now: Time) {
+        let (state, facts) = (machine.state(), &mut self.facts);
+        self.cluster = ClusterView::of(machine, now);
+        self.revision = state.revision();
+        (facts.node, facts.nodes) = (config.node.0, config.members.len());
+        facts.uptime = now.since(Time::ZERO);
+        facts.clients = clients;
+        facts.keys = state.keys();
+        facts.expiring_keys = state.expiring_keys();
+        facts.has_leader = machine.leader_hint().is_some();
+    }
+
+    /// Updates the Sentinel view if that is due. A node without a leader has elections, so its turns come often enough.
+    pub(crate) fn look(&mut self, config: &Config, machine: &Machine, is_ending: bool, now: Time) -> Option<OpenPorts> {
+        self.switch = None;
+        let is_on = config.redis_listen.is_some() || config.sentinel_listen.is_some();
+        // After a signal to end, this may be the last turn.
+        let is_due = now >= self.next_look || (is_ending && self.view.is_serving);
+        if !is_on || !is_due {
+            return None;
+        }
+        let has_leader = machine.has_quorum(now);
+        self.next_look = now + LOOK_EVERY;
+        self.leaderless_since = self.leaderless_since.or(Some(now)).filter(|_| !has_leader);
+        let is_lost = self
+            .leaderless_since
+            .is_some_and(|since| now.since(since) >= REDIS_LEADERLESS_MAX);
+        let places = places(machine, config.node);
+        // A leader that was killed still counts as heard for a moment, but its connection is gone.
+        let leader = machine.leader_hint().map(|(leader, _)| leader.0);
+        let is_connected = |leader: &u16| places.iter().any(|place| place.node == *leader && place.is_connected);
+        let leader = leader.filter(|_| has_leader).filter(is_connected);
+        self.view = View {
+            service: config.cluster_name.clone(),
+            is_serving: !is_lost && !is_ending,
+            // The others also have a leader after this node has ended.
+            has_leader: leader.is_some() || is_ending,
+            leader: leader.or(self.view.leader),
+            places,
+        };
+        self.switch = self.switches.next(&self.view);
+        match (std::mem::replace(&mut self.was_lost, is_lost), is_lost) {
+            (false, true) => log::warn!(
+                "no leader for {REDIS_LEADERLESS_MAX:?}: refusing Redis clients until there is one, so that they try other nodes"
+            ),
+            (true, false) => log::info!("accepting Redis clients again"),
+            _ => {}
+        }
+        Some(OpenPorts {
+            redis: self.view.is_serving,
+            sentinel: !is_lost,
+        })
+    }
+}
+
+/// This node, and then all others.
+fn places(machine: &Machine, own: NodeId) -> Vec<Place> {
+    let members = machine.redis_addresses().map(|(node, addresses, is_connected)| Place {
+        node: node.0,
+        is_connected,
+        addresses: addresses.clone(),
+    });
+    let mut places: Vec<Place> = members.collect();
+    places.sort_by_key(|place| (place.node != own.0, place.node));
+    places
+}

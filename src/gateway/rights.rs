@@ -1,0 +1,79 @@
+//! The rights that each request needs, whichever protocol it came from.
+//!
+//! Every `match` is exhaustive and names all fields that could hold a key (`permit-every-key`), so a new operation
+//! without a right does not compile.
+//!
+//! Not here: which rights a user has ([`access`](crate::access)), and the rights for commands that make no request (each
+//! protocol).
+
+use crate::access::Right;
+use synod_proto::kv::{Action, Condition, Op, Query, Txn};
+use synod_proto::wire::RequestOp;
+
+/// Calls `check` for each right that a request needs, until one is denied.
+pub(crate) fn of_request<'a, E>(op: &'a RequestOp, check: &mut dyn FnMut(Right<'a>) -> Result<(), E>) -> Result<(), E> {
+    check(Right::User)?;
+    match op {
+        RequestOp::Write(op) | RequestOp::WriteOnce { op, valid_until: _ } => of_write(op, check),
+        RequestOp::Get { key } | RequestOp::GetStale { key, at_least: _ } => check(Right::Read(key)),
+        RequestOp::Query(query) | RequestOp::QueryStale { query, at_least: _ } => match query {
+            Query::Keys(keys) => keys.iter().try_for_each(|key| check(Right::Read(key))),
+            Query::Range(range) | Query::Changes { range, after: _ } => check(Right::ReadRange(range)),
+        },
+        RequestOp::Watch { range, after: _ } => check(Right::ReadRange(range)),
+        // Private parts of the status are left out for users who are no admins.
+        RequestOp::Status | RequestOp::Nodes | RequestOp::Unwatch { request_id: _ } => Ok(()),
+        RequestOp::FinishUpgrade => check(Right::Admin),
+    }
+}
+
+fn of_write<'a, E>(op: &'a Op, check: &mut dyn FnMut(Right<'a>) -> Result<(), E>) -> Result<(), E> {
+    match op {
+        // The answer to a settled write may show a value.
+        Op::Open | Op::Settle => check(Right::WriteSome),
+        Op::Close => Ok(()),
+        Op::Put {
+            key,
+            value: _,
+            if_absent: _,
+            want_previous: _,
+        }
+        | Op::Del { key, want_previous: _ }
+        | Op::Cas {
+            key,
+            expect: _,
+            value: _,
+            want_previous: _,
+        } => check(Right::Write(key)),
+        Op::Txn(txn) => {
+            let Txn {
+                conditions,
+                then,
+                otherwise,
+            } = &**txn;
+            // The answer shows whether the conditions hold.
+            let mut conditions = conditions.iter();
+            conditions.try_for_each(|Condition { key, test: _ }| check(Right::Read(key)))?;
+            then.iter()
+                .chain(otherwise)
+                .try_for_each(|action| check(of_action(action)))
+        }
+    }
+}
+
+fn of_action(action: &Action) -> Right<'_> {
+    match action {
+        Action::Get { key } => Right::Read(key),
+        Action::Put { key, value: _, ttl: _ }
+        | Action::Del { key }
+        | Action::Expire { key, ttl: _ }
+        | Action::Add { key, by: _ }
+        | Action::AddDecimal { key, by: _ }
+        | Action::Append { key, suffix: _ }
+        | Action::SetRange {
+            key,
+            offset: _,
+            part: _,
+        } => Right::Write(key),
+    }
+}

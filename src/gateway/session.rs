@@ -1,0 +1,107 @@
+//! The interface that a client protocol implements.
+
+use crate::access::Right;
+use crate::budget::Pressure;
+use crate::client::{Client, Limits};
+use crate::cluster::collector::Answer;
+use crate::context::Context;
+use crate::host::Node;
+use crate::port::Port;
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::time::Duration;
+use synod_paxos::NodeId;
+use synod_paxos::time::Time;
+use synod_proto::wire::Reply;
+use synod_proto::wire::message::ErrorCode;
+
+/// The protocol state of one connection. It turns input into requests, and replies into output. The gateway does the
+/// rest: pauses, deadlines, memory accounting and closing.
+pub(crate) trait Session: Debug + Send {
+    /// Takes the next request from the input.
+    fn on_input(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step;
+
+    /// Whether input must wait, because too much is in flight or unsent.
+    fn must_pause(&self, client: &Client, pressure: Pressure) -> bool;
+
+    /// Whether the client still expects a reply.
+    fn is_waiting(&self, client: &Client) -> bool;
+
+    /// The last bytes for a connection that is refused.
+    fn refusal(&self, code: ErrorCode, detail: &str) -> Bytes;
+
+    /// Handles the reply to a request that the session has admitted.
+    fn on_reply(&mut self, _: &mut Context<'_>, _request: u64, _: Reply) {}
+
+    /// Handles one of the replies to a watch. `expired`: the revisions at which a key expired.
+    fn on_changes(&mut self, _: &mut Context<'_>, _request: u64, _: Reply, _expired: &[u64]) {}
+
+    /// Handles the answers to [`Context::ask_nodes`].
+    fn on_answers(&mut self, _: &mut Context<'_>, _: &Node<'_>, _: BTreeMap<NodeId, Answer>) {}
+
+    /// Handles a trace that the session has asked the joiner for.
+    fn on_trace(&mut self, _: &mut Context<'_>, _trace: String) {}
+
+    /// Something that the session follows in the shared state may have changed.
+    fn on_notice(&mut self, _: &mut Context<'_>) {}
+
+    /// Some output was written.
+    fn on_written(&mut self, _: &mut Context<'_>) {}
+
+    /// All input was processed, and the socket has no more. Returns `false` if there is still something to do.
+    fn on_idle(&mut self) -> bool {
+        true
+    }
+
+    /// When [`Session::on_deadline`] is due.
+    fn deadline(&self) -> Option<Time> {
+        None
+    }
+
+    fn on_deadline(&mut self, _: &mut Context<'_>, _: &Node<'_>) {}
+
+    /// The session ends. It may admit requests that clean up, but gets no replies.
+    fn on_close(&mut self, _: &mut Context<'_>) {}
+
+    /// Whether the client has quit, so that the connection closes once its output is written.
+    fn has_quit(&self) -> bool {
+        false
+    }
+
+    fn limits(&self) -> Limits {
+        Limits::TEXT
+    }
+
+    /// How much longer than other clients this one may leave its output unread. `None`: for ever.
+    fn reader_patience(&self) -> Option<Duration> {
+        Some(Duration::ZERO)
+    }
+
+    /// Bytes of values and replies in the session itself.
+    fn held_bytes(&self) -> usize {
+        0
+    }
+
+    /// The right that the user must keep for what the session is doing now, apart from watches.
+    fn standing_right(&self) -> Right<'static> {
+        Right::Nothing
+    }
+
+    /// The session's line in CLIENT LIST, if it has one.
+    fn describe(&self, _now: Time, _user: &str) -> Option<String> {
+        None
+    }
+}
+
+/// The result of [`Session::on_input`].
+pub(crate) enum Step {
+    /// A request was taken. There may be more.
+    Taken,
+    /// The input holds no complete request.
+    NeedsInput,
+    /// The client broke the protocol: count and log that, send [`Session::refusal`], and close.
+    Refuse(ErrorCode, String),
+    /// Another session continues with the same input, under the connection limit of this port.
+    Become(Port, Box<dyn Session>),
+}

@@ -1,0 +1,137 @@
+//! The state that all sessions of a node share.
+
+use crate::access::Users;
+use crate::access::users::sha256;
+use crate::budget::Budget;
+use crate::cluster::Queries;
+use crate::config::Config;
+use crate::faults::Faults;
+use crate::host::{Action, Node};
+use crate::monitor::Monitor;
+use crate::monitor::event_log::Position;
+use crate::monitor::metrics::Gauges;
+use crate::port::Port;
+use crate::redis::port::RedisPort;
+use crate::timers::Timers;
+use bytes::Bytes;
+use std::collections::{BTreeMap, BTreeSet};
+use synod_engine::input::TurnInput;
+use synod_paxos::Health;
+use synod_paxos::time::Time;
+
+/// Everything in the gateway that belongs to no single connection.
+#[derive(Debug)]
+pub(crate) struct Shared {
+    pub(crate) config: Config,
+    /// `None`: authorization is off.
+    pub(crate) users: Option<Users>,
+    pub(crate) budget: Budget,
+    pub(crate) timers: Timers,
+    pub(crate) monitor: Monitor,
+    pub(crate) faults: Faults,
+    pub(crate) queries: Queries,
+    pub(crate) redis: RedisPort,
+    /// For the next turn of the machine.
+    pub(crate) inputs: Vec<TurnInput>,
+    /// For the owner of the sockets.
+    pub(crate) actions: Vec<Action>,
+    /// Sessions that follow the event log.
+    pub(crate) followers: BTreeSet<u64>,
+    /// The new events as text or JSON, by the position that they follow. Followers share these bytes within one flush.
+    pub(crate) feeds: BTreeMap<(Position, bool), Bytes>,
+    /// Whether other machines can reach the debug port.
+    pub(crate) is_debug_remote: bool,
+    /// The node is shutting down.
+    pub(crate) is_ending: bool,
+    /// Unix time of the start, milliseconds.
+    pub(crate) started_unix_ms: u64,
+    /// A reading of the monotonic clock, and the Unix time of that moment in microseconds.
+    pub(crate) clock: (Time, u64),
+    /// The connections of each port. The lowest id is the oldest.
+    by_port: [BTreeSet<u64>; Port::COUNT],
+    seed: [u8; 32],
+    /// Number of ids derived from the seed.
+    ids: u64,
+}
+
+impl Shared {
+    pub(crate) fn new(config: Config, users: Option<Users>, seed: [u8; 32], unix_us: u64) -> Shared {
+        let mut shared = Shared {
+            users,
+            budget: Budget::new(config.buffer_bytes),
+            timers: Timers::default(),
+            monitor: Monitor::default(),
+            faults: Faults::new(config.node, config.acceptor_failures),
+            queries: Queries::default(),
+            redis: RedisPort::default(),
+            inputs: Vec::new(),
+            actions: Vec::new(),
+            followers: BTreeSet::new(),
+            feeds: BTreeMap::new(),
+            is_debug_remote: false,
+            is_ending: false,
+            started_unix_ms: unix_us / 1000,
+            clock: (Time::ZERO, unix_us),
+            by_port: Default::default(),
+            seed,
+            ids: 0,
+            config,
+        };
+        shared.redis.facts.run_id = shared.random_id();
+        shared
+    }
+
+    /// A new id, which cannot be guessed from earlier ones. Never 0.
+    pub(crate) fn random_id(&mut self) -> u128 {
+        self.ids += 1;
+        let hash = sha256(&[&self.seed[..], &self.ids.to_be_bytes()].concat());
+        hash[..16].iter().fold(0, |id, byte| id << 8 | u128::from(*byte)).max(1)
+    }
+
+    pub(crate) fn connections(&self, port: Port) -> &BTreeSet<u64> {
+        &self.by_port[port as usize]
+    }
+
+    pub(crate) fn connections_mut(&mut self, port: Port) -> &mut BTreeSet<u64> {
+        &mut self.by_port[port as usize]
+    }
+
+    /// Connections of the Redis and Sentinel ports, which share one limit.
+    pub(crate) fn redis_connections(&self) -> usize {
+        self.connections(Port::Redis).len() + self.connections(Port::Sentinel).len()
+    }
+
+    pub(crate) fn gauges(&self, node: &Node<'_>) -> Gauges {
+        let (machine, storage) = (node.machine, &self.monitor.storage);
+        let (digests, sockets, held) = (machine.replica().digests(), node.host.sockets(), self.budget.held());
+        Gauges {
+            clients: self.connections(Port::Binary).len(),
+            fresh: sockets.fresh,
+            peers: sockets.peers,
+            debug: self.connections(Port::Debug).len(),
+            http: self.connections(Port::Http).len(),
+            redis: self.redis_connections(),
+            redis_counts: self.redis.shared.counts,
+            tls: sockets.tls,
+            input_bytes: held.input,
+            output_bytes: held.output,
+            stalled: self.budget.stalled(),
+            in_flight: held.requests,
+            digests: digests.counts(),
+            diverged: digests.health() != Health::Sound,
+            votes: machine.replica().votes(),
+            generation: machine.incarnation().generation,
+            scrub_passes: storage.scrub.passes,
+            damage_found: storage.damage.found(),
+            damage_repaired: storage.damage.repaired(),
+            damage: storage.damage.findings().len(),
+            lease_reads: machine.lease_reads(),
+            positions: machine.positions(),
+            protocol_version: machine.state().version(),
+            client_records: machine.state().clients().len(),
+            expiring_keys: machine.state().expiring_keys(),
+            expired_keys: machine.expired_keys(),
+            users_file: node.host.security().users_hash.unwrap_or(0),
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! The gateway's host: what the gateway may see of the sockets, and what the server does for it.
+
+use super::Server;
+use super::environment::unix_time;
+use super::tls::Tls;
+use crate::limits::DEBUG_REPLY_BEHIND_MAX_BYTES;
+use crate::link::Link;
+use crate::slab::Slab;
+use crate::users_file::UsersFile;
+use std::collections::BTreeMap;
+use synod_engine::connections::{Connections, Peer, Role, Security};
+use synod_engine::machine::Machine;
+use synod_gateway::monitor::status::SecurityStatus;
+use synod_gateway::timers::Timers;
+use synod_gateway::{Action, Gateway, Host, Node, SocketCounts};
+use synod_paxos::NodeId;
+use synod_paxos::time::Time;
+use synod_proto::wire::Frame;
+
+/// The parts of the server that the gateway may look at.
+struct Sockets<'a> {
+    links: &'a Slab<Link>,
+    connections: &'a Connections,
+    timers: &'a Timers,
+    tls: &'a Tls,
+    users: Option<&'a UsersFile>,
+}
+
+impl Server {
+    /// Calls the gateway with a view of the rest of the node.
+    pub(super) fn with_node<T>(&mut self, machine: &Machine, call: impl FnOnce(&mut Gateway, &Node<'_>) -> T) -> T {
+        let host = &Sockets {
+            links: &self.links,
+            connections: &self.connections,
+            timers: &self.timers,
+            tls: &self.tls,
+            users: self.users.as_ref(),
+        };
+        call(&mut self.gateway, &Node { machine, host })
+    }
+
+    /// Does what the gateway has asked for.
+    pub(super) fn carry_out_actions(&mut self) {
+        if self.gateway.actions().is_empty() {
+            return;
+        }
+        let mut actions = std::mem::take(&mut self.actions);
+        std::mem::swap(&mut actions, self.gateway.actions());
+        for action in actions.drain(..) {
+            match action {
+                Action::Read(id) => self.ready.note(id),
+                Action::Write(id) => self.dirty.note(id),
+                Action::ShutWrite(id) => self
+                    .links
+                    .get_mut(id)
+                    .into_iter()
+                    .for_each(|link| link.connection.shut_write()),
+                Action::Close(id) => self.forget(id),
+                Action::Send(id, request_id, frame) => {
+                    // Agreement is more important than the reply to a question.
+                    let is_behind = self
+                        .links
+                        .get(id)
+                        .is_some_and(|link| link.unsent_bytes() > DEBUG_REPLY_BEHIND_MAX_BYTES);
+                    if !(is_behind && matches!(*frame, Frame::DebugReply { .. })) {
+                        self.push_frame(id, request_id, &frame);
+                    }
+                }
+                Action::Listen(port, false) => self.listeners.close(port),
+                Action::Listen(port, true) => {
+                    if let Err(error) = self.listeners.open_again(port, self.poll.registry()) {
+                        let line = format!("cannot listen on the {port} port: {error}; retrying");
+                        self.gateway.monitor().warn("listen", self.clock, &line);
+                    }
+                }
+            }
+        }
+        self.actions = actions;
+    }
+}
+
+impl Sockets<'_> {
+    fn count(&self, is_counted: impl Fn(&Link) -> bool) -> usize {
+        self.links.values().filter(|link| is_counted(link)).count()
+    }
+}
+
+impl Host for Sockets<'_> {
+    fn peers(&self) -> &BTreeMap<NodeId, Peer> {
+        self.connections.peers()
+    }
+
+    fn unsent_bytes(&self, connection: u64) -> usize {
+        self.links.get(connection).map_or(0, Link::unsent_bytes)
+    }
+
+    fn deadline(&self) -> Option<Time> {
+        self.timers.next()
+    }
+
+    fn sockets(&self) -> SocketCounts {
+        SocketCounts {
+            fresh: self.connections.fresh().len(),
+            peers: self.count(|link| link.peer().is_some()),
+            tls: self.count(|link| link.connection.tls().is_some()),
+        }
+    }
+
+    fn security(&self) -> SecurityStatus {
+        let certificates = self.tls.certificates.as_ref();
+        let is_up = |link: &Link| matches!(link.role(), Some(Role::From(_) | Role::To(_)));
+        SecurityStatus {
+            mode: match self.tls.security {
+                Security::Off => "off",
+                Security::Allow => "allow",
+                Security::Require { .. } => "require",
+            },
+            expires: certificates.and_then(|certificates| certificates.credentials().expires()),
+            problem: certificates.and_then(|certificates| certificates.problem(unix_time())),
+            are_tls_files_refused: certificates.is_some_and(|certificates| certificates.are_refused()),
+            users_hash: self.users.map(UsersFile::hash),
+            users_problem: self.users.and_then(UsersFile::problem).map(String::from),
+            plain_links: self.count(|link| is_up(link) && link.connection.tls().is_none()),
+            plain_clients: self.count(|link| link.is_adopted && link.connection.tls().is_none()),
+            plain_seen: self.tls.plain_seen,
+            failures: self.tls.failures.clone().into_iter().collect(),
+        }
+    }
+}
