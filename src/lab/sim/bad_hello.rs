@@ -14,6 +14,7 @@ use bytes::Bytes;
 use fastrand::Rng;
 use synod_engine::connections::Channel;
 use synod_engine::machine::Identity;
+use synod_gateway::Port;
 use synod_paxos::NodeId;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Frame, Hello, HelloKind, frame};
@@ -45,7 +46,7 @@ impl World {
         self.shared.numbers.set(connection);
         process
             .env
-            .arrive(Arrival::Accepted(connection, shown(kind, from, rng)), now);
+            .arrive(Arrival::Accepted(connection, Port::Binary, shown(kind, from, rng)), now);
         process.env.arrive(Arrival::Frame(connection, hello), now);
         if kind == Fault::CutOffHello {
             process.env.arrive(Arrival::Closed(connection), now);

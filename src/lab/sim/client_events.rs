@@ -14,6 +14,7 @@ use crate::workload::record::RecordError;
 use bytes::Bytes;
 use synod_client::machine::{Effect, Input as ClientInput};
 use synod_client::{Cause, End as OperationEnd, WriteId};
+use synod_gateway::Port;
 use synod_proto::kv::{Answer, KeyChanges, Op, Writer};
 use synod_proto::wire::{Code, Frame, Hello, Request, RequestOp, Served, frame};
 
@@ -330,7 +331,9 @@ impl World {
             return Ok(());
         };
         let shown = users::shown_by_operator(); // it was judged when it was first sent
-        process.env.arrive(Arrival::Accepted(connection, shown), self.now);
+        process
+            .env
+            .arrive(Arrival::Accepted(connection, Port::Binary, shown), self.now);
         let hello = frame::encode_to_bytes(&Frame::Hello(hello), 0);
         process.env.arrive(Arrival::Frame(connection, hello), self.now);
         self.fault(Fault::LateDuplicate);

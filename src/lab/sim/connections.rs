@@ -15,6 +15,7 @@ use bytes::Bytes;
 use std::time::Duration;
 use synod_client::machine::Input as ClientInput;
 use synod_engine::connections::{Channel, DialFailure};
+use synod_gateway::Port;
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::name::Who;
@@ -177,7 +178,7 @@ impl World {
             Some(process) => {
                 process
                     .env
-                    .arrive(Arrival::Accepted(connection, shown_by(dialler)), self.now);
+                    .arrive(Arrival::Accepted(connection, Port::Binary, shown_by(dialler)), self.now);
                 false
             }
             None => true,

@@ -2,11 +2,12 @@
 //!
 //! It never waits: the world runs a turn when something is due, and everything that arrived is in the inbox. Frames
 //! that the turn sends are queued until it flushes, and carry the time at which they leave: after a sync, that is later
-//! by its duration. Connections follow the node's own protocol ([`Sockets`]). [`Checks`] compares every claim with what
-//! the disk holds at that moment.
+//! by its duration. Connections follow the node's own protocol ([`Sockets`]), and clients talk to its gateway
+//! ([`SimGateway`]). [`Checks`] compares every claim with what the disk holds at that moment.
 
 use super::checks::{Checks, ExpectedReply, KnownQuotas};
 use super::clock::{Clock, true_unix_ms};
+use super::gateway::SimGateway;
 use super::narrate;
 use super::network::Host;
 use super::node::Build;
@@ -17,7 +18,7 @@ use super::users::{self, UsersVersion};
 use bytes::{Bytes, BytesMut};
 use fastrand::Rng;
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
 use std::time::Duration;
@@ -27,10 +28,9 @@ use synod_engine::event::Event;
 use synod_engine::input::TurnInput;
 use synod_engine::machine::{DamageFinding, Input, Machine, Note, Quota, RequestId};
 use synod_engine::storage::sim::SimDisk;
-use synod_gateway::access::Denied;
+use synod_gateway::{Node, Port};
 use synod_paxos::time::{Boottime, Time};
 use synod_paxos::{self as paxos, Message, NodeId};
-use synod_proto::kv::Range;
 use synod_proto::wire::frame::{self, FRAME_BYTES_MAX, FrameType};
 use synod_proto::wire::hello::{FEATURE_ANSWERS, FEATURE_LEASES, FEATURES, PROTOCOL_VERSION_MAX};
 use synod_proto::wire::message::ErrorCode;
@@ -40,18 +40,20 @@ use synod_proto::wire::{Code, Frame, Outcome, Record, Reply, Request, RequestOp,
 /// What arrives at a node.
 #[derive(Clone, Debug)]
 pub enum Arrival {
-    /// A connection was accepted, whose other side shows this.
-    Accepted(u64, Channel),
+    /// A port has accepted a connection, whose other side shows this.
+    Accepted(u64, Port, Channel),
     /// A dial succeeded.
     Connected(u64),
     /// A dial or its handshake failed.
     DialFailed(u64, DialFailure),
-    /// A frame.
+    /// A frame, or any bytes for another port than the binary one.
     Frame(u64, Bytes),
     /// The other side has closed the connection.
     Closed(u64),
     /// An input that comes from no connection: a fault, or the request to shut down.
     Input(Box<Input>),
+    /// Other connections hold some quarters of the memory for connections, for this time.
+    MemoryShortage(usize, Duration),
     /// A changed users file.
     Users(Rc<UsersVersion>),
 }
@@ -114,6 +116,7 @@ pub struct SimEnvironment {
     disk: SimDisk,
     rng: Rng,
     sockets: Sockets,
+    gateway: SimGateway,
     /// Arrivals that were not processed yet, with their times.
     inbox: Vec<(Time, Arrival)>,
     left: Vec<(Time, Out)>,
@@ -121,8 +124,8 @@ pub struct SimEnvironment {
     asked: BTreeMap<RequestId, ExpectedReply>,
     /// When the last frame of each peer was processed.
     heard: BTreeMap<NodeId, Time>,
-    /// Connections with watches.
-    watched: BTreeSet<u64>,
+    /// Requests of users on the binary port that were neither admitted nor answered yet.
+    unadmitted: BTreeMap<RequestId, RequestOp>,
     /// Connections whose client reads slowly, and until when they take no further changes.
     slow: BTreeMap<u64, Time>,
     /// The users file in force; `None`: every client may do everything.
@@ -165,11 +168,12 @@ impl SimEnvironment {
             disk,
             rng: Rng::with_seed(seed),
             sockets,
+            gateway: SimGateway::new(node, others, seed),
             inbox: Vec::new(),
             left: Vec::new(),
             asked: BTreeMap::new(),
             heard: BTreeMap::new(),
-            watched: BTreeSet::new(),
+            unadmitted: BTreeMap::new(),
             slow: BTreeMap::new(),
             users: None,
             changed_users: None,
@@ -181,59 +185,86 @@ impl SimEnvironment {
     /// Sets the build of the node.
     pub fn set_build(&mut self, build: Build) {
         self.build = build;
-        self.sockets.version = build.version;
     }
 
     /// Something arrives.
     pub fn arrive(&mut self, arrival: Arrival, now: Time) {
         match arrival {
-            Arrival::Accepted(connection, channel) => {
+            Arrival::Accepted(connection, port, channel) => {
                 let client = channel.name().and_then(users::client_of);
                 self.clients.extend(client.map(|client| (connection, client)));
-                self.sockets.accept(self.clock.at(now), connection, channel);
+                match port {
+                    Port::Binary => self.sockets.accept(self.clock.at(now), connection, channel),
+                    _ => self.gateway.open(connection, port, channel, self.clock.at(now)),
+                }
             }
             Arrival::Users(users) => self.changed_users = Some(users),
             arrival => self.inbox.push((now, arrival)),
         }
     }
 
-    /// Takes a changed users file and ends what it no longer permits, before anything is read, as a node's server does.
+    /// Puts a changed users file in force before anything is read, as a node's server does.
     fn take_users(&mut self, machine: &Machine, inputs: &mut Vec<TurnInput>) {
-        let Some(present) = self.changed_users.take() else {
-            return;
-        };
-        let before = self.users.replace(Rc::clone(&present));
-        let local = self.local();
-        self.clients.retain(|connection, client| {
-            let is_kept = before.as_ref().is_none_or(|before| present.keeps(before, *client));
-            if !is_kept {
-                inputs.extend(self.sockets.close(local, *connection).map(Into::into));
-            }
-            is_kept && self.sockets.role(*connection).is_some()
-        });
-        let is_forbidden = |(id, range): &(RequestId, &Range)| {
-            let client = self.clients.get(&id.connection);
-            client.is_some_and(|client| !present.permits_watch(*client, range))
-        };
-        let watches: Vec<RequestId> = machine.watched().filter(is_forbidden).map(|(id, _)| id).collect();
-        if !watches.is_empty() {
-            self.shared
-                .counts
-                .borrow_mut()
-                .marks("watches forbidden", watches.len() as u64);
-            inputs.push(Input::ForbidWatches { watches }.into());
+        // These were admitted under the previous file.
+        self.take_requests(self.now, inputs);
+        if let Some(users) = self.changed_users.take() {
+            let local = self.local();
+            self.gateway.gateway.set_users(users.users(), machine, local);
+            self.take_requests(self.now, inputs);
+            self.users = Some(users);
         }
     }
 
-    /// Whether the client of a connection may make a request. A late copy comes from no client: it was judged before.
-    fn judge(&mut self, connection: u64, op: &RequestOp) -> Result<(), Denied> {
-        let (Some(users), Some(client)) = (&self.users, self.clients.get(&connection)) else {
-            return Ok(());
-        };
-        users.judge(*client, op).unwrap_or_else(|violation| {
-            self.report(Err(violation));
-            Ok(())
-        })
+    /// Takes the gateway's inputs for the machine, and shows the requests to the checker. `at`: when they arrived.
+    fn take_requests(&mut self, at: Time, inputs: &mut Vec<TurnInput>) {
+        for input in std::mem::take(self.gateway.gateway.inputs()) {
+            match input.as_machine() {
+                Some(Input::Client { id, request }) => {
+                    self.unadmitted.remove(id);
+                    self.check_verdict(id.connection, &request.op, true);
+                    let expected = self.shared.checks.borrow_mut().on_request(request, at, self.now);
+                    self.asked.extend(expected.map(|expected| (*id, expected)));
+                }
+                Some(Input::ForbidWatches { watches }) => {
+                    self.shared
+                        .counts
+                        .borrow_mut()
+                        .marks("watches forbidden", watches.len() as u64);
+                }
+                _ => {}
+            }
+            inputs.push(input);
+        }
+    }
+
+    /// Checks the gateway's decision about a request. A late copy comes from no client: it was authorized before.
+    fn check_verdict(&mut self, connection: u64, op: &RequestOp, is_admitted: bool) {
+        if let (Some(users), Some(client)) = (&self.users, self.clients.get(&connection)) {
+            let checked = users.check_verdict(*client, op, is_admitted);
+            self.report(checked);
+        }
+    }
+
+    /// Checks the replies of the gateway to requests that it has not admitted.
+    fn check_refusals(&mut self, connection: u64, bytes: &Bytes) {
+        for (request, frame) in decode(bytes.clone()) {
+            let op = self.unadmitted.remove(&RequestId { connection, request });
+            if let (
+                Some(op),
+                Frame::Reply(Reply {
+                    outcome: Outcome::NotDone { code, .. },
+                    ..
+                }),
+            ) = (op, frame)
+            {
+                let is_denied = code != Code::Busy;
+                self.shared
+                    .counts
+                    .borrow_mut()
+                    .marks("requests forbidden", is_denied.into());
+                self.check_verdict(connection, &op, !is_denied);
+            }
+        }
     }
 
     /// Removes the last arrivals from the inbox, as if the poll of the turn had just missed them. They arrive while the
@@ -252,6 +283,10 @@ impl SimEnvironment {
         self.quotas.on_gather(machine.state().version());
         // Reading takes a little time, in which more input may arrive.
         self.now = self.now + Duration::from_nanos(self.rng.u64(1_000..20_000));
+        let (local, unix_us) = (self.local(), self.unix_ms() * 1000);
+        let host = &self.sockets;
+        self.gateway.after_poll(&Node { machine, host }, local, unix_us);
+        self.take_requests(self.now, inputs);
         let mut inbox = std::mem::take(&mut self.inbox).into_iter();
         let mut budget = self.read_bytes;
         while budget > 0
@@ -271,14 +306,10 @@ impl SimEnvironment {
         self.sockets.dial(self.local());
         let now = self.now;
         self.slow.retain(|_, until| *until > now);
-        self.watched.retain(|connection| {
-            let is_gone = self.sockets.role(*connection).is_none();
-            if is_gone {
-                let connection = *connection;
-                inputs.push(Input::ClientGone { connection }.into());
-            }
-            !is_gone
-        });
+        let host = &self.sockets;
+        self.gateway.gateway.on_turn(&Node { machine, host }, local);
+        self.gateway.carry_out_actions(local);
+        self.take_requests(now, inputs);
     }
 
     /// Whether there are arrivals to process.
@@ -288,12 +319,12 @@ impl SimEnvironment {
 
     /// Whether the connection is open at this end.
     pub fn has(&self, connection: u64) -> bool {
-        self.sockets.role(connection).is_some()
+        self.sockets.role(connection).is_some() || self.gateway.port(connection).is_some()
     }
 
     /// Every connection that is open at this end.
     pub fn connections(&self) -> Vec<u64> {
-        self.sockets.ids()
+        self.sockets.ids().into_iter().chain(self.gateway.ids()).collect()
     }
 
     /// The output that [`SimEnvironment::take_left`] will return.
@@ -319,8 +350,12 @@ impl SimEnvironment {
 
     /// When its connections need a turn without input, in simulated time.
     pub fn deadline(&self) -> Option<Time> {
-        let own = self.sockets.deadline().map(|local| self.clock.when(local));
-        own.into_iter().chain(self.slow.values().copied()).min()
+        let own = [self.sockets.deadline(), self.gateway.deadline(self.local())]
+            .into_iter()
+            .flatten();
+        own.map(|local| self.clock.when(local))
+            .chain(self.slow.values().copied())
+            .min()
     }
 
     fn local(&self) -> Time {
@@ -335,14 +370,19 @@ impl SimEnvironment {
             Arrival::DialFailed(connection, failure) => {
                 inputs.extend(self.sockets.closed(local, connection, failure).map(Into::into))
             }
-            Arrival::Frame(connection, bytes) => self.take_frames((connection, bytes), at, machine, inputs),
+            Arrival::Frame(connection, bytes) => match self.gateway.port(connection) {
+                Some(port) => self.take_client_bytes((connection, port), bytes, at, machine, inputs),
+                None => self.take_frames((connection, bytes), at, machine, inputs),
+            },
             Arrival::Closed(connection) => {
+                self.gateway.closed(connection, local);
                 inputs.extend(
                     self.sockets
                         .closed(local, connection, DialFailure::Other)
                         .map(Into::into),
                 );
             }
+            Arrival::MemoryShortage(quarters, span) => self.gateway.hold_memory(quarters, local + span),
             Arrival::Input(input) => inputs.push((*input).into()),
         }
         let changes_links = |input: &Input| matches!(input, Input::LinkUp { .. } | Input::Died { .. });
@@ -379,8 +419,12 @@ impl SimEnvironment {
                     }
                     inputs.extend(role.peer_input(request_id, frame));
                 }
-                (None, Frame::Request(request)) => self.on_request((connection, request_id), request, at, inputs),
-                (None, _) => {} // no simulated client asks for a backup
+                (None, Frame::Hello(hello)) => {
+                    let (channel, rest) = self.sockets.release(connection).expect("it has just sent a frame");
+                    self.gateway.adopt(connection, channel, &hello, local);
+                    self.take_client_bytes((connection, Port::Binary), rest.freeze(), at, machine, inputs);
+                }
+                (None, frame) => unreachable!("{} before the handshake", frame.name()),
             }
         }
     }
@@ -412,25 +456,37 @@ impl SimEnvironment {
         }
     }
 
-    fn on_request(&mut self, (connection, request): (u64, u64), asked: Request, at: Time, inputs: &mut Vec<TurnInput>) {
-        let id = RequestId { connection, request };
-        if let Err(Denied(detail)) = self.judge(connection, &asked.op) {
-            self.shared.counts.borrow_mut().mark("requests forbidden");
-            let outcome = Outcome::NotDone {
-                code: Code::Forbidden,
-                retry_after_ms: 0,
-                detail,
-            };
-            let reply = Reply { outcome, leader: None };
-            return self.sockets.write(connection, request, &Frame::Reply(reply));
+    fn take_client_bytes(
+        &mut self,
+        (connection, port): (u64, Port),
+        bytes: Bytes,
+        at: Time,
+        machine: &Machine,
+        inputs: &mut Vec<TurnInput>,
+    ) {
+        let (local, is_old) = (self.local(), self.build.version < PROTOCOL_VERSION_MAX);
+        if port == Port::Binary && (is_old || self.users.is_some()) {
+            for (request, frame) in decode(bytes.clone()) {
+                let Frame::Request(Request { op, .. }) = frame else {
+                    continue;
+                };
+                if op.version() > self.build.version {
+                    let detail = "an operation that this build does not know";
+                    return self
+                        .gateway
+                        .gateway
+                        .refuse(connection, ErrorCode::BadBody, detail, local);
+                }
+                if self.users.is_some() {
+                    self.unadmitted.insert(RequestId { connection, request }, op);
+                }
+            }
         }
-        if let RequestOp::Watch { .. } = asked.op {
-            self.watched.insert(connection);
-        }
-        if let Some(checked) = self.shared.checks.borrow_mut().on_request(&asked, at, self.now) {
-            self.asked.insert(id, checked);
-        }
-        inputs.push(Input::Client { id, request: asked }.into());
+        // Requests that an earlier arrival has caused did not arrive at `at`.
+        self.take_requests(self.now, inputs);
+        let host = &self.sockets;
+        self.gateway.receive(connection, &bytes, &Node { machine, host }, local);
+        self.take_requests(at, inputs);
     }
 
     fn report(&mut self, checked: Result<(), Violation>) {
@@ -566,9 +622,8 @@ impl Environment for SimEnvironment {
             .borrow_mut()
             .on_reply(self.node, asked, &reply.outcome, self.now);
         self.report(checked);
-        if self.sockets.role(id.connection) == Some(Role::Client) {
-            self.sockets.write(id.connection, id.request, &Frame::Reply(reply));
-        }
+        let local = self.local();
+        self.gateway.gateway.reply(id, reply, local);
     }
 
     /// Now and then a client reads slowly.
@@ -578,19 +633,18 @@ impl Environment for SimEnvironment {
             self.slow.insert(connection, until);
             self.shared.counts.borrow_mut().mark("watches wait for room");
         }
-        !self.slow.contains_key(&connection)
+        !self.slow.contains_key(&connection) && self.gateway.gateway.has_room(connection)
     }
 
-    fn reply_to_watch(&mut self, id: RequestId, reply: Reply, _expired: &[u64]) {
+    fn reply_to_watch(&mut self, id: RequestId, reply: Reply, expired: &[u64]) {
         if let (Some(users), Some(client)) = (&self.users, self.clients.get(&id.connection))
             && let Outcome::Done(Served::Changes(_)) = &reply.outcome
         {
             let checked = users.check_changes(*client);
             self.report(checked);
         }
-        if self.sockets.role(id.connection) == Some(Role::Client) {
-            self.sockets.write(id.connection, id.request, &Frame::Reply(reply));
-        }
+        let local = self.local();
+        self.gateway.gateway.reply_to_watch(id, reply, expired, local);
     }
 
     fn hand(&mut self, _: u64, _: Transfer) {} // no simulated client asks for a backup
@@ -605,6 +659,15 @@ impl Environment for SimEnvironment {
     fn flush(&mut self) {
         let now = self.now;
         self.left.extend(self.sockets.drain().map(|out| (now, out)));
+        for out in self.gateway.flush(self.local()).collect::<Vec<Out>>() {
+            if let Out::Frame(connection, bytes) = &out
+                && !self.unadmitted.is_empty()
+                && self.gateway.port(*connection) == Some(Port::Binary)
+            {
+                self.check_refusals(*connection, bytes);
+            }
+            self.left.push((now, out));
+        }
     }
 
     fn before_sync(&mut self, records: &[Record]) {

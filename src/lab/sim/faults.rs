@@ -95,6 +95,8 @@ pub enum Fault {
     Duel,
     /// A node restarts with a memory quota of its own, which the data may already exceed.
     SmallQuota,
+    /// The memory for connections runs short, so that clients are paused or refused as busy.
+    MemoryShortage,
 }
 
 /// A set of kinds.
@@ -103,7 +105,7 @@ pub struct FaultSet(u64);
 
 impl Fault {
     /// Every kind.
-    pub const ALL: [Fault; 44] = [
+    pub const ALL: [Fault; 45] = [
         Fault::Loss,
         Fault::Duplicate,
         Fault::Reorder,
@@ -148,6 +150,7 @@ impl Fault {
         Fault::Impostor,
         Fault::Duel,
         Fault::SmallQuota,
+        Fault::MemoryShortage,
     ];
 
     /// The name in flags and summaries.
@@ -197,6 +200,7 @@ impl Fault {
             Fault::Impostor => "impostor",
             Fault::Duel => "duel",
             Fault::SmallQuota => "small-quota",
+            Fault::MemoryShortage => "memory-shortage",
         }
     }
 

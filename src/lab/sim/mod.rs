@@ -1,7 +1,7 @@
 //! The simulator: whole clusters in one thread, with simulated time, network, disks and clients, all drawn from one
 //! seed.
 //!
-//! It runs the real code of a node: the [`Turn`](synod_engine::turn::Turn), the machine, the log and its recovery over a
+//! It runs the real code of a node: the [`Turn`](synod_engine::turn::Turn), the gateway, the machine, the log and its recovery over a
 //! [`SimDisk`](synod_engine::storage::sim::SimDisk), and the client's state machine. Only sockets, files and clocks are
 //! replaced. TigerBeetle's VOPR and FoundationDB's simulation are the models. Invariants:
 //! * *A seed is a run.* No clock, thread or address order influences a run. The digest over all events is the same in
@@ -15,6 +15,7 @@
 //! | [`world`] | the event loop |
 //! | `node_events`, `connections`, `client_events` | events of nodes, connections and clients |
 //! | [`node`], [`mod@env`], [`clock`] | one node with its disk, environment and clock |
+//! | [`sockets`], `gateway` | its connections with peers, and with clients |
 //! | [`client`], `operations` | one client, and what it asks for |
 //! | `watchers`, `lockers` | clients that watch a range, or take turns at a lock |
 //! | [`users`] | clients as users whose rights change |
@@ -40,6 +41,7 @@ mod connections;
 mod disk_loss;
 pub mod env;
 pub mod faults;
+mod gateway;
 pub mod lessons;
 mod liveness;
 mod lockers;

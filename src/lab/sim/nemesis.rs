@@ -261,6 +261,10 @@ impl World {
                 self.nodes[node].sync_us = (100, 1 << rng.u32(9..21));
                 self.queue.push(until, Event::FaultEnds(FaultEnd::SlowDisk(node)));
             }
+            Fault::MemoryShortage => {
+                self.fault(kind);
+                return self.arrive(node, Arrival::MemoryShortage(rng.usize(2..=4), until.since(self.now)));
+            }
             Fault::DiskFull => {
                 self.fault(kind);
                 let sim_node = &mut self.nodes[node];

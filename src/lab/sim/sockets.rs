@@ -1,4 +1,5 @@
-//! The connections of a simulated node: the node's own protocol of connections, over the simulated network.
+//! A simulated node's connections with peers, and its handshakes with clients: the node's own protocol of connections,
+//! over the simulated network.
 //!
 //! [`Connections`] decides about roles, handshakes, dials and deadlines, as in the node's server. This module replaces
 //! the rest of the server: it splits bytes into frames, carries out the actions, and queues output until the turn
@@ -11,15 +12,17 @@ use bytes::{Bytes, BytesMut};
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use synod_engine::connections::Peer;
 use synod_engine::connections::{
     Action, Channel, ConnectionId, Connections, DialFailure, Refusal, Role, Security, State, error_follows,
 };
 use synod_engine::input::TurnInput;
 use synod_engine::machine::{Identity, Input};
+use synod_gateway::monitor::status::SecurityStatus;
+use synod_gateway::{Host, SocketCounts};
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::name::{Name, Who};
-use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Frame, Hello, frame};
 
@@ -41,8 +44,6 @@ pub struct Sockets {
     /// The last connection of the whole world.
     last: Rc<Cell<u64>>,
     queued: Vec<Out>,
-    /// The highest version of the protocol that the build knows.
-    pub version: u16,
 }
 
 /// An open connection.
@@ -70,7 +71,6 @@ impl Sockets {
             open: BTreeMap::new(),
             last,
             queued: Vec::new(),
-            version: PROTOCOL_VERSION_MAX,
         }
     }
 
@@ -164,8 +164,8 @@ impl Sockets {
         }
     }
 
-    /// The next frame for the machine: a request of a client, or a frame of a peer. Frames of the connection protocol
-    /// before it are handled here; `inputs` receives their inputs.
+    /// The next frame of a peer for the machine, or the accepted HELLO of a client, which [`Sockets::release`] must follow.
+    /// Other frames of the connection protocol are handled here; `inputs` receives their inputs.
     pub fn next_frame(
         &mut self,
         now: Time,
@@ -177,9 +177,6 @@ impl Sockets {
             let role = socket.state.role();
             let taken = match role.next_frame(&mut socket.input) {
                 Ok(Some((header, body))) => match frame::decode(header, body) {
-                    Ok(Frame::Request(request)) if request.op.version() > self.version => {
-                        Err((ErrorCode::BadBody, "an operation that this build does not know".into()))
-                    }
                     Ok(frame) => Ok((header.request_id, frame)),
                     Err(error) => Err((error.code(), error.to_string())),
                 },
@@ -199,7 +196,12 @@ impl Sockets {
                 }
             };
             match frame {
-                Frame::Hello(hello) => self.on_hello(now, id, hello, identity, inputs),
+                Frame::Hello(hello) => {
+                    self.on_hello(now, id, hello.clone(), identity, inputs);
+                    if self.role(id) == Some(Role::Client) {
+                        return Some((Role::Client, request_id, Frame::Hello(hello)));
+                    }
+                }
                 Frame::Ping { nonce } => self.write(id, 0, &Frame::Pong { nonce }),
                 Frame::Pong { .. } => socket.state.on_pong(),
                 Frame::Error { .. } => inputs.extend(self.close(now, id).map(Into::into)),
@@ -207,6 +209,12 @@ impl Sockets {
             }
         }
         None
+    }
+
+    /// Gives up the connection of a client. Returns how it is protected, and the input after its HELLO.
+    pub fn release(&mut self, id: ConnectionId) -> Option<(Channel, BytesMut)> {
+        let socket = self.open.remove(&id)?;
+        Some((socket.state.channel().clone(), socket.input))
     }
 
     fn on_hello(
@@ -247,7 +255,7 @@ impl Sockets {
     }
 
     /// Sends a frame on a connection.
-    pub fn write(&mut self, id: ConnectionId, request_id: u64, frame: &Frame) {
+    fn write(&mut self, id: ConnectionId, request_id: u64, frame: &Frame) {
         let bytes = frame::encode_to_bytes(frame, request_id);
         self.queued.push(Out::Frame(id, bytes));
     }
@@ -271,5 +279,28 @@ impl Sockets {
     pub fn close(&mut self, now: Time, id: ConnectionId) -> Option<Input> {
         self.queued.push(Out::Close(id));
         self.closed(now, id, DialFailure::Other)
+    }
+}
+
+/// No simulated client asks for more than the peers.
+impl Host for Sockets {
+    fn peers(&self) -> &BTreeMap<NodeId, Peer> {
+        self.connections.peers()
+    }
+
+    fn unsent_bytes(&self, _: u64) -> usize {
+        0
+    }
+
+    fn deadline(&self) -> Option<Time> {
+        Sockets::deadline(self)
+    }
+
+    fn sockets(&self) -> SocketCounts {
+        SocketCounts::default()
+    }
+
+    fn security(&self) -> SecurityStatus {
+        SecurityStatus::default()
     }
 }

@@ -1,6 +1,6 @@
 //! Clients as users whose rights change while they work.
 //!
-//! Nodes judge them as a real node does, by the certificates that their connections show. Each node takes a changed users
+//! The gateways authorize them by the certificates that their connections show. Each node takes a changed users
 //! file at a time of its own. The checker knows by itself what a client may do at each node.
 
 use super::env::Arrival;
@@ -14,9 +14,8 @@ use super::world::World;
 use fastrand::Rng;
 use std::rc::Rc;
 use synod_engine::connections::Channel;
-use synod_gateway::access::{Denied, Identity, Right, Users};
-use synod_node::rights;
-use synod_proto::kv::{Op, Query, Range};
+use synod_gateway::access::Users;
+use synod_proto::kv::{Op, Query};
 use synod_proto::name::{Name, Who};
 use synod_proto::wire::RequestOp;
 
@@ -128,10 +127,6 @@ pub(super) fn shown_by_operator() -> Channel {
     Channel::Tls(Some(certificate(Who::User(OPERATOR.into()))))
 }
 
-fn identity(client: usize) -> Identity {
-    Identity::Certificate(name_of(client))
-}
-
 impl UsersVersion {
     fn new(permissions: Vec<Permission>) -> UsersVersion {
         let lines = permissions.iter().enumerate();
@@ -143,31 +138,26 @@ impl UsersVersion {
         UsersVersion { users, permissions }
     }
 
-    /// Whether a client may make a request.
+    /// The file.
+    pub fn users(&self) -> Users {
+        self.users.clone()
+    }
+
+    /// Checks that a node has admitted or denied a request as the client's permission demands.
     ///
     /// # Errors
-    /// The rules of a node say something else than the checker.
-    pub fn judge(&self, client: usize, op: &RequestOp) -> Result<Result<(), Denied>, Violation> {
-        let identity = identity(client);
-        let verdict = rights::of_request(op, &mut |needed| self.users.judge(&identity, needed));
+    /// It has not.
+    pub fn check_verdict(&self, client: usize, op: &RequestOp, is_admitted: bool) -> Result<(), Violation> {
         let permission = self.permissions[client];
-        if verdict.is_ok() == permission.permits(op) {
-            return Ok(verdict);
+        // Anyone may end a watch of their own.
+        if is_admitted == permission.permits(op) || matches!(op, RequestOp::Unwatch { .. }) {
+            return Ok(());
         }
+        let verdict = if is_admitted { "admitted" } else { "denied" };
         Err(Violation {
             rule: "permit-every-key",
-            text: format!("client {client} has {permission:?}, and the verdict on {op:?} is {verdict:?}"),
+            text: format!("client {client} has {permission:?}, and {op:?} is {verdict}"),
         })
-    }
-
-    /// Whether this version lists a client that the one before lists.
-    pub fn keeps(&self, before: &UsersVersion, client: usize) -> bool {
-        !self.users.have_lost(&before.users, &identity(client))
-    }
-
-    /// Whether a client may go on watching a range, by the rules of a node.
-    pub fn permits_watch(&self, client: usize, range: &Range) -> bool {
-        self.users.judge(&identity(client), Right::ReadRange(range)).is_ok()
     }
 
     /// Checks that a client may receive changes.
