@@ -56,8 +56,11 @@ fn a_folder_of_certificates_is_made_extended_and_renewed() {
     check(&["renew", dir], (2, "--new-ca"));
     check(&["renew", dir, "--new-ca"], (0, "synod certs renew '"));
     check(&["renew", dir, "--drop-old-ca"], (2, "is signed by the old CA"));
-    check(&["renew", dir], (0, "All certificates are new"));
-    check(&["renew", dir, "--drop-old-ca"], (0, "nobody will trust the old CA"));
+    check(&["renew", dir], (0, "All certificates were renewed"));
+    check(
+        &["renew", dir, "--drop-old-ca"],
+        (0, "the old CA will no longer be trusted"),
+    );
 }
 
 #[test]

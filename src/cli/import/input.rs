@@ -234,7 +234,7 @@ mod tests {
         for bytes in [CONSUL.as_bytes().to_vec(), wide(CONSUL), of_api.into()] {
             let found = entries(bytes).unwrap();
             assert_eq!(found[..2], ["1 app/=", "2 app/]}\\\"=blue"]);
-            assert!(found[2].starts_with("1 key had flags"), "{found:?}");
+            assert!(found[2].starts_with("1 key had Consul flags"), "{found:?}");
         }
     }
 
@@ -278,7 +278,7 @@ mod tests {
             ),
             (br#"[{"key":"k","flags":0,"value":""} {}]"#, "after key 1: not JSON"),
             (keys_only.as_bytes(), "--keys-only"),
-            (namespaces.as_bytes(), "key 2: the export has several namespaces"),
+            (namespaces.as_bytes(), "key 2: the export has several Consul namespaces"),
         ] {
             let said = entries(bytes).unwrap_err();
             assert!(said.contains(expected), "{}: {said}", bytes.escape_ascii());

@@ -351,13 +351,13 @@ mod tests {
                 1,
                 "its hash belongs here: sha256:",
             ),
-            (format!("alice {one} reads=app/\n"), 1, "\"reads=app/\" is no right"),
+            (format!("alice {one} reads=app/\n"), 1, "\"reads=app/\" is not a right"),
             (format!("alice {one} read=\n"), 1, "read alone is for all keys"),
             (format!("alice {one} admin read=app/\n"), 1, "leave them out"),
             (
                 format!("alice {one} read\nbob {one} read\n"),
                 2,
-                "bob has the secret of alice",
+                "bob has the same secret as alice",
             ),
             (
                 format!("alice {one} read\n\nalice no-secret\n"),
