@@ -190,7 +190,7 @@ impl<'a, F: File> Window<'a, F> {
             return Ok(&self.slice[begin..begin + count]);
         }
         let left = self.length.saturating_sub(at) as usize;
-        self.slice.resize(count.max(SLICE_BYTES).min(left), 0);
+        super::resize(&mut self.slice, count.max(SLICE_BYTES).min(left));
         let read = self.file.read_exact_at(&mut self.slice, at);
         read.map_err(|source| Failure::new("read", self.path, source))?;
         self.at = at;

@@ -357,6 +357,16 @@ fn is_unused<Fs: Files>(files: &Fs, name: &str) -> Result<bool, Failure> {
     Ok(true)
 }
 
+/// `bytes.resize(length, 0)`, which writes one byte at a time in unoptimized builds.
+fn resize(bytes: &mut Vec<u8>, length: usize) {
+    bytes.truncate(length);
+    bytes.reserve(length - bytes.len());
+    while bytes.len() < length {
+        static ZEROS: [u8; 4096] = [0; 4096];
+        bytes.extend_from_slice(&ZEROS[..ZEROS.len().min(length - bytes.len())]);
+    }
+}
+
 fn names<Fs: Files>(files: &Fs) -> Result<Vec<String>, Failure> {
     files
         .list()

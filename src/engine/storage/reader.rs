@@ -140,7 +140,7 @@ impl<Fs: Files> LogReader<Fs> {
             _ => files.open(&name).map_err(failed)?,
         };
         let left = file.length().map_err(failed)?.saturating_sub(at.offset.into());
-        self.slice.resize(count.min(left as usize), 0);
+        super::resize(&mut self.slice, count.min(left as usize));
         file.read_exact_at(&mut self.slice, at.offset.into()).map_err(failed)?;
         self.slice_at = at;
         self.open = Some((at.segment, file));

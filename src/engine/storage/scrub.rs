@@ -203,7 +203,7 @@ impl<Fs: Files> Storage<Fs> {
             Stage::Log(walk) => match self.wal.extent() {
                 Some(extent) => {
                     let most = SLICE_BYTES.min(self.wal.slice_bytes()).max(HEAD_BYTES_MAX * 2);
-                    scrub.slice.resize(bytes_max.clamp(HEAD_BYTES_MAX * 2, most), 0);
+                    super::resize(&mut scrub.slice, bytes_max.clamp(HEAD_BYTES_MAX * 2, most));
                     let step = walk.step(&self.files, &extent, &mut scrub.slice)?;
                     if step.is_done {
                         scrub.slice = Vec::new();

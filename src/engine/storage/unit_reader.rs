@@ -84,10 +84,7 @@ pub(super) fn find_unit<B: LogBytes>(
         if slice.len() < magic.len() {
             break;
         }
-        let windows = slice.windows(magic.len()).enumerate();
-        let starts = windows.filter(|(_, window)| *window == magic);
-        let starts: Vec<u32> = starts.map(|(index, _)| index as u32).collect();
-        for start in starts {
+        for start in offsets_of(magic, slice) {
             if let Ok(unit) = header_at(bytes, at.plus(start), limit, log_id)? {
                 return Ok(Some(unit));
             }
@@ -95,6 +92,16 @@ pub(super) fn find_unit<B: LogBytes>(
         at = at.plus(slice_bytes.min((limit - at.offset) as usize) as u32);
     }
     Ok(None)
+}
+
+/// Where `magic` occurs in `slice`. Most of a segment's unused space is zeros, which `contains` skips quickly.
+fn offsets_of(magic: [u8; 4], slice: &[u8]) -> Vec<u32> {
+    const PART_BYTES: usize = 512;
+    let parts = (0..).step_by(PART_BYTES).zip(slice.chunks(PART_BYTES));
+    let candidates = parts.filter(|(_, part)| part.contains(&magic[0]));
+    let offsets = candidates.flat_map(|(begin, part)| begin..begin + part.len());
+    let found = offsets.filter(|offset| slice[*offset..].starts_with(&magic));
+    found.map(|offset| offset as u32).collect()
 }
 
 /// The record at `at`, which must end at `end` or earlier.

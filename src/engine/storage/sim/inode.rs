@@ -2,6 +2,7 @@
 //!
 //! Not here: names, faults, power ([`super`]).
 
+use crate::storage::resize;
 use fastrand::Rng;
 use std::collections::BTreeSet;
 
@@ -35,7 +36,7 @@ impl Inode {
             return;
         }
         if self.cache.len() < end {
-            self.cache.resize(end, 0);
+            resize(&mut self.cache, end);
         }
         self.cache[offset..end].copy_from_slice(bytes);
         self.unsynced.extend(offset / SECTOR_BYTES..end.div_ceil(SECTOR_BYTES));
@@ -59,12 +60,12 @@ impl Inode {
         // A later extension must show zeros, never old bytes.
         self.unsynced
             .extend(length / SECTOR_BYTES..before.div_ceil(SECTOR_BYTES));
-        self.cache.resize(length, 0);
+        resize(&mut self.cache, length);
     }
 
     /// A successful sync.
     pub(super) fn flush(&mut self) {
-        self.durable.resize(self.cache.len(), 0);
+        resize(&mut self.durable, self.cache.len());
         for index in std::mem::take(&mut self.unsynced) {
             self.make_durable(index);
         }
@@ -73,7 +74,7 @@ impl Inode {
     /// A failed sync: some sectors were written, and all count as clean from now on.
     pub(super) fn fail_sync(&mut self, rng: &mut Rng) {
         if self.durable.len() < self.cache.len() {
-            self.durable.resize(self.cache.len(), 0);
+            resize(&mut self.durable, self.cache.len());
         }
         for index in std::mem::take(&mut self.unsynced) {
             if rng.bool() {
@@ -87,7 +88,7 @@ impl Inode {
         let fate = rng.u8(0..4);
         let keeps = |rng: &mut Rng| fate == 0 || fate > 1 && rng.bool();
         if self.cache.len() != self.durable.len() && keeps(rng) {
-            self.durable.resize(self.cache.len(), 0);
+            resize(&mut self.durable, self.cache.len());
         }
         for index in std::mem::take(&mut self.unsynced) {
             if keeps(rng) {

@@ -7,6 +7,7 @@ use super::layout::{
     check_header, check_prefix, damage_of,
 };
 use crate::kv::item::Item;
+use crate::storage::resize;
 use crate::storage::state_codec::take_item;
 use crc32fast::Hasher;
 use synod_proto::wire::bytes::Reader;
@@ -146,7 +147,7 @@ impl<F: File> SnapshotReader<F> {
             return Err(self.damage(offset, format!("block of {bytes} bytes, {left} are left in the file")));
         }
         let mut block = std::mem::take(&mut self.block);
-        block.resize(head.length as usize, 0);
+        resize(&mut block, head.length as usize);
         self.read(&mut block, offset + BLOCK_HEAD_BYTES as u64)?;
         self.block = block;
         let computed = crc32fast::hash(&self.block);
