@@ -137,7 +137,9 @@ fn every_invariant_of_the_register_is_named_where_it_is_kept() {
 #[test]
 fn every_test_script_check_and_lesson_of_the_register_exists() {
     let code: String = sources(&["src", "tests"]).iter().map(read).collect();
-    let is_test = |name: &str| code.contains(&format!("fn {name}("));
+    let after_fn = code.split("fn ").skip(1);
+    let functions: BTreeSet<&str> = after_fn.filter_map(|rest| Some(rest.split_once('(')?.0)).collect();
+    let is_test = |name: &str| functions.contains(name);
     let is_script = |name: &str| exists(&format!("tests/scripts/{name}.script"));
     let rows = register();
     for Row { name, noticed_by, .. } in &rows {

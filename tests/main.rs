@@ -26,6 +26,7 @@ mod quota;
 mod redis;
 mod scripts;
 mod shell;
+mod shrink;
 mod sim;
 mod tls;
 mod tour;

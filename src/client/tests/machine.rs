@@ -564,7 +564,9 @@ fn an_end_with_nobody_there_does_not_wait() {
 #[test]
 fn more_operations_than_a_client_holds_are_refused() {
     let mut script = Script::new(&["a"]);
-    for token in 0..crate::options::OPERATIONS_MAX as u64 {
+    script.submit(0, get());
+    script.up("a", 1);
+    for token in 1..crate::options::OPERATIONS_MAX as u64 {
         script.submit(token, get());
     }
     script.did();

@@ -1,23 +1,6 @@
 use super::*;
 use crate::sim::report::Violation;
 
-/// A runner that reports a harmless run as a failure.
-fn strict(
-    rule: &'static str,
-    is_wrong: impl Fn(&Options, &Transcript) -> bool,
-) -> impl FnMut(&Options, &Transcript) -> Result<Report, Violation> {
-    move |options, transcript| {
-        let report = attempt(options, transcript)?;
-        match is_wrong(options, transcript) {
-            true => Err(Violation {
-                rule,
-                text: "as the test has it".into(),
-            }),
-            false => Ok(report),
-        }
-    }
-}
-
 const BUDGET: Budget = Budget {
     runs: 600,
     events: 8_000_000,
@@ -29,33 +12,6 @@ fn short(seed: u64) -> Options {
         fault_duration: Duration::from_secs(5),
         ..Options::new(seed)
     }
-}
-
-#[test]
-fn a_failure_of_two_faults_and_one_operation_keeps_only_these() {
-    let wrong = |_: &Options, transcript: &Transcript| {
-        let summary = transcript.summary();
-        let has = |number| summary.faults.contains(&number);
-        has(2) && has(5) && summary.ops.iter().any(|id| id.number == 3)
-    };
-    let seed = (1..50)
-        .find(|seed| Plan::draw(&short(*seed), Prng::new(*seed)).faults.len() > 20)
-        .expect("a seed with many faults");
-    let shrunk =
-        |options: &Options| shrink_by(options, BUDGET, &mut |_| (), &mut strict("two", wrong)).expect("it fails");
-    let smallest = shrunk(&short(seed));
-    let summary = smallest.transcript.summary();
-    assert_eq!(
-        smallest.options.keep_faults,
-        Some(BTreeSet::from([2, 5])),
-        "seed {seed}"
-    );
-    assert_eq!(summary.ops.len(), 1, "seed {seed}");
-    assert_eq!((smallest.nodes, smallest.violation.rule), (1, "two"), "seed {seed}");
-
-    let again = shrunk(&short(seed));
-    assert_eq!(again.options, smallest.options, "seed {seed}");
-    assert_eq!(again.story(), smallest.story(), "seed {seed}");
 }
 
 #[test]
