@@ -31,7 +31,7 @@
 ##   make test-prometheus [PROMETHEUS=prometheus]       evaluate the dashboard and alert queries
 ##
 ## Other checks
-##   make test-gateway [FILTER=word]                    the unit tests of one package, built incrementally; also
+##   make test-gateway [FILTER=word]                    the unit tests of one package; also
 ##                                                      test-paxos, -proto, -platform, -client, -engine, -node and -lab
 ##   make scripts                                       record the golden scripts again; review the diff
 ##   make test-reconnect [CONNECTIONS=10000]            TLS clients connect at once while a follower restarts (optimized)
@@ -152,8 +152,10 @@ test-all: test
 	@if [ "$$(git rev-parse --is-shallow-repository)" = false ]; then $(MAKE) test-upgrade; \
 	else echo "skipped: make test-upgrade, which needs the history of the repository" >&2; fi
 
+# The second package has no library, so it adds no test. It depends on everything, which gives the dependencies the
+# features that they have in `make test`: otherwise they would be compiled again.
 $(UNIT_TESTS): test-%:
-	$(TEST) -p synod-$* --lib --config profile.dev.package.synod-$*.incremental=true $(FILTER)
+	$(TEST) -p synod-$* -p synod-external-tests --lib $(FILTER)
 
 test-upgrade:
 	$(TEST) --test upgrade -- --nocapture

@@ -6,7 +6,15 @@
 //!
 //! # Using the client
 //!
-#![doc = include_str!("client/example.md")]
+//! ```no_run
+//! use synod::client::{Options, blocking::Client};
+//! let mut client = Client::connect(&["127.0.0.1:7001", "127.0.0.1:7002"], Options::random()?)?;
+//! client.put("color", "blue")?;
+//! let color = client.get("color")?.expect("just put");
+//! assert_eq!(&color.value[..], b"blue");
+//! client.close()?;
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
 //!
 //! Start at [`client`], which explains retries, outcomes and guarantees. [`kv`] has the types for transactions, ranges
 //! and answers.
