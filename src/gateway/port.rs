@@ -24,24 +24,22 @@ pub enum Port {
 pub struct NotLoopback(String);
 
 impl Port {
-    /// The number of variants.
-    pub(crate) const COUNT: usize = Port::Sentinel as usize + 1;
+    /// Every port.
+    pub(crate) const ALL: [Port; 5] = [Port::Binary, Port::Debug, Port::Http, Port::Redis, Port::Sentinel];
 
     /// The ports that a node listens on, with their addresses.
     pub fn enabled(config: &Config) -> impl Iterator<Item = (Port, &str)> {
-        let debug = match &config.debug {
-            DebugListen::At(address) => Some(address),
-            DebugListen::Off => None,
+        let address = |port| match (port, &config.debug) {
+            (Port::Binary, _) => Some(&config.listen),
+            (Port::Debug, DebugListen::At(address)) => Some(address),
+            (Port::Debug, DebugListen::Off) => None,
+            (Port::Http, _) => config.http_listen.as_ref(),
+            (Port::Redis, _) => config.redis_listen.as_ref(),
+            (Port::Sentinel, _) => config.sentinel_listen.as_ref(),
         };
-        let all = [
-            (Port::Binary, Some(&config.listen)),
-            (Port::Debug, debug),
-            (Port::Http, config.http_listen.as_ref()),
-            (Port::Redis, config.redis_listen.as_ref()),
-            (Port::Sentinel, config.sentinel_listen.as_ref()),
-        ];
-        all.into_iter()
-            .filter_map(|(port, address)| Some((port, address?.as_str())))
+        Port::ALL
+            .into_iter()
+            .filter_map(move |port| Some((port, address(port)?.as_str())))
     }
 
     /// Whether TLS 1.2 is accepted, which some third-party clients need.

@@ -48,7 +48,7 @@ pub(crate) struct Shared {
     /// A reading of the monotonic clock, and the Unix time of that moment in microseconds.
     pub(crate) clock: (Time, u64),
     /// The connections of each port. The lowest id is the oldest.
-    by_port: [BTreeSet<u64>; Port::COUNT],
+    by_port: [BTreeSet<u64>; Port::ALL.len()],
     seed: [u8; 32],
     /// Number of ids derived from the seed.
     ids: u64,

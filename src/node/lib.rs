@@ -1,28 +1,46 @@
-//! The event loop of a node: one thread around one `mio::Poll`, which gives the machine sockets, a disk and a clock.
+//! A Synod node as a process: one thread around one `mio::Poll`.
 //!
-//! A turn reads all input, decides, sends, syncs the log, and answers ([`turn`]). The simulator runs the same turns.
-//! Two helper threads do what may block for long: one writes the log of the process ([`log_queue`]), one looks up host
-//! names ([`resolver`]). Every queue has a bound ([`limits`]).
+//! The packages below this one make all decisions, but touch no socket and read no clock. This package connects them to
+//! the operating system. [`Node::start`] opens the listeners and the data directory, and [`Node::run`] repeats one *turn*
+//! until the node is asked to stop: read all input, decide, send, sync the log, answer.
+//!
+//! ```text
+//!                    ┌── peers:   frames ◀──▶ inputs ──┐
+//! Poll ◀──▶ Server ──┤                                 ├──▶ Turn ◀──▶ data directory
+//!                    └── clients: bytes ◀──▶ Gateway ──┘
+//! ```
+//!
+//! # The server
+//!
+//! [`Server`] is the [`Environment`](synod_engine::env::Environment) of a real node. It owns every socket, and handles
+//! TLS below any protocol. It speaks only to peers itself: it dials them, runs the handshake, and turns their frames into
+//! inputs. As soon as a connection is known to be a client's, its bytes belong to the
+//! [`Gateway`](synod_gateway::Gateway), and the server only reads and writes the socket when it is told to.
+//!
+//! Readiness is edge-triggered, so the server remembers which sockets may have more to read or write. Each turn has limits
+//! for bytes, requests, accepts and TLS handshakes, and reads peers before clients. Thousands of busy clients therefore
+//! delay no heartbeat. Whatever is left over goes first in the next turn, which does not wait.
+//!
+//! # Threads
+//!
+//! The loop waits only for the poll and for its own disk. Two stateless helper threads do what might block for longer: one
+//! writes log lines, and one looks up host names.
+//!
+//! # Reading order
 //!
 //! | modules | subject |
 //! |---|---|
-//! | [`run`], [`recover`] | a node from start to end; from its directory to a running loop |
-//! | [`flags`], [`cluster_list`] | the command line |
-//! | [`turn`], [`input`], [`mod@env`], [`fatal`] | one turn, its inputs, its interface to sockets and clock, and why the loop ends |
-//! | [`snapshots`], [`scrub`], [`damage`] | work in small parts between turns: snapshots, transfers, truncation, checks of files |
-//! | [`connections`], [`address`] | the protocol of connections, without sockets; addresses of peers |
-//! | `server` | the [environment](mod@env) of a real node: sockets, limits, deadlines |
-//! | [`link`], [`connection`], [`transport`], [`output`], [`first_line`] | one connection: its limits, its bytes, TLS, and detection of other protocols |
-//! | [`certificates`], [`file_watch`], [`file_replace`] | the TLS files of the node, and files that change while it runs |
-//! | [`slab`], [`pending_ids`] | the table of connections, and which of them to read or write next |
-//! | [`rights`], [`users_file`] | what each operation needs of its user, and the file with the users |
-//! | [`mod@redis`], `local_client` | a connection of the Redis port, and the client within the node that it uses |
-//! | [`status`], [`readiness`], [`metrics`], [`event_log`], [`debug`], [`http`], [`page`] | observation, the debug port, HTTP, and the page for browsers |
-//! | [`collector`], [`joiner`] | questions to other nodes, for traces and for the page; the traces |
-//! | [`faults`] | injected faults |
-//! | [`logging`], [`log_queue`], [`signals`], [`rlimit`], [`socket`] | the operating system |
+//! | `run` | a node from start to end |
+//! | `server` | the loop: listeners, reading, writing, dialling, TLS handshakes |
+//! | `link`, `connection`, `transport`, `socket` | one socket: its owner, its readiness, its encryption, its options |
+//! | `slab`, `pending_ids`, `limits` | the table of sockets, which of them need attention, and the limits of a turn |
+//! | `address`, `resolver` | where peers are |
+//! | [`flags`], [`cluster_list`], `memory`, [`environment`] | the command line and its defaults |
+//! | `certificates`, [`users_file`], `file_watch` | files that may change while the node runs |
+//! | [`logging`], `log_queue`, [`signals`], [`rlimit`] | the process |
+//! | [`certs`], [`file_replace`], [`console`] | for the commands and tools: making certificates, replacing files, printing |
 //!
-//! Not here: decisions about agreement or data (`machine`), bytes of frames (`wire`), bytes of the log (`storage`).
+//! Not here: the order of a turn ([`synod_engine::turn`]), and any client protocol ([`synod_gateway`]).
 
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))] // these macros panic if the reader is gone
 

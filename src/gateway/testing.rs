@@ -1,0 +1,242 @@
+//! A gateway whose sockets, clock and machine a test plays.
+
+use crate::buffers::{Buffers, Flush};
+use crate::config::{Config, Member};
+use crate::monitor::status::SecurityStatus;
+use crate::{Action, Gateway, Handover, Held, Host, Node, Port, SocketCounts};
+use bytes::{Bytes, BytesMut};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use synod_engine::connections::{Channel, Peer};
+use synod_engine::input::TurnInput;
+use synod_engine::machine::{Input, Machine, RequestId};
+use synod_paxos::time::Time;
+use synod_paxos::{NodeId, Slot};
+use synod_proto::kv::{Answer, Done, Range, Versioned};
+use synod_proto::name::{Name, Who};
+use synod_proto::wire::frame::{self, FRAME_BYTES_MAX};
+use synod_proto::wire::{Frame, Hello, Outcome, Reply, Request, RequestOp, Served};
+
+/// The ports whose clients can read keys.
+pub(crate) const PROTOCOLS: [Port; 3] = [Port::Binary, Port::Redis, Port::Debug];
+
+pub(crate) struct Bench {
+    pub(crate) gateway: Gateway,
+    pub(crate) now: Time,
+    machine: Machine,
+    host: NoSockets,
+    last_id: u64,
+    /// Memory of connections that the gateway does not have.
+    held_by_others: Held,
+}
+
+#[derive(Default)]
+struct NoSockets(BTreeMap<NodeId, Peer>);
+
+impl Bench {
+    /// A node with 8 MiB for its connections, and this users file.
+    pub(crate) fn new(users: Option<&str>) -> Bench {
+        let (node, address) = (NodeId(1), String::new());
+        let config = Config::new(node, vec![Member { node, address }]);
+        Bench {
+            machine: Machine::new(config.settings()),
+            gateway: Gateway::new(config, users.map(|text| text.parse().unwrap()), [7; 32], 0),
+            now: Time::from_millis(1000),
+            host: NoSockets::default(),
+            last_id: 10,
+            held_by_others: Held::default(),
+        }
+    }
+
+    /// Connects a client with the certificate of `user`.
+    pub(crate) fn connect(&mut self, port: Port, user: &str) -> u64 {
+        self.last_id += 1;
+        let (id, remote) = (self.last_id, ([127, 0, 0, 1], 9).into());
+        let name = Some(Name {
+            cluster: "test".into(),
+            who: Who::User(user.into()),
+        });
+        if port == Port::Binary {
+            let (buffers, hello) = (Buffers::default(), Hello::of_client(String::new(), 0));
+            self.gateway
+                .adopt(Handover { id, remote, buffers }, Channel::Tls(name), &hello, self.now);
+        } else {
+            self.gateway.open((id, remote), port, true, self.now).unwrap();
+            self.gateway.secured(id, name);
+        }
+        id
+    }
+
+    pub(crate) fn send(&mut self, id: u64, bytes: &[u8]) {
+        self.gateway.on_readable(id, self.now);
+        self.gateway.buffers(id).unwrap().append(bytes);
+        self.serve(id);
+    }
+
+    /// Reads the key `k`.
+    pub(crate) fn get(&mut self, id: u64, port: Port) {
+        match port {
+            Port::Binary => self.send(id, &request(1, RequestOp::Get { key: "k".into() })),
+            _ => self.send(id, b"get k\r\n"),
+        }
+    }
+
+    /// Watches the key `k`.
+    pub(crate) fn watch(&mut self, id: u64, port: Port) {
+        let (range, after) = (Range::of_prefix("k"), 0);
+        match port {
+            Port::Binary => self.send(id, &request(1, RequestOp::Watch { range, after })),
+            Port::Redis => self.send(id, b"SUBSCRIBE __keyspace@0__:k\r\n"),
+            _ => self.send(id, b"watch k\n"),
+        }
+    }
+
+    /// Another node sends a command on connection 3.
+    pub(crate) fn command(&mut self, question: u64, line: &str) {
+        let node = &Node {
+            machine: &self.machine,
+            host: &self.host,
+        };
+        self.gateway
+            .on_peer_command((3, question), line.as_bytes(), node, self.now);
+    }
+
+    pub(crate) fn serve(&mut self, id: u64) {
+        let node = &Node {
+            machine: &self.machine,
+            host: &self.host,
+        };
+        self.gateway.process(id, node, self.now);
+        self.gateway.on_read(id, false, self.now);
+        self.serve_resumed();
+    }
+
+    fn serve_resumed(&mut self) {
+        for action in std::mem::take(self.gateway.actions()) {
+            if let Action::Read(id) = action {
+                self.serve(id);
+            }
+        }
+    }
+
+    /// Runs a turn after this time.
+    pub(crate) fn pass(&mut self, span: Duration) {
+        self.now = self.now + span;
+        self.gateway.after_poll(self.now, 0);
+        self.serve_resumed();
+        let node = &Node {
+            machine: &self.machine,
+            host: &self.host,
+        };
+        self.gateway.on_turn(node, self.now);
+        self.serve_resumed();
+    }
+
+    /// Takes the requests that have reached the machine.
+    pub(crate) fn requests(&mut self) -> Vec<(RequestId, RequestOp)> {
+        let request = |input| match input {
+            TurnInput::Machine(Input::Client { id, request }) => Some((id, request.op)),
+            _ => None,
+        };
+        self.gateway.inputs().drain(..).filter_map(request).collect()
+    }
+
+    pub(crate) fn reply(&mut self, id: RequestId, reply: Reply) {
+        self.gateway.reply(id, reply, self.now);
+        self.serve_resumed();
+    }
+
+    /// Writes all output of a connection.
+    pub(crate) fn output(&mut self, id: u64) -> Vec<u8> {
+        let mut written = Vec::new();
+        while let Some(buffers) = self.gateway.buffers(id).filter(|buffers| !buffers.output.is_empty()) {
+            buffers.output.write_to(&mut written).unwrap();
+            self.gateway.on_written(id, self.now);
+            self.serve_resumed();
+        }
+        written
+    }
+
+    pub(crate) fn text(&mut self, id: u64) -> String {
+        String::from_utf8_lossy(&self.output(id)).into_owned()
+    }
+
+    /// The socket accepts no output.
+    pub(crate) fn block(&mut self, id: u64) {
+        self.gateway
+            .buffers(id)
+            .unwrap()
+            .note_flush(Flush::Blocked, false, self.now);
+        self.gateway.on_written(id, self.now);
+    }
+
+    /// Peers have this many unsent bytes.
+    pub(crate) fn hold(&mut self, output: usize) {
+        let held = Held {
+            output,
+            ..Held::default()
+        };
+        self.gateway.budget().update(&mut self.held_by_others, held);
+    }
+
+    pub(crate) fn held(&mut self) -> Held {
+        self.gateway.budget().held()
+    }
+
+    pub(crate) fn set_users(&mut self, text: &str) {
+        self.gateway.set_users(text.parse().unwrap(), &self.machine, self.now);
+    }
+
+    pub(crate) fn is_open(&mut self, id: u64) -> bool {
+        self.gateway.buffers(id).is_some()
+    }
+}
+
+impl Host for NoSockets {
+    fn peers(&self) -> &BTreeMap<NodeId, Peer> {
+        &self.0
+    }
+
+    fn unsent_bytes(&self, _: u64) -> usize {
+        0
+    }
+
+    fn deadline(&self) -> Option<Time> {
+        None
+    }
+
+    fn sockets(&self) -> SocketCounts {
+        SocketCounts::default()
+    }
+
+    fn security(&self) -> SecurityStatus {
+        SecurityStatus::default()
+    }
+}
+
+/// A REQUEST frame.
+pub(crate) fn request(id: u64, op: RequestOp) -> Vec<u8> {
+    frame::encode_to_bytes(&Frame::Request(Request::without_session(op)), id).into()
+}
+
+/// The reply to a read that has found this value.
+pub(crate) fn found(value: &str) -> Reply {
+    let answer = Answer::Found(Versioned {
+        value: Bytes::copy_from_slice(value.as_bytes()),
+        created: 1,
+        version: 1,
+    });
+    let (slot, revision) = (Slot(1), 1);
+    Reply {
+        outcome: Outcome::Done(Served::Done(Done { slot, revision, answer })),
+        leader: None,
+    }
+}
+
+/// The frames in the output of a binary client, with their request ids. Text has none.
+pub(crate) fn frames(output: Vec<u8>) -> Vec<(u64, Frame)> {
+    let mut input = BytesMut::from(&output[..]);
+    let next = || frame::next_frame(&mut input, FRAME_BYTES_MAX).ok()?;
+    let decode = |(header, body): (frame::Header, Bytes)| (header.request_id, frame::decode(header, body).unwrap());
+    std::iter::from_fn(next).map(decode).collect()
+}

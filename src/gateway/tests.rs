@@ -1,0 +1,267 @@
+//! The rules that hold for every protocol. Each test plays the sockets and the machine.
+
+use crate::limits::{
+    CLIENT_IN_FLIGHT_MAX, FRAME_TIMEOUT, LINGER, NODE_COMMANDS_PER_TURN, REDIS_READER_PATIENCE, SLOW_READER_TIMEOUT,
+};
+use crate::testing::{Bench, PROTOCOLS, found, frames, request};
+use crate::{Action, Held, Port};
+use std::time::Duration;
+use synod_engine::machine::{Input, QUEUE_WAIT_MAX};
+use synod_proto::kv::Range;
+use synod_proto::wire::{Code, Frame, Outcome, Reply, RequestOp};
+
+const USERS: &str = "alice no-secret read\nbob no-secret\nroot no-secret admin\n";
+
+#[test]
+fn a_request_reaches_the_machine_once_and_its_latency_is_measured() {
+    for port in PROTOCOLS {
+        let mut bench = Bench::new(Some(USERS));
+        let id = bench.connect(port, "alice");
+        bench.get(id, port);
+        let [(asked, _)] = bench.requests().try_into().expect("one request");
+        assert_eq!(bench.held().requests, 1, "{port}");
+        bench.pass(Duration::from_millis(7));
+        bench.reply(asked, found("blue"));
+        assert!(bench.text(id).contains("blue"), "{port}");
+        let reads = &bench.gateway.monitor().metrics.reads;
+        assert_eq!((reads.count(), reads.sum()), (1, Duration::from_millis(7)), "{port}");
+        assert_eq!((bench.held(), bench.requests().len()), (Held::default(), 0), "{port}");
+    }
+}
+
+#[test]
+fn a_request_without_the_right_never_reaches_the_machine() {
+    for port in PROTOCOLS {
+        let mut bench = Bench::new(Some(USERS));
+        let id = bench.connect(port, "bob");
+        bench.get(id, port);
+        assert_eq!(bench.requests().len(), 0, "{port}");
+        let text = bench.text(id);
+        assert!(
+            text.contains("bob may not") || text.contains("NOPERM"),
+            "{port}: {text}"
+        );
+        assert!(bench.is_open(id), "{port}");
+    }
+}
+
+#[test]
+fn without_memory_for_its_reply_a_request_waits_or_is_refused() {
+    for port in PROTOCOLS {
+        let mut bench = Bench::new(None);
+        let id = bench.connect(port, "alice");
+        bench.hold(6 << 20);
+        let page = RequestOp::Query(synod_proto::kv::Query::Range(Range::of_prefix("")));
+        match port {
+            Port::Binary => bench.send(id, &request(1, page)),
+            _ => bench.get(id, port),
+        }
+        assert_eq!(bench.requests().len(), 0, "{port}");
+        bench.hold(0);
+        bench.pass(Duration::from_millis(500));
+        // The node retries for clients that would not.
+        assert_eq!(bench.requests().len(), usize::from(port != Port::Binary), "{port}");
+        assert_eq!(port == Port::Binary, is_busy(&frames(bench.output(id))), "{port}");
+    }
+}
+
+#[test]
+fn a_request_that_has_waited_too_long_in_its_socket_is_shed() {
+    for (waited, is_shed) in [
+        (QUEUE_WAIT_MAX, false),
+        (QUEUE_WAIT_MAX + Duration::from_millis(1), true),
+    ] {
+        let mut bench = Bench::new(None);
+        let id = bench.connect(Port::Binary, "alice");
+        bench.gateway.on_readable(id, bench.now);
+        bench.pass(waited);
+        bench.get(id, Port::Binary);
+        assert_eq!(bench.requests().is_empty(), is_shed);
+        assert_eq!(is_busy(&frames(bench.output(id))), is_shed);
+        // The time counts from the last read, so the next request is not late.
+        bench.send(id, &request(2, RequestOp::Nodes));
+        assert_eq!(bench.requests().len(), 1);
+    }
+}
+
+#[test]
+fn a_client_with_too_much_in_flight_is_paused_until_a_reply_comes() {
+    let mut bench = Bench::new(None);
+    let id = bench.connect(Port::Binary, "alice");
+    let all = (0..=CLIENT_IN_FLIGHT_MAX as u64).flat_map(|number| request(number, RequestOp::FinishUpgrade));
+    bench.send(id, &all.collect::<Vec<u8>>());
+    let asked = bench.requests();
+    assert_eq!(asked.len(), CLIENT_IN_FLIGHT_MAX);
+    bench.reply(asked[0].0, found(""));
+    assert_eq!(bench.requests().len(), 1);
+}
+
+#[test]
+fn at_the_memory_limit_a_client_waits_and_is_read_again() {
+    let mut bench = Bench::new(None);
+    let id = bench.connect(Port::Binary, "alice");
+    bench.hold(8 << 20);
+    bench.get(id, Port::Binary);
+    assert!(bench.requests().is_empty() && !bench.gateway.is_busy());
+    bench.hold(0);
+    assert!(bench.gateway.is_busy());
+    bench.pass(Duration::ZERO);
+    assert_eq!(bench.requests().len(), 1);
+}
+
+#[test]
+fn a_value_that_has_grown_beyond_the_memory_is_refused_and_replies_keep_their_order() {
+    let mut bench = Bench::new(None);
+    let id = bench.connect(Port::Binary, "alice");
+    let get = |number| request(number, RequestOp::Get { key: "k".into() });
+    bench.send(id, &(1..=9).flat_map(get).collect::<Vec<u8>>());
+    let large = "v".repeat(1 << 20);
+    for (asked, _) in bench.requests() {
+        bench.gateway.reply(asked, found(&large), bench.now);
+    }
+    let held = bench.held();
+    assert!(
+        held.output < 3 << 20 && held.output + held.answers <= 6 << 20,
+        "{held:?}"
+    );
+    let replies = frames(bench.output(id));
+    assert!(replies.iter().map(|(number, _)| *number).eq(1..=9));
+    assert!(!is_busy(&replies[..1]) && is_busy(&replies[8..]));
+    assert_eq!(bench.held(), Held::default());
+}
+
+#[test]
+fn a_client_that_has_closed_its_side_still_gets_its_reply() {
+    for port in PROTOCOLS {
+        let mut bench = Bench::new(None);
+        let id = bench.connect(port, "alice");
+        bench.get(id, port);
+        bench.gateway.on_input_ended(id);
+        bench.serve(id);
+        let [(asked, _)] = bench.requests().try_into().expect("one request");
+        bench.reply(asked, found("blue"));
+        assert!(bench.is_open(id) && bench.text(id).contains("blue"), "{port}");
+        assert!(!bench.is_open(id), "{port}");
+        assert_eq!(
+            (bench.held(), bench.gateway.clients(port)),
+            (Held::default(), 0),
+            "{port}"
+        );
+    }
+}
+
+#[test]
+fn the_machine_learns_when_a_watching_client_closes() {
+    for port in PROTOCOLS {
+        let mut bench = Bench::new(None);
+        let id = bench.connect(port, "alice");
+        bench.watch(id, port);
+        assert!(matches!(bench.requests()[..], [(_, RequestOp::Watch { .. })]), "{port}");
+        bench.gateway.close(id, bench.now);
+        let gone = Input::ClientGone { connection: id }.into();
+        assert_eq!(bench.gateway.inputs()[..], [gone], "{port}");
+    }
+}
+
+#[test]
+fn a_redis_client_that_loses_its_user_can_still_end_its_watch() {
+    let mut bench = Bench::new(Some(USERS));
+    let id = bench.connect(Port::Redis, "alice");
+    bench.watch(id, Port::Redis);
+    bench.requests();
+    bench.gateway.secured(id, None);
+    bench.send(id, b"RESET\r\n");
+    assert!(matches!(bench.requests()[..], [(_, RequestOp::Unwatch { .. })]));
+}
+
+#[test]
+fn a_new_users_file_closes_the_connections_of_removed_users_and_of_followers_that_are_no_admins() {
+    let mut bench = Bench::new(Some(USERS));
+    let removed = PROTOCOLS.map(|port| bench.connect(port, "alice"));
+    let kept = PROTOCOLS.map(|port| bench.connect(port, "root"));
+    let follower = bench.connect(Port::Debug, "root");
+    bench.send(follower, b"tail -f\n");
+    bench.set_users("root no-secret read\n");
+    assert!(!removed.iter().chain([&follower]).any(|id| bench.is_open(*id)));
+    assert!(kept.iter().all(|id| bench.is_open(*id)));
+}
+
+#[test]
+fn a_client_that_reads_nothing_is_closed_and_a_redis_client_later() {
+    for port in PROTOCOLS {
+        let mut bench = Bench::new(None);
+        let id = bench.connect(port, "alice");
+        bench.get(id, port);
+        let [(asked, _)] = bench.requests().try_into().expect("one request");
+        bench.reply(asked, found("blue"));
+        bench.block(id);
+        let patience = REDIS_READER_PATIENCE * u32::from(port == Port::Redis);
+        bench.pass(SLOW_READER_TIMEOUT + patience - Duration::from_millis(1));
+        assert!(!bench.gateway.is_lingering(id), "{port}");
+        bench.pass(Duration::from_millis(1));
+        assert!(bench.gateway.is_lingering(id), "{port}");
+        bench.pass(LINGER);
+        assert_eq!((bench.is_open(id), bench.held()), (false, Held::default()), "{port}");
+    }
+}
+
+#[test]
+fn an_unfinished_request_has_a_deadline_unless_a_person_could_be_typing_it() {
+    let long = [&b"*2\r\n$3\r\nGET\r\n$100000\r\n"[..], &[b'k'; 70_000]].concat();
+    let cases: [(Port, &[u8], bool); 5] = [
+        (Port::Binary, &[0, 0, 0, 90, 1], true),
+        (Port::Debug, b"get k", false),
+        (Port::Debug, &[b'k'; 70_000], true),
+        (Port::Redis, b"GET k", false),
+        (Port::Redis, &long, true),
+    ];
+    for (port, bytes, is_refused) in cases {
+        let mut bench = Bench::new(None);
+        let id = bench.connect(port, "alice");
+        bench.send(id, bytes);
+        bench.pass(FRAME_TIMEOUT);
+        assert_eq!(bench.text(id).contains("not finished in time"), is_refused, "{port}");
+    }
+}
+
+#[test]
+fn commands_of_other_nodes_run_in_sessions_of_their_own_within_a_limit() {
+    let mut bench = Bench::new(Some(USERS));
+    let answers = |bench: &mut Bench| -> Vec<(u64, String)> {
+        let answer = |action| match action {
+            Action::Send(3, question, frame) => match *frame {
+                Frame::DebugReply { text } => (question, String::from_utf8_lossy(&text).into_owned()),
+                other => panic!("{other:?}"),
+            },
+            other => panic!("{other:?}"),
+        };
+        bench.gateway.actions().drain(..).map(answer).collect()
+    };
+    bench.command(1, "config");
+    assert!(answers(&mut bench)[0].1.starts_with("ERR forbidden"));
+    for question in 2..=NODE_COMMANDS_PER_TURN as u64 + 1 {
+        bench.command(question, "get k");
+    }
+    let [(_, refusal)] = answers(&mut bench).try_into().expect("the last one is refused");
+    assert!(refusal.starts_with("ERR busy"), "{refusal}");
+    // Each reserves memory for the largest value as text, so they take turns.
+    for _ in 0..2 {
+        let [(asked, _)] = bench.requests().try_into().expect("one request");
+        bench.gateway.reply(asked, found("blue"), bench.now);
+        let [(answered, text)] = answers(&mut bench).try_into().expect("one answer");
+        assert!(
+            (2..=8).contains(&answered) && text.contains("blue") && text.ends_with("OK\n"),
+            "{text}"
+        );
+        assert_eq!(bench.held(), Held::default());
+        bench.pass(Duration::from_millis(500));
+    }
+}
+
+fn is_busy(frames: &[(u64, Frame)]) -> bool {
+    let outcome = match frames {
+        [(_, Frame::Reply(Reply { outcome, .. }))] => outcome,
+        _ => return false,
+    };
+    matches!(outcome, Outcome::NotDone { code: Code::Busy, .. })
+}
