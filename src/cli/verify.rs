@@ -4,7 +4,7 @@
 //! shows whether the states are equal, and a binary search finds the first slot that differs. Nodes keep the digests of
 //! some thousand slots; an older difference is reported as "or before".
 //!
-//! Not here: what nodes do by themselves when they differ ([`crate::paxos::digests`]).
+//! Not here: what nodes do by themselves when they differ (`paxos::digests`).
 
 use super::{Global, Output, debug, exit};
 use crate::client::Security;

@@ -101,5 +101,6 @@ pub use pool::{Completion, Pool};
 pub use security::Security;
 pub use write_id::{NotAWriteId, WriteId};
 
-#[cfg(all(test, feature = "tools"))]
+#[cfg(test)]
+#[cfg(feature = "tools")]
 mod tests;

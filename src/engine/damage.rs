@@ -29,7 +29,7 @@ impl DamageLog {
     }
 
     /// Removes the findings for which `is_repaired` holds, counts them as repaired and returns them.
-    pub fn repair(&mut self, is_repaired: impl Fn(&DamageFinding) -> bool) -> Vec<DamageFinding> {
+    pub(crate) fn repair(&mut self, is_repaired: impl Fn(&DamageFinding) -> bool) -> Vec<DamageFinding> {
         let findings = std::mem::take(&mut self.findings);
         let (repaired, left): (Vec<_>, Vec<_>) = findings.into_iter().partition(is_repaired);
         self.findings = left;

@@ -159,7 +159,7 @@ impl<F: Files> Turn<F> {
     /// Sets the pace of the scrub, and the damage that the start has found: `damage` is to be repaired, `lost` was the
     /// reason to set the log aside.
     #[must_use]
-    pub fn with_scrub(mut self, pace: Pace, damage: Vec<Damage>, lost: &[DamageFinding]) -> Turn<F> {
+    pub(crate) fn with_scrub(mut self, pace: Pace, damage: Vec<Damage>, lost: &[DamageFinding]) -> Turn<F> {
         (self.scrub, self.damage) = (Scrubber::new(pace), damage);
         self.snapshots.add_damage(lost);
         self

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 
 /// Limit for the bytes of accepted entries that are not known as chosen. It is more than a leader's window and one
 /// entry, so it only binds a node that misses slots. All of it fits one promise (`limits.rs`, bulk for a peer).
-pub const AHEAD_BYTES_MAX: usize = 20 << 20;
+pub(crate) const AHEAD_BYTES_MAX: usize = 20 << 20;
 /// Limit for the number of these entries, several windows. Each watermark walks through all of them.
 pub const AHEAD_SLOTS_MAX: usize = 4096;
 
@@ -158,7 +158,7 @@ impl Acceptor {
 
     /// Slots up to `upto` whose vote has a ballot that `is_proven`. A watermark proves votes at its own ballot as
     /// chosen.
-    pub fn slots_at(&self, is_proven: impl Fn(Ballot) -> bool, upto: Slot) -> Vec<Slot> {
+    pub(crate) fn slots_at(&self, is_proven: impl Fn(Ballot) -> bool, upto: Slot) -> Vec<Slot> {
         self.accepted
             .range(..=upto)
             .filter(|(_, vote)| is_proven(vote.ballot))
@@ -177,12 +177,12 @@ impl Acceptor {
     }
 
     /// Restores a promise from the log. The log may hold a higher used ballot before it, so the maximum counts.
-    pub fn recover_promised(&mut self, ballot: Ballot) {
+    pub(crate) fn recover_promised(&mut self, ballot: Ballot) {
         self.promised = self.promised.max(ballot);
     }
 
     /// Restores a vote from the log.
-    pub fn recover_accepted(&mut self, slot: Slot, ballot: Ballot, entry: Entry) {
+    pub(crate) fn recover_accepted(&mut self, slot: Slot, ballot: Ballot, entry: Entry) {
         self.promised = self.promised.max(ballot);
         self.log_time = self.log_time.max(entry.stamp);
         let is_copy = false;

@@ -14,7 +14,7 @@ use super::{Membership, NodeId, Slot};
 use std::collections::{BTreeMap, VecDeque};
 
 /// How many digests are kept: several windows, so that most peers can be compared.
-pub const DIGESTS_KEPT: usize = 4096;
+pub(crate) const DIGESTS_KEPT: usize = 4096;
 
 /// What a node knows about its own state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -88,12 +88,12 @@ impl Digests {
     }
 
     /// A peer reports its digest.
-    pub fn on_peer_digest(&mut self, peer: NodeId, slot: Slot, digest: u64) {
+    pub(crate) fn on_peer_digest(&mut self, peer: NodeId, slot: Slot, digest: u64) {
         self.on_digest(Source::Peer(peer), slot, digest);
     }
 
     /// A leader reports the digest of a quorum.
-    pub fn on_quorum_digest(&mut self, slot: Slot, digest: u64) {
+    pub(crate) fn on_quorum_digest(&mut self, slot: Slot, digest: u64) {
         if slot > self.agreed.0 {
             self.on_digest(Source::Quorum, slot, digest);
         }
@@ -169,7 +169,7 @@ impl Digests {
     }
 
     /// Whether a digest was compared since the last call.
-    pub fn take_news(&mut self) -> bool {
+    pub(crate) fn take_news(&mut self) -> bool {
         std::mem::take(&mut self.has_news)
     }
 

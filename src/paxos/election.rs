@@ -99,7 +99,7 @@ impl Election {
     }
 
     /// Whether a leader other than `asker` is alive. Then a pre-vote is refused.
-    pub fn hears_leader_other_than(&self, asker: NodeId, now: Time) -> bool {
+    pub(crate) fn hears_leader_other_than(&self, asker: NodeId, now: Time) -> bool {
         self.following.is_some_and(|ballot| ballot.node != asker)
             && now.since(self.heard_at) < self.timing.election_timeout
     }
@@ -123,7 +123,7 @@ impl Election {
     }
 
     /// The leader counts as lost.
-    pub fn lose_leader(&mut self) -> Option<Ballot> {
+    pub(crate) fn lose_leader(&mut self) -> Option<Ballot> {
         self.following.take()
     }
 
@@ -136,13 +136,13 @@ impl Election {
 
     /// Campaigns soon, since there is probably no leader. The delay is random, so that two followers rarely campaign
     /// together.
-    pub fn campaign_soon(&mut self, now: Time) {
+    pub(crate) fn campaign_soon(&mut self, now: Time) {
         let jitter = self.jitter(self.timing.heartbeat / 2);
         self.set_deadline(self.deadline.min(now + jitter));
     }
 
     /// Campaigns after `left`, the rest of a lease: until then no quorum would promise.
-    pub fn campaign_after(&mut self, now: Time, left: Duration) {
+    pub(crate) fn campaign_after(&mut self, now: Time, left: Duration) {
         let jitter = self.jitter(self.timing.heartbeat / 2);
         self.set_deadline(now + left + jitter);
     }
@@ -153,12 +153,12 @@ impl Election {
     }
 
     /// The running campaign will probably fail: it ends at `due`, if not earlier.
-    pub fn fail_by(&mut self, due: Time) {
+    pub(crate) fn fail_by(&mut self, due: Time) {
         self.deadline = self.deadline.min(due);
     }
 
     /// Begins a pre-vote. `own` is this node, if it may vote.
-    pub fn begin_pre_vote(&mut self, members: &Membership, own: Option<NodeId>) -> PreVote {
+    pub(crate) fn begin_pre_vote(&mut self, members: &Membership, own: Option<NodeId>) -> PreVote {
         self.attempt += 1;
         let mut granted = VoterSet::EMPTY;
         if let Some(node) = own {
@@ -188,12 +188,12 @@ impl Election {
     }
 
     /// Elections lost until now do not lengthen the next backoff.
-    pub fn forget_tries(&mut self) {
+    pub(crate) fn forget_tries(&mut self) {
         self.tries = 0;
     }
 
     /// Time between two looks at a duel. It differs each time, so that both sides win now and then.
-    pub fn duel_pause(&mut self) -> Duration {
+    pub(crate) fn duel_pause(&mut self) -> Duration {
         let least = self.timing.heartbeat / 20;
         least + self.jitter(2 * least)
     }

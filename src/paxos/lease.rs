@@ -73,7 +73,7 @@ impl Grants {
     }
 
     /// Sets the length of all leases. A node that learns the length does not know what it granted before, so it waits.
-    pub fn set_length(&mut self, length: Duration) {
+    pub(crate) fn set_length(&mut self, length: Duration) {
         if self.length != length {
             self.length = length;
             self.restart();

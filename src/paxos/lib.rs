@@ -123,21 +123,21 @@
 
 pub mod acceptor;
 pub mod ballot;
-pub mod digests;
+mod digests;
 pub mod election;
 pub mod entry;
 pub mod identity;
 pub mod ids;
-pub mod learner;
+mod learner;
 pub mod lease;
 pub mod membership;
 pub mod message;
-pub mod outbox;
-pub mod promises;
-pub mod proposer;
+mod outbox;
+mod promises;
+mod proposer;
 pub mod recovery;
 pub mod replica;
-pub mod rounds;
+mod rounds;
 pub mod rules;
 #[doc(hidden)]
 pub mod testing;

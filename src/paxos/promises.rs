@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 /// The parts of the promises received so far.
 #[derive(Clone, Debug)]
-pub struct Promises {
+pub(crate) struct Promises {
     from_slot: Slot,
     parts: BTreeMap<NodeId, Vec<message::Promise>>,
     whole: VoterSet,
@@ -36,7 +36,7 @@ pub struct QuorumReport {
 
 impl Promises {
     /// Begins to collect promises for all slots from `from_slot` on.
-    pub fn new(from_slot: Slot) -> Promises {
+    pub(crate) fn new(from_slot: Slot) -> Promises {
         Promises {
             from_slot,
             parts: BTreeMap::new(),
@@ -46,7 +46,7 @@ impl Promises {
 
     /// Takes one part. False if it is useless: from a node that is no member, after a part that was lost, or of a
     /// promise that is complete.
-    pub fn add(&mut self, members: &Membership, from: NodeId, part: message::Promise) -> bool {
+    pub(crate) fn add(&mut self, members: &Membership, from: NodeId, part: message::Promise) -> bool {
         if !members.contains(from) || members.has(self.whole, from) {
             return false;
         }
@@ -69,24 +69,24 @@ impl Promises {
     }
 
     /// Nodes whose promise is complete.
-    pub fn whole_of(&self) -> VoterSet {
+    pub(crate) fn whole_of(&self) -> VoterSet {
         self.whole
     }
 
     /// Nodes whose promise is incomplete.
-    pub fn missing<'a>(&'a self, members: &'a Membership) -> impl Iterator<Item = NodeId> + 'a {
+    pub(crate) fn missing<'a>(&'a self, members: &'a Membership) -> impl Iterator<Item = NodeId> + 'a {
         let voters = members.voters().iter().copied();
         voters.filter(|node| !members.has(self.whole, *node))
     }
 
     /// Drops the promise of `node`, which lost the state that gave it.
-    pub fn forget(&mut self, members: &Membership, node: NodeId) {
+    pub(crate) fn forget(&mut self, members: &Membership, node: NodeId) {
         members.remove(&mut self.whole, node);
         self.parts.remove(&node);
     }
 
     /// Whether the promise of `node` reports a vote for `slot` at `ballot` or above, or knows the slot as chosen.
-    pub fn show(&self, node: NodeId, ballot: Ballot, slot: Slot) -> bool {
+    pub(crate) fn show(&self, node: NodeId, ballot: Ballot, slot: Slot) -> bool {
         let parts = self.parts.get(&node).map(Vec::as_slice).unwrap_or_default();
         let reported = parts
             .iter()
@@ -98,7 +98,7 @@ impl Promises {
     }
 
     /// Joins the complete promises by the rule of the highest ballot.
-    pub fn report(&self, members: &Membership, rules: Rules) -> QuorumReport {
+    pub(crate) fn report(&self, members: &Membership, rules: Rules) -> QuorumReport {
         let mut report = QuorumReport::default();
         for (node, parts) in self.parts.iter().filter(|(node, _)| members.has(self.whole, **node)) {
             for part in parts {

@@ -14,7 +14,7 @@
 //!
 //! Not here: durability, time, elections (`election`), the clients that wait for an entry.
 
-pub use super::promises::QuorumReport;
+pub(crate) use super::promises::QuorumReport;
 
 use super::promises::Promises;
 use super::{Ballot, Entry, Membership, NodeId, Slot, VoterSet, message};
@@ -24,8 +24,7 @@ use std::collections::BTreeMap;
 
 /// Phase 1 of one ballot: collects promises.
 #[derive(Clone, Debug)]
-#[expect(missing_docs, reason = "the names say it")]
-pub struct Phase1 {
+pub(crate) struct Phase1 {
     pub ballot: Ballot,
     /// Counts how often PREPARE was sent at this ballot. Parts of answers to different attempts are not combined.
     pub attempt: u32,
@@ -40,7 +39,7 @@ pub struct Phase1 {
 
 impl Phase1 {
     /// Begins phase 1 of `ballot` for all slots from `from_slot` on.
-    pub fn new(ballot: Ballot, from_slot: Slot, resend_at: Time) -> Phase1 {
+    pub(crate) fn new(ballot: Ballot, from_slot: Slot, resend_at: Time) -> Phase1 {
         Phase1 {
             ballot,
             attempt: 1,
@@ -53,46 +52,45 @@ impl Phase1 {
 
     /// Takes one part of a promise. True once a quorum has promised completely. A part may answer an earlier attempt,
     /// as it does over a slow link: the ballot is the same.
-    pub fn add(&mut self, members: &Membership, from: NodeId, part: message::Promise) -> bool {
+    pub(crate) fn add(&mut self, members: &Membership, from: NodeId, part: message::Promise) -> bool {
         let is_ours = part.ballot == self.ballot && (1..=self.attempt).contains(&part.attempt);
         is_ours && self.promises.add(members, from, part) && members.is_quorum(self.from_slot, self.promises.whole_of())
     }
 
     /// Nodes whose promise is incomplete.
-    pub fn missing<'a>(&'a self, members: &'a Membership) -> impl Iterator<Item = NodeId> + 'a {
+    pub(crate) fn missing<'a>(&'a self, members: &'a Membership) -> impl Iterator<Item = NodeId> + 'a {
         self.promises.missing(members)
     }
 
     /// Begins another attempt, for the nodes whose promise is incomplete.
-    pub fn next_attempt(&mut self) {
+    pub(crate) fn next_attempt(&mut self) {
         self.attempt += 1;
     }
 
     /// Drops the promise of `node`, which lost the state that gave it.
-    pub fn forget(&mut self, members: &Membership, node: NodeId) {
+    pub(crate) fn forget(&mut self, members: &Membership, node: NodeId) {
         self.promises.forget(members, node);
     }
 
     /// Nodes whose promise is complete.
-    pub fn promised_by(&self) -> VoterSet {
+    pub(crate) fn promised_by(&self) -> VoterSet {
         self.promises.whole_of()
     }
 
     /// Whether the promise of `node` reports a vote for `slot` at `ballot` or above, or knows the slot as chosen.
-    pub fn remembers(&self, node: NodeId, ballot: Ballot, slot: Slot) -> bool {
+    pub(crate) fn remembers(&self, node: NodeId, ballot: Ballot, slot: Slot) -> bool {
         self.promises.show(node, ballot, slot)
     }
 
     /// What the complete promises report together.
-    pub fn report(&self, members: &Membership, rules: Rules) -> QuorumReport {
+    pub(crate) fn report(&self, members: &Membership, rules: Rules) -> QuorumReport {
         self.promises.report(members, rules)
     }
 }
 
 /// Phase 2 of one ballot: the slots that are proposed and not chosen yet.
 #[derive(Clone, Debug)]
-#[expect(missing_docs, reason = "the names say it")]
-pub struct Phase2 {
+pub(crate) struct Phase2 {
     pub ballot: Ballot,
     /// The first slot that is free for a new entry.
     pub next_slot: Slot,
@@ -109,8 +107,7 @@ pub struct Phase2 {
 
 /// A slot that is proposed and not known as chosen yet.
 #[derive(Clone, Debug)]
-#[expect(missing_docs, reason = "the names say it")]
-pub struct Open {
+pub(crate) struct Open {
     pub entry: Entry,
     /// Nodes that accepted the entry at this ballot, durably.
     pub votes: VoterSet,
@@ -123,7 +120,7 @@ pub struct Open {
 impl Phase2 {
     /// Begins phase 2 of `ballot` after the report of phase 1. `highest_chosen` is the highest slot that this node
     /// knows as chosen.
-    pub fn new(ballot: Ballot, report: &QuorumReport, highest_chosen: Slot, now: Time) -> Phase2 {
+    pub(crate) fn new(ballot: Ballot, report: &QuorumReport, highest_chosen: Slot, now: Time) -> Phase2 {
         let recovery_upto = report.highest().max(highest_chosen);
         Phase2 {
             ballot,
@@ -139,12 +136,12 @@ impl Phase2 {
 
     /// The same, counting votes according to `rules`.
     #[must_use]
-    pub fn under(self, rules: Rules) -> Phase2 {
+    pub(crate) fn under(self, rules: Rules) -> Phase2 {
         Phase2 { rules, ..self }
     }
 
     /// Proposes `entry` for `slot`: from now on the slot's only entry at this ballot.
-    pub fn open(&mut self, slot: Slot, entry: Entry, now: Time) {
+    pub(crate) fn open(&mut self, slot: Slot, entry: Entry, now: Time) {
         assert!(
             slot > self.phase1_chosen_upto,
             "never-propose-over-chosen: slot {slot} proposed, chosen up to {} at a promiser",
@@ -169,7 +166,7 @@ impl Phase2 {
     }
 
     /// Takes the vote of one node for `slot` at this ballot. Returns the entry once a quorum has voted: it is chosen.
-    pub fn vote(&mut self, members: &Membership, slot: Slot, from: NodeId) -> Option<Entry> {
+    pub(crate) fn vote(&mut self, members: &Membership, slot: Slot, from: NodeId) -> Option<Entry> {
         let open = self.open.get_mut(&slot)?; // closed already: more votes than needed change nothing
         let is_new = members.add(&mut open.votes, from);
         if !is_new && !self.rules.count_votes_once {
@@ -184,7 +181,7 @@ impl Phase2 {
     }
 
     /// Open slots in `first..=last`.
-    pub fn open_in(&self, first: Slot, last: Slot) -> Vec<Slot> {
+    pub(crate) fn open_in(&self, first: Slot, last: Slot) -> Vec<Slot> {
         if first > last {
             return Vec::new();
         }
@@ -192,27 +189,27 @@ impl Phase2 {
     }
 
     /// The entry that is proposed for `slot`.
-    pub fn open_entry(&self, slot: Slot) -> Option<&Entry> {
+    pub(crate) fn open_entry(&self, slot: Slot) -> Option<&Entry> {
         self.open.get(&slot).map(|open| &open.entry)
     }
 
     /// Nodes that accepted the entry of the open slot.
-    pub fn open_votes(&self, slot: Slot) -> Option<VoterSet> {
+    pub(crate) fn open_votes(&self, slot: Slot) -> Option<VoterSet> {
         self.open.get(&slot).map(|open| open.votes)
     }
 
     /// The number of open slots, and the bytes of their entries.
-    pub fn open_size(&self) -> (usize, usize) {
+    pub(crate) fn open_size(&self) -> (usize, usize) {
         (self.open.len(), self.open_bytes)
     }
 
     /// All open slots in order.
-    pub fn iter_open(&self) -> impl Iterator<Item = (Slot, &Open)> {
+    pub(crate) fn iter_open(&self) -> impl Iterator<Item = (Slot, &Open)> {
         self.open.iter().map(|(slot, open)| (*slot, open))
     }
 
     /// A peer voted for open slots up to `last`.
-    pub fn note_voted(&mut self, last: Slot, now: Time) {
+    pub(crate) fn note_voted(&mut self, last: Slot, now: Time) {
         self.voted = (self.voted.0.max(last), now);
     }
 
@@ -224,7 +221,7 @@ impl Phase2 {
     }
 
     /// Open slots without progress since `before`, to be sent again. They count as sent at `now`.
-    pub fn overdue(&mut self, before: Time, now: Time) -> Vec<(Slot, Open)> {
+    pub(crate) fn overdue(&mut self, before: Time, now: Time) -> Vec<(Slot, Open)> {
         let voted = self.voted;
         let is_overdue = |slot, open: &Open| Self::silent_since(voted, slot, open.sent_at) <= before;
         let mut overdue = Vec::new();
@@ -236,13 +233,13 @@ impl Phase2 {
     }
 
     /// The earliest time since which an open slot is without progress.
-    pub fn oldest_sent(&self) -> Option<Time> {
+    pub(crate) fn oldest_sent(&self) -> Option<Time> {
         let silent = |(slot, open): (&Slot, &Open)| Self::silent_since(self.voted, *slot, open.sent_at);
         self.open.iter().map(silent).min()
     }
 
     /// Drops the votes of `node`, which lost the state that gave them.
-    pub fn forget(&mut self, members: &Membership, node: NodeId) {
+    pub(crate) fn forget(&mut self, members: &Membership, node: NodeId) {
         self.open
             .values_mut()
             .for_each(|open| members.remove(&mut open.votes, node));

@@ -16,7 +16,7 @@ use std::time::Duration;
 /// * `confirm-reads`: Messages that carry a round are sent after the round began, and so after the arrival of all reads
 ///   that wait for it.
 #[derive(Clone, Debug, Default)]
-pub struct Rounds {
+pub(crate) struct Rounds {
     last: u64,
     confirmed: u64,
     confirmed_begun: Option<Begun>,
@@ -39,14 +39,14 @@ struct Begun {
 
 impl Rounds {
     /// Begins a round and returns its number, for the heartbeats that are sent next. `clock`: see [`super::lease`].
-    pub fn begin(&mut self, now: Time, clock: Option<Boottime>) -> u64 {
+    pub(crate) fn begin(&mut self, now: Time, clock: Option<Boottime>) -> u64 {
         self.last += 1;
         self.begun.push_back((self.last, Begun { at: now, clock }));
         self.last
     }
 
     /// `slot` is proposed for the first time. Its ACCEPT is sent after the beginning of all rounds so far.
-    pub fn propose(&mut self, slot: Slot) {
+    pub(crate) fn propose(&mut self, slot: Slot) {
         let carries = self.carried.back().map_or(0, |(_, round)| *round);
         if self.last > carries {
             self.carried.push_back((slot, self.last));
@@ -54,7 +54,7 @@ impl Rounds {
     }
 
     /// `from` voted for `slot` at this ballot, which answers the rounds that the ACCEPT carried.
-    pub fn voted(&mut self, members: &Membership, from: NodeId, slot: Slot) {
+    pub(crate) fn voted(&mut self, members: &Membership, from: NodeId, slot: Slot) {
         let carried = self.carried.iter().rev().find(|(first, _)| *first <= slot);
         if let Some(round) = carried.map(|(_, round)| *round)
             && round > self.confirmed
@@ -64,32 +64,32 @@ impl Rounds {
     }
 
     /// Number of the last round.
-    pub fn last(&self) -> u64 {
+    pub(crate) fn last(&self) -> u64 {
         self.last
     }
 
     /// Number of the last round that a quorum confirmed.
-    pub fn confirmed(&self) -> u64 {
+    pub(crate) fn confirmed(&self) -> u64 {
         self.confirmed
     }
 
     /// The quorum that was first to answer the last confirmed round; `None`: no round is confirmed.
-    pub fn fastest_quorum(&self) -> Option<VoterSet> {
+    pub(crate) fn fastest_quorum(&self) -> Option<VoterSet> {
         Some(self.confirmed_by).filter(|quorum| !quorum.is_empty())
     }
 
     /// When the last confirmed round began.
-    pub fn confirmed_begun(&self) -> Option<Time> {
+    pub(crate) fn confirmed_begun(&self) -> Option<Time> {
         self.confirmed_begun.map(|begun| begun.at)
     }
 
     /// The same on the clock that counts suspension: the leases that its answers granted count from then on.
-    pub fn confirmed_clock(&self) -> Option<Boottime> {
+    pub(crate) fn confirmed_clock(&self) -> Option<Boottime> {
         self.confirmed_begun.and_then(|begun| begun.clock)
     }
 
     /// `from` answered `round`. A node with a failed acceptor does not answer, nor does this node for itself then.
-    pub fn answer(&mut self, members: &Membership, from: NodeId, round: u64) {
+    pub(crate) fn answer(&mut self, members: &Membership, from: NodeId, round: u64) {
         let highest = self.answered.entry(from).or_insert(0);
         *highest = (*highest).max(round.min(self.last));
         // The highest round that a quorum has reached is confirmed.
@@ -106,7 +106,7 @@ impl Rounds {
     }
 
     /// Drops the answers of `node`, which lost the state that gave them.
-    pub fn forget(&mut self, node: NodeId) {
+    pub(crate) fn forget(&mut self, node: NodeId) {
         self.answered.remove(&node);
     }
 
@@ -129,27 +129,27 @@ impl Rounds {
 
 /// When a leader last heard each member. Without a quorum it steps down.
 #[derive(Clone, Debug, Default)]
-pub struct LastHeard(BTreeMap<NodeId, Time>);
+pub(crate) struct LastHeard(BTreeMap<NodeId, Time>);
 
 impl LastHeard {
     /// All members count as heard at `now`: a new leader gives them one election timeout.
-    pub fn all(members: &Membership, now: Time) -> LastHeard {
+    pub(crate) fn all(members: &Membership, now: Time) -> LastHeard {
         LastHeard(members.voters().iter().map(|node| (*node, now)).collect())
     }
 
     /// `from` confirmed the leader. A refusal does not count.
-    pub fn hear(&mut self, from: NodeId, now: Time) {
+    pub(crate) fn hear(&mut self, from: NodeId, now: Time) {
         self.0.insert(from, now);
     }
 
     /// When the quorum is lost if no node is heard again.
-    pub fn quorum_until(&self, members: &Membership, timeout: Duration) -> Time {
+    pub(crate) fn quorum_until(&self, members: &Membership, timeout: Duration) -> Time {
         let heard = |node| self.0.get(&node).copied().unwrap_or(Time::ZERO);
         reached_by_quorum(members, heard) + timeout
     }
 
     /// Members that were heard after `since`.
-    pub fn after(&self, members: &Membership, since: Time) -> VoterSet {
+    pub(crate) fn after(&self, members: &Membership, since: Time) -> VoterSet {
         let mut set = VoterSet::EMPTY;
         self.0.iter().filter(|(_, at)| **at > since).for_each(|(node, _)| {
             members.add(&mut set, *node);
@@ -158,7 +158,7 @@ impl LastHeard {
     }
 
     /// This node's own event loop was blocked for `span`, so others may have been heard late.
-    pub fn extend_deadline(&mut self, span: Duration) {
+    pub(crate) fn extend_deadline(&mut self, span: Duration) {
         self.0.values_mut().for_each(|at| *at = *at + span);
     }
 }
@@ -179,7 +179,7 @@ fn reached_by_quorum<T: Copy + Default + Ord>(members: &Membership, of: impl Fn(
 /// * `stale-reads-state-their-age`: The age is counted from the last moment for which a quorum confirmed the leader. So
 ///   the state includes every write that was acknowledged longer ago.
 #[derive(Clone, Debug, Default)]
-pub struct Freshness {
+pub(crate) struct Freshness {
     /// The applied state includes all that the leader had chosen at this time.
     fresh_at: Option<Time>,
     /// The same will hold for this time once this slot is applied.
@@ -189,7 +189,7 @@ pub struct Freshness {
 impl Freshness {
     /// Takes a heartbeat. It was sent after `sent_after` on this node's clock, by a leader that a quorum had confirmed
     /// at most `confirmed` before.
-    pub fn heartbeat(&mut self, sent_after: Time, confirmed: Duration, chosen_upto: Slot, applied: Slot) {
+    pub(crate) fn heartbeat(&mut self, sent_after: Time, confirmed: Duration, chosen_upto: Slot, applied: Slot) {
         let at = sent_after - confirmed;
         // Keep an older pending slot until it is applied. A slow follower would otherwise wait for newer slots for
         // ever.
@@ -201,7 +201,7 @@ impl Freshness {
     }
 
     /// The highest possible age of the state applied up to `applied`. `None`: unknown.
-    pub fn age(&mut self, now: Time, applied: Slot) -> Option<Duration> {
+    pub(crate) fn age(&mut self, now: Time, applied: Slot) -> Option<Duration> {
         self.advance(applied);
         self.fresh_at.map(|at| now.since(at))
     }

@@ -112,20 +112,6 @@ pub fn parse_positive_duration(text: &str) -> Result<Duration, UnitError> {
     }
 }
 
-/// Formats a size in the largest unit that divides it. [`parse_size`] reads the result.
-pub fn format_size(bytes: u64) -> String {
-    SIZE_UNITS
-        .iter()
-        .find(|(_, scale)| bytes >= *scale && bytes.is_multiple_of(*scale))
-        .map_or_else(
-            || bytes.to_string(),
-            |(name, scale)| match *scale {
-                1 => bytes.to_string(),
-                _ => format!("{}{name}", bytes / scale),
-            },
-        )
-}
-
 /// Formats a duration without spaces. [`parse_duration`] reads the result.
 pub fn format_duration(duration: Duration) -> String {
     humantime::format_duration(duration).to_string().replace(' ', "")
@@ -163,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_have_binary_units_and_round_trip() {
+    fn sizes_have_binary_units() {
         for (text, bytes) in [
             ("0", 0),
             ("1", 1),
@@ -175,10 +161,7 @@ mod tests {
             (" 2 KiB ", 2048),
         ] {
             assert_eq!(parse_size(text), Ok(bytes), "{text}");
-            assert_eq!(parse_size(&format_size(bytes)), Ok(bytes), "{text}");
         }
-        assert_eq!(format_size(65_536), "64KiB");
-        assert_eq!(format_size(65_537), "65537");
     }
 
     #[test]

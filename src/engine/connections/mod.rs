@@ -22,7 +22,7 @@
 //!   once.
 //! * The first frame that an accepted connection gets is this node's HELLO, also when the connection is refused.
 //!
-//! Not here: whether a node belongs to this cluster ([`Identity::check_hello`]), addresses
+//! Not here: whether a node belongs to this cluster (`Identity::check_hello`), addresses
 //! (`synod_node::address`), limits of memory and time for unfinished frames and unread output (`server`).
 
 mod peer;

@@ -22,7 +22,7 @@ const PREFETCHED_ACTIONS: usize = 64;
 
 /// The time at which an entry is applied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Clock {
+pub(super) struct Clock {
     /// Log time.
     pub log_time: LogTime,
     /// Unix time in milliseconds, as the entry states it.

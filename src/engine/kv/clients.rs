@@ -5,7 +5,7 @@
 //! * `run-writes-once`: A number runs at most once. A repeat gets the kept reply.
 //! * `one-deadline-per-number`: A number that comes with another time is refused. *Else* a late copy of it could run
 //!   after the record of the first one was dropped.
-//! * `keep-client-records`: A record stays until [`GRACE_MS`] after the latest time of all its writes. Only during this
+//! * `keep-client-records`: A record stays until `GRACE_MS` after the latest time of all its writes. Only during this
 //!   grace "too late" is answered: then a record still shows whether the write ran. Later nobody can say.
 //!
 //! All limits are constants of the state machine, so that replicas do not differ.
@@ -29,7 +29,7 @@ pub const CLIENTS_MAX: usize = 262_144;
 /// Most bytes of all kept replies. Beyond it, writes are refused.
 pub const REPLIES_BYTES_MAX: u64 = 256 << 20;
 /// A record stays for this time after its last write could run, in milliseconds of log time.
-pub const GRACE_MS: u64 = 15_000;
+pub(crate) const GRACE_MS: u64 = 15_000;
 /// The leader refuses writes that may run for longer than this. *Else* one client could keep its record for ever.
 pub const VALID_MS_REFUSED: u64 = 90_000;
 /// Most records that one entry removes.

@@ -21,7 +21,7 @@ use synod_paxos::ids::LogTime;
 
 /// A running digest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Digest(u64);
+pub(crate) struct Digest(u64);
 
 impl Default for Digest {
     fn default() -> Digest {
@@ -32,17 +32,17 @@ impl Default for Digest {
 
 impl Digest {
     /// Continues from a value.
-    pub fn resume(value: u64) -> Digest {
+    pub(crate) fn resume(value: u64) -> Digest {
         Digest(value)
     }
 
     /// The present value.
-    pub fn value(self) -> u64 {
+    pub(crate) fn value(self) -> u64 {
         self.0
     }
 
     /// Adds one word.
-    pub fn word(&mut self, word: u64) {
+    pub(crate) fn word(&mut self, word: u64) {
         // 2^64 divided by the golden ratio, made odd: the usual multiplier of Fibonacci hashing.
         let mixed = (self.0 ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         // The multiplication carries only upwards; the shift brings the high bits down again.
@@ -51,7 +51,7 @@ impl Digest {
 
     /// Adds a byte string with its length, so that two strings in a row cannot be read as others. Eight bytes form a
     /// word, and the last word is filled with zeros.
-    pub fn bytes(&mut self, bytes: &[u8]) {
+    pub(crate) fn bytes(&mut self, bytes: &[u8]) {
         self.word(bytes.len() as u64);
         let (chunks, rest) = bytes.as_chunks();
         for chunk in chunks {
@@ -63,36 +63,36 @@ impl Digest {
     }
 
     /// Adds the end of a session that expired or was evicted.
-    pub fn gone(&mut self, session: SessionRef) {
+    pub(crate) fn gone(&mut self, session: SessionRef) {
         self.word(u64::MAX);
         self.session(session);
     }
 
     /// Adds the end of the record of a client.
-    pub fn client_gone(&mut self, id: u128) {
+    pub(crate) fn client_gone(&mut self, id: u128) {
         self.word(u64::MAX - 1);
         self.id(id);
     }
 
     /// Adds the expiry of a key.
-    pub fn key_expired(&mut self, key: &[u8]) {
+    pub(crate) fn key_expired(&mut self, key: &[u8]) {
         self.word(u64::MAX - 2);
         self.bytes(key);
     }
 
     /// Adds a change of the version in force.
-    pub fn version(&mut self, version: u16) {
+    pub(crate) fn version(&mut self, version: u16) {
         self.word(u64::MAX - 3);
         self.word(version.into());
     }
 
     /// Adds an entry that is void.
-    pub fn void(&mut self) {
+    pub(crate) fn void(&mut self) {
         self.word(u64::MAX - 5);
     }
 
     /// Adds the stamp of an entry.
-    pub fn stamp(&mut self, stamp: Stamp) {
+    pub(crate) fn stamp(&mut self, stamp: Stamp) {
         self.word(stamp.time.0);
         if stamp.ballot != Ballot::ZERO {
             self.ballot(stamp.ballot);
@@ -116,7 +116,7 @@ impl Digest {
     }
 
     /// Adds a command.
-    pub fn command<B: AsRef<[u8]>>(&mut self, command: &Command<B>) {
+    pub(crate) fn command<B: AsRef<[u8]>>(&mut self, command: &Command<B>) {
         match command.writer {
             Writer::Session(session) => self.session(session),
             Writer::Client { id, valid_until } => {
@@ -132,7 +132,7 @@ impl Digest {
 
     /// Adds the effects of a command. A value in an answer counts with its revisions only, since the command that wrote
     /// it added its bytes.
-    pub fn applied(&mut self, applied: &Applied) {
+    pub(crate) fn applied(&mut self, applied: &Applied) {
         let done = match applied {
             Applied::Done(done) => done,
             Applied::Refused(Refusal::SessionExpired) => return self.word(1),
@@ -315,7 +315,7 @@ impl Digest {
 }
 
 /// The part of a key and its value in the digest of the content.
-pub fn of_key(key: &[u8], found: ValueRef<'_>, expiry: Option<Expiry>) -> u64 {
+pub(crate) fn of_key(key: &[u8], found: ValueRef<'_>, expiry: Option<Expiry>) -> u64 {
     let mut digest = Digest::default();
     digest.bytes(key);
     digest.word(found.created);
@@ -328,7 +328,7 @@ pub fn of_key(key: &[u8], found: ValueRef<'_>, expiry: Option<Expiry>) -> u64 {
 }
 
 /// The part of a session, without its kept replies.
-pub fn of_session(head: &SessionHead) -> u64 {
+pub(crate) fn of_session(head: &SessionHead) -> u64 {
     let mut digest = Digest::default();
     digest.session(head.session);
     digest.word(head.opened_revision);
@@ -340,7 +340,7 @@ pub fn of_session(head: &SessionHead) -> u64 {
 }
 
 /// The part of a client, without its kept replies.
-pub fn of_client(head: &ClientHead) -> u64 {
+pub(crate) fn of_client(head: &ClientHead) -> u64 {
     let mut digest = Digest::default();
     digest.id(head.id);
     digest.word(head.until.0);
@@ -349,7 +349,7 @@ pub fn of_client(head: &ClientHead) -> u64 {
 }
 
 /// The part of a kept reply of a session or, with the time until which the write could run, of a client.
-pub fn of_reply(id: u128, number: u64, valid_until: Option<LogTime>, done: &Done) -> u64 {
+pub(crate) fn of_reply(id: u128, number: u64, valid_until: Option<LogTime>, done: &Done) -> u64 {
     let mut digest = Digest::default();
     digest.id(id);
     digest.word(number);

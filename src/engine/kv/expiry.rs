@@ -25,7 +25,7 @@ impl Expiry {
     }
 
     /// The expiry with this encoded value.
-    pub fn from_word(word: u64) -> Expiry {
+    pub(crate) fn from_word(word: u64) -> Expiry {
         Expiry(word)
     }
 

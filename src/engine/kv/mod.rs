@@ -5,22 +5,22 @@
 //!
 //! * [`command`]: commands of clients, and their answers. [`txn`]: transactions. [`query`]: reads of several keys. These
 //!   three come from `synod_proto`.
-//! * [`store`]: the map with its revisions. `expiry`: when keys expire. `changes`: the last changes. `pages`: the
+//! * `store`: the map with its revisions. `expiry`: when keys expire. `changes`: the last changes. `pages`: the
 //!   answers to queries.
-//! * [`actions`]: what transactions do to the map. `decimal`: sums of decimal numbers.
+//! * `actions`: what transactions do to the map. `decimal`: sums of decimal numbers.
 //! * [`clients`]: writes that run exactly once. [`session`]: the same for version 1 of the protocol. `records`: the
 //!   table that both are. `replies`: the numbers and kept replies of one client.
 //! * [`state`]: all of this, applied entry by entry.
 //! * `map`: the ordered map below all tables. `key` and `stored`: its keys and values.
-//! * [`usage`]: the memory that the quota counts.
-//! * [`digest`]: the digests that replicas compare.
+//! * `usage`: the memory that the quota counts.
+//! * `digest`: the digests that replicas compare.
 //! * [`snapshot`]: the state as of one slot, read while later slots are applied. [`item`]: its parts.
 
-pub mod actions;
+mod actions;
 mod changes;
 pub mod clients;
 pub mod decimal;
-pub mod digest;
+pub(crate) mod digest;
 mod expiry;
 pub mod item;
 mod key;
@@ -31,10 +31,10 @@ mod replies;
 pub mod session;
 pub mod snapshot;
 pub mod state;
-pub mod store;
+mod store;
 mod stored;
 mod timeline;
-pub mod usage;
+mod usage;
 
 #[cfg(test)]
 mod model_tests;

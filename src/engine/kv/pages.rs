@@ -87,7 +87,7 @@ impl State {
 
     /// As [`State::query`], with pages that end when they reach `bytes_max`. Also returns when the first key of the page
     /// expires.
-    pub fn query_page(&self, query: &Query, now: LogTime, bytes_max: usize) -> (Page, Option<LogTime>) {
+    pub(crate) fn query_page(&self, query: &Query, now: LogTime, bytes_max: usize) -> (Page, Option<LogTime>) {
         let now = now.max(self.log_time());
         let mut filling = Filling::new(bytes_max);
         match query {

@@ -10,7 +10,7 @@
 //! All limits are constants of the state machine, so that replicas do not differ.
 //!
 //! Not here: the table itself and its snapshot (`records`), the numbers and kept replies of one session (`replies`), the
-//! clients of version 2 ([`super::clients`]), and the effect of a command on the map ([`super::store`]).
+//! clients of version 2 ([`super::clients`]), and the effect of a command on the map (`super::store`).
 
 pub use super::command::{IDLE_EXPIRY_MS, IN_FLIGHT_MAX};
 pub use super::replies::KEPT_BYTES_MAX;
@@ -25,7 +25,7 @@ use synod_paxos::ids::{LogTime, Slot};
 use synod_paxos::rules::Rules;
 
 /// Most sessions at once. A new one beyond that evicts the session whose last command is earliest in the log.
-pub const SESSIONS_MAX: usize = 65_536;
+pub(crate) const SESSIONS_MAX: usize = 65_536;
 /// Places that a leader does not give to new sessions (see [`Sessions::has_place_for`]).
 const SESSIONS_RESERVE: usize = 1024;
 
@@ -126,7 +126,7 @@ impl Sessions {
     }
 
     /// Whether an OPEN of `id` evicts no other session. Keeps some places free for OPENs that are already proposed.
-    pub fn has_place_for(&self, id: u128) -> bool {
+    pub(crate) fn has_place_for(&self, id: u128) -> bool {
         self.records.len() < SESSIONS_MAX - SESSIONS_RESERVE || self.records.get(id).is_some()
     }
 
@@ -227,7 +227,7 @@ impl Sessions {
     }
 
     /// Removes one session that has been idle for too long at log time `now`, if there is one.
-    pub fn pop_idle(&mut self, now: LogTime) -> Option<SessionRef> {
+    pub(crate) fn pop_idle(&mut self, now: LogTime) -> Option<SessionRef> {
         let is_idle = |since: LogTime| now.0.saturating_sub(since.0) >= IDLE_EXPIRY_MS;
         // No session has a last command before the first one in the index.
         let (_, (earliest, _)) = self.by_age.first_key_value()?;

@@ -1,7 +1,7 @@
 //! A snapshot of the state as of one slot, taken in slices while later slots are applied.
 //!
 //! [`State::begin_snapshot`] fixes the slot. [`State::next_of_snapshot`] gives the items: sessions by id, each with its
-//! replies, then clients in the same way, then keys. [`super::store`] and [`super::session`] keep what changes before it was given (copy on write).
+//! replies, then clients in the same way, then keys. `super::store` and [`super::session`] keep what changes before it was given (copy on write).
 //! [`Loader`] builds a state from the items. Invariants:
 //! * `snapshot-is-one-slot`: The items are the state as of the slot in the summary, whatever is applied meanwhile.
 //!   Their digest is compared with the digest that the state had then, when they are given and when they are loaded.

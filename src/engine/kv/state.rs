@@ -33,7 +33,7 @@ use synod_paxos::time::Time;
 /// processor's inner caches.
 const PREFETCHED_COMMANDS: usize = 256;
 /// Most keys that expire in one entry.
-pub const EXPIRED_KEYS_MAX: u64 = 500;
+pub(crate) const EXPIRED_KEYS_MAX: u64 = 500;
 /// No further key expires in an entry after the values of this many bytes.
 const EXPIRED_BYTES_MAX: usize = 16 << 20;
 
@@ -103,7 +103,7 @@ impl State {
     }
 
     /// Sets this node's own clock, for the lesson in which sessions expire by it.
-    pub fn look_at_clock(&mut self, now: Time) {
+    pub(crate) fn look_at_clock(&mut self, now: Time) {
         self.clock = LogTime(now.0 / 1_000_000);
     }
 
@@ -246,7 +246,7 @@ impl State {
     }
 
     /// Whether version 3 of the protocol is in force.
-    pub fn has_timeline(&self) -> bool {
+    pub(crate) fn has_timeline(&self) -> bool {
         self.version >= TIMELINE_VERSION
     }
 
@@ -256,12 +256,12 @@ impl State {
     }
 
     /// Whether keys count as absent that are not removed yet (`due-keys-are-absent`).
-    pub fn has_expiry_backlog(&self) -> bool {
+    pub(crate) fn has_expiry_backlog(&self) -> bool {
         self.has_timeline() && self.next_expiry().is_some_and(|expiry| expiry <= self.log_time)
     }
 
     /// The number of keys that are due at `now`, or `limit` if there are more.
-    pub fn count_due(&self, now: LogTime, limit: usize) -> usize {
+    pub(crate) fn count_due(&self, now: LogTime, limit: usize) -> usize {
         self.store.count_due(now, limit)
     }
 
@@ -276,7 +276,7 @@ impl State {
     }
 
     /// Whether `key` is present, and will be absent once log time reaches `clock`.
-    pub fn is_due_by(&self, key: &[u8], clock: LogTime) -> bool {
+    pub(crate) fn is_due_by(&self, key: &[u8], clock: LogTime) -> bool {
         self.next_expiry().is_some_and(|expiry| expiry <= clock)
             && self.visible(key).is_some_and(|stored| stored.is_due(clock))
     }
@@ -292,7 +292,7 @@ impl State {
     }
 
     /// Prefetches the first of these keys in parallel, before they are read one by one. Changes nothing.
-    pub fn prefetch_keys<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) {
+    pub(crate) fn prefetch_keys<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) {
         self.store.prefetch_keys(keys.take(PREFETCHED_COMMANDS));
     }
 
@@ -322,7 +322,7 @@ impl State {
     }
 
     /// The lowest revision for which [`State::changes_after`] has an answer.
-    pub fn changes_known_after(&self) -> u64 {
+    pub(crate) fn changes_known_after(&self) -> u64 {
         self.store.changes_known_after()
     }
 
@@ -357,7 +357,7 @@ impl State {
     }
 
     /// Whether anything can expire. Only then must log time advance while nothing is written.
-    pub fn needs_time(&self) -> bool {
+    pub(crate) fn needs_time(&self) -> bool {
         !self.sessions.is_empty() || !self.clients.is_empty() || self.store.expiring_keys() > 0
     }
 
@@ -372,7 +372,7 @@ impl State {
     }
 
     /// Whether nothing was ever written.
-    pub fn is_untouched(&self) -> bool {
+    pub(crate) fn is_untouched(&self) -> bool {
         self.store.revision() == 0 && self.sessions.is_empty() && self.clients.is_empty()
     }
 
@@ -397,7 +397,7 @@ impl State {
     }
 
     /// All open sessions, the one that was idle for longest first.
-    pub fn session_views(&self) -> impl Iterator<Item = SessionView> + '_ {
+    pub(crate) fn session_views(&self) -> impl Iterator<Item = SessionView> + '_ {
         self.sessions.iter()
     }
 
@@ -407,7 +407,7 @@ impl State {
     }
 
     /// Whether an OPEN of `id` evicts no other session.
-    pub fn has_place_for_session(&self, id: u128) -> bool {
+    pub(crate) fn has_place_for_session(&self, id: u128) -> bool {
         self.sessions.has_place_for(id)
     }
 
@@ -505,7 +505,7 @@ impl State {
     }
 
     /// Ends a snapshot early.
-    pub fn end_snapshot(&mut self) {
+    pub(crate) fn end_snapshot(&mut self) {
         self.cut = None;
         self.sessions.end_cut();
         self.clients.end_cut();
@@ -551,7 +551,7 @@ impl State {
 
     /// Changes the state without the log, like a memory error (fault injection). Every later change has another
     /// revision than on other nodes.
-    pub fn corrupt(&mut self) {
+    pub(crate) fn corrupt(&mut self) {
         self.store.corrupt();
     }
 

@@ -32,7 +32,7 @@ const SKIP_BYTES: usize = 64;
 
 /// Keys and values, with the revisions of each key and of the whole map.
 #[derive(Clone, Debug, Default)]
-pub struct Store {
+pub(super) struct Store {
     map: OrderedMap<Key, Stored>,
     expiries: Expiries,
     /// Not part of the replicated state.
@@ -57,7 +57,7 @@ struct MapCut {
 
 /// The change that a decided command will make. Borrows from the command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Change<'a> {
+pub(super) enum Change<'a> {
     /// No change, because the answer is negative.
     Nothing,
     /// Sets a key.
@@ -91,7 +91,7 @@ impl Store {
     }
 
     /// The value of `key`.
-    pub fn get(&self, key: &[u8]) -> Option<&Stored> {
+    pub(super) fn get(&self, key: &[u8]) -> Option<&Stored> {
         self.map.get(key)
     }
 
@@ -119,12 +119,12 @@ impl Store {
     }
 
     /// Number of keys that expire.
-    pub fn expiring_keys(&self) -> usize {
+    pub(super) fn expiring_keys(&self) -> usize {
         self.expiries.len()
     }
 
     /// When the first key expires.
-    pub fn first_expiry(&self) -> Option<LogTime> {
+    pub(crate) fn first_expiry(&self) -> Option<LogTime> {
         self.expiries.first_time()
     }
 
@@ -139,22 +139,22 @@ impl Store {
     }
 
     /// The revision of the last change.
-    pub fn revision(&self) -> u64 {
+    pub(super) fn revision(&self) -> u64 {
         self.revision
     }
 
     /// Number of keys.
-    pub fn keys(&self) -> usize {
+    pub(super) fn keys(&self) -> usize {
         self.map.len()
     }
 
     /// Bytes of all keys and values.
-    pub fn bytes(&self) -> u64 {
+    pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
 
     /// The digest of the map, whatever its history.
-    pub fn content(&self) -> u64 {
+    pub(super) fn content(&self) -> u64 {
         self.content
     }
 
@@ -164,7 +164,7 @@ impl Store {
     }
 
     /// The store's revision after `change`.
-    pub fn revision_after(&self, change: Change<'_>) -> u64 {
+    pub(crate) fn revision_after(&self, change: Change<'_>) -> u64 {
         match change {
             Change::Nothing => self.revision,
             Change::Set { .. } | Change::Remove { .. } => self.revision + 1,
@@ -173,7 +173,7 @@ impl Store {
 
     /// Decides a put, del or cas: its answer and its change. Must be called when the command is applied, not when it is
     /// proposed.
-    pub fn decide<'a, B: AsRef<[u8]>>(&self, op: &'a Op<B>) -> (Answer, Change<'a>) {
+    pub(super) fn decide<'a, B: AsRef<[u8]>>(&self, op: &'a Op<B>) -> (Answer, Change<'a>) {
         match op {
             // A plain put ignores the present value, so only the commit searches for the key.
             Op::Put {
@@ -238,7 +238,7 @@ impl Store {
     }
 
     /// Makes a decided change.
-    pub fn commit(&mut self, change: Change<'_>) {
+    pub(super) fn commit(&mut self, change: Change<'_>) {
         self.revision = self.revision_after(change);
         match change {
             Change::Nothing => {}

@@ -14,6 +14,12 @@ pub struct ClientLog {
     number: u64,
 }
 
+impl Default for ClientLog {
+    fn default() -> ClientLog {
+        ClientLog::new()
+    }
+}
+
 impl ClientLog {
     pub fn new() -> ClientLog {
         ClientLog {

@@ -10,19 +10,19 @@ use super::state::State;
 use super::txn::Action;
 
 /// Memory of a key beside its name and value: the map's entry, its indexes, and the allocator's overhead.
-pub const KEY_OVERHEAD_BYTES: u64 = 160;
+pub(crate) const KEY_OVERHEAD_BYTES: u64 = 160;
 /// Longest result of an addition, in text.
 const NUMBER_BYTES_MAX: usize = 40;
 
 impl State {
-    /// Bytes of keys, values and kept replies, and [`KEY_OVERHEAD_BYTES`] for each key.
+    /// Bytes of keys, values and kept replies, and `KEY_OVERHEAD_BYTES` for each key.
     pub fn usage(&self) -> u64 {
         self.bytes() + KEY_OVERHEAD_BYTES * self.keys() as u64 + self.kept_reply_bytes()
     }
 
     /// The most that `op` adds to [`State::usage`], whichever writes run before it. The exception is a value that its
     /// reply repeats: that counts with its present length. A large one shares its memory with the map.
-    pub fn growth_max(&self, op: &Op) -> u64 {
+    pub(crate) fn growth_max(&self, op: &Op) -> u64 {
         let repeated = |key: &[u8], is_repeated: bool| if is_repeated { self.value_bytes(key) as u64 } else { 0 };
         let growth = match op {
             Op::Open | Op::Close => return 0,

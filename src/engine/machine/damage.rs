@@ -11,12 +11,12 @@ use synod_paxos::Slot;
 
 impl Machine {
     /// Whether this node lost its durable state and has not recovered it from its peers.
-    pub fn has_lost_memory(&self) -> bool {
+    pub(crate) fn has_lost_memory(&self) -> bool {
         self.identity.lost_state().is_some()
     }
 
     /// Whether memory holds all promises and votes of this node: not while its acceptor is down.
-    pub fn remembers_votes(&self) -> bool {
+    pub(crate) fn remembers_votes(&self) -> bool {
         self.replica.hard_state().is_some()
     }
 
@@ -26,7 +26,7 @@ impl Machine {
     }
 
     /// Writes the entries of these slots to the log again, from memory, up to about `bytes_max`.
-    pub fn write_again(&mut self, slots: &[Slot], bytes_max: usize, effects: &mut Vec<Effect>) {
+    pub(crate) fn write_again(&mut self, slots: &[Slot], bytes_max: usize, effects: &mut Vec<Effect>) {
         let mut written = Vec::new();
         let mut bytes = 0;
         for record in slots

@@ -112,7 +112,7 @@ impl Machine {
     ///
     /// # Errors
     /// The state is no part of the cluster whose roster is in the log. The node must not start.
-    pub fn begin_from(&mut self, origin: Origin) -> Result<(), String> {
+    pub(crate) fn begin_from(&mut self, origin: Origin) -> Result<(), String> {
         let is_checked = self.settings.rules.match_data_to_cluster;
         self.identity.begin_from(origin, is_checked)
     }
@@ -625,7 +625,7 @@ impl Machine {
 
     /// Whether work is left to the next turn, which should follow at once: entries to apply, pages to answer, or changes
     /// to report.
-    pub fn is_pausing(&self) -> bool {
+    pub(crate) fn is_pausing(&self) -> bool {
         self.is_pausing || self.clients.reads.is_pausing() || self.watches.has_more()
     }
 

@@ -30,7 +30,7 @@ mod progress;
 mod queries;
 mod quota;
 mod shutdown;
-pub mod snapshot;
+mod snapshot;
 mod status;
 #[cfg(test)]
 mod tests;

@@ -51,7 +51,7 @@ impl Reports {
 
 impl Machine {
     /// A sync of the log has taken this time.
-    pub fn note_sync_time(&mut self, took: Duration) {
+    pub(crate) fn note_sync_time(&mut self, took: Duration) {
         let syncs = &mut self.reports.syncs_us;
         if syncs.len() == SYNCS_KEPT {
             syncs.pop_front();

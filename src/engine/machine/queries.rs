@@ -9,7 +9,6 @@ use std::sync::Arc;
 use synod_paxos::time::Time;
 use synod_paxos::{Incarnation, LogTime, NodeId, Replica};
 use synod_proto::wire::Hello;
-use synod_proto::wire::message::ErrorCode;
 
 impl Machine {
     /// Who this node is, and what it knows of its peers' identities.
@@ -20,14 +19,6 @@ impl Machine {
     /// This node's own HELLO, to a peer or (`None`) to a client.
     pub fn hello_to(&self, peer: Option<NodeId>) -> Hello {
         self.identity.hello_to(peer)
-    }
-
-    /// See [`Identity::check_hello`].
-    ///
-    /// # Errors
-    /// See [`Identity::check_hello`].
-    pub fn check_hello(&self, hello: &Hello) -> Result<(), (ErrorCode, String)> {
-        self.identity.check_hello(hello)
     }
 
     /// The leader that this node knows, with the address that it advertises: the hint in every reply.
@@ -61,7 +52,7 @@ impl Machine {
     }
 
     /// Whether clients wait for what is to be applied.
-    pub fn is_waited_for(&self) -> bool {
+    pub(crate) fn is_waited_for(&self) -> bool {
         self.clients.await_apply()
     }
 
@@ -72,7 +63,7 @@ impl Machine {
 
     /// Whether writes wait that no further input is needed for: the window has had room again since the last turn
     /// proposed.
-    pub fn has_writes_to_propose(&self) -> bool {
+    pub(crate) fn has_writes_to_propose(&self) -> bool {
         self.stamps_for_batch().is_some()
     }
 
@@ -83,7 +74,7 @@ impl Machine {
     }
 
     /// Bytes of writes that this node may propose once it has taken `inputs`, about.
-    pub fn proposable_bytes<'a>(&self, inputs: impl Iterator<Item = &'a Input>) -> usize {
+    pub(crate) fn proposable_bytes<'a>(&self, inputs: impl Iterator<Item = &'a Input>) -> usize {
         self.clients.proposable_bytes(inputs)
     }
 }

@@ -78,7 +78,7 @@ impl Machine {
     }
 
     /// Ends a snapshot that is not completed.
-    pub fn end_snapshot(&mut self) {
+    pub(crate) fn end_snapshot(&mut self) {
         self.state.end_snapshot();
     }
 
@@ -107,26 +107,26 @@ impl Machine {
     }
 
     /// The slot after which a peer that is up still needs entries, as far as a leader knows.
-    pub fn wanted_by_peers(&self, now: Time) -> Option<Slot> {
+    pub(crate) fn wanted_by_peers(&self, now: Time) -> Option<Slot> {
         let peers = self.replica.peer_progress().into_iter();
         let living = peers.filter(|(_, peer)| now.since(peer.heard_at) < PEER_GONE);
         living.map(|(_, peer)| peer.chosen_upto).min()
     }
 
     /// Whether a peer that needs entries that no log contains may be offered a snapshot of this node.
-    pub fn may_offer_snapshot(&self, to: NodeId) -> bool {
+    pub(crate) fn may_offer_snapshot(&self, to: NodeId) -> bool {
         self.is_sound() && self.identity.both_know(to, FEATURE_SNAPSHOTS)
     }
 
     /// A snapshot is going to be fetched from `from`, in place of entries. Until [`Machine::end_fetch`] or
     /// [`Machine::install`] no entries are requested, and this node neither leads nor campaigns. False if `from` was
     /// not asked for entries. The effects are those of the next step, which the turn always makes.
-    pub fn begin_fetch(&mut self, now: Time, from: NodeId) -> bool {
+    pub(crate) fn begin_fetch(&mut self, now: Time, from: NodeId) -> bool {
         self.replica.begin_install(now, from, &mut self.out)
     }
 
     /// The snapshot will not come, at least not from `from`: entries are requested again, from other nodes first.
-    pub fn end_fetch(&mut self, now: Time, from: Option<NodeId>) {
+    pub(crate) fn end_fetch(&mut self, now: Time, from: Option<NodeId>) {
         self.replica.end_install(now, from);
     }
 
@@ -151,12 +151,12 @@ impl Machine {
     }
 
     /// Whether its state agrees with that of the other nodes. Only then may a snapshot replace the log.
-    pub fn is_sound(&self) -> bool {
+    pub(crate) fn is_sound(&self) -> bool {
         self.replica.digests().health() == Health::Sound
     }
 
     /// An empty state, into which a snapshot is loaded.
-    pub fn empty_state(&self) -> State {
+    pub(crate) fn empty_state(&self) -> State {
         State::under(self.settings.rules, self.settings.seed)
     }
 

@@ -379,7 +379,7 @@ impl<F: File> SnapshotTransfer<F> {
     }
 
     /// Whether a snapshot is fetched.
-    pub fn is_fetching(&self) -> bool {
+    pub(crate) fn is_fetching(&self) -> bool {
         self.fetch.is_some()
     }
 

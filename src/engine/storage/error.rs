@@ -168,7 +168,7 @@ pub enum StorageError {
 
 impl Failure {
     /// Whether the only cause is a full disk.
-    pub fn is_no_space(&self) -> bool {
+    pub(crate) fn is_no_space(&self) -> bool {
         matches!(
             self.source.kind(),
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
@@ -176,7 +176,7 @@ impl Failure {
     }
 
     /// Whether the disk cannot read these bytes (EIO).
-    pub fn is_unreadable(&self) -> bool {
+    pub(crate) fn is_unreadable(&self) -> bool {
         self.source.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error())
     }
 
@@ -231,7 +231,7 @@ impl fmt::Display for DamageKind {
 impl OpenError {
     /// Whether the log, and with it the promises of this node, is lost, while the owner of the directory is still
     /// known.
-    pub fn is_loss_of_memory(&self) -> bool {
+    pub(crate) fn is_loss_of_memory(&self) -> bool {
         match self {
             OpenError::Damage(damage) => damage.kind != DamageKind::Identity,
             OpenError::NoSnapshot { .. } | OpenError::Missing { .. } => true,

@@ -19,7 +19,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::{fmt, fs};
 
 /// The name of the lock file in a data directory.
-pub const LOCK_NAME: &str = "LOCK";
+pub(crate) const LOCK_NAME: &str = "LOCK";
 /// Zeros are written in pieces of at most this size.
 pub(super) static ZEROS: [u8; 64 * 1024] = [0; 64 * 1024];
 /// Most buffers that one vectored write accepts (IOV_MAX of Linux).

@@ -20,7 +20,7 @@ pub const IDENTITY_NAME: &str = "IDENTITY";
 /// The name of the file while it is written.
 const TEMPORARY_NAME: &str = "IDENTITY.tmp";
 /// First bytes of the file.
-pub const IDENTITY_MAGIC: &[u8; 8] = b"SYNODDIR";
+pub(crate) const IDENTITY_MAGIC: &[u8; 8] = b"SYNODDIR";
 /// Most starts that are kept: the newest ones. A peer that knows only an older one was away for more starts than that.
 pub const STARTS_MAX: usize = 65_536;
 /// Longest cluster name in bytes; its length is encoded in one byte.

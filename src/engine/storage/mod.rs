@@ -10,21 +10,21 @@
 //! * `format-follows-version`: A directory gets format 4 when version 2 of the protocol is in force, and not before. So
 //!   an older build can open the directory until the upgrade is finished, and refuses it by name afterwards.
 //!
-//! A start calls [`Storage::open`], [`Storage::newest_snapshot`], [`Storage::recover`], which passes every record to
-//! the machine, and [`Storage::check_reach`]. Each turn then calls [`Wal::append`] and [`Wal::sync`], and at its end
-//! [`Wal::prepare_ahead`] and [`Wal::remove_next`].
+//! A start calls [`Storage::open`], `Storage::newest_snapshot`, [`Storage::recover`], which passes every record to
+//! the machine, and `Storage::check_reach`. Each turn then calls [`Wal::append`] and [`Wal::sync`], and at its end
+//! [`Wal::prepare_ahead`] and `Wal::remove_next`.
 //!
 //! * [`files`]: the interface, and the real disk. [`sim`]: a simulated disk that loses, tears and fails.
 //! * [`identity`]: the owner of a directory. `replacement`: how its file is replaced on a full disk.
 //! * [`mod@unit`]: the records of one turn, as bytes. [`segment`]: the files of the log.
-//! * [`wal`]: the log in use, and its truncation. `recovery`: reading the log back. `reader`, `index`: helpers of both.
+//! * `wal`: the log in use, and its truncation. `recovery`: reading the log back. `reader`, `index`: helpers of both.
 //! * `unit_reader`: takes units apart, for `reader`, [`scrub`] and [`inspect`] alike.
 //! * [`snapshot`]: the state in a file, and the snapshots of a directory at a start. [`scrub`]: the search for damage.
 //! * [`backup`]: snapshots outside of a directory, and the start of a new cluster from one.
 //! * [`inspect`]: shows any of these files, damaged or not.
 
 pub mod backup;
-pub mod error;
+mod error;
 pub mod files;
 pub mod identity;
 mod index;
@@ -43,7 +43,7 @@ mod testing;
 mod tests;
 pub mod unit;
 mod unit_reader;
-pub mod wal;
+mod wal;
 
 pub use error::{Damage, DamageKind, Failure, OpenError, StorageError};
 pub use files::{Disk, File, Files};

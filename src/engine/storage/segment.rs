@@ -19,7 +19,7 @@ use std::io::IoSlice;
 use synod_proto::wire::bytes::{Reader, Writer};
 
 /// First bytes of every segment.
-pub const SEGMENT_MAGIC: &[u8; 8] = b"SYNODWAL";
+pub(crate) const SEGMENT_MAGIC: &[u8; 8] = b"SYNODWAL";
 /// Bytes of a segment's header.
 pub const SEGMENT_HEADER_BYTES: usize = 36;
 /// Position of the first unit. The header has a page of its own, so that writing a unit never touches it.

@@ -34,7 +34,7 @@ use super::segment::TEMPORARY_SUFFIX;
 use synod_paxos::Slot;
 
 /// Default growth of the log between two snapshots, bytes.
-pub const SNAPSHOT_BYTES: u64 = 64 << 20;
+pub(crate) const SNAPSHOT_BYTES: u64 = 64 << 20;
 
 /// The name of the snapshot up to `slot`.
 pub fn snapshot_name(slot: Slot) -> String {
@@ -68,7 +68,7 @@ pub fn publish<Fs: Files>(files: &Fs, slot: Slot) -> Result<(), Failure> {
 ///
 /// # Errors
 /// [`Failure`].
-pub fn withdraw<Fs: Files>(files: &Fs, slot: Slot) -> Result<(), Failure> {
+pub(crate) fn withdraw<Fs: Files>(files: &Fs, slot: Slot) -> Result<(), Failure> {
     let (from, to) = (snapshot_name(slot), temporary_name(slot));
     let renamed = files.rename(&from, &to);
     renamed.map_err(|source| Failure::new("rename", files.path(&from), source))?;

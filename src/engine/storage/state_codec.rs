@@ -22,7 +22,7 @@ const KIND_CLIENT_REPLY: u8 = 5;
 const KIND_EXPIRING_KEY: u8 = 6;
 
 /// Upper bound on the bytes of an item: the reply to a transaction, and its other fields.
-pub const ITEM_BYTES_MAX: usize = ANSWER_BYTES_MAX + 128;
+pub(crate) const ITEM_BYTES_MAX: usize = ANSWER_BYTES_MAX + 128;
 
 const _: () = assert!(
     KEY_BYTES_MAX + VALUE_BYTES_MAX + 128 <= ITEM_BYTES_MAX,
@@ -30,7 +30,7 @@ const _: () = assert!(
 );
 
 /// Bytes of the shortest item with a key. It bounds the number of keys in a given number of bytes.
-pub const KEY_ITEM_BYTES_MIN: usize = 23;
+pub(crate) const KEY_ITEM_BYTES_MIN: usize = 23;
 
 const _: () = assert!(
     ITEM_BYTES_MAX < BODY_BYTES_MAX,

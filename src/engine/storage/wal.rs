@@ -39,15 +39,15 @@ use synod_proto::wire::Record;
 use truncate::{Spares, Truncation};
 
 /// Default size of a segment.
-pub const SEGMENT_BYTES: u32 = 16 << 20;
+pub(super) const SEGMENT_BYTES: u32 = 16 << 20;
 /// Smallest segment size that an operator may set. Any legal entry fits into it.
-pub const SEGMENT_BYTES_MIN: u32 = 4 << 20;
+pub(super) const SEGMENT_BYTES_MIN: u32 = 4 << 20;
 /// Largest size of the first segment, so that a new node need not write a large one before it starts.
-pub const FIRST_SEGMENT_BYTES: u32 = 4 << 20;
+pub(crate) const FIRST_SEGMENT_BYTES: u32 = 4 << 20;
 /// Space that is kept for promises and used ballots when the disk is full.
-pub const RESERVE_BYTES: usize = 64 << 10;
+pub(super) const RESERVE_BYTES: usize = 64 << 10;
 /// Most bytes of the segment ahead that one turn writes.
-pub const AHEAD_SLICE_BYTES: u32 = 512 << 10;
+pub(crate) const AHEAD_SLICE_BYTES: u32 = 512 << 10;
 /// The unit of reads and writes of the system.
 const PAGE_BYTES: u32 = 4096;
 
@@ -366,7 +366,7 @@ impl<Fs: Files> Wal<Fs> {
 
     /// Records that segments up to `upto` are damaged. Returns whether no further record is written to them. The
     /// current segment is left once the next one exists.
-    pub fn leave_segments(&mut self, upto: u32) -> bool {
+    pub(crate) fn leave_segments(&mut self, upto: u32) -> bool {
         self.spares.note_damaged(upto);
         let has_next = self.ahead_room() > 0 && self.refused.is_none(); // `refused-write-repeats`
         let Ok(tip) = self.tip() else { return false };
@@ -377,7 +377,7 @@ impl<Fs: Files> Wal<Fs> {
     }
 
     /// Whether the current segment is damaged and the next one is being created. Each turn continues that.
-    pub fn is_making_way(&self) -> bool {
+    pub(crate) fn is_making_way(&self) -> bool {
         let is_needed = self.end().is_some_and(|end| self.spares.is_damaged(end.segment));
         is_needed && self.ahead_room() == 0 && !self.ahead.is_refused()
     }
@@ -442,7 +442,7 @@ impl<Fs: Files> Wal<Fs> {
     ///
     /// # Errors
     /// [`StorageError::Failed`]: final.
-    pub fn room_for(&mut self, bytes: usize) -> Result<bool, StorageError> {
+    pub(crate) fn room_for(&mut self, bytes: usize) -> Result<bool, StorageError> {
         let needed = bytes + UNIT_HEADER_BYTES + self.reserve();
         if needed <= self.rest() {
             return Ok(true);
@@ -479,7 +479,7 @@ impl<Fs: Files> Wal<Fs> {
 
     /// Bytes of records that the log can take in one turn without new disk space and without the reserve. A unit lies
     /// in one segment, so this is the larger of two rests and not their sum.
-    pub fn sure_bytes(&self) -> u64 {
+    pub(crate) fn sure_bytes(&self) -> u64 {
         let most = self.rest().max(self.ahead_room());
         most.saturating_sub(self.reserve() + UNIT_HEADER_BYTES) as u64
     }

@@ -55,7 +55,7 @@ pub struct Options {
 
 impl Options {
     /// Gives each node a Redis port at [`LocalCluster::redis_address`], unless the flags already choose an address.
-    pub fn serve_redis(&mut self) {
+    pub(crate) fn serve_redis(&mut self) {
         if !self.flags.iter().any(|flag| flag.starts_with(REDIS_FLAG)) {
             self.flags.extend([REDIS_FLAG, REDIS_ADDRESS].map(String::from));
         }
@@ -195,7 +195,7 @@ impl LocalCluster {
     }
 
     /// Whether the nodes listen at [`LocalCluster::redis_address`].
-    pub fn has_redis_ports(&self) -> bool {
+    pub(crate) fn has_redis_ports(&self) -> bool {
         self.options.flags.iter().any(|flag| flag.ends_with(REDIS_ADDRESS))
     }
 
@@ -277,7 +277,7 @@ impl LocalCluster {
     }
 
     /// The shell command that starts node `id` manually, with the same ports and directory.
-    pub fn command_line(&self, id: u16) -> String {
+    pub(crate) fn command_line(&self, id: u16) -> String {
         let program = self.options.synodd.display().to_string();
         let flags = self.flags(id);
         let words = iter::once(program.as_str()).chain(flags.iter().map(String::as_str));
@@ -407,7 +407,7 @@ impl LocalCluster {
     ///
     /// # Errors
     /// As there, and [`ClusterError::Interrupted`].
-    pub fn wait_for_leader_unless(
+    pub(crate) fn wait_for_leader_unless(
         &mut self,
         limit: Duration,
         mut is_interrupted: impl FnMut() -> bool,

@@ -35,9 +35,9 @@ mod watches;
 
 pub(super) use outcomes::name_of;
 pub(super) use quota::KnownQuotas;
-pub use replies::ExpectedReply;
+pub(super) use replies::ExpectedReply;
 pub(super) use time::ClockErrors;
-pub use watches::WatchPosition;
+pub(super) use watches::WatchPosition;
 
 use super::narrate;
 use super::report::{Counts, Violation};
@@ -63,7 +63,7 @@ type FirstResults = BTreeMap<(u128, u64, u64), Done>;
 
 /// The checker's records of one cluster.
 #[derive(Debug)]
-pub struct Checks {
+pub(super) struct Checks {
     disks: Vec<DiskState>,
     /// By slot; the first is slot 1.
     slots: Vec<SlotState>,
@@ -226,7 +226,7 @@ fn fail(rule: &'static str, text: String) -> CheckResult {
 
 impl Checks {
     /// The checker of a new cluster.
-    pub fn new(nodes: usize) -> Checks {
+    pub(super) fn new(nodes: usize) -> Checks {
         Checks {
             disks: (0..nodes).map(|_| DiskState::default()).collect(),
             slots: Vec::new(),
@@ -256,7 +256,7 @@ impl Checks {
     }
 
     /// Collects events for a transcript.
-    pub fn with_events(mut self, is_on: bool) -> Checks {
+    pub(crate) fn with_events(mut self, is_on: bool) -> Checks {
         self.events = is_on.then(Vec::new);
         self
     }
@@ -273,17 +273,17 @@ impl Checks {
     }
 
     /// Removes the events collected so far.
-    pub fn take_events(&mut self) -> Vec<(Option<NodeId>, String)> {
+    pub(crate) fn take_events(&mut self) -> Vec<(Option<NodeId>, String)> {
         self.events.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
     /// Records that a node has written since its last sync.
-    pub fn unsynced(&self, node: NodeId) -> &[Record] {
+    pub(super) fn unsynced(&self, node: NodeId) -> &[Record] {
         &self.disks[usize::from(node.0) - 1].appended
     }
 
     /// Ignores violations of these rules.
-    pub fn ignoring(mut self, rules: &BTreeSet<String>) -> Checks {
+    pub(crate) fn ignoring(mut self, rules: &BTreeSet<String>) -> Checks {
         self.overlooked.clone_from(rules);
         self
     }
@@ -297,29 +297,29 @@ impl Checks {
     }
 
     /// Drops the violation if its rule is ignored.
-    pub fn unless_ignored(&self, checked: CheckResult) -> CheckResult {
+    pub(crate) fn unless_ignored(&self, checked: CheckResult) -> CheckResult {
         checked.or_else(|violation| self.report(violation.rule, violation.text))
     }
 
     /// Keeps the first violation.
-    pub fn found(&mut self, violation: Violation) {
+    pub(super) fn found(&mut self, violation: Violation) {
         if !self.overlooked.contains(violation.rule) {
             self.found.get_or_insert(violation);
         }
     }
 
     /// Removes the violation that was kept.
-    pub fn take_violation(&mut self) -> Option<Violation> {
+    pub(crate) fn take_violation(&mut self) -> Option<Violation> {
         self.found.take()
     }
 
     /// The version of the protocol in force, as far as any node has applied the log.
-    pub fn version(&self) -> u16 {
+    pub(super) fn version(&self) -> u16 {
         self.reference.version()
     }
 
     /// Counts what happened to the reference state.
-    pub fn count(&self, counts: &mut Counts) {
+    pub(super) fn count(&self, counts: &mut Counts) {
         counts.marks("keys expired", self.reference.expired_keys());
         counts.marks("transactions", self.operations.transactions());
         counts.marks("void entries", self.void_entries);
@@ -328,23 +328,23 @@ impl Checks {
     }
 
     /// End of the chosen prefix.
-    pub fn chosen_upto(&self) -> Slot {
+    pub(super) fn chosen_upto(&self) -> Slot {
         self.chosen_upto
     }
 
     /// Whether a node has durable knowledge that the cluster is founded.
-    pub fn is_founded(&self, node: NodeId) -> bool {
+    pub(super) fn is_founded(&self, node: NodeId) -> bool {
         self.disks[usize::from(node.0) - 1].founded
     }
 
     /// Whether a node lost its durable state and has not recovered.
-    pub fn has_lost_state(&self, node: NodeId) -> bool {
+    pub(crate) fn has_lost_state(&self, node: NodeId) -> bool {
         self.lost_state.contains_key(&node)
     }
 
     /// Whether all peers have a later start of `node` on disk. An old copy of its directory from this start is then
     /// recognised by the first peer that it meets.
-    pub fn is_known_as_old(&self, node: NodeId, start: Start) -> bool {
+    pub(crate) fn is_known_as_old(&self, node: NodeId, start: Start) -> bool {
         let places = self.disks.iter().enumerate();
         let mut others = places.filter(|(place, _)| *place != usize::from(node.0) - 1);
         others.all(|(_, disk)| {
@@ -368,7 +368,7 @@ impl Checks {
     }
 
     /// A node writes records.
-    pub fn on_append(&mut self, node: NodeId, records: &[Record], now: Time) {
+    pub(crate) fn on_append(&mut self, node: NodeId, records: &[Record], now: Time) {
         for record in records {
             if let Record::Accepted { slot, entry, .. } = record {
                 self.time.on_entry(*slot, entry, now);
@@ -384,7 +384,7 @@ impl Checks {
     ///
     /// # Errors
     /// A record breaks a rule.
-    pub fn on_sync(&mut self, node: NodeId) -> CheckResult {
+    pub(crate) fn on_sync(&mut self, node: NodeId) -> CheckResult {
         for record in std::mem::take(&mut self.disk_mut(node).appended) {
             if let Record::Accepted { slot, ballot, entry } = &record {
                 let disk = self.disk_mut(node);
@@ -557,7 +557,7 @@ impl Checks {
     ///
     /// # Errors
     /// Something that was durable is missing.
-    pub fn on_restart(&mut self, node: NodeId, base: Slot, records: &[Record]) -> CheckResult {
+    pub(crate) fn on_restart(&mut self, node: NodeId, base: Slot, records: &[Record]) -> CheckResult {
         self.elections.starts(node);
         let before = std::mem::take(self.disk_mut(node));
         self.disk_mut(node).written = before.written;
@@ -609,7 +609,7 @@ impl Checks {
     }
 
     /// A node's directory was lost or replaced. Nothing is expected of it any more.
-    pub fn on_disk_loss(&mut self, node: NodeId) {
+    pub(crate) fn on_disk_loss(&mut self, node: NodeId) {
         let written = self.disk_mut(node).written;
         *self.disk_mut(node) = DiskState {
             written,

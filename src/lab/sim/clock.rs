@@ -18,7 +18,7 @@ pub(super) fn true_unix_ms(now: Time) -> u64 {
 
 /// A clock, as a function of simulated time.
 #[derive(Clone, Copy, Debug)]
-pub struct Clock {
+pub(super) struct Clock {
     /// Simulated time since which the rate applies.
     since: Time,
     /// The reading at `since`.
@@ -29,7 +29,7 @@ pub struct Clock {
 
 impl Clock {
     /// A clock that shows `showed` at `now`, and runs too fast by `off_by` millionths.
-    pub fn new(now: Time, showed: Time, off_by: i32) -> Clock {
+    pub(super) fn new(now: Time, showed: Time, off_by: i32) -> Clock {
         let rate = MILLION.saturating_add_signed(off_by.into());
         Clock {
             since: now,
@@ -39,25 +39,25 @@ impl Clock {
     }
 
     /// The reading at a simulated time.
-    pub fn at(&self, now: Time) -> Time {
+    pub(super) fn at(&self, now: Time) -> Time {
         let span = now.0.saturating_sub(self.since.0);
         Time(self.showed.0 + span / MILLION * self.rate + span % MILLION * self.rate / MILLION)
     }
 
     /// The first simulated time at which the clock shows at least `local`.
-    pub fn when(&self, local: Time) -> Time {
+    pub(super) fn when(&self, local: Time) -> Time {
         let span = local.0.saturating_sub(self.showed.0);
         let (whole, rest) = (span / self.rate, span % self.rate);
         Time(self.since.0 + whole * MILLION + (rest * MILLION).div_ceil(self.rate))
     }
 
     /// Changes the rate from `now` on.
-    pub fn set_rate(&mut self, now: Time, off_by: i32) {
+    pub(crate) fn set_rate(&mut self, now: Time, off_by: i32) {
         *self = Clock::new(now, self.at(now), off_by);
     }
 
     /// Jumps forward at `now`.
-    pub fn jump(&mut self, now: Time, span: Duration) {
+    pub(crate) fn jump(&mut self, now: Time, span: Duration) {
         self.showed = self.at(now) + span;
         self.since = now;
     }

@@ -33,7 +33,7 @@ const BACK_US: u64 = 20_000;
 const APART_US: u64 = 1_500_000;
 
 /// A copy of a data directory, with its flipped bit and the start in which it was taken.
-pub struct DirectoryCopy {
+pub(super) struct DirectoryCopy {
     disk: SimDisk,
     flipped_bit: Option<FlippedBit>,
     start: Start,

@@ -39,7 +39,7 @@ use synod_proto::wire::{Code, Frame, Outcome, Record, Reply, Request, RequestOp,
 
 /// What arrives at a node.
 #[derive(Clone, Debug)]
-pub enum Arrival {
+pub(super) enum Arrival {
     /// A port has accepted a connection, whose other side shows this.
     Accepted(u64, Port, Channel),
     /// A dial succeeded.
@@ -60,7 +60,7 @@ pub enum Arrival {
 
 /// State that all environments of a world share.
 #[derive(Clone)]
-pub struct Shared {
+pub(super) struct Shared {
     /// Number of the last connection.
     pub numbers: Rc<Cell<u64>>,
     /// The checker.
@@ -73,7 +73,7 @@ pub struct Shared {
 
 impl Shared {
     /// Writes the chosen and applied entries that the checker has seen into the transcript.
-    pub fn log_check_events(&self, now: Time) {
+    pub(crate) fn log_check_events(&self, now: Time) {
         for (node, words) in self.checks.borrow_mut().take_events() {
             match node {
                 Some(node) => self.transcript.detail(now, Host::of(node), || Some(words)),
@@ -95,7 +95,7 @@ const SLOW_READERS: u8 = 16;
 const SLOW_US: u64 = 400_000;
 
 /// The environment of one process of one node.
-pub struct SimEnvironment {
+pub(super) struct SimEnvironment {
     /// The quotas that this process knows of.
     pub(super) quotas: KnownQuotas,
     node: NodeId,
@@ -140,7 +140,7 @@ pub struct SimEnvironment {
 
 impl SimEnvironment {
     /// The environment of a node that starts at `now`.
-    pub fn new(
+    pub(super) fn new(
         node: NodeId,
         others: &[NodeId],
         now: Time,
@@ -183,12 +183,12 @@ impl SimEnvironment {
     }
 
     /// Sets the build of the node.
-    pub fn set_build(&mut self, build: Build) {
+    pub(crate) fn set_build(&mut self, build: Build) {
         self.build = build;
     }
 
     /// Something arrives.
-    pub fn arrive(&mut self, arrival: Arrival, now: Time) {
+    pub(super) fn arrive(&mut self, arrival: Arrival, now: Time) {
         match arrival {
             Arrival::Accepted(connection, port, channel) => {
                 let client = channel.name().and_then(users::client_of);
@@ -313,43 +313,43 @@ impl SimEnvironment {
     }
 
     /// Whether there are arrivals to process.
-    pub fn has_arrivals(&self) -> bool {
+    pub(crate) fn has_arrivals(&self) -> bool {
         !self.inbox.is_empty()
     }
 
     /// Whether the connection is open at this end.
-    pub fn has(&self, connection: u64) -> bool {
+    pub(super) fn has(&self, connection: u64) -> bool {
         self.sockets.role(connection).is_some() || self.gateway.port(connection).is_some()
     }
 
     /// Every connection that is open at this end.
-    pub fn connections(&self) -> Vec<u64> {
+    pub(super) fn connections(&self) -> Vec<u64> {
         self.sockets.ids().into_iter().chain(self.gateway.ids()).collect()
     }
 
     /// The output that [`SimEnvironment::take_left`] will return.
-    pub fn left(&self) -> impl Iterator<Item = &Out> {
+    pub(super) fn left(&self) -> impl Iterator<Item = &Out> {
         self.left.iter().map(|(_, out)| out)
     }
 
     /// The output since the last call, with its times.
-    pub fn take_left(&mut self) -> Vec<(Time, Out)> {
+    pub(crate) fn take_left(&mut self) -> Vec<(Time, Out)> {
         std::mem::take(&mut self.left)
     }
 
     /// Returns the memory of [`SimEnvironment::take_left`] for reuse.
-    pub fn give_back(&mut self, mut left: Vec<(Time, Out)>) {
+    pub(crate) fn give_back(&mut self, mut left: Vec<(Time, Out)>) {
         left.clear();
         self.left = left;
     }
 
     /// Number of peers with a frame that was processed since this time.
-    pub fn heard_since(&self, since: Time) -> usize {
+    pub(crate) fn heard_since(&self, since: Time) -> usize {
         self.heard.values().filter(|at| **at >= since).count()
     }
 
     /// When its connections need a turn without input, in simulated time.
-    pub fn deadline(&self) -> Option<Time> {
+    pub(super) fn deadline(&self) -> Option<Time> {
         let own = [self.sockets.deadline(), self.gateway.deadline(self.local())]
             .into_iter()
             .flatten();
@@ -705,7 +705,7 @@ impl Environment for SimEnvironment {
 }
 
 /// The frames in `bytes`, as they left their sender, with their request ids.
-pub fn decode(bytes: Bytes) -> Vec<(u64, Frame)> {
+pub(super) fn decode(bytes: Bytes) -> Vec<(u64, Frame)> {
     let mut buffer = BytesMut::from(bytes);
     let mut frames = Vec::new();
     while !buffer.is_empty() {

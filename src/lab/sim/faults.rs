@@ -214,7 +214,7 @@ impl Fault {
     }
 
     /// Whether it changes the conditions of the whole network instead of happening at one moment.
-    pub fn is_network_wide(self) -> bool {
+    pub(crate) fn is_network_wide(self) -> bool {
         matches!(self, Fault::Loss | Fault::Duplicate | Fault::Reorder | Fault::LongDelay)
     }
 }

@@ -13,7 +13,7 @@ use crate::mermaid::Diagram;
 use std::collections::BTreeSet;
 
 /// Largest number of arrows and notes in a diagram.
-pub const SCENES_MAX: usize = 40;
+pub(crate) const SCENES_MAX: usize = 40;
 /// Longest text, characters.
 const TEXT_MAX: usize = 90;
 /// Approximate line length of a long note, characters.
@@ -27,7 +27,7 @@ impl SmallestRun {
 }
 
 /// A diagram of the last important lines of a transcript. `why`: the explanation shown with the violation.
-pub fn diagram(lines: &[Line], why: &str) -> String {
+pub(super) fn diagram(lines: &[Line], why: &str) -> String {
     let matter: Vec<&Line> = lines.iter().filter(|line| matters(&line.scene)).collect();
     let shown = &matter[matter.len().saturating_sub(SCENES_MAX)..];
     let ends: BTreeSet<Host> = shown.iter().flat_map(|line| ends_of(&line.scene)).collect();

@@ -8,23 +8,23 @@
 //!   every run and every build.
 //! * *Faults are realistic.* Everything that the simulator does to a cluster could happen in production, so every
 //!   violation is a defect.
-//! * *Checks are independent.* The checker ([`checks`]) uses only what is written to disks and sent over the network.
+//! * *Checks are independent.* The checker (`checks`) uses only what is written to disks and sent over the network.
 //!
 //! | module | contents |
 //! |---|---|
-//! | [`world`] | the event loop |
+//! | `world` | the event loop |
 //! | `node_events`, `connections`, `client_events` | events of nodes, connections and clients |
-//! | [`node`], [`mod@env`], [`clock`] | one node with its disk, environment and clock |
-//! | [`sockets`], `gateway` | its connections with peers, and with clients |
-//! | [`client`], `operations` | one client, and what it asks for |
+//! | `node`, `env`, `clock` | one node with its disk, environment and clock |
+//! | `sockets`, `gateway` | its connections with peers, and with clients |
+//! | `client`, `operations` | one client, and what it asks for |
 //! | `watchers`, `lockers` | clients that watch a range, or take turns at a lock |
-//! | [`users`] | clients as users whose rights change |
-//! | [`network`] | loss, delay and cuts |
-//! | [`queue`] | future events |
-//! | [`faults`], [`plan`], `nemesis`, `disk_loss` | the kinds of faults, their schedule and their effects |
+//! | `users` | clients as users whose rights change |
+//! | `network` | loss, delay and cuts |
+//! | `queue` | future events |
+//! | `faults`, `plan`, `nemesis`, `disk_loss` | the kinds of faults, their schedule and their effects |
 //! | `liveness` | the end of a run: faults end, and every request must be served |
-//! | [`checks`] | what must hold after each step |
-//! | [`report`], [`transcript`], [`narrate`], [`mermaid`] | the result of a run, and its story |
+//! | `checks` | what must hold after each step |
+//! | [`report`], `transcript`, [`narrate`], `mermaid` | the result of a run, and its story |
 //! | [`scenario`] | a cluster whose faults a test chooses |
 //! | [`shrink`], [`lessons`] | small failing runs, and rules that are broken on purpose |
 //!
@@ -33,23 +33,23 @@
 //! Not here: threads, flags and printing (`cli::sim`).
 
 mod bad_hello;
-pub mod checks;
+mod checks;
 pub mod client;
 mod client_events;
-pub mod clock;
+mod clock;
 mod connections;
 mod disk_loss;
-pub mod env;
-pub mod faults;
+mod env;
+mod faults;
 mod gateway;
 pub mod lessons;
 mod liveness;
 mod lockers;
-pub mod mermaid;
+mod mermaid;
 pub mod narrate;
 mod nemesis;
-pub mod network;
-pub mod node;
+mod network;
+mod node;
 mod node_events;
 mod operations;
 pub mod options;
@@ -59,9 +59,9 @@ pub mod queue;
 pub mod report;
 pub mod scenario;
 pub mod shrink;
-pub mod sockets;
-pub mod transcript;
-pub mod users;
+mod sockets;
+mod transcript;
+mod users;
 mod watchers;
 pub mod world;
 

@@ -28,7 +28,7 @@ pub enum Host {
 
 /// Present conditions for frames between nodes. Probabilities are in thousandths.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Conditions {
+pub(super) struct Conditions {
     /// Probability of loss.
     pub loss: u16,
     /// Probability of a second copy.
@@ -47,7 +47,7 @@ pub struct Conditions {
 
 /// The network.
 #[derive(Debug)]
-pub struct Network {
+pub(super) struct Network {
     /// Conditions between nodes.
     pub conditions: Conditions,
     nodes: usize,
@@ -60,7 +60,7 @@ pub struct Network {
 }
 
 /// The delivery of one frame.
-pub struct Delivery {
+pub(super) struct Delivery {
     /// The delay of each copy; both `None`: the frame is lost.
     pub delays: [Option<Duration>; 2],
     /// Whether the frame may overtake earlier ones.
@@ -84,7 +84,7 @@ impl Host {
 
 impl Conditions {
     /// Conditions of a local network without faults.
-    pub fn healthy(rng: &mut Rng) -> Conditions {
+    pub(crate) fn healthy(rng: &mut Rng) -> Conditions {
         let least_us = rng.u64(20..200);
         Conditions {
             least_us,
@@ -94,7 +94,7 @@ impl Conditions {
     }
 
     /// Conditions with the enabled kinds of faults.
-    pub fn faulty(enabled: FaultSet, rng: &mut Rng) -> Conditions {
+    pub(super) fn faulty(enabled: FaultSet, rng: &mut Rng) -> Conditions {
         let mut conditions = Conditions::healthy(rng);
         let mut chance = |fault: Fault, most: u16| {
             let (drawn, happens) = (rng.u16(1..=most), rng.u8(0..3) > 0);
@@ -127,7 +127,7 @@ impl fmt::Display for Conditions {
 
 impl Network {
     /// A network without cuts. Another `luck` draws other deliveries for all frames.
-    pub fn new(nodes: usize, clients: usize, prng: Prng, luck: u32) -> Network {
+    pub(super) fn new(nodes: usize, clients: usize, prng: Prng, luck: u32) -> Network {
         let ends: Vec<Host> = (0..nodes)
             .map(Host::Node)
             .chain((0..clients).map(Host::Client))
@@ -156,7 +156,7 @@ impl Network {
     }
 
     /// Whether frames from one host reach the other.
-    pub fn reaches(&self, from: Host, to: Host) -> bool {
+    pub(super) fn reaches(&self, from: Host, to: Host) -> bool {
         match (from, to) {
             (Host::Node(from), Host::Node(to)) => self.cut[from * self.nodes + to].is_none(),
             (Host::Client(client), Host::Node(node)) | (Host::Node(node), Host::Client(client)) => {
@@ -167,32 +167,32 @@ impl Network {
     }
 
     /// Cuts one direction of a link.
-    pub fn cut(&mut self, from: usize, to: usize, now: Time) {
+    pub(super) fn cut(&mut self, from: usize, to: usize, now: Time) {
         self.cut[from * self.nodes + to].get_or_insert(now);
     }
 
     /// Restores one direction of a link.
-    pub fn join(&mut self, from: usize, to: usize) {
+    pub(super) fn join(&mut self, from: usize, to: usize) {
         self.cut[from * self.nodes + to] = None;
     }
 
     /// Cuts or restores a link between a client and a node.
-    pub fn set_client_cut(&mut self, client: usize, node: usize, is_cut: bool) {
+    pub(crate) fn set_client_cut(&mut self, client: usize, node: usize, is_cut: bool) {
         self.client_cut[client * self.nodes + node] = is_cut;
     }
 
     /// Restores all links between nodes.
-    pub fn heal(&mut self) {
+    pub(super) fn heal(&mut self) {
         self.cut.fill(None);
     }
 
     /// Restores all links of clients.
-    pub fn heal_clients(&mut self) {
+    pub(crate) fn heal_clients(&mut self) {
         self.client_cut.fill(false);
     }
 
     /// Draws the delivery of a frame between nodes.
-    pub fn delivery(&mut self, way: (Host, Host), frame: FrameType, counts: &mut Counts) -> Delivery {
+    pub(super) fn delivery(&mut self, way: (Host, Host), frame: FrameType, counts: &mut Counts) -> Delivery {
         let mut conditions = self.conditions;
         let rng = self.link(way);
         match frame {
@@ -233,7 +233,7 @@ impl Network {
     }
 
     /// The latency of everything else: dials, closing, and frames of clients.
-    pub fn delay(&mut self, way: (Host, Host)) -> Duration {
+    pub(super) fn delay(&mut self, way: (Host, Host)) -> Duration {
         let conditions = self.conditions;
         usual(&conditions, self.link(way))
     }

@@ -33,7 +33,7 @@ const LIVES_WITHOUT_THE_OPTION: u64 = 8;
 
 /// A build of the program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Build {
+pub(super) struct Build {
     /// Highest version of the protocol that it knows.
     pub version: u16,
     /// Its feature bits.
@@ -69,7 +69,7 @@ const fn old_build(without: u64) -> Build {
 }
 
 /// One node.
-pub struct SimNode {
+pub(super) struct SimNode {
     /// Its id: its index plus one.
     pub id: NodeId,
     /// Its disk.
@@ -120,7 +120,7 @@ pub struct SimNode {
 
 /// A flipped bit.
 #[derive(Clone, Debug)]
-pub struct FlippedBit {
+pub(super) struct FlippedBit {
     /// Name of the file.
     pub name: String,
     /// Offset in the file.
@@ -133,7 +133,7 @@ pub struct FlippedBit {
 }
 
 /// A running process.
-pub struct Process {
+pub(super) struct Process {
     /// The event loop with its machine.
     pub turn: Turn<SimDisk>,
     /// Its simulated environment.
@@ -142,7 +142,7 @@ pub struct Process {
 
 /// How a process stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StopCause {
+pub(super) enum StopCause {
     /// It was killed or ended by itself: the page cache stays, and its connections close.
     Killed,
     /// The power failed: unsynced writes are lost, and its connections go silent.
@@ -151,7 +151,7 @@ pub enum StopCause {
 
 /// Why a process ended. Each of these has a legitimate cause, so none is a violation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Exit {
+pub(super) enum Exit {
     /// The power failed during a file operation.
     PowerCut,
     /// It was killed during a file operation.
@@ -173,7 +173,7 @@ pub enum Exit {
 impl SimNode {
     /// A node that was never started. The tuple holds the segment size, the log growth between two snapshots, and the
     /// pace of the scrub.
-    pub fn new(
+    pub(super) fn new(
         settings: Settings,
         (segment_bytes, snapshot_bytes, pace): (u32, u64, Pace),
         (clock, boottime): (Clock, Clock),
@@ -208,28 +208,28 @@ impl SimNode {
     }
 
     /// Whether it reads by a lease while it leads.
-    pub fn has_leases(&self) -> bool {
+    pub(crate) fn has_leases(&self) -> bool {
         !self.settings.read_lease.is_zero()
     }
 
     /// Whether its process runs.
-    pub fn is_up(&self) -> bool {
+    pub(super) fn is_up(&self) -> bool {
         self.process.is_some()
     }
 
     /// Complete passes of its scrub since it started; 0 while it is down.
-    pub fn scrub_passes(&self) -> u64 {
+    pub(super) fn scrub_passes(&self) -> u64 {
         let process = self.process.as_ref();
         process.map_or(0, |process| process.turn.storage_status().scrub.passes)
     }
 
     /// The machine, while the node runs.
-    pub fn machine(&self) -> Option<&Machine> {
+    pub(super) fn machine(&self) -> Option<&Machine> {
         self.process.as_ref().map(|process| process.turn.machine())
     }
 
     /// The build of the present or next process.
-    pub fn build(&self) -> Build {
+    pub(super) fn build(&self) -> Build {
         let Settings { version, features, .. } = self.settings;
         Build { version, features }
     }
@@ -239,7 +239,7 @@ impl SimNode {
     }
 
     /// Selects another build for the next starts: in half of all cases the newest.
-    pub fn change_build(&mut self, rng: &mut Rng) -> Build {
+    pub(crate) fn change_build(&mut self, rng: &mut Rng) -> Build {
         let drawn = BUILDS[rng.usize(..) % (2 * BUILDS.len()) % BUILDS.len()];
         let is_newest = drawn == self.build() || rng.bool();
         self.set_build(if is_newest && self.build() != BUILDS[0] {
@@ -251,17 +251,17 @@ impl SimNode {
     }
 
     /// Sets the memory quota for the next starts.
-    pub fn set_quota(&mut self, quota: Quota) {
+    pub(crate) fn set_quota(&mut self, quota: Quota) {
         self.settings.quota = quota;
     }
 
     /// Selects the newest build for the next starts.
-    pub fn upgrade(&mut self) {
+    pub(super) fn upgrade(&mut self) {
         self.set_build(BUILDS[0]);
     }
 
     /// Selects the last build of an older version for the next starts.
-    pub fn downgrade(&mut self, version: u16) {
+    pub(super) fn downgrade(&mut self, version: u16) {
         self.set_build(BUILDS[usize::from(version)]);
     }
 
@@ -276,7 +276,7 @@ impl SimNode {
     ///
     /// # Errors
     /// Durable state is missing, or the node refuses an intact disk.
-    pub fn start(&mut self, now: Time, seed: u64, shared: &Shared) -> Result<Option<Exit>, Violation> {
+    pub(super) fn start(&mut self, now: Time, seed: u64, shared: &Shared) -> Result<Option<Exit>, Violation> {
         let options = Options {
             segment_bytes: self.segment_bytes,
             snapshot_bytes: self.snapshot_bytes,
@@ -350,7 +350,7 @@ impl SimNode {
     ///
     /// # Errors
     /// The process ended without a fault that explains it.
-    pub fn run_turn(&mut self, now: Time) -> Result<Option<Exit>, Violation> {
+    pub(crate) fn run_turn(&mut self, now: Time) -> Result<Option<Exit>, Violation> {
         let Some(process) = &mut self.process else {
             return Ok(None);
         };
@@ -393,7 +393,7 @@ impl SimNode {
     }
 
     /// When the next turn is due without further input.
-    pub fn next_turn(&self) -> Option<Time> {
+    pub(crate) fn next_turn(&self) -> Option<Time> {
         let process = self.process.as_ref()?;
         let end = self.busy_until;
         if process.env.has_arrivals() {
@@ -409,7 +409,7 @@ impl SimNode {
     }
 
     /// Ends the process. The caller handles its connections.
-    pub fn stop(&mut self, death: StopCause) {
+    pub(super) fn stop(&mut self, death: StopCause) {
         self.process = None;
         self.wake_at = None;
         self.is_killed_in_operation = false;
@@ -427,7 +427,7 @@ impl SimNode {
     }
 
     /// Number of short and interrupted writes, over all starts.
-    pub fn short_writes(&self) -> u64 {
+    pub(crate) fn short_writes(&self) -> u64 {
         let fired = self.disk.fired();
         let of = |fault| fired.get(&(DiskOp::Write, fault)).copied().unwrap_or_default();
         of(DiskFault::Short) + of(DiskFault::Interrupted)
@@ -453,7 +453,7 @@ impl SimNode {
     }
 
     /// Clears the flipped bit if its file is gone or was replaced.
-    pub fn forget_repaired_bit(&mut self) {
+    pub(crate) fn forget_repaired_bit(&mut self) {
         let is_there = |flipped_bit: &FlippedBit| {
             self.disk.byte(&flipped_bit.name, flipped_bit.offset as u64) == Some(flipped_bit.byte)
         };
@@ -466,7 +466,7 @@ impl SimNode {
     ///
     /// # Errors
     /// It did not.
-    pub fn check_scrub(&self) -> Result<(), Violation> {
+    pub(crate) fn check_scrub(&self) -> Result<(), Violation> {
         let (Some(flipped_bit), Some(process)) = (&self.flipped_bit, &self.process) else {
             return Ok(());
         };

@@ -3,12 +3,12 @@
 //! The method is simple: leave something out, run again, and keep what still fails. Lists (faults of the plan,
 //! operations) are cut into halves, then into smaller parts, as in delta debugging (Zeller and Hildebrandt,
 //! "Simplifying and Isolating Failure-Inducing Input", 2002). It works because the rest of the run draws the same
-//! random numbers as before ([`prng`](super::prng)). Invariants:
+//! random numbers as before (`prng`). Invariants:
 //! * *Same rule.* The smallest run breaks the rule that the first one broke.
 //! * *Deterministic.* The same options and budget give the same smallest run. The budget counts runs and events, not
 //!   time.
 //!
-//! Not here: how a run is shown ([`transcript`](super::transcript), [`mermaid`](super::mermaid)).
+//! Not here: how a run is shown (`transcript`, `mermaid`).
 
 use super::faults::{Fault, FaultSet};
 use super::options::{OpId, Options};

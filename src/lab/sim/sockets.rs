@@ -28,7 +28,7 @@ use synod_proto::wire::{Frame, Hello, frame};
 
 /// Output of a node.
 #[derive(Clone, Debug)]
-pub enum Out {
+pub(super) enum Out {
     /// Dials a peer.
     Dial(u64, NodeId),
     /// Sends a frame.
@@ -38,7 +38,7 @@ pub enum Out {
 }
 
 /// The open connections of one node.
-pub struct Sockets {
+pub(super) struct Sockets {
     connections: Connections,
     open: BTreeMap<ConnectionId, Socket>,
     /// The last connection of the whole world.
@@ -56,14 +56,14 @@ struct Socket {
 }
 
 /// What the certificate of `who` says.
-pub fn certificate(who: Who) -> Name {
+pub(super) fn certificate(who: Who) -> Name {
     let cluster = "simulated".into();
     Name { cluster, who }
 }
 
 impl Sockets {
     /// A node that starts at `now`, by its own clock.
-    pub fn new(peers: &[NodeId], now: Time, seed: u64, last: Rc<Cell<u64>>) -> Sockets {
+    pub(super) fn new(peers: &[NodeId], now: Time, seed: u64, last: Rc<Cell<u64>>) -> Sockets {
         let mut connections = Connections::new(peers.iter().copied(), usize::MAX, now, seed);
         connections.demand(Security::Require { takes_secrets: false });
         Sockets {
@@ -75,28 +75,28 @@ impl Sockets {
     }
 
     /// The role of an open connection.
-    pub fn role(&self, id: ConnectionId) -> Option<Role> {
+    pub(super) fn role(&self, id: ConnectionId) -> Option<Role> {
         self.open.get(&id).map(|socket| socket.state.role())
     }
 
     /// Every open connection.
-    pub fn ids(&self) -> Vec<ConnectionId> {
+    pub(super) fn ids(&self) -> Vec<ConnectionId> {
         self.open.keys().copied().collect()
     }
 
     /// When the next dial or the next deadline of a connection is due.
-    pub fn deadline(&self) -> Option<Time> {
+    pub(super) fn deadline(&self) -> Option<Time> {
         let deadlines = self.open.values().filter_map(|socket| socket.state.deadline());
         deadlines.chain(self.connections.dials_at()).min()
     }
 
     /// The output since the last call.
-    pub fn drain(&mut self) -> std::vec::Drain<'_, Out> {
+    pub(super) fn drain(&mut self) -> std::vec::Drain<'_, Out> {
         self.queued.drain(..)
     }
 
     /// A connection was accepted, whose other side shows `channel`.
-    pub fn accept(&mut self, now: Time, id: ConnectionId, channel: Channel) {
+    pub(super) fn accept(&mut self, now: Time, id: ConnectionId, channel: Channel) {
         let mut state = self.connections.accepted(now, id);
         if let Channel::Tls(name) = channel {
             state.secured(name);
@@ -114,7 +114,7 @@ impl Sockets {
     }
 
     /// A dial succeeded.
-    pub fn connected(&mut self, now: Time, id: ConnectionId, identity: &Identity) {
+    pub(super) fn connected(&mut self, now: Time, id: ConnectionId, identity: &Identity) {
         let Some(socket) = self.open.get_mut(&id) else { return };
         let peer = socket.state.role().peer();
         socket.state.secured(peer.map(|peer| certificate(Who::Node(peer))));
@@ -124,13 +124,13 @@ impl Sockets {
     }
 
     /// The other side has closed, or a dial failed. Returns the inputs for the machine.
-    pub fn closed(&mut self, now: Time, id: ConnectionId, failure: DialFailure) -> Option<Input> {
+    pub(super) fn closed(&mut self, now: Time, id: ConnectionId, failure: DialFailure) -> Option<Input> {
         let socket = self.open.remove(&id)?;
         self.connections.closed(now, id, socket.state, failure)
     }
 
     /// Dials every peer that is due.
-    pub fn dial(&mut self, now: Time) {
+    pub(super) fn dial(&mut self, now: Time) {
         for peer in self.connections.due_dials(now) {
             let id = self.last.get() + 1;
             self.last.set(id);
@@ -141,7 +141,7 @@ impl Sockets {
     }
 
     /// Handles all deadlines of connections that have passed.
-    pub fn on_deadlines(&mut self, now: Time, identity: &Identity, inputs: &mut Vec<TurnInput>) {
+    pub(crate) fn on_deadlines(&mut self, now: Time, identity: &Identity, inputs: &mut Vec<TurnInput>) {
         let is_due = |socket: &Socket| socket.state.deadline().is_some_and(|deadline| deadline <= now);
         let due = self.open.iter().filter(|(_, socket)| is_due(socket));
         for id in due.map(|(id, _)| *id).collect::<Vec<_>>() {
@@ -154,7 +154,7 @@ impl Sockets {
     }
 
     /// Bytes arrived.
-    pub fn receive(&mut self, now: Time, id: ConnectionId, bytes: Bytes) {
+    pub(super) fn receive(&mut self, now: Time, id: ConnectionId, bytes: Bytes) {
         let Some(socket) = self.open.get_mut(&id) else { return };
         socket.received_at = now;
         if socket.input.is_empty() {
@@ -166,7 +166,7 @@ impl Sockets {
 
     /// The next frame of a peer for the machine, or the accepted HELLO of a client, which [`Sockets::release`] must follow.
     /// Other frames of the connection protocol are handled here; `inputs` receives their inputs.
-    pub fn next_frame(
+    pub(super) fn next_frame(
         &mut self,
         now: Time,
         id: ConnectionId,
@@ -212,7 +212,7 @@ impl Sockets {
     }
 
     /// Gives up the connection of a client. Returns how it is protected, and the input after its HELLO.
-    pub fn release(&mut self, id: ConnectionId) -> Option<(Channel, BytesMut)> {
+    pub(super) fn release(&mut self, id: ConnectionId) -> Option<(Channel, BytesMut)> {
         let socket = self.open.remove(&id)?;
         Some((socket.state.channel().clone(), socket.input))
     }
@@ -247,7 +247,7 @@ impl Sockets {
     }
 
     /// Sends a frame to a peer, if there is a link.
-    pub fn send(&mut self, to: NodeId, request_id: u64, frame: &Frame) {
+    pub(super) fn send(&mut self, to: NodeId, request_id: u64, frame: &Frame) {
         let peer = self.connections.peers().get(&to);
         if let Some(id) = peer.and_then(|peer| peer.link_for(frame)) {
             self.write(id, request_id, frame);
@@ -261,7 +261,7 @@ impl Sockets {
     }
 
     /// Closes both links with a peer. Returns the inputs for the machine.
-    pub fn refuse_peer(&mut self, now: Time, peer: NodeId, code: ErrorCode, detail: &str) -> Vec<Input> {
+    pub(crate) fn refuse_peer(&mut self, now: Time, peer: NodeId, code: ErrorCode, detail: &str) -> Vec<Input> {
         let Some(state) = self.connections.peers().get(&peer) else {
             return Vec::new();
         };
@@ -276,7 +276,7 @@ impl Sockets {
     }
 
     /// Closes a connection. Returns the input for the machine.
-    pub fn close(&mut self, now: Time, id: ConnectionId) -> Option<Input> {
+    pub(super) fn close(&mut self, now: Time, id: ConnectionId) -> Option<Input> {
         self.queued.push(Out::Close(id));
         self.closed(now, id, DialFailure::Other)
     }

@@ -49,7 +49,6 @@ pub struct RunSummary {
 
 /// One line.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the names say it")]
 pub struct Line {
     pub at: Time,
     pub scene: LineKind,
@@ -57,7 +56,6 @@ pub struct Line {
 
 /// What a line shows.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the names say it")]
 pub enum LineKind {
     /// A message that arrives or is lost.
     Message {

@@ -43,7 +43,7 @@ enum Permission {
 
 /// One version of the users file, with what the checker knows about it.
 #[derive(Debug)]
-pub struct UsersVersion {
+pub(super) struct UsersVersion {
     users: Users,
     /// By the index of the client.
     permissions: Vec<Permission>,
@@ -139,7 +139,7 @@ impl UsersVersion {
     }
 
     /// The file.
-    pub fn users(&self) -> Users {
+    pub(super) fn users(&self) -> Users {
         self.users.clone()
     }
 
@@ -147,7 +147,7 @@ impl UsersVersion {
     ///
     /// # Errors
     /// It has not.
-    pub fn check_verdict(&self, client: usize, op: &RequestOp, is_admitted: bool) -> Result<(), Violation> {
+    pub(crate) fn check_verdict(&self, client: usize, op: &RequestOp, is_admitted: bool) -> Result<(), Violation> {
         let permission = self.permissions[client];
         // Anyone may end a watch of their own.
         if is_admitted == permission.permits(op) || matches!(op, RequestOp::Unwatch { .. }) {
@@ -164,7 +164,7 @@ impl UsersVersion {
     ///
     /// # Errors
     /// It may not.
-    pub fn check_changes(&self, client: usize) -> Result<(), Violation> {
+    pub(crate) fn check_changes(&self, client: usize) -> Result<(), Violation> {
         let permission = self.permissions[client];
         if permission.may_read() {
             return Ok(());

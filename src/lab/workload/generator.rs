@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 /// Most keys in one set. The zipfian constant is a sum over all of them.
 pub const KEYS_MAX: u64 = 100_000_000;
 /// Default skew of zipfian draws, as in YCSB.
-pub const THETA_DEFAULT: f64 = 0.99;
+pub(crate) const THETA_DEFAULT: f64 = 0.99;
 /// Length of a generated key with the run's prefix, in bytes. Keys are longer only if the prefix and number need it.
 pub const KEY_BYTES: usize = 16;
 /// Keys and values are slices of shared blocks of about this size, so that most need no allocation.
@@ -117,7 +117,7 @@ impl KeySpace {
     }
 
     /// Reports that the write of a new key has ended, successfully or not.
-    pub fn acknowledge(&mut self, number: u64) {
+    pub(crate) fn acknowledge(&mut self, number: u64) {
         self.ahead.insert(number);
         while self.ahead.remove(&self.count) {
             self.count += 1;

@@ -15,14 +15,14 @@
 //!
 //! The end of an operation that was done also has its [`Place`] in the order of the store, if the store reports one:
 //! `"slot":7,"revision":12`, and `version` where the value of a key is shown. Transactions, reads of several keys and
-//! watches have no `key`; [`forms`] has the form of their values.
+//! watches have no `key`; `forms` has the form of their values.
 //!
 //! A line with `"protocol":3` says that this version of the protocol was in force by its time.
 //!
 //! Not here: what operations mean, and whether a history is linearizable ([`super::check`]).
 
 mod error;
-pub mod forms;
+pub(crate) mod forms;
 
 pub use error::{LineError, Malformed, ReadError};
 use serde_json::{Value, json};
@@ -136,7 +136,7 @@ pub struct History {
 
 impl History {
     /// Whether a TTL that is requested at `time` may not end early.
-    pub fn has_exact_ttls_at(&self, time: u64) -> bool {
+    pub(crate) fn has_exact_ttls_at(&self, time: u64) -> bool {
         self.exact_ttls_from.is_some_and(|from| from <= time)
     }
 }
@@ -152,13 +152,8 @@ impl Function {
         Function::Watch,
     ];
 
-    /// Whether operations of this kind never write.
-    pub fn only_reads(self) -> bool {
-        matches!(self, Function::Get | Function::Range | Function::Watch)
-    }
-
     /// Whether operations of this kind are on one key, which stands in `key`.
-    pub fn has_key(self) -> bool {
+    pub(crate) fn has_key(self) -> bool {
         !matches!(self, Function::Txn | Function::Range | Function::Watch)
     }
 
@@ -258,7 +253,7 @@ pub fn value_of(bytes: &[u8]) -> Value {
 
 /// Pairs invocations with their completions.
 #[derive(Debug, Default)]
-pub struct HistoryBuilder {
+pub(crate) struct HistoryBuilder {
     operations: Vec<Operation>,
     processes: BTreeMap<u64, Process>,
     /// Whether lines have a time. The first line decides.
@@ -281,7 +276,7 @@ impl HistoryBuilder {
     ///
     /// # Errors
     /// Why the event does not fit. It is then ignored.
-    pub fn add(&mut self, line: u64, mut event: Event, time: Option<u64>) -> Result<(), LineError> {
+    pub(crate) fn add(&mut self, line: u64, mut event: Event, time: Option<u64>) -> Result<(), LineError> {
         if *self.has_times.get_or_insert(time.is_some()) != time.is_some() {
             return Err(LineError::TimeOnSomeLines);
         }
@@ -342,7 +337,7 @@ impl HistoryBuilder {
     }
 
     /// Returns the history. Operations that are still open are unknown.
-    pub fn finish(self) -> History {
+    pub(crate) fn finish(self) -> History {
         History {
             operations: self.operations,
             exact_ttls_from: self.exact_ttls_from,

@@ -32,7 +32,6 @@ pub struct CpuUsage {
 
 /// The resources that one node used.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the names say it")]
 pub struct NodeCost {
     pub endpoint: String,
     /// `None` if the node did not respond.

@@ -91,7 +91,7 @@ impl Recorder {
     }
 
     /// A client has learned that this version of the protocol is in force.
-    pub fn note_protocol(&mut self, version: u16) {
+    pub(crate) fn note_protocol(&mut self, version: u16) {
         if version > self.protocol.0 {
             self.protocol = (version, false);
         }
@@ -101,7 +101,7 @@ impl Recorder {
     ///
     /// # Errors
     /// The line contradicts earlier ones.
-    pub fn invoke(&mut self, worker: usize, op: &RequestOp, now: Time) -> Result<(), RecordError> {
+    pub(crate) fn invoke(&mut self, worker: usize, op: &RequestOp, now: Time) -> Result<(), RecordError> {
         while self.processes.len() <= worker {
             self.processes.push(self.fresh);
             self.fresh += 1;
@@ -137,7 +137,7 @@ impl Recorder {
     }
 
     /// Flushes and closes the file. Returns the error if the file is incomplete.
-    pub fn close_file(&mut self) -> Option<io::Error> {
+    pub(crate) fn close_file(&mut self) -> Option<io::Error> {
         let flushed = self.file.take().map_or(Ok(()), |mut file| file.flush());
         self.file_error.take().or(flushed.err())
     }

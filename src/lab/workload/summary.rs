@@ -201,7 +201,7 @@ impl Summary {
 
     /// Adds the delay between the intended and the actual start of a counted operation. Without a rate it is always 0,
     /// which is ignored.
-    pub fn add_late(&mut self, late: Duration) {
+    pub(crate) fn add_late(&mut self, late: Duration) {
         if !late.is_zero() {
             // The histogram resizes itself; only a delay of centuries could fail.
             let _ = self.late.record(u64::try_from(late.as_nanos()).unwrap_or(u64::MAX));

@@ -1,6 +1,6 @@
 //! The replica: the three roles of one node together, with time and durability.
 //!
-//! It owns the [`Acceptor`], the [`Learner`] and, while it campaigns or leads, the proposer's [`Phase1`] or `Phase2`,
+//! It owns the [`Acceptor`], the `Learner` and, while it campaigns or leads, the proposer's `Phase1` or `Phase2`,
 //! and routes messages between them and the peers. Messages and votes that claim something durable wait in one queue
 //! until all records written before them are synced. Invariants:
 //! * `sync-before-promise`: PREPARE, PROMISE, ACCEPTED and this node's own promise and votes wait for the sync of what
@@ -48,11 +48,11 @@ pub const PART_BYTES: usize = 1 << 20;
 /// A node accepts and learns nothing more than this number of slots above its chosen prefix. It catches up first.
 /// Correct peers are not affected, because an acceptor at its limit of [`AHEAD_SLOTS_MAX`] accepts no further slot
 /// anyway. Without the limit, one message with a slot near 2^62 would make a new leader fill all slots up to it.
-pub const REACH_SLOTS: u64 = 16 * AHEAD_SLOTS_MAX as u64;
+pub(crate) const REACH_SLOTS: u64 = 16 * AHEAD_SLOTS_MAX as u64;
 /// Upper bound for the size of a record on disk, without the entry's body.
 const RECORD_BYTES: u64 = 64;
 /// Limit for the bytes of entries that one retry sends to one peer. The next retry sends the rest.
-pub const RESEND_BYTES: usize = 4 << 20;
+pub(crate) const RESEND_BYTES: usize = 4 << 20;
 
 /// The settings of a replica.
 #[derive(Clone, Debug)]

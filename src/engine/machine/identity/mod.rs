@@ -401,7 +401,7 @@ impl Identity {
     ///
     /// # Errors
     /// The code with which clients are refused.
-    pub fn check_belongs(&self) -> Result<(), Code> {
+    pub(crate) fn check_belongs(&self) -> Result<(), Code> {
         if !self.is_founded() {
             Err(Code::NotFounded)
         } else if self.surrounded_by().is_some() {
@@ -415,7 +415,7 @@ impl Identity {
     ///
     /// # Errors
     /// A message that names the difference.
-    pub fn check_options(&self) -> Result<(), String> {
+    pub(crate) fn check_options(&self) -> Result<(), String> {
         self.info.lease.check_asked()
     }
 
@@ -424,7 +424,7 @@ impl Identity {
     ///
     /// # Errors
     /// A message for the operator that names both lists.
-    pub fn check_members(&self, of_snapshot: &[NodeId]) -> Result<(), String> {
+    pub(crate) fn check_members(&self, of_snapshot: &[NodeId]) -> Result<(), String> {
         let of_roster: Vec<NodeId> = self.founding.roster().iter().map(|entry| entry.node).collect();
         let founders = if of_roster.is_empty() { of_snapshot } else { &of_roster };
         if founders.is_empty() || founders.iter().eq(self.founding.listed()) {
@@ -519,7 +519,7 @@ impl Identity {
     ///
     /// # Errors
     /// The code and text with which the connection is refused.
-    pub fn check_hello(&self, hello: &Hello) -> Result<(), (ErrorCode, String)> {
+    pub(crate) fn check_hello(&self, hello: &Hello) -> Result<(), (ErrorCode, String)> {
         hello_check::check(self, hello)
     }
 

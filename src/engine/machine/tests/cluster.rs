@@ -151,7 +151,7 @@ impl Cluster {
     fn connect(&mut self, one: NodeId, other: NodeId) {
         let hello = |from, to| self.nodes[&from].machine.hello_to(Some(to));
         let (of_one, of_other) = (hello(one, other), hello(other, one));
-        let refused = |at: &NodeId, hello| self.nodes[at].machine.check_hello(hello).err();
+        let refused = |at: &NodeId, hello| self.nodes[at].machine.identity().check_hello(hello).err();
         if let Some((code, _)) = refused(&other, &of_one).or(refused(&one, &of_other)) {
             self.refusals.push((other, one, code));
             return;

@@ -33,7 +33,7 @@ impl<Fs: Files> Storage<Fs> {
     ///
     /// # Errors
     /// [`OpenError::NewerFormat`], [`OpenError::Failed`].
-    pub fn newest_snapshot(&self, empty: &State) -> Result<Restart, OpenError> {
+    pub(crate) fn newest_snapshot(&self, empty: &State) -> Result<Restart, OpenError> {
         let mut restart = Restart::default();
         for slot in list(&self.files)? {
             let name = snapshot_name(slot);
@@ -72,7 +72,7 @@ impl<Fs: Files> Storage<Fs> {
     ///
     /// # Errors
     /// [`OpenError::NoSnapshot`]: entries after the snapshot are missing. The directory is not changed.
-    pub fn check_reach(&self, restart: &Restart) -> Result<(), OpenError> {
+    pub(crate) fn check_reach(&self, restart: &Restart) -> Result<(), OpenError> {
         let (needs, newest) = (self.wal.needs(), restart.slot());
         if newest < needs {
             return Err(OpenError::NoSnapshot {

@@ -50,7 +50,7 @@ impl<F: File> SnapshotWriter<F> {
     ///
     /// # Errors
     /// [`Failure`].
-    pub fn begin_over<Fs: Files<File = F>>(
+    pub(crate) fn begin_over<Fs: Files<File = F>>(
         files: &Fs,
         header: &Header,
         spare: Slot,

@@ -85,7 +85,12 @@ impl<Fs: Files> Wal<Fs> {
     ///
     /// # Errors
     /// [`StorageError::Damage`] if the disk does not return the synced bytes.
-    pub fn read_chosen(&mut self, first: Slot, last: Slot, bytes_max: usize) -> Result<Vec<Entry>, StorageError> {
+    pub(crate) fn read_chosen(
+        &mut self,
+        first: Slot,
+        last: Slot,
+        bytes_max: usize,
+    ) -> Result<Vec<Entry>, StorageError> {
         self.reader.forget();
         let mut entries = Vec::new();
         let mut bytes = 0;
@@ -119,7 +124,7 @@ impl<Fs: Files> Wal<Fs> {
     ///
     /// # Errors
     /// [`StorageError::Damage`] if the disk does not return the synced bytes.
-    pub fn reread(&mut self, restart: bool) -> Result<(Vec<Record>, bool), StorageError> {
+    pub(crate) fn reread(&mut self, restart: bool) -> Result<(Vec<Record>, bool), StorageError> {
         self.reader.forget();
         let resumed = self.reread.take().filter(|_| !restart);
         let mut at = match resumed {

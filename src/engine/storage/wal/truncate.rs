@@ -124,7 +124,7 @@ impl<Fs: Files> Wal<Fs> {
     }
 
     /// Number of the first segment.
-    pub fn first_segment(&self) -> u32 {
+    pub(crate) fn first_segment(&self) -> u32 {
         *self.segments.keys().next().expect("a log has a segment")
     }
 
@@ -134,7 +134,7 @@ impl<Fs: Files> Wal<Fs> {
     }
 
     /// Bytes from `from`, or from the first segment if `from` was removed, to the end of the log.
-    pub fn bytes_from(&self, from: Position) -> u64 {
+    pub(crate) fn bytes_from(&self, from: Position) -> u64 {
         let Some(end) = self.end() else { return 0 };
         let behind = self.segments.range(from.segment..end.segment);
         let whole: u64 = behind.map(|(_, size)| u64::from(*size)).sum();
@@ -156,7 +156,7 @@ impl<Fs: Files> Wal<Fs> {
     }
 
     /// The slots above `above` whose entries are in segments up to this one.
-    pub fn slots_up_to_segment(&self, segment: u32, above: Slot) -> Vec<Slot> {
+    pub(crate) fn slots_up_to_segment(&self, segment: u32, above: Slot) -> Vec<Slot> {
         let places = self.index.above(above);
         let found = places.filter(|(_, place)| place.at.segment <= segment);
         found.map(|(slot, _)| slot).collect()
@@ -164,7 +164,7 @@ impl<Fs: Files> Wal<Fs> {
 
     /// The first segment to keep if this node no longer needs entries up to `slot`, and its peers none up to `wanted`.
     /// At most `extra_bytes` are kept for the peers.
-    pub fn first_to_keep(&self, slot: Slot, wanted: Slot, extra_bytes: u64) -> u32 {
+    pub(crate) fn first_to_keep(&self, slot: Slot, wanted: Slot, extra_bytes: u64) -> u32 {
         let highest = |segment| self.truncation.highest.get(&segment).copied().unwrap_or_default();
         let tip = self.end().map_or(1, |end| end.segment);
         let mut older = self.segments.range(..tip);
@@ -183,17 +183,17 @@ impl<Fs: Files> Wal<Fs> {
     }
 
     /// Whether a synced CHECKPOINT allows the removal of the oldest segment, and nobody is reading the log.
-    pub fn can_remove(&self) -> bool {
+    pub(crate) fn can_remove(&self) -> bool {
         self.first_segment() < self.truncation.keep && self.reread.is_none()
     }
 
     /// Sets how many bytes of spare segments are kept for reuse.
-    pub fn keep_spares(&mut self, bytes_max: u64) {
+    pub(crate) fn keep_spares(&mut self, bytes_max: u64) {
         self.spares.bytes_max = bytes_max;
     }
 
     /// Whether segments must be deleted: there are more spares than are kept, or some cannot be reused.
-    pub fn has_spares_to_drop(&self) -> bool {
+    pub(crate) fn has_spares_to_drop(&self) -> bool {
         !self.spares.to_delete.is_empty() || self.has_too_many_spares()
     }
 
@@ -214,7 +214,7 @@ impl<Fs: Files> Wal<Fs> {
     ///
     /// # Errors
     /// [`StorageError::Failed`]: final.
-    pub fn drop_spare(&mut self, bytes_max: u64) -> Result<(), StorageError> {
+    pub(crate) fn drop_spare(&mut self, bytes_max: u64) -> Result<(), StorageError> {
         if self.spares.to_delete.is_empty()
             && let Some(spare) = self.spares.take()
         {
@@ -238,7 +238,7 @@ impl<Fs: Files> Wal<Fs> {
     ///
     /// # Errors
     /// [`StorageError::Failed`]: final.
-    pub fn remove_next(&mut self) -> Result<Option<bool>, StorageError> {
+    pub(crate) fn remove_next(&mut self) -> Result<Option<bool>, StorageError> {
         if !self.can_remove() {
             return Ok(None);
         }

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 /// A node or link that can be unavailable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Component {
+pub(crate) enum Component {
     /// A node.
     Node(u16),
     /// The link between two nodes, in at least one direction.
@@ -31,14 +31,14 @@ struct Outage {
 
 /// All outages of a run.
 #[derive(Debug)]
-pub struct Availability {
+pub(super) struct Availability {
     nodes: Vec<u16>,
     outages: Vec<Outage>,
 }
 
 impl Availability {
     /// A record without outages.
-    pub fn new(nodes: Vec<u16>) -> Availability {
+    pub(super) fn new(nodes: Vec<u16>) -> Availability {
         Availability {
             nodes,
             outages: Vec::new(),
@@ -46,12 +46,12 @@ impl Availability {
     }
 
     /// Records an outage. `to`: its end, or `None` if it lasts until [`Availability::end_outages`].
-    pub fn record_outage(&mut self, component: Component, from: Duration, to: Option<Duration>) {
+    pub(crate) fn record_outage(&mut self, component: Component, from: Duration, to: Option<Duration>) {
         self.outages.push(Outage { component, from, to });
     }
 
     /// Ends the open outages of a node.
-    pub fn end_outages(&mut self, node: u16, at: Duration) {
+    pub(crate) fn end_outages(&mut self, node: u16, at: Duration) {
         for outage in &mut self.outages {
             if outage.component == Component::Node(node) && outage.to.is_none() {
                 outage.to = Some(at);
@@ -60,13 +60,13 @@ impl Availability {
     }
 
     /// Whether a node is unavailable at a time.
-    pub fn is_unavailable(&self, node: u16, at: Duration) -> bool {
+    pub(crate) fn is_unavailable(&self, node: u16, at: Duration) -> bool {
         self.at(at).any(|outage| outage.component == Component::Node(node))
     }
 
     /// The longest time without a write while a majority was available, and its start. `writes`: the times of completed
     /// writes, ascending. `end`: the end of the run.
-    pub fn longest_gap(&self, writes: &[Duration], end: Duration) -> (Duration, Duration) {
+    pub(crate) fn longest_gap(&self, writes: &[Duration], end: Duration) -> (Duration, Duration) {
         let mut longest = (Duration::ZERO, Duration::ZERO);
         for (from, to) in self.majority_spans(end) {
             let first = writes.partition_point(|write| *write < from);

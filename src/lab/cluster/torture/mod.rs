@@ -2,14 +2,14 @@
 //! schedule of faults depends only on a seed. In the end the clients' histories must be linearizable, and all nodes
 //! must have the same state. Writes must have continued while a majority was available.
 //!
-//! * [`schedule`]: the schedule of faults. `nemesis`: injects them. [`availability`]: which nodes and links were
+//! * [`schedule`]: the schedule of faults. `nemesis`: injects them. `availability`: which nodes and links were
 //!   available. `load`: the clients and the check of their histories. `redis`: the Redis clients. `report`: the
 //!   result.
 //!
 //! No process outlives the driver, however it ends. Nodes end when a pipe from the driver closes, and a stopped node is
 //! woken by the operating system when its launcher dies (`synodd --exit-with-parent`).
 
-pub mod availability;
+mod availability;
 mod load;
 mod nemesis;
 mod redis;

@@ -7,7 +7,7 @@
 //!   which may affect more. (Link failures are not limited.)
 //! * A place is not hit again before its fault has ended, except by [`FaultKind::KillAll`].
 //!
-//! Not here: the injection of faults, and which nodes were available ([`super::availability`]).
+//! Not here: the injection of faults, and which nodes were available (`super::availability`).
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -81,7 +81,7 @@ impl FaultKind {
     }
 
     /// Whether the fault makes its nodes unavailable. (A partition is recorded as failures of single links.)
-    pub fn takes_nodes_down(self) -> bool {
+    pub(crate) fn takes_nodes_down(self) -> bool {
         matches!(
             self,
             FaultKind::Kill

@@ -11,7 +11,7 @@ impl Checks {
     ///
     /// # Errors
     /// Its disk does not prove the message.
-    pub fn on_send(
+    pub(crate) fn on_send(
         &mut self,
         (node, to): (NodeId, NodeId),
         message: &Message,
@@ -183,14 +183,14 @@ impl Checks {
     }
 
     /// A message arrives at a node.
-    pub fn on_receive(&mut self, node: NodeId, from: NodeId, message: &Message) {
+    pub(crate) fn on_receive(&mut self, node: NodeId, from: NodeId, message: &Message) {
         if let Message::Promise(promise) = message {
             self.elections.on_receive(node, from, promise);
         }
     }
 
     /// A node learns about a new link or a crashed peer: a reason to campaign without waiting.
-    pub fn on_link_change(&mut self, node: NodeId) {
+    pub(crate) fn on_link_change(&mut self, node: NodeId) {
         self.elections.on_link_change(node);
     }
 
@@ -198,7 +198,7 @@ impl Checks {
     ///
     /// # Errors
     /// The note accuses a peer without a reason, or reports an election that should not have happened.
-    pub fn on_note(&mut self, node: NodeId, note: &Note, now: Time, local: Time) -> CheckResult {
+    pub(crate) fn on_note(&mut self, node: NodeId, note: &Note, now: Time, local: Time) -> CheckResult {
         if let Note::Paxos(note) = note {
             self.elections.on_note(node, note, now, local)?;
         }

@@ -16,7 +16,7 @@ impl Checks {
     ///
     /// # Errors
     /// It considers an entry chosen that is not, has applied something else than its peers, or has lost progress.
-    pub fn check_node(&mut self, node: NodeId, machine: &Machine) -> CheckResult {
+    pub(crate) fn check_node(&mut self, node: NodeId, machine: &Machine) -> CheckResult {
         let replica = machine.replica();
         let disk = &self.disks[usize::from(node.0) - 1];
         if replica.acceptor().is_some() && replica.promised() < disk.promised {
@@ -208,7 +208,7 @@ impl Checks {
     ///
     /// # Errors
     /// The directory is larger.
-    pub fn check_directory(&self, node: &SimNode) -> CheckResult {
+    pub(crate) fn check_directory(&self, node: &SimNode) -> CheckResult {
         // Files that were set aside stay until an operator removes them.
         let sized = |name: String| node.disk.contents(&name).map(|bytes| (name, bytes.len() as u64));
         let names = node.disk.list().unwrap_or_default().into_iter();

@@ -73,7 +73,7 @@ impl Checks {
     ///
     /// # Errors
     /// It has run.
-    pub fn on_denied(&mut self, name: &Bytes) -> CheckResult {
+    pub(crate) fn on_denied(&mut self, name: &Bytes) -> CheckResult {
         if let Some((slot, _)) = self.operations.ran.get(name) {
             let text = format!("a client is told that operation {name:?} never runs, and it has run in slot {slot}");
             return self.report("never-deny-proposed-write", text);
@@ -86,7 +86,7 @@ impl Checks {
     ///
     /// # Errors
     /// It has not.
-    pub fn on_confirmed(&mut self, name: &Bytes) -> CheckResult {
+    pub(crate) fn on_confirmed(&mut self, name: &Bytes) -> CheckResult {
         if self.operations.ran.contains_key(name) {
             return Ok(());
         }

@@ -13,7 +13,7 @@ use synod_proto::wire::{Code, Outcome, Request, RequestOp, Served};
 
 /// The request that a reply belongs to, as far as its check needs it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ExpectedReply {
+pub(crate) enum ExpectedReply {
     /// A write: its sender and number.
     Write(Writer, u64),
     /// A read.
@@ -94,7 +94,7 @@ fn stale_answer(served: &Served) -> Option<(Done, u32)> {
 
 impl Checks {
     /// A client's request has arrived at a node at `now`, and the node reads it at `read_at`.
-    pub fn on_request(&mut self, request: &Request, now: Time, read_at: Time) -> Option<ExpectedReply> {
+    pub(crate) fn on_request(&mut self, request: &Request, now: Time, read_at: Time) -> Option<ExpectedReply> {
         self.time.on_request(request, read_at);
         match &request.op {
             RequestOp::Get { .. } | RequestOp::Query(_) => {
@@ -125,7 +125,7 @@ impl Checks {
     ///
     /// # Errors
     /// The reply is wrong, differs from an earlier one, or is outdated.
-    pub fn on_reply(
+    pub(crate) fn on_reply(
         &mut self,
         node: NodeId,
         asked: Option<ExpectedReply>,
@@ -221,12 +221,12 @@ impl Checks {
     }
 
     /// Whether a write is done.
-    pub fn is_done(&self, writer: Writer, number: u64) -> bool {
+    pub(crate) fn is_done(&self, writer: Writer, number: u64) -> bool {
         self.done.contains_key(&name_of(writer, number))
     }
 
     /// The last slot with a write that is done. In the end all nodes must have applied it.
-    pub fn done_upto(&self) -> Slot {
+    pub(crate) fn done_upto(&self) -> Slot {
         self.done.values().map(|done| done.slot).max().unwrap_or_default()
     }
 }

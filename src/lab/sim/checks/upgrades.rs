@@ -46,12 +46,12 @@ impl Builds {
 
 impl Checks {
     /// A process of a node starts. `version`: the highest that it knows.
-    pub fn on_start(&mut self, node: NodeId, version: u16, now: Time) {
+    pub(crate) fn on_start(&mut self, node: NodeId, version: u16, now: Time) {
         self.builds.set(node, version, now);
     }
 
     /// The process of a node has ended.
-    pub fn on_stop(&mut self, node: NodeId, now: Time) {
+    pub(crate) fn on_stop(&mut self, node: NodeId, now: Time) {
         self.builds.set(node, 0, now);
     }
 

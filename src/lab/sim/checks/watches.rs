@@ -8,7 +8,7 @@ use synod_proto::kv::{KeyChange, KeyChanges, Range, RangeContent};
 
 /// The position of a receiver of changes.
 #[derive(Clone, Debug)]
-pub struct WatchPosition {
+pub(crate) struct WatchPosition {
     /// What it watches.
     pub range: Range,
     /// It knows all changes up to this revision.
@@ -20,7 +20,7 @@ impl Checks {
     ///
     /// # Errors
     /// The list is not exactly what has changed.
-    pub fn check_changes(&mut self, who: &str, position: &mut WatchPosition, list: &KeyChanges) -> CheckResult {
+    pub(crate) fn check_changes(&mut self, who: &str, position: &mut WatchPosition, list: &KeyChanges) -> CheckResult {
         if list.revision > self.expected.summary().1 {
             // The node has ended in the same turn, so nobody has looked at what it applied.
             let chosen_upto = self.chosen_upto;
@@ -50,13 +50,13 @@ impl Checks {
     }
 
     /// Whether a receiver has yet to get a change of its range up to this revision.
-    pub fn lacks_change(&self, position: &WatchPosition, revision: u64) -> bool {
+    pub(crate) fn lacks_change(&self, position: &WatchPosition, revision: u64) -> bool {
         let WatchPosition { range, after } = position;
         !self.expected.changes_within(range, *after, revision).is_empty()
     }
 
     /// The revision of the last change that any node has applied.
-    pub fn revision(&self) -> u64 {
+    pub(crate) fn revision(&self) -> u64 {
         self.expected.summary().1
     }
 }

@@ -1,7 +1,7 @@
 //! Checks whether a history is linearizable: whether each operation could have taken effect at one moment between its
 //! call and its reply (Herlihy and Wing, "Linearizability", 1990).
 //!
-//! There are two methods. The *replay* ([`mod@replay`]) takes the order that the store claims in its answers, and checks
+//! There are two methods. The *replay* (`replay`) takes the order that the store claims in its answers, and checks
 //! it. It is fast, and it knows transactions, ranges and watches. The *search* finds an order for a history without slots, or if
 //! somebody asks for it. It knows operations on single keys.
 //!
@@ -9,9 +9,9 @@
 //! searched alone. The first round gives every key a small number of steps, and later rounds give more to the keys
 //! still open. A hard key therefore does not delay finding an easy contradiction on another.
 //!
-//! * [`model`]: what operations mean. [`zones`]: contradictions that need no search. [`mod@search`]: the search for the
+//! * `model`: what operations mean. `zones`: contradictions that need no search. `search`: the search for the
 //!   rest.
-//! * [`shrink`]: reduces a contradiction to a minimal group of operations.
+//! * `shrink`: reduces a contradiction to a minimal group of operations.
 //! * `verdict`: the result. `timeline`: draws that group. `command`: `synod check`.
 //! * [`edn`]: Jepsen's format of a history.
 //!
@@ -21,15 +21,15 @@
 mod brute_force;
 mod command;
 pub mod edn;
-pub mod model;
-pub mod replay;
-pub mod search;
-pub mod shrink;
+mod model;
+mod replay;
+mod search;
+mod shrink;
 #[cfg(test)]
 mod tests;
 mod timeline;
 mod verdict;
-pub mod zones;
+mod zones;
 
 pub use command::{CheckArgs, run};
 pub use command::{exit_code, verdict_json, verdict_text};
@@ -59,7 +59,7 @@ impl Method {
     }
 
     /// Whether the method can judge every operation of a history.
-    pub fn can_judge(self, history: &History) -> bool {
+    pub(crate) fn can_judge(self, history: &History) -> bool {
         let is_on_one_key = |function: Function| function.has_key();
         match self {
             Method::Replay => replay::is_ordered(history),
@@ -81,7 +81,7 @@ pub fn check(history: &History, max_time: Duration) -> Verdict {
     clippy::disallowed_methods,
     reason = "limits the time of the check; it can only turn a verdict into `Undecided`"
 )]
-pub fn check_by(method: Method, history: &History, max_time: Duration) -> Verdict {
+pub(crate) fn check_by(method: Method, history: &History, max_time: Duration) -> Verdict {
     let begun = Instant::now();
     let out_of_time = || begun.elapsed() >= max_time;
     if !method.can_judge(history) {

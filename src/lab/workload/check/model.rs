@@ -18,16 +18,16 @@ use std::collections::BTreeMap;
 
 /// The number of a value. Equal numbers mean equal values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct ValueId(pub u32);
+pub(super) struct ValueId(pub u32);
 
 /// The key is absent; JSON's null. Every key begins absent.
-pub const ABSENT: ValueId = ValueId(0);
+pub(crate) const ABSENT: ValueId = ValueId(0);
 /// Stands for all values that are written but never read or compared: no operation can distinguish them.
-pub const UNOBSERVED: ValueId = ValueId(1);
+pub(crate) const UNOBSERVED: ValueId = ValueId(1);
 
 /// The value that an operation requires when it takes effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Precondition {
+pub(super) enum Precondition {
     /// Any value, or none.
     Any,
     /// Exactly this value.
@@ -40,7 +40,7 @@ pub enum Precondition {
 
 /// The value after an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Effect {
+pub(super) enum Effect {
     /// Unchanged.
     Keep,
     /// This value.
@@ -49,15 +49,14 @@ pub enum Effect {
 
 /// What an operation does to its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[expect(missing_docs, reason = "the types say it")]
-pub struct Transition {
+pub(super) struct Transition {
     pub precondition: Precondition,
     pub effect: Effect,
 }
 
 /// One operation on one key, ready for the search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Op {
+pub(super) struct Op {
     /// Invariant: if `end` is `None`, the precondition is `Any` or `Is`, and the operation changes the value.
     pub step: Transition,
     /// Time of the call.
@@ -70,8 +69,7 @@ pub struct Op {
 
 /// The operations on one key.
 #[derive(Clone, Debug)]
-#[expect(missing_docs, reason = "the names say it")]
-pub struct KeyHistory {
+pub(super) struct KeyHistory {
     pub key: Value,
     /// In the order of their calls.
     pub ops: Vec<Op>,
@@ -79,7 +77,7 @@ pub struct KeyHistory {
 
 impl Precondition {
     /// Whether `current`, the key's current value, satisfies the requirement.
-    pub fn is_met_by(self, current: ValueId) -> bool {
+    pub(crate) fn is_met_by(self, current: ValueId) -> bool {
         match self {
             Precondition::Any => true,
             Precondition::Is(value) => current == value,
@@ -91,7 +89,7 @@ impl Precondition {
 
 impl Transition {
     /// The key's value after the operation, if it was `current` before.
-    pub fn apply(self, current: ValueId) -> ValueId {
+    pub(super) fn apply(self, current: ValueId) -> ValueId {
         match self.effect {
             Effect::Keep => current,
             Effect::Set(value) => value,
@@ -99,7 +97,7 @@ impl Transition {
     }
 
     /// The highest value number that the step mentions.
-    pub fn highest(self) -> ValueId {
+    pub(super) fn highest(self) -> ValueId {
         let needed = match self.precondition {
             Precondition::Is(value) | Precondition::Not(value) => value,
             Precondition::Any | Precondition::Unsatisfiable => ABSENT,
@@ -110,7 +108,7 @@ impl Transition {
 
 impl Op {
     /// The same operation with an unknown outcome, which is a weaker claim. `None` if it then constrains nothing.
-    pub fn with_unknown_end(mut self) -> Option<Op> {
+    pub(crate) fn with_unknown_end(mut self) -> Option<Op> {
         self.end = None;
         if let Precondition::Not(_) = self.step.precondition {
             // An unknown delete requires nothing, because it may not have happened.
@@ -121,7 +119,7 @@ impl Op {
 }
 
 /// Splits a history by key.
-pub fn split(history: &History) -> Vec<KeyHistory> {
+pub(super) fn split(history: &History) -> Vec<KeyHistory> {
     let mut keys: Vec<KeyHistory> = Vec::new();
     let mut index: BTreeMap<String, (usize, Values)> = BTreeMap::new();
     for (origin, operation) in history.operations.iter().enumerate() {

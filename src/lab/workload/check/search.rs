@@ -38,7 +38,7 @@ const STEPS_PER_CLOCK_CHECK: u64 = 1024;
 
 /// The result of a search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub(super) enum Outcome {
     /// An order exists.
     Linearizable,
     /// No order exists.
@@ -48,7 +48,7 @@ pub enum Outcome {
 }
 
 /// Limits of a search.
-pub struct Limit<'a> {
+pub(super) struct Limit<'a> {
     /// Number of states to visit.
     pub steps: u64,
     /// Whether the time limit is reached. Called once in a number of steps.
@@ -57,7 +57,7 @@ pub struct Limit<'a> {
 
 /// Searches the operations of one key, which must be in the order of their calls. Also returns the number of visited
 /// states.
-pub fn search(ops: &[Op], limit: &Limit<'_>) -> (Outcome, u64) {
+pub(super) fn search(ops: &[Op], limit: &Limit<'_>) -> (Outcome, u64) {
     let mut search = Search::new(ops);
     let outcome = search.run(limit);
     (outcome, search.steps)

@@ -12,7 +12,7 @@ const STEPS_PER_CANDIDATE: u64 = 200_000;
 
 /// Operations that contradict each other, as indexes into the history, in the order of their calls.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Group {
+pub(super) struct Group {
     /// Operations whose results are necessary for the contradiction.
     pub needed: Vec<usize>,
     /// Other writes of the same values. They cannot resolve the contradiction, whenever they took effect.
@@ -22,7 +22,7 @@ pub struct Group {
 }
 
 /// Shrinks `ops`, which must be a violation, until no operation can be removed or time runs out.
-pub fn shrink(ops: &[Op], out_of_time: &dyn Fn() -> bool) -> Group {
+pub(super) fn shrink(ops: &[Op], out_of_time: &dyn Fn() -> bool) -> Group {
     let shrinker = Shrinker { out_of_time };
     let mut left = shrinker.shortest_prefix(ops);
     // Reads are removed first: a group of writes and one stale read is the easiest to understand.
@@ -32,7 +32,7 @@ pub fn shrink(ops: &[Op], out_of_time: &dyn Fn() -> bool) -> Group {
 }
 
 /// Keeps the operations at the indexes `kept`, and weakens all others.
-pub fn weaken_except(ops: &[Op], kept: &[usize]) -> Vec<Op> {
+pub(crate) fn weaken_except(ops: &[Op], kept: &[usize]) -> Vec<Op> {
     let weaken = |(at, op): (usize, &Op)| {
         if kept.contains(&at) {
             Some(*op)

@@ -71,7 +71,7 @@ impl Method {
 
 impl Checked {
     /// Whether no operation was completed. Such a history is linearizable whatever the store did.
-    pub fn is_vacuous(&self) -> bool {
+    pub(crate) fn is_vacuous(&self) -> bool {
         self.operations == self.failed + self.unknown
     }
 }

@@ -34,7 +34,7 @@ struct Zone {
 }
 
 /// Finds completed operations that contradict each other, as indexes into `ops`.
-pub fn contradiction(ops: &[Op]) -> Option<Vec<usize>> {
+pub(crate) fn contradiction(ops: &[Op]) -> Option<Vec<usize>> {
     let uses = uses(ops);
     if let Some(group) = uses.iter().find_map(|uses| uses.contradiction(ops)) {
         return Some(group);

@@ -25,10 +25,10 @@ use synod_proto::kv::{
 };
 
 /// The version of a value whose version the history does not contain. Real versions begin at 1.
-pub const NO_VERSION: u64 = 0;
+pub(crate) const NO_VERSION: u64 = 0;
 
 /// The bytes that [`value_of`] shows as `value`.
-pub fn bytes_of(value: &Value) -> Option<Bytes> {
+pub(crate) fn bytes_of(value: &Value) -> Option<Bytes> {
     match value {
         Value::String(text) => Some(Bytes::copy_from_slice(text.as_bytes())),
         Value::Object(object) if object.len() == 1 => {
@@ -41,7 +41,7 @@ pub fn bytes_of(value: &Value) -> Option<Bytes> {
 }
 
 /// A transaction as the argument of a `txn`.
-pub fn of_txn(txn: &Txn) -> Value {
+pub(crate) fn of_txn(txn: &Txn) -> Value {
     let actions = |actions: &[Action]| Value::from_iter(actions.iter().map(of_action));
     let mut object = Map::new();
     if !txn.conditions.is_empty() {
@@ -55,7 +55,7 @@ pub fn of_txn(txn: &Txn) -> Value {
 }
 
 /// Reads what [`of_txn`] has written.
-pub fn txn(value: &Value) -> Option<Txn> {
+pub(crate) fn txn(value: &Value) -> Option<Txn> {
     let object = value.as_object()?;
     let is_known = |name: &String| ["if", "then", "else"].contains(&name.as_str());
     if !object.keys().all(is_known) {
@@ -168,13 +168,13 @@ fn ttl(value: &Value) -> Option<Ttl> {
 }
 
 /// The answer of a transaction.
-pub fn of_txn_answer(answer: &TxnAnswer) -> Value {
+pub(crate) fn of_txn_answer(answer: &TxnAnswer) -> Value {
     let answers = Value::from_iter(answer.answers.iter().map(of_action_answer));
     json!({ "held": answer.held, "answers": answers })
 }
 
 /// Reads what [`of_txn_answer`] has written.
-pub fn txn_answer(value: &Value) -> Option<TxnAnswer> {
+pub(crate) fn txn_answer(value: &Value) -> Option<TxnAnswer> {
     Some(TxnAnswer {
         held: value.get("held")?.as_bool()?,
         answers: items(Some(value.get("answers")?), action_answer)?,
@@ -236,7 +236,7 @@ fn found(value: &Value) -> Option<(Versioned, Option<u64>)> {
 }
 
 /// A value as a history knows it: nobody records the revision that created its key.
-pub fn versioned(value: Bytes, version: Option<u64>) -> Versioned {
+pub(crate) fn versioned(value: Bytes, version: Option<u64>) -> Versioned {
     Versioned {
         value,
         created: NO_VERSION,
@@ -245,7 +245,7 @@ pub fn versioned(value: Bytes, version: Option<u64>) -> Versioned {
 }
 
 /// A read of several keys as the argument of a `range`.
-pub fn of_query(query: &Query) -> Value {
+pub(crate) fn of_query(query: &Query) -> Value {
     match query {
         Query::Keys(keys) => json!({ "keys": Value::from_iter(keys.iter().map(|key| value_of(key))) }),
         Query::Range(range) => of_range(range),
@@ -277,7 +277,7 @@ fn of_range(range: &Range) -> Value {
 }
 
 /// Reads what [`of_query`] has written.
-pub fn query(value: &Value) -> Option<Query> {
+pub(crate) fn query(value: &Value) -> Option<Query> {
     if let Some(keys) = value.get("keys") {
         return items(Some(keys), bytes_of).map(Query::Keys);
     }
@@ -303,7 +303,7 @@ pub fn query(value: &Value) -> Option<Query> {
 }
 
 /// A page of the answer to a query.
-pub fn of_page(page: &Page) -> Value {
+pub(crate) fn of_page(page: &Page) -> Value {
     let entries = page.entries.iter().map(|entry| {
         let mut object = of_found(&entry.value, entry.ttl_ms);
         object.insert("key".into(), value_of(&entry.key));
@@ -323,7 +323,7 @@ pub fn of_page(page: &Page) -> Value {
 }
 
 /// Reads what [`of_page`] has written.
-pub fn page(value: &Value) -> Option<Page> {
+pub(crate) fn page(value: &Value) -> Option<Page> {
     let entry = |value: &Value| {
         let key = bytes_of(value.get("key")?)?;
         let (value, ttl_ms) = found(value)?;
@@ -339,7 +339,7 @@ pub fn page(value: &Value) -> Option<Page> {
 }
 
 /// What a watch has reported.
-pub fn of_changes(reported: &KeyChanges) -> Value {
+pub(crate) fn of_changes(reported: &KeyChanges) -> Value {
     let changes = reported.changes.iter().map(|change| {
         let mut object = json!({ "revision": change.revision, "key": value_of(&change.key) });
         if let Some(value) = &change.value {
@@ -351,7 +351,7 @@ pub fn of_changes(reported: &KeyChanges) -> Value {
 }
 
 /// Reads what [`of_changes`] has written.
-pub fn changes(value: &Value) -> Option<KeyChanges> {
+pub(crate) fn changes(value: &Value) -> Option<KeyChanges> {
     let change = |value: &Value| {
         Some(KeyChange {
             revision: value.get("revision")?.as_u64()?,

@@ -28,17 +28,17 @@ pub struct Submission {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum Action {
-    /// Send an operation, and report its end with [`super::Plan::on_operation_done`].
+    /// Send an operation, and report its end with `super::Plan::on_operation_done`.
     Submit(Submission),
-    /// Send a fault to a node's debug port, and report the result with [`super::Plan::on_action_done`].
+    /// Send a fault to a node's debug port, and report the result with `super::Plan::on_action_done`.
     Fault {
         worker: usize,
         node: NodeId,
         command: FaultCommand,
     },
-    /// Kill a node's process, and report the result with [`super::Plan::on_action_done`].
+    /// Kill a node's process, and report the result with `super::Plan::on_action_done`.
     Kill { worker: usize, node: NodeId },
-    /// Start a node's process, and report the result with [`super::Plan::on_action_done`].
+    /// Start a node's process, and report the result with `super::Plan::on_action_done`.
     Start { worker: usize, node: NodeId },
     /// Print a line for the user.
     Print(String),

@@ -2,8 +2,8 @@
 //!
 //! A *worker* runs the body of one client. A client with a pipeline of four has four workers, each with its own
 //! variables and random draws, and each with at most one open operation. To drive a plan, call [`Plan::next`] until it
-//! returns `None`, and carry out each action. Report results with [`Plan::on_operation_done`] or
-//! [`Plan::on_action_done`], and wait until [`Plan::deadline`] at most. The run is over when [`Plan::is_over`] returns
+//! returns `None`, and carry out each action. Report results with `Plan::on_operation_done` or
+//! `Plan::on_action_done`, and wait until [`Plan::deadline`] at most. The run is over when [`Plan::is_over`] returns
 //! true.
 //!
 //! Invariants:
@@ -172,7 +172,7 @@ impl Plan {
     }
 
     /// Reports the end of a worker's operation.
-    pub fn on_operation_done(&mut self, worker: usize, now: Time, ended: Ended) {
+    pub(crate) fn on_operation_done(&mut self, worker: usize, now: Time, ended: Ended) {
         self.open -= 1;
         let program = Rc::clone(&self.program);
         let state = &mut self.workers[worker];
@@ -201,7 +201,7 @@ impl Plan {
     }
 
     /// Reports the result of a fault, kill or start.
-    pub fn on_action_done(&mut self, worker: usize, outcome: Result<(), String>) {
+    pub(crate) fn on_action_done(&mut self, worker: usize, outcome: Result<(), String>) {
         self.open -= 1;
         if let Err(why) = outcome {
             let at = self.program.positions[self.workers[worker].pc - 1];

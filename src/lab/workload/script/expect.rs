@@ -10,10 +10,10 @@ use synod_proto::units::parse_duration;
 use synod_proto::wire::Code;
 
 /// Names of the outcomes.
-pub const CLASSES: [&str; 3] = ["done", "not_done", "unknown"];
+pub(crate) const CLASSES: [&str; 3] = ["done", "not_done", "unknown"];
 
 /// Whether a command counts in the figures of a run. The duration of the others says nothing about the cluster.
-pub fn is_measured(verb: Verb) -> bool {
+pub(crate) fn is_measured(verb: Verb) -> bool {
     match verb {
         Verb::Get | Verb::Put | Verb::Del | Verb::Cas | Verb::List | Verb::Incr | Verb::Expire | Verb::Ttl => true,
         Verb::Txn | Verb::FinishUpgrade => true,
@@ -65,7 +65,6 @@ pub enum Expectation {
     /// The key was absent.
     Absent,
     /// The value compares like this. `=` and `!=` compare text, the others numbers.
-    #[expect(missing_docs, reason = "the names say it")]
     Value { comparison: Comparison, with: Template },
 }
 
@@ -92,7 +91,6 @@ pub enum Metric {
 
 /// A condition on the figures of the whole run.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(missing_docs, reason = "the names say it")]
 pub struct RunExpectation {
     /// The command whose figures are compared. `None`: all commands.
     pub operation: Option<Verb>,
@@ -145,7 +143,7 @@ impl Comparison {
     }
 
     /// Whether it is `=` or `!=`, which compare text and not numbers.
-    pub fn is_equality(self) -> bool {
+    pub(crate) fn is_equality(self) -> bool {
         matches!(self, Comparison::Equal | Comparison::NotEqual)
     }
 }

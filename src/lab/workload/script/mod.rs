@@ -36,12 +36,12 @@
 //! depend on it.
 
 mod arguments;
-pub mod error;
-pub mod expect;
+mod error;
+pub(crate) mod expect;
 mod lexer;
 mod parser;
 pub mod program;
-pub mod template;
+pub(crate) mod template;
 #[cfg(test)]
 mod tests;
 mod verbs;

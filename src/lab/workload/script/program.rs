@@ -16,13 +16,13 @@ use synod_paxos::NodeId;
 /// Most clients in one declaration. Each has its own connections.
 pub const CLIENTS_MAX: u64 = 65_536;
 /// Most workers in a script: the sum of clients times pipeline.
-pub const WORKERS_MAX: u64 = 1_048_576;
+pub(crate) const WORKERS_MAX: u64 = 1_048_576;
 /// Most operations in flight of one client, which is the limit of a session.
 pub const PIPELINE_MAX: u64 = synod_engine::kv::session::IN_FLIGHT_MAX;
 /// The group of the main body.
-pub const MAIN: usize = 0;
+pub(crate) const MAIN: usize = 0;
 /// Variables that every command sets: the value found in the key, its version, and the revision of the store.
-pub const RESULT_VARIABLES: [&str; 3] = ["value", "version", "revision"];
+pub(crate) const RESULT_VARIABLES: [&str; 3] = ["value", "version", "revision"];
 
 /// A parsed script.
 #[derive(Clone, Debug)]
@@ -35,7 +35,7 @@ pub struct Program {
     pub groups: Vec<Group>,
     pub keys: Vec<KeySpec>,
     pub values: Vec<ValueSpec>,
-    /// Names of the variables, beginning with [`RESULT_VARIABLES`].
+    /// Names of the variables, beginning with `RESULT_VARIABLES`.
     pub variables: Vec<String>,
     pub barriers: Vec<Barrier>,
     /// Conditions on the whole run.
@@ -211,7 +211,7 @@ impl fmt::Display for Operator {
 
 impl Group {
     /// Number of workers: one for each operation in flight.
-    pub fn workers(&self) -> usize {
+    pub(crate) fn workers(&self) -> usize {
         self.copies * self.pipeline
     }
 }

@@ -61,7 +61,7 @@ impl Template {
     }
 
     /// The variable, if the word is a single variable.
-    pub fn as_variable(&self) -> Option<usize> {
+    pub(crate) fn as_variable(&self) -> Option<usize> {
         match self.parts.as_slice() {
             [Part::Variable(slot)] => Some(*slot),
             _ => None,

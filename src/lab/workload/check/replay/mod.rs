@@ -37,7 +37,7 @@ const OPERATIONS_PER_CLOCK_CHECK: usize = 1024;
 
 /// The result of a replay.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Outcome {
+pub(super) enum Outcome {
     /// The order explains every answer.
     Explained,
     /// It does not.
@@ -48,7 +48,7 @@ pub enum Outcome {
 
 /// Why the claimed order is wrong.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Contradiction {
+pub(super) struct Contradiction {
     /// The key with the contradiction, if it is about one.
     pub key: Option<Bytes>,
     /// Number of operations on this key, or in the history.
@@ -71,7 +71,7 @@ struct Ordered {
 }
 
 /// Whether every operation that was done has a place in the order.
-pub fn is_ordered(history: &History) -> bool {
+pub(crate) fn is_ordered(history: &History) -> bool {
     // A watch has no place of its own: each of its changes has one.
     let mut others = history
         .operations
@@ -81,7 +81,7 @@ pub fn is_ordered(history: &History) -> bool {
 }
 
 /// Replays a history. `out_of_time` is called once in a number of operations. Also returns the number of keys.
-pub fn replay(history: &History, out_of_time: &dyn Fn() -> bool) -> (Outcome, usize) {
+pub(super) fn replay(history: &History, out_of_time: &dyn Fn() -> bool) -> (Outcome, usize) {
     let mut order = Vec::new();
     let mut attempts = Vec::new();
     for (origin, operation) in history.operations.iter().enumerate() {
