@@ -144,7 +144,7 @@ expect txn p99 < 30s
         ("txn\nend\n", "line 1, column 1: the transaction is empty"),
         ("txn\n  get a\n", "line 1, column 1: this `txn` has no `end`"),
         ("del --prefix a\n", "line 1, column 1: del --prefix takes several"),
-        ("settle x\n", "line 1, column 1: settle decides"),
+        ("settle x\n", "line 1, column 1: settle resolves"),
     ] {
         let (code, output) = run_script(cluster, text, &[]);
         assert_eq!(code, 2, "{text}: {}", said(&output));
