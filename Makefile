@@ -217,8 +217,11 @@ lint:
 	$(CARGO) clippy --locked -p synod --no-default-features --lib --examples -- -D warnings
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --no-deps --document-private-items
 
+# Needs Rust 1.90. The directory is new each time, since Cargo would reuse crates that it packaged under the same version.
 check-package:
-	$(CARGO) package --locked --workspace --allow-dirty
+	built=$$(mktemp -d) && trap 'rm -rf "$$built"' EXIT && \
+		CARGO_PROFILE_DEV_OPT_LEVEL=0 CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0 \
+		$(CARGO) package --locked --workspace --allow-dirty --target-dir "$$built"
 
 # Nothing is linked, so `true` can stand in for the C tools that the build script of `ring` calls.
 check-macos:
