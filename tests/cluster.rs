@@ -468,6 +468,8 @@ fn ten_seconds_of_torture_inject_every_fault_and_lose_no_write() {
         assert!(report.cycles.contains_key(&kind), "{} never happened", kind.name());
     }
     assert!(report.results.done > 1000, "{report}");
+    let redis = report.results.redis.as_ref();
+    assert!(redis.is_some_and(|redis| redis.done > 100), "{report}");
 }
 
 #[test]

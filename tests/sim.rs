@@ -16,43 +16,55 @@ fn run(options: &Options) -> Report {
     report
 }
 
+/// What the seeds must reach, besides every kind of fault.
+const EVENTS: &[&str] = &[
+    "transactions",
+    "keys expired",
+    "settled: it ran",
+    "settled: it never runs",
+    "clusters of version 3",
+    "counts downtime",
+    "void entries",
+    "needs a newer build",
+    "refused by the quota",
+    "keys expired while idle",
+    "keys expired after a lull",
+    "Redis rounds checked",
+    "Redis transactions",
+    "Redis aborts, two WATCHes",
+    "Redis LOADING",
+    "Redis NOTDONE after EXEC",
+    "Redis UNCERTAIN",
+    "Redis replies missing",
+];
+
 /// `make soak SEEDS=2000` runs more of them.
 #[test]
 fn under_all_faults_no_rule_is_broken_and_every_request_is_served_in_the_end() {
-    let seeds = std::env::var("SEEDS").map_or(40, |seeds| seeds.parse().expect("SEEDS is a number"));
+    let seeds = std::env::var("SEEDS").map_or(32, |seeds| seeds.parse().expect("SEEDS is a number"));
     let fresh = u64::from(fresh_seed());
     let mut total = Counts::default();
-    let mut add_faults = |happened: FaultSet, seed: u64| {
-        let counts = run(&Options::new(seed)).counts;
-        total += &counts;
-        let new = Fault::ALL.into_iter().filter(|fault| counts.of(*fault) > 0);
-        new.fold(happened, FaultSet::with)
-    };
-    let mut happened = (1..=seeds)
-        .chain(fresh..fresh + 5)
-        .fold(FaultSet::NONE, &mut add_faults);
-    // Some faults are rare.
-    let mut more = seeds + 1..=seeds + 60;
-    while happened != FaultSet::ALL
-        && let Some(seed) = more.next()
-    {
-        happened = add_faults(happened, seed);
+    for seed in (1..=seeds).chain(fresh..fresh + 5) {
+        total += &run(&Options::new(seed)).counts;
     }
-    let missing: Vec<Fault> = Fault::ALL.into_iter().filter(|fault| !happened.has(*fault)).collect();
-    assert!(missing.is_empty(), "these faults never happened: {missing:?}");
-    for event in [
-        "transactions",
-        "keys expired",
-        "settled: it ran",
-        "settled: it never runs",
-        "clusters of version 3",
-        "counts downtime",
-        "void entries",
-        "needs a newer build",
-        "refused by the quota",
-    ] {
-        assert!(total.marked(event) > 0, "this never happened: {event}");
+    // Some faults and events are rare.
+    for seed in seeds + 1..=seeds + 60 {
+        if missing(&total).is_empty() {
+            break;
+        }
+        total += &run(&Options::new(seed)).counts;
     }
+    assert!(
+        missing(&total).is_empty(),
+        "these never happened: {:?}",
+        missing(&total)
+    );
+}
+
+fn missing(total: &Counts) -> Vec<&'static str> {
+    let faults = Fault::ALL.into_iter().filter(|fault| total.of(*fault) == 0);
+    let events = EVENTS.iter().copied().filter(|event| total.marked(event) == 0);
+    faults.map(Fault::name).chain(events).collect()
 }
 
 #[test]
@@ -69,15 +81,31 @@ fn without_faults_every_operation_is_done() {
     for seed in 1..4 {
         let report = run(&Options {
             faults: FaultSet::NONE,
+            redis_clients: Some(2),
             ..Options::new(seed)
         });
         assert_eq!((report.counts.unknown, report.counts.undecided), (0, 0), "seed {seed}");
         assert!(report.counts.done > 300, "seed {seed}: {} done", report.counts.done);
+        assert!(report.counts.marked("Redis replies") > 300, "seed {seed}");
+        assert_eq!(report.counts.marked("Redis rounds undecided"), 0, "seed {seed}");
         assert!(
             Fault::ALL.into_iter().all(|fault| report.counts.of(fault) == 0),
             "seed {seed}"
         );
     }
+}
+
+/// The seed draws long pauses for many lanes, and the options leave two lanes.
+#[test]
+fn the_liveness_phase_asks_no_more_than_the_remaining_lanes_can_do() {
+    run(&Options {
+        clients: Some(1),
+        lanes: Some(2),
+        watchers: Some(2),
+        redis_clients: Some(0),
+        fault_duration: Duration::from_secs(4),
+        ..Options::new(1117)
+    });
 }
 
 #[test]
@@ -87,6 +115,7 @@ fn a_failing_run_is_reduced_to_a_small_one_in_the_same_way_each_time() {
         let worlds = (1..60).map(|seed| Options {
             rules,
             read_lease: Some(Duration::ZERO),
+            redis_clients: Some(0),
             fault_duration: Duration::from_secs(8),
             ..Options::new(seed)
         });

@@ -80,6 +80,9 @@ pub struct SimArgs {
     /// Number of clients that compete for a lock [default: random]
     #[arg(long)]
     pub lockers: Option<u16>,
+    /// Number of Redis clients [default: random]
+    #[arg(long, value_parser = clap::value_parser!(u16).range(..=sim::REDIS_CLIENTS_MAX as i64))]
+    pub redis_clients: Option<u16>,
     /// Whether clients authenticate as users whose rights change [default: random]
     #[arg(long)]
     pub users: Option<bool>,
@@ -319,6 +322,7 @@ impl SimArgs {
             lanes: self.lanes.map(usize::from),
             watchers: self.watchers.map(usize::from),
             lockers: self.lockers.map(usize::from),
+            redis_clients: self.redis_clients.map(usize::from),
             users: self.users,
             mute: self.mute.iter().fold(FaultSet::NONE, |set, fault| set.with(*fault)),
             keep_faults: self.keep_faults.clone(),
@@ -486,6 +490,7 @@ mod tests {
                 lanes: Some(1),
                 watchers: Some(0),
                 lockers: Some(2),
+                redis_clients: Some(3),
                 users: Some(true),
                 luck: 3,
                 mute: FaultSet::NONE.with(Fault::Loss),

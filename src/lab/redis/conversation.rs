@@ -158,6 +158,17 @@ impl Conversation {
         (next.replies_before <= self.answered).then_some(next.pause)
     }
 
+    /// Whether the results of a transaction have arrived.
+    pub fn has_committed(&self) -> bool {
+        let mut execs = self.requests.iter().filter(|request| request.command == Command::Exec);
+        execs.any(|exec| matches!(exec.reply, Some((Reply::Array(_), _))))
+    }
+
+    /// Whether all bytes have been sent.
+    pub fn is_sent(&self) -> bool {
+        self.chunks.is_empty()
+    }
+
     /// The next bytes to write. `now` must not be later than the write.
     pub fn send(&mut self, now: Time) -> Bytes {
         let chunk = self.chunks.pop_front().expect("a pause precedes each chunk");
@@ -195,7 +206,7 @@ impl Conversation {
     /// Whether there is nothing more to send or to wait for.
     pub fn is_over(&self) -> bool {
         let next = self.requests.get(self.answered);
-        self.chunks.is_empty() && next.is_none_or(|request| request.sent.is_none())
+        self.is_sent() && next.is_none_or(|request| request.sent.is_none())
     }
 
     /// The worst outcome of any command so far.

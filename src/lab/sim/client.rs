@@ -185,6 +185,11 @@ impl SimClient {
         Duration::from_micros(rng.u64(0..=self.mix.pause_us))
     }
 
+    /// Number of operations that a lane starts within `span` on average, if they take no time.
+    pub fn operations_within(&self, span: Duration) -> u64 {
+        2 * span.as_micros() as u64 / self.mix.pause_us
+    }
+
     /// The id of the next operation of a lane.
     pub fn next_id(&self, lane: usize) -> OpId {
         OpId {
@@ -199,7 +204,8 @@ impl SimClient {
         self.numbers[lane] += 1;
     }
 
-    fn stream(&self, id: OpId) -> Rng {
+    /// The random stream of an operation.
+    pub(super) fn stream(&self, id: OpId) -> Rng {
         let lane = u64::from(id.client) << LANE_BITS | u64::from(id.lane);
         self.prng.stream(Stream::Operation, lane, id.number.into())
     }

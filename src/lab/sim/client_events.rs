@@ -6,6 +6,7 @@ use super::env::{self, Arrival};
 use super::faults::Fault;
 use super::network::Host;
 use super::queue::Event;
+use super::redis_clients::KEY_PREFIX;
 use super::report::{Counts, Violation};
 use super::world::World;
 use super::{narrate, users};
@@ -15,7 +16,7 @@ use bytes::Bytes;
 use synod_client::machine::{Effect, Input as ClientInput};
 use synod_client::{Cause, End as OperationEnd, WriteId};
 use synod_gateway::Port;
-use synod_proto::kv::{Answer, KeyChanges, Op, Writer};
+use synod_proto::kv::{Answer, KeyChanges, Op, Query, Writer};
 use synod_proto::wire::{Code, Frame, Hello, Request, RequestOp, Served, frame};
 
 /// Number of sent writes that are kept for late copies.
@@ -265,6 +266,11 @@ impl World {
     }
 
     pub(super) fn record_begin(&mut self, client: usize, lane: usize, op: &RequestOp) -> Result<(), Violation> {
+        // The history has no Redis commands, so it cannot explain their keys. The checker still compares such a read with
+        // the log.
+        if !self.redis.is_empty() && may_read_redis_keys(op) {
+            return Ok(());
+        }
         let place = self.place(client, lane);
         let recorded = self.recorder.invoke(place, op, self.now);
         recorded.map_err(|error| unrecorded(&error))
@@ -273,7 +279,10 @@ impl World {
     /// A watch has received a list. In the history, each list is an operation.
     pub(super) fn record_list(&mut self, client: usize, op: &RequestOp, list: &KeyChanges) -> Result<(), Violation> {
         let place = self.place(self.clients.len(), client);
-        let ended = Ended::Done(Served::Changes(list.clone()));
+        let mut list = list.clone();
+        list.changes
+            .retain(|change| !change.key.starts_with(KEY_PREFIX.as_bytes()));
+        let ended = Ended::Done(Served::Changes(list));
         let invoked = self.recorder.invoke(place, op, self.now);
         let recorded = invoked.and_then(|()| self.recorder.end(place, &ended, self.now));
         recorded.map_err(|error| unrecorded(&error))
@@ -292,6 +301,9 @@ impl World {
         self.start_lanes(client);
         self.watch_again(client);
         self.forget_lock(client);
+        if self.redis.contains(client) {
+            return self.end_conversation(client);
+        }
         Ok(())
     }
 
@@ -339,6 +351,13 @@ impl World {
         self.fault(Fault::LateDuplicate);
         self.arrive(node, Arrival::Frame(connection, bytes))
     }
+}
+
+fn may_read_redis_keys(op: &RequestOp) -> bool {
+    let (RequestOp::Query(query) | RequestOp::QueryStale { query, .. }) = op else {
+        return false;
+    };
+    matches!(query, Query::Range(range) | Query::Changes { range, .. } if range.end.is_empty())
 }
 
 fn unrecorded(error: &RecordError) -> Violation {

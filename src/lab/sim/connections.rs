@@ -35,8 +35,10 @@ pub(super) struct Connection {
     last: [Time; 2],
     /// End of a stall in each direction. Frames sent before it arrive after it.
     stalled_until: [Time; 2],
-    /// A frame to a watching client was lost. As with TCP, no later one arrives.
-    has_lost_list: bool,
+    /// It carries a Redis client's byte stream instead of frames.
+    is_redis: bool,
+    /// In each direction: Redis bytes or a frame to a watching client were lost. As with TCP, nothing later arrives.
+    has_gap: [bool; 2],
 }
 
 impl Connection {
@@ -62,7 +64,8 @@ impl World {
             acceptor,
             last: [Time::ZERO; 2],
             stalled_until: [Time::ZERO; 2],
-            has_lost_list: false,
+            is_redis: matches!(dialler, Host::Client(client) if self.redis.contains(client)),
+            has_gap: [false; 2],
         };
         self.connections.insert(connection, made);
         let at = at + self.network.delay((dialler, Host::Node(acceptor)));
@@ -81,7 +84,8 @@ impl World {
             link.dialler
         };
         let is_between_nodes = matches!(link.dialler, Host::Node(_));
-        let frame_type = FrameType::from_byte(bytes[TYPE_AT]).expect("what was encoded has a type");
+        let frame_type =
+            is_between_nodes.then(|| FrameType::from_byte(bytes[TYPE_AT]).expect("what was encoded has a type"));
         let stalled_until = link.stalled_until[usize::from(!to_acceptor)];
         let last = &mut link.last[usize::from(!to_acceptor)];
         let mut arrives = |delay: Duration, overtakes: bool| {
@@ -92,7 +96,7 @@ impl World {
             *last = on_its_own.max(*last);
             *last
         };
-        if frame_type == FrameType::Hello || !is_between_nodes {
+        let Some(frame_type) = frame_type.filter(|frame_type| *frame_type != FrameType::Hello) else {
             let arrives_at = arrives(self.network.delay((from, to)), false);
             let frame = Event::Frame {
                 connection,
@@ -102,7 +106,7 @@ impl World {
             };
             self.queue.push(arrives_at, frame);
             return;
-        }
+        };
         let counts = &mut self.shared.counts.borrow_mut();
         let delivery = self.network.delivery((from, to), frame_type, counts);
         let [first, second] = delivery.delays;
@@ -166,6 +170,12 @@ impl World {
         }
     }
 
+    /// Whether the node has the connection open, and the network has lost nothing on it.
+    pub(super) fn is_intact(&self, connection: u64) -> bool {
+        let link = self.connections.get(&connection);
+        link.is_some_and(|link| link.has_gap == [false; 2] && self.is_open_at(connection, Host::Node(link.acceptor)))
+    }
+
     pub(super) fn on_connect(&mut self, connection: u64) {
         let Some((dialler, Host::Node(acceptor))) = self.ends(connection, true) else {
             return;
@@ -174,11 +184,15 @@ impl World {
         if !has_power || !self.network.reaches(dialler, Host::Node(acceptor)) {
             return;
         }
+        let port = match self.connections[&connection].is_redis {
+            true => Port::Redis,
+            false => Port::Binary,
+        };
         let refused = match &mut self.nodes[acceptor].process {
             Some(process) => {
                 process
                     .env
-                    .arrive(Arrival::Accepted(connection, Port::Binary, shown_by(dialler)), self.now);
+                    .arrive(Arrival::Accepted(connection, port, shown_by(dialler)), self.now);
                 false
             }
             None => true,
@@ -201,6 +215,10 @@ impl World {
         match dialler {
             Host::Node(node) if refused => self.arrive(node, Arrival::DialFailed(connection, DialFailure::Refused)),
             Host::Node(node) => self.arrive(node, Arrival::Connected(connection)),
+            Host::Client(client) if self.redis.contains(client) => match refused {
+                true => self.close_at(connection, dialler),
+                false => self.continue_conversation(client),
+            },
             Host::Client(client) => {
                 let Some(endpoint) = self.clients[client].endpoint_of(connection) else {
                     return Ok(());
@@ -224,24 +242,28 @@ impl World {
         let Some((from, to)) = self.ends(connection, to_acceptor) else {
             return Ok(());
         };
+        let Connection { is_redis, has_gap, .. } = self.connections[&connection];
+        let direction = usize::from(!to_acceptor);
         let told = |way| {
-            let transcript = &self.shared.transcript;
-            transcript.message(self.now, (from, to), way, || text_of(&bytes));
+            let text = || match is_redis {
+                true => Some(format!("RESP {}", bytes.escape_ascii())),
+                false => text_of(&bytes),
+            };
+            self.shared.transcript.message(self.now, (from, to), way, text);
         };
         let (is_heard, is_watcher) = match to {
             Host::Node(node) => (self.nodes[node].has_power, false),
             Host::Client(client) => (true, self.is_watcher(client)),
         };
-        let has_lost_list = self.connections.get(&connection).is_some_and(|link| link.has_lost_list);
-        if !is_heard || is_watcher && has_lost_list || !self.network.reaches(from, to) {
+        if !is_heard || has_gap[direction] || !self.network.reaches(from, to) {
             told(Transit::Lost(if is_heard { "cut off" } else { "no power there" }));
             if let Some(link) = self.connections.get_mut(&connection) {
-                link.has_lost_list |= is_watcher;
+                link.has_gap[direction] |= is_watcher || is_redis;
             }
             let is_kept = [FrameType::Roster, FrameType::Ping, FrameType::Pong]
                 .iter()
                 .any(|kept| bytes.get(TYPE_AT) == Some(&kept.byte()));
-            if is_kept && self.is_open_at(connection, from) {
+            if is_kept && !is_redis && self.is_open_at(connection, from) {
                 let again = Event::Frame {
                     connection,
                     to_acceptor,
@@ -260,6 +282,7 @@ impl World {
         told(Transit::Arrived(sent));
         match to {
             Host::Node(node) => self.arrive(node, Arrival::Frame(connection, bytes)),
+            Host::Client(client) if is_redis => self.on_redis_bytes(client, &bytes),
             Host::Client(client) => {
                 for (request_id, frame) in env::decode(bytes) {
                     let Some(endpoint) = self.clients[client].endpoint_of(connection) else {
@@ -301,6 +324,9 @@ impl World {
                     return Ok(());
                 };
                 self.clients[client].connections.remove(&endpoint);
+                if self.redis.contains(client) {
+                    return self.end_conversation(client);
+                }
                 let detail = String::new();
                 self.client_input(client, ClientInput::Lost { endpoint, detail })
             }

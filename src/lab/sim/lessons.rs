@@ -568,6 +568,7 @@ impl Lesson {
             read_lease: Some(self.read_lease),
             watchers: Some(self.watchers),
             lockers: Some(self.lockers),
+            redis_clients: Some(0),
             users: Some(self.users),
             faults: self.faults.iter().copied().fold(FaultSet::NONE, FaultSet::with),
             fault_duration: Duration::from_secs(self.fault_seconds),

@@ -6,12 +6,14 @@
 
 use super::env::Arrival;
 use super::network::Conditions;
+use super::node::SimNode;
 use super::prng::Stream;
 use super::report::Violation;
 use super::world::World;
 use crate::workload::check::{Verdict, check};
 use crate::workload::record::Recorder;
 use fastrand::Rng;
+use std::ops::Range;
 use std::time::Duration;
 use synod_client::End as OperationEnd;
 use synod_engine::machine::Input;
@@ -30,6 +32,14 @@ const SEARCH_TIME: Duration = Duration::from_secs(10);
 
 /// Nobody writes for this time at the end of a run.
 const QUIET: Duration = Duration::from_secs(2);
+/// Range of the TTL of a key that a Redis client sets just before, milliseconds.
+const SHORT_TTL_MS: Range<u64> = 50..800;
+/// A TTL that outlasts all client records, so that the key is the only thing left to expire.
+const LONG_TTL: Duration = Duration::from_secs(60);
+/// One run in this number uses it.
+const LONG_TTLS: u8 = 4;
+/// Longest time after its TTL until all nodes have removed that key.
+const REMOVAL_TIME: Duration = Duration::from_secs(1);
 /// Longest time that a key may outlive its own, in milliseconds of log time. A new leader has lost less than an election
 /// timeout.
 const OUTLIVES_MS: u64 = 500;
@@ -96,7 +106,9 @@ impl World {
         }
         let lanes: usize = self.clients.iter().map(|client| client.lanes.len()).sum();
         let missing = REQUESTS.saturating_sub(self.shared.counts.borrow().operations());
-        LAST_REQUESTS.max(missing.div_ceil(lanes as u64) as u32)
+        // The pauses were drawn for all lanes of the seed, and the options may have left only a few.
+        let possible = self.clients[0].operations_within(PATIENCE);
+        LAST_REQUESTS.max(missing.div_ceil(lanes as u64).min(possible) as u32)
     }
 
     /// Draws a majority of nodes with intact durable state; all of them, unless one of the majority knows that the
@@ -183,7 +195,7 @@ impl World {
             return Ok(false);
         };
         let mut lanes = self.clients.iter().flat_map(|client| &client.last_done);
-        let is_served = lanes.all(|done| *done >= phase.requests);
+        let is_served = lanes.all(|done| *done >= phase.requests) && self.redis.are_served();
         let is_late = self.now.since(phase.begun) >= 3 * PATIENCE;
         if !is_served && !is_late {
             return Ok(false); // this runs before each event
@@ -216,7 +228,9 @@ impl World {
 
     /// Nobody writes for a while, and keys must expire all the same.
     pub(super) fn check_quiet_expiry(&mut self) -> Result<(), Violation> {
-        self.run_to(self.now + QUIET)?;
+        let until = self.now + QUIET;
+        self.check_last_key_expires()?;
+        self.run_to(until.max(self.now))?;
         let Some(phase) = &self.liveness_phase else {
             return Ok(());
         };
@@ -245,7 +259,44 @@ impl World {
         Ok(())
     }
 
-    fn describe(&self, node: &super::node::SimNode) -> String {
+    /// Sets one more key with a TTL, which must disappear in time without any request. Unlike the check of all keys, this
+    /// relies neither on the leader's log time nor on the nodes' index of expiring keys.
+    fn check_last_key_expires(&mut self) -> Result<(), Violation> {
+        if self.shared.checks.borrow().version() == 1 {
+            return Ok(()); // it has no TTLs
+        }
+        let mut rng = self.prng.stream(Stream::LivenessPhase, 0, 1);
+        let ttl = match rng.u8(0..LONG_TTLS) {
+            0 => LONG_TTL,
+            _ => Duration::from_millis(rng.u64(SHORT_TTL_MS)),
+        };
+        let Some(key) = self.set_expiring_key(ttl, 2 * PATIENCE)? else {
+            return Ok(());
+        };
+        let elections = self.shared.counts.borrow().marked("leads");
+        let waited = ttl + ttl / 8 + REMOVAL_TIME; // a clock may be slow by an eighth
+        self.run_to(self.now + waited)?;
+        if self.shared.counts.borrow().marked("leads") > elections {
+            return Ok(()); // an election may lose some log time
+        }
+        let has_key = |node: &&SimNode| {
+            let state = node.machine().map(|machine| machine.state());
+            state.is_some_and(|state| state.value_bytes(key.as_bytes()) > 0)
+        };
+        if let Some(node) = self.majority().iter().map(|node| &self.nodes[*node]).find(has_key) {
+            return Err(Violation {
+                rule: "expire-without-writes",
+                text: format!("{} still has {key} after {waited:?}, and its TTL was {ttl:?}", node.id),
+            });
+        }
+        self.shared.counts.borrow_mut().mark(match ttl {
+            LONG_TTL => "keys expired after a lull",
+            _ => "keys expired while idle",
+        });
+        Ok(())
+    }
+
+    fn describe(&self, node: &SimNode) -> String {
         let Some(process) = &node.process else {
             return format!("{} is down", node.id);
         };

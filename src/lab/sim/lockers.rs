@@ -14,6 +14,7 @@ use super::report::Violation;
 use super::world::World;
 use fastrand::Rng;
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 use synod_client::End;
 use synod_client::lock::claim::{Claim, Step};
@@ -102,9 +103,9 @@ pub(super) fn clients(options: &Options, prng: Prng) -> Vec<SimClient> {
 }
 
 impl World {
-    /// The clients from `first` on want a lock.
-    pub(super) fn begin_locks(&mut self, first: usize) {
-        for (client, name) in (first..self.clients.len()).zip(FIRST_NAME as u64..) {
+    /// These clients want a lock.
+    pub(super) fn begin_locks(&mut self, clients: Range<usize>) {
+        for (client, name) in clients.zip(FIRST_NAME as u64..) {
             let locker = Locker {
                 claim: None,
                 hold: None,

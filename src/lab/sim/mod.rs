@@ -18,6 +18,7 @@
 //! | `sockets`, `gateway` | its connections with peers, and with clients |
 //! | `client`, `operations` | one client, and what it asks for |
 //! | `watchers`, `lockers` | clients that watch a range, or take turns at a lock |
+//! | `redis_clients` | clients on the Redis port |
 //! | `users` | clients as users whose rights change |
 //! | `network` | loss, delay and cuts |
 //! | `queue` | future events |
@@ -56,6 +57,7 @@ pub mod options;
 pub mod plan;
 pub mod prng;
 pub mod queue;
+mod redis_clients;
 pub mod report;
 pub mod scenario;
 pub mod shrink;
@@ -65,6 +67,7 @@ mod users;
 mod watchers;
 pub mod world;
 
+pub use crate::redis::CLIENTS_MAX as REDIS_CLIENTS_MAX;
 pub use faults::{Fault, FaultSet};
 pub use options::Options;
 pub use report::{Report, Violation};

@@ -353,7 +353,7 @@ pub(super) fn note(note: &Note) -> (String, bool) {
 
 /// The invariants that the checker knows (`docs/invariants.md`), and the reason for each. The last two are no
 /// invariants of the store.
-pub const RULES: [(&str, &str); 54] = [
+pub const RULES: [(&str, &str); 56] = [
     (
         "never-accept-below-promise",
         "a new leader relies on the promise: whatever is accepted below it, the leader does not see",
@@ -549,6 +549,14 @@ pub const RULES: [(&str, &str); 54] = [
     (
         "node-shows-its-certificate",
         "whoever could speak as a node could vote in its name and forward writes",
+    ),
+    (
+        "redis-linearizable",
+        "a Redis client relies on each command having run once, never or at most once, as its reply says",
+    ),
+    (
+        "no-blind-repeat",
+        "Redis clients repeat a whole pipeline after LOADING or TRYAGAIN, so its earlier writes would run twice",
     ),
     ("panic", "an assertion in the code failed"),
     (

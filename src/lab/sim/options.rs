@@ -31,6 +31,8 @@ pub struct Options {
     pub watchers: Option<usize>,
     /// Number of clients that take turns at a lock; `None`: drawn.
     pub lockers: Option<usize>,
+    /// Number of Redis clients, at most [`REDIS_CLIENTS_MAX`](super::REDIS_CLIENTS_MAX); `None`: drawn.
+    pub redis_clients: Option<usize>,
     /// Whether clients are users whose rights change; `None`: drawn.
     pub users: Option<bool>,
     /// Kinds that stay in the plan but are not injected. Unlike kinds that are missing from `faults`, they do not
@@ -73,6 +75,7 @@ impl Options {
             lanes: None,
             watchers: None,
             lockers: None,
+            redis_clients: None,
             users: None,
             mute: FaultSet::NONE,
             keep_faults: None,
@@ -125,6 +128,7 @@ impl Options {
             ("--lanes", self.lanes),
             ("--watchers", self.watchers),
             ("--lockers", self.lockers),
+            ("--redis-clients", self.redis_clients),
         ];
         for (flag, bound) in bounds {
             flags.extend(bound.map(|bound| format!("{flag} {bound}")));

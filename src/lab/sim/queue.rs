@@ -13,6 +13,8 @@ pub enum Event {
     Wake(usize),
     /// A client has a deadline.
     ClientWake(usize),
+    /// The timer of a Redis client fires.
+    RedisTimer(usize),
     /// A lane of a client begins its next operation.
     Submit {
         client: usize,

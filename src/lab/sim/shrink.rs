@@ -15,7 +15,7 @@ use super::options::{OpId, Options};
 use super::plan::{Action, Plan};
 use super::report::{Report, Violation};
 use super::transcript::{RunSummary, Transcript};
-use super::{PANIC, attempt, narrate, prng::Prng};
+use super::{PANIC, attempt, narrate, prng::Prng, redis_clients};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
@@ -201,8 +201,22 @@ impl Search<'_, '_> {
     }
 
     fn fewer_clients(&mut self) {
-        let ops = &self.summary.ops;
-        let clients = ops.iter().map(|id| id.client as usize + 1).max().unwrap_or(1);
+        for redis_clients in 0..=2 {
+            let candidate = Options {
+                redis_clients: Some(redis_clients),
+                ..self.best.clone()
+            };
+            if candidate == self.best {
+                break;
+            }
+            if self.takes(&candidate, MANY) {
+                self.report();
+                break;
+            }
+        }
+        let names = self.summary.ops.iter().map(|id| id.client as usize);
+        let last = names.filter(|name| *name < redis_clients::FIRST_NAME).max();
+        let clients = last.map_or(1, |last| last + 1);
         for clients in 1..=clients {
             let candidate = Options {
                 clients: Some(clients),

@@ -286,6 +286,7 @@ mod tests {
                 lanes: Some(1),
                 watchers: Some(1),
                 lockers: Some(0),
+                redis_clients: Some(0),
                 users: Some(false),
                 read_lease: Some(Duration::ZERO),
                 ..Options::new(seed)

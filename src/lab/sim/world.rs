@@ -19,6 +19,7 @@ use super::node::SimNode;
 use super::options::Options;
 use super::prng::{Prng, Stream};
 use super::queue::{Event, Queue};
+use super::redis_clients::{self, RedisClients};
 use super::report::{Counts, Digest, Report, Violation};
 use super::transcript::{LineKind, Transcript};
 use super::users::ChangingUsers;
@@ -66,6 +67,7 @@ pub struct World {
     pub(super) unknown_writes: Vec<UnknownWrite>,
     pub(super) watches: Watches,
     pub(super) lockers: Lockers,
+    pub(super) redis: RedisClients,
     /// `None`: nodes have no users file, and every client may do everything.
     pub(super) users: Option<ChangingUsers>,
     digest: Digest,
@@ -80,9 +82,12 @@ impl World {
         clients.extend(watchers::clients(options, prng));
         let first_locker = clients.len();
         clients.extend(lockers::clients(options, prng));
+        let first_redis_client = clients.len();
+        clients.extend(redis_clients::hosts(options, prng));
         let mut world = World::with_clients(options, transcript, clients);
         world.begin_watches(first_watcher..first_locker);
-        world.begin_locks(first_locker);
+        world.begin_locks(first_locker..first_redis_client);
+        world.begin_redis_clients(first_redis_client..world.clients.len());
         world.begin_users();
         world
     }
@@ -119,6 +124,7 @@ impl World {
             unknown_writes: Vec::new(),
             watches: Watches::default(),
             lockers: Lockers::default(),
+            redis: RedisClients::new(prng),
             users: None,
             digest: Digest::default(),
             options: options.clone(),
@@ -202,6 +208,7 @@ impl World {
     fn finish(&mut self) -> Result<Report, Violation> {
         let recorder = std::mem::replace(&mut self.recorder, Recorder::new(None, false).expect("without a file"));
         self.check_history(recorder)?;
+        self.finish_redis_clients()?;
         self.check_logs()?;
         let mut counts = self.shared.counts.borrow().clone();
         let short_writes = self.nodes.iter().map(SimNode::short_writes).sum();
@@ -248,6 +255,7 @@ impl World {
         match event {
             Event::Wake(node) if self.nodes[node].wake_at != Some(self.now) => return Ok(()),
             Event::ClientWake(client) if self.clients[client].wake_at != Some(self.now) => return Ok(()),
+            Event::RedisTimer(client) if !self.is_redis_timer_due(client) => return Ok(()),
             _ => {}
         }
         self.shared.counts.borrow_mut().events += 1;
@@ -270,6 +278,7 @@ impl World {
                 lane,
             } if self.clients[client].generation == generation => self.submit(client, lane),
             Event::Submit { .. } => Ok(()),
+            Event::RedisTimer(client) => self.on_redis_timer(client),
             Event::Connect(connection) => {
                 self.on_connect(connection);
                 Ok(())
@@ -427,6 +436,7 @@ fn text_of(event: &Event) -> (u64, u64) {
         Event::FaultEnds(_) => (15, 0),
         Event::UsersChange => (19, 0),
         Event::TakeUsers(node) => (20, *node as u64),
+        Event::RedisTimer(client) => (21, *client as u64),
         Event::LateCopy { node, bytes } => (16, (*node as u64) << 32 | crc(bytes)),
     }
 }

@@ -2,6 +2,9 @@
 //!
 //! `redis-commands-keep-order`: The commands of a group run in their order, and no request of a group is sent before the
 //! one before it is answered.
+//!
+//! `redis-linearizable`: A command or transaction with a result ran exactly once, between its request and its reply. One that
+//! is `UNCERTAIN` runs at most once, and one with any other failure never runs.
 
 use super::Draft;
 use crate::redis::command::KeyCommand;
