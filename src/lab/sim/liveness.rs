@@ -19,6 +19,7 @@ use synod_client::End as OperationEnd;
 use synod_engine::machine::Input;
 use synod_paxos::time::Time;
 use synod_paxos::{Role, Slot};
+use synod_proto::kv::command::IDLE_EXPIRY_MS;
 
 /// Longest time of a request after faults have ended, and a third of the time until all nodes have applied the same
 /// log.
@@ -34,10 +35,9 @@ const SEARCH_TIME: Duration = Duration::from_secs(10);
 const QUIET: Duration = Duration::from_secs(2);
 /// Range of the TTL of a key that a Redis client sets just before, milliseconds.
 const SHORT_TTL_MS: Range<u64> = 50..800;
-/// A TTL that outlasts all client records, so that the key is the only thing left to expire.
-const LONG_TTL: Duration = Duration::from_secs(60);
-/// One run in this number uses it.
-const LONG_TTLS: u8 = 4;
+/// A TTL that outlasts all sessions and client records, so that the key is the only thing left to expire. Only clusters of
+/// one node use it: without heartbeats, the wait takes few events.
+const LONG_TTL: Duration = Duration::from_millis(IDLE_EXPIRY_MS + 60_000);
 /// Longest time after its TTL until all nodes have removed that key.
 const REMOVAL_TIME: Duration = Duration::from_secs(1);
 /// Longest time that a key may outlive its own, in milliseconds of log time. A new leader has lost less than an election
@@ -266,8 +266,8 @@ impl World {
             return Ok(()); // it has no TTLs
         }
         let mut rng = self.prng.stream(Stream::LivenessPhase, 0, 1);
-        let ttl = match rng.u8(0..LONG_TTLS) {
-            0 => LONG_TTL,
+        let ttl = match self.nodes.len() {
+            1 => LONG_TTL,
             _ => Duration::from_millis(rng.u64(SHORT_TTL_MS)),
         };
         let Some(key) = self.set_expiring_key(ttl, 2 * PATIENCE)? else {
