@@ -36,7 +36,9 @@ impl World {
         let sim_node = &mut self.nodes[node];
         let Some(process) = sim_node.process.as_mut().filter(|process| {
             let busy_until = sim_node.busy_until.max(sim_node.paused_until);
-            busy_until <= now && !process.env.has_arrivals()
+            // The second HELLO would wait until the gateway reads again.
+            let is_paused = kind == Fault::RepeatedHello && process.env.is_short_of_memory();
+            busy_until <= now && !process.env.has_arrivals() && !is_paused
         }) else {
             return Ok(());
         };

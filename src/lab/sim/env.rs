@@ -312,6 +312,11 @@ impl SimEnvironment {
         self.take_requests(now, inputs);
     }
 
+    /// Whether the gateway may have stopped reading from its clients.
+    pub(super) fn is_short_of_memory(&self) -> bool {
+        self.gateway.is_short_of_memory()
+    }
+
     /// Whether there are arrivals to process.
     pub(crate) fn has_arrivals(&self) -> bool {
         !self.inbox.is_empty()

@@ -80,6 +80,10 @@ impl SimGateway {
         }
     }
 
+    pub(super) fn is_short_of_memory(&self) -> bool {
+        self.shortage.is_some()
+    }
+
     /// Holds some quarters of the memory for connections, as slow peers would. Each quarter is a threshold of the budget.
     pub(super) fn hold_memory(&mut self, quarters: usize, until: Time) {
         let mut counted = self.shortage.map(|(held, _)| held).unwrap_or_default();
