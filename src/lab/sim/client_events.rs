@@ -357,7 +357,11 @@ fn may_read_redis_keys(op: &RequestOp) -> bool {
     let (RequestOp::Query(query) | RequestOp::QueryStale { query, .. }) = op else {
         return false;
     };
-    matches!(query, Query::Range(range) | Query::Changes { range, .. } if range.end.is_empty())
+    let (Query::Range(range) | Query::Changes { range, .. }) = query else {
+        return false;
+    };
+    // The next page of a reverse read may end at a Redis key.
+    range.end.is_empty() || range.end.starts_with(KEY_PREFIX.as_bytes())
 }
 
 fn unrecorded(error: &RecordError) -> Violation {
