@@ -145,7 +145,7 @@ impl Gateway {
         let mut client = Client::new(id, Some(remote), Buffers::default());
         let session = protocols::open(&mut self.shared, port, &mut client, now);
         self.add(client, Some(port), session, now);
-        self.evict(now);
+        self.evict(id, now);
         Ok(())
     }
 
@@ -186,8 +186,8 @@ impl Gateway {
     }
 
     /// Closes connections that newer ones displace.
-    fn evict(&mut self, now: Time) {
-        while let Some(id) = protocols::evicted(&self.shared) {
+    fn evict(&mut self, newcomer: u64, now: Time) {
+        while let Some(id) = protocols::evicted(&self.shared, newcomer) {
             self.close(id, now);
         }
     }
@@ -227,7 +227,7 @@ impl Gateway {
         for (question, line) in std::mem::take(&mut self.shared.queries.own_commands) {
             self.run_command(Requester::Own(question), &line, node, now);
         }
-        self.evict(now);
+        self.evict(id, now);
         may_read == Some(true)
     }
 

@@ -1,7 +1,8 @@
 //! The rules that hold for every protocol. Each test plays the sockets and the machine.
 
 use crate::limits::{
-    CLIENT_IN_FLIGHT_MAX, FRAME_TIMEOUT, LINGER, NODE_COMMANDS_PER_TURN, REDIS_READER_PATIENCE, SLOW_READER_TIMEOUT,
+    CLIENT_IN_FLIGHT_MAX, FRAME_TIMEOUT, HTTP_CONNECTIONS_MAX, LINGER, NODE_COMMANDS_PER_TURN, REDIS_READER_PATIENCE,
+    SLOW_READER_TIMEOUT,
 };
 use crate::testing::{Bench, PROTOCOLS, found, frames, request};
 use crate::{Action, Held, Port};
@@ -256,6 +257,16 @@ fn commands_of_other_nodes_run_in_sessions_of_their_own_within_a_limit() {
         assert_eq!(bench.held(), Held::default());
         bench.pass(Duration::from_millis(500));
     }
+}
+
+#[test]
+fn an_http_request_on_an_old_debug_connection_displaces_a_silent_one() {
+    let mut bench = Bench::new(None);
+    let old = bench.connect(Port::Debug, "alice");
+    let silent = [(); HTTP_CONNECTIONS_MAX].map(|()| bench.connect(Port::Http, "alice"));
+    bench.send(old, b"GET /livez HTTP/1.0\r\n\r\n");
+    assert!(bench.text(old).contains("200 OK"));
+    assert!(!bench.is_open(silent[0]) && bench.is_open(silent[1]));
 }
 
 fn is_busy(frames: &[(u64, Frame)]) -> bool {

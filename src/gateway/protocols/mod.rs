@@ -65,10 +65,10 @@ pub(crate) fn open(shared: &mut Shared, port: Port, client: &mut Client, now: Ti
 }
 
 /// A connection that must make way for a newer one. For HTTP that is the oldest, so that silent connections cannot keep
-/// probes out.
-pub(crate) fn evicted(shared: &Shared) -> Option<u64> {
+/// probes out. `newcomer` stays: on the debug port, an old connection may only now have turned out to speak HTTP.
+pub(crate) fn evicted(shared: &Shared, newcomer: u64) -> Option<u64> {
     let http = shared.connections(Port::Http);
-    (http.len() > HTTP_CONNECTIONS_MAX).then(|| http.first().copied())?
+    (http.len() > HTTP_CONNECTIONS_MAX).then(|| http.iter().copied().find(|id| *id != newcomer))?
 }
 
 /// Records the address of a port, for the protocols that depend on it.

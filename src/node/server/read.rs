@@ -18,9 +18,21 @@ use synod_proto::wire::message::ErrorCode;
 impl Server {
     /// Reads a connection until it would block or its allowance for the turn is used up, and processes its input.
     pub(super) fn serve(&mut self, number: u64, machine: &Machine, now: Time) {
-        if !self.connected(number, machine, now) || !self.is_secured(number, machine, now) {
-            return;
+        if self.connected(number, machine, now) && self.is_secured(number, machine, now) {
+            self.read(number, machine, now);
         }
+        match self.links.get_mut(number) {
+            Some(link) if link.peer_side.is_none() => self.gateway.on_read(number, link.connection.may_read(), now),
+            Some(link) => {
+                link.count(self.gateway.budget());
+                self.arm(number);
+            }
+            None => {}
+        }
+        self.carry_out_actions();
+    }
+
+    fn read(&mut self, number: u64, machine: &Machine, now: Time) {
         let mut allowance = None;
         // Bytes that were read before a pause come first.
         while self.process_input(number, machine, now)
@@ -49,15 +61,6 @@ impl Server {
                 }
             }
         }
-        match self.links.get_mut(number) {
-            Some(link) if link.peer_side.is_none() => self.gateway.on_read(number, link.connection.may_read(), now),
-            Some(link) => {
-                link.count(self.gateway.budget());
-                self.arm(number);
-            }
-            None => {}
-        }
-        self.carry_out_actions();
     }
 
     /// Processes the input. Returns whether the connection may be read further now.
