@@ -3,7 +3,7 @@
 //! Readers see the old content or the new one, never a part. The new file has the owner, group, mode and extended
 //! attributes (ACL, SELinux label) of the old one: root often edits a file that a node reads as another user.
 //!
-//! Not here: how the node notices the change ([`file_watch`](super::file_watch)).
+//! Not here: how the node notices the change (`file_watch`).
 
 use rustix::fs::{XattrFlags, fgetxattr, flistxattr, fsetxattr};
 use std::fs::{self, File, OpenOptions};

@@ -1,6 +1,6 @@
 //! The log on standard error: lines of env_logger in UTC with milliseconds.
 //!
-//! Logging never blocks the event loop: see [`LogQueue`].
+//! Logging never blocks the event loop: see `LogQueue`.
 
 use super::limits::LAST_LINES_TIMEOUT;
 use super::log_queue::{Blocking, LogQueue};

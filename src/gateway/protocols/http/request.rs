@@ -12,7 +12,7 @@
 //! * GET and HEAD change nothing. The one POST needs a header that only the page of this node sends. For a page from
 //!   another site, the browser would first ask this node, which refuses (`page-sends-its-header`).
 //! * No browser sends `Authorization: Bearer` by itself, unlike a cookie or a password.
-//! * No response may be shown in a frame, and none may run a script, except those of [`page`](super::page).
+//! * No response may be shown in a frame, and none may run a script, except those of the web UI.
 //!
 //! Not here: sockets with their limits and deadlines (`server`), the content of `/metrics`
 //! ([`prometheus`](crate::monitor::metrics::prometheus)) and of the page.

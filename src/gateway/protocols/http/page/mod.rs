@@ -4,7 +4,7 @@
 //! * What users wrote is only ever text: the scripts never parse it as HTML (`page-shows-text`).
 //! * The parts share one scope, in the order below. Each has one subject, and uses only the parts before it.
 //!
-//! Not here: who may get the page ([`http`](crate::protocols::http::request), [`rights`](crate::rights)), and the trace that it draws.
+//! Not here: who may get the page ([`request`](super::request)), and the trace that it draws.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
