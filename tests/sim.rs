@@ -24,7 +24,6 @@ const EVENTS: &[&str] = &[
     "settled: it never runs",
     "clusters of version 3",
     "counts downtime",
-    "void entries",
     "needs a newer build",
     "refused by the quota",
     "keys expired while idle",
@@ -58,6 +57,33 @@ fn under_all_faults_no_rule_is_broken_and_every_request_is_served_in_the_end() {
         missing(&total).is_empty(),
         "these never happened: {:?}",
         missing(&total)
+    );
+}
+
+/// An entry is void if it is chosen after the barrier of a newer leader. About one such run in 200 gets there, so the search
+/// begins at a seed that does.
+#[test]
+fn under_all_faults_of_leadership_a_void_entry_breaks_no_rule() {
+    let faults = [
+        Fault::Partition,
+        Fault::CutBothWays,
+        Fault::Kill,
+        Fault::Duel,
+        Fault::Loss,
+    ];
+    let options = |seed| Options {
+        faults: faults.into_iter().fold(FaultSet::NONE, FaultSet::with),
+        fault_duration: Duration::from_secs(8),
+        nodes: Some(5),
+        watchers: Some(0),
+        lockers: Some(0),
+        redis_clients: Some(0),
+        ..Options::new(seed)
+    };
+    let seed = (111..1500).find(|seed| run(&options(*seed)).counts.marked("void entries") > 0);
+    eprintln!(
+        "the search for a void entry should begin at seed {}",
+        seed.expect("no entry was void")
     );
 }
 
