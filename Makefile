@@ -148,7 +148,8 @@ test:
 	@CARGO="$(CARGO)" tests/run
 
 test-all: test
-	$(MAKE) -j1 test-promtool test-prometheus test-page test-clients lessons model fuzz soak SEEDS=200
+	$(MAKE) -j1 test-promtool test-prometheus test-page test-clients
+	$(MAKE) -j2 lessons model fuzz soak SEEDS=200
 	@if [ "$$(git rev-parse --is-shallow-repository)" = false ]; then $(MAKE) test-upgrade; \
 	else echo "skipped: make test-upgrade, which needs the history of the repository" >&2; fi
 
