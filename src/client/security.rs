@@ -6,6 +6,7 @@ use super::tls_files::TlsFiles;
 use crate::tls::{Expected, Files, LoadError, Session};
 #[cfg(feature = "tls")]
 use std::{path::PathBuf, sync::Arc};
+#[cfg(feature = "tls")]
 use synod_proto::name::Who;
 use synod_proto::wire::{Frame, Secret};
 
