@@ -22,7 +22,7 @@ pub const DIAL_HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 pub const LINK_SETTLED: Duration = Duration::from_secs(1);
 /// Time between two measurements of the free disk space.
 pub const FREE_SPACE_EVERY: Duration = Duration::from_secs(1);
-/// Most bytes of a snapshot written in one turn. The amount equals what the turn appended to the log, but is at least
+/// Maximum bytes of a snapshot written in one turn. The amount equals what the turn appended to the log, but is at least
 /// one block.
 pub const SNAPSHOT_SLICE_MAX_BYTES: u64 = 1 << 20;
 /// A snapshot is synced after this many bytes. Most of them are on the disk by then, because writeback starts after
@@ -38,9 +38,9 @@ pub const SNAPSHOT_RETRY_AFTER: Duration = Duration::from_secs(1);
 pub const PEER_LOG_CHECK_EVERY: Duration = Duration::from_secs(1);
 /// After a peer's last request for a part of a snapshot, it is assumed to be fetching or loading it for this time.
 pub const SEND_TIMEOUT: Duration = Duration::from_secs(30);
-/// Most bytes of snapshots read for peers in one turn, so that other requests are not delayed.
+/// Maximum bytes of snapshots read for peers in one turn, so that other requests are not delayed.
 pub const SERVE_TURN_BYTES: u64 = 1 << 20;
-/// Most queued requests of one peer for parts of a snapshot. Further ones are discarded, and the peer repeats them.
+/// Maximum number of queued requests of one peer for parts of a snapshot. Further ones are discarded, and the peer repeats them.
 pub const CHUNKS_WAITING_MAX: usize = 16;
 /// Blocks of a received snapshot that are loaded in one turn.
 pub const SNAPSHOT_LOAD_BLOCKS: usize = 1;

@@ -60,7 +60,7 @@ pub(crate) enum State {
 pub(crate) struct Limits {
     /// An incomplete request up to this size may come from a person at a keyboard, so it has no deadline.
     pub(crate) typed_bytes: usize,
-    /// Most requests that are taken in one turn.
+    /// Maximum number of requests that are taken in one turn.
     pub(crate) requests_per_turn: usize,
     /// Bytes that may be read in each turn even at the memory limit. `None`: the budget decides.
     pub(crate) reserved_read_bytes: Option<usize>,

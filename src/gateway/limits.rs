@@ -3,10 +3,10 @@
 use std::time::Duration;
 use synod_proto::kv::command::VALUE_BYTES_MAX;
 
-/// Most bytes read from one client connection at a time. The rest is read the next time, which the current turn does
+/// Maximum bytes read from one client connection at a time. The rest is read the next time, which the current turn does
 /// not wait for.
 pub const READ_BUDGET_BYTES: usize = 256 * 1024;
-/// Most bytes written to one connection in one turn.
+/// Maximum bytes written to one connection in one turn.
 pub const WRITE_BUDGET_BYTES: usize = 4 << 20;
 /// On a node with users, time for a client to authenticate, after which its connection is closed. People type
 /// their secrets at the debug port.
@@ -26,25 +26,25 @@ pub const LINGER: Duration = Duration::from_secs(1);
 pub const CLIENT_OUTPUT_HIGH_BYTES: usize = 1 << 20;
 /// Below this many bytes the client is read again.
 pub const CLIENT_OUTPUT_LOW_BYTES: usize = 256 * 1024;
-/// Most requests of one client whose replies are not encoded yet. At the limit the client is not read.
+/// Maximum number of requests of one client whose replies are not encoded yet. At the limit the client is not read.
 pub const CLIENT_IN_FLIGHT_MAX: usize = 1024;
-/// Most bytes of a reply in addition to a value.
+/// Maximum bytes of a reply in addition to a value.
 pub const ANSWER_HEAD_BYTES: usize = 256;
-/// Most bytes of a reply.
+/// Maximum bytes of a reply.
 pub const ANSWER_BYTES_MAX: usize = VALUE_BYTES_MAX + ANSWER_HEAD_BYTES;
 /// A reply up to this size is accepted until all connections together hold `--buffer-bytes`. Larger ones are accepted
 /// only up to a part of that.
 pub const SMALL_ANSWER_BYTES: usize = 4 * 1024;
-/// Most bytes of one client's replies, including those that are expected. Above it the client is not read.
+/// Maximum bytes of one client's replies, including those that are expected. Above it the client is not read.
 pub const CLIENT_ANSWERS_MAX_BYTES: usize = 4 << 20;
 /// The same limit while replies use half of `--buffer-bytes`.
 pub const CLIENT_ANSWERS_CROWDED_BYTES: usize = 256 * 1024;
-/// Most bytes of one `read` from a connection without HELLO. Also applies at the limit of `--buffer-bytes`, in addition
+/// Maximum bytes of one `read` from a connection without HELLO. Also applies at the limit of `--buffer-bytes`, in addition
 /// to the rest of a started frame.
 pub const SMALL_READ_BYTES: usize = 4 * 1024;
-/// Most connections of the debug port.
+/// Maximum number of connections of the debug port.
 pub const DEBUG_CONNECTIONS_MAX: usize = 512;
-/// Most connections that speak HTTP, on both ports. A new one closes the oldest, so that silent ones keep no probe away.
+/// Maximum number of connections that speak HTTP, on both ports. A new one closes the oldest, so that silent ones keep no probe away.
 pub const HTTP_CONNECTIONS_MAX: usize = 64;
 /// Time for an HTTP request to arrive, and then for its response to be read.
 pub const HTTP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -52,23 +52,23 @@ pub const HTTP_TIMEOUT: Duration = Duration::from_secs(10);
 pub const TRACE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time for a node to carry out a command of the web UI.
 pub const PAGE_COMMAND_TIMEOUT: Duration = Duration::from_secs(8);
-/// Most questions to other nodes that are open, each with a reply of up to 1 MiB from each node.
+/// Maximum number of questions to other nodes that are open, each with a reply of up to 1 MiB from each node.
 pub const QUESTIONS_MAX: usize = 8;
-/// Most commands that a node carries out for others in one turn.
+/// Maximum number of commands that a node carries out for others in one turn.
 pub const NODE_COMMANDS_PER_TURN: usize = 8;
-/// Most data commands that a node carries out for others at the same time.
+/// Maximum number of data commands that a node carries out for others at the same time.
 pub const NODE_COMMANDS_MAX: usize = 64;
 /// A line longer than this was not typed by a person. It must arrive within [`FRAME_TIMEOUT`], and it waits at the
 /// limit of `--buffer-bytes`.
 pub const TYPED_BYTES_MAX: usize = 64 * 1024;
-/// Most lines of one debug connection that are executed in one turn, because some commands take long.
+/// Maximum number of lines of one debug connection that are executed in one turn, because some commands take long.
 pub const DEBUG_LINES_PER_TURN: usize = 16;
-/// Most log lines of one kind of refusal in one second. Further ones are counted, and the next line reports their
+/// Maximum number of log lines of one kind of refusal in one second. Further ones are counted, and the next line reports their
 /// number.
 pub const REFUSAL_LINES_PER_SECOND: u32 = 5;
 /// Time before the same refusal of the same node is logged again.
 pub const REFUSAL_REPEATED_AFTER: Duration = Duration::from_secs(30);
-/// Most rows of one reply on the debug port, so that no reply blocks the event loop for long. `help` mentions this limit.
+/// Maximum number of rows of one reply on the debug port, so that no reply blocks the event loop for long. `help` mentions this limit.
 pub const ROWS_MAX: usize = 1000;
 /// Default number of events of each node in a trace. More would keep the event loop busy for long.
 pub const TRACE_EVENTS_DEFAULT: usize = 400;

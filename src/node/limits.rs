@@ -23,9 +23,9 @@ pub(crate) const READ_CHUNK_BYTES: usize = 64 * 1024;
 pub(crate) const BUSY_POLL_TIME: Duration = Duration::from_micros(200);
 /// Readiness events of one poll. If all are used, another poll without waiting follows.
 pub(crate) const EVENTS_PER_POLL: usize = 1024;
-/// Most polls while a turn collects input, so that a flood of events cannot delay its sync.
+/// Maximum number of polls while a turn collects input, so that a flood of events cannot delay its sync.
 pub(crate) const POLLS_PER_GATHER: usize = 8;
-/// Most connections accepted at a time from one listener.
+/// Maximum number of connections accepted at a time from one listener.
 pub(crate) const ACCEPTS_PER_TURN: usize = 128;
 
 /// TCP keepalive: idle time before the first probe.
@@ -36,7 +36,7 @@ pub(crate) const KEEPALIVE_EVERY: Duration = Duration::from_secs(10);
 pub(crate) const KEEPALIVE_PROBES: u32 = 6;
 /// The system closes a connection if sent data stays unacknowledged for this time (TCP_USER_TIMEOUT).
 pub(crate) const UNACKNOWLEDGED_TIMEOUT: Duration = Duration::from_secs(120);
-/// Most unsent bytes that the system buffers for a connection on the binary port (TCP_NOTSENT_LOWAT).
+/// Maximum unsent bytes that the system buffers for a connection on the binary port (TCP_NOTSENT_LOWAT).
 pub(crate) const UNSENT_BYTES_MAX: u32 = 512 * 1024;
 
 /// Above this many unsent bytes to a peer, relayed requests and their replies wait unencoded, and share their values
@@ -50,7 +50,7 @@ pub(crate) const PEER_OUTPUT_MAX_BYTES: usize = 32 << 20;
 
 /// Time that one turn spends on TLS handshakes. The rest waits, so that a thousand new clients delay no heartbeat.
 pub(crate) const HANDSHAKE_TIME_PER_TURN: Duration = Duration::from_millis(5);
-/// Most accepted connections whose handshakes are under way. Others wait unread, except those of members.
+/// Maximum number of accepted connections whose handshakes are under way. Others wait unread, except those of members.
 pub(crate) const HANDSHAKES_MAX: usize = 256;
 /// Time between two looks at files that may change while a node runs.
 pub(crate) const FILES_LOOKED_AT_EVERY: Duration = Duration::from_secs(2);
@@ -77,7 +77,7 @@ pub(crate) const OTHER_DESCRIPTORS: usize = 32;
 /// Pause of accepting after file descriptors have run out.
 pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Most frames that `fault delay` holds back, over all links. Further ones are discarded.
+/// Maximum number of frames that `fault delay` holds back, over all links. Further ones are discarded.
 pub(crate) const DELAYED_FRAMES_MAX: usize = 65_536;
 /// Bytes of log lines that wait to be written. Errors and warnings can use the same amount in addition.
 pub(crate) const LOG_QUEUE_BYTES: usize = 1 << 20;
