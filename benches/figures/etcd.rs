@@ -1,4 +1,4 @@
-//! Three nodes of etcd, and a client for them that can put and read ranges: the reference of `scan`.
+//! Three nodes of etcd, and a client for them that can put and read ranges: the reference of `scan` and `compare`.
 //!
 //! The client speaks gRPC over HTTP/2 with one call at a time, as far as etcd needs it. It costs less CPU than a
 //! complete one, which favours etcd.
@@ -26,6 +26,8 @@ const WINDOW: u32 = (1 << 31) - 1;
 const WINDOW_DEFAULT: u32 = 65_535;
 /// Bytes of received data after which the connection's window grows again.
 const WINDOW_STEP: u32 = 1 << 20;
+/// The first of six ports: three for clients, then three for peers.
+const PORT: u16 = 23_701;
 /// Time for three nodes to elect a leader.
 const START_TRIES: u32 = 200;
 
@@ -37,11 +39,11 @@ pub(crate) struct Etcd {
 }
 
 impl Etcd {
-    /// Starts three nodes on these ports and the three after them, and waits until they take a write.
-    pub(crate) fn start(program: &str, port: u16) -> Etcd {
+    /// Starts three nodes, and waits until they take a write.
+    pub(crate) fn start(program: &str) -> Etcd {
         let directory = tempfile::tempdir().expect("the system has room for a directory");
         let url = |port: u16| format!("http://127.0.0.1:{port}");
-        let peer = |node: u16| url(port + 3 + node);
+        let peer = |node: u16| url(PORT + 3 + node);
         let cluster: Vec<String> = (0..3).map(|node| format!("n{node}={}", peer(node))).collect();
         let start = |node: u16| {
             let flags = [
@@ -51,8 +53,8 @@ impl Etcd {
                     directory.path().join(node.to_string()).display().to_string(),
                 ),
                 ("log-level", "error".to_owned()),
-                ("listen-client-urls", url(port + node)),
-                ("advertise-client-urls", url(port + node)),
+                ("listen-client-urls", url(PORT + node)),
+                ("advertise-client-urls", url(PORT + node)),
                 ("listen-peer-urls", peer(node)),
                 ("initial-advertise-peer-urls", peer(node)),
                 ("initial-cluster", cluster.join(",")),
@@ -64,7 +66,7 @@ impl Etcd {
         };
         let etcd = Etcd {
             nodes: (0..3).map(start).collect(),
-            ports: (port..port + 3).collect(),
+            ports: (PORT..PORT + 3).collect(),
             _directory: directory,
         };
         for _ in 0..START_TRIES {
@@ -143,11 +145,13 @@ impl Client {
         self.call("/etcdserverpb.KV/Put", &request).map(drop)
     }
 
-    /// Reads up to `limit` keys from `start` until before `end`, linearizably.
+    /// Reads up to `limit` keys from `start` until before `end`, linearizably. If `end` is empty, reads only `start`.
     pub(crate) fn range(&mut self, start: &[u8], end: &[u8], limit: u64) -> Option<Page> {
         let mut request = Vec::new();
         push_bytes(1, start, &mut request);
-        push_bytes(2, end, &mut request);
+        if !end.is_empty() {
+            push_bytes(2, end, &mut request);
+        }
         request.push(3 << 3);
         push_number(limit, &mut request);
         let answer = self.call("/etcdserverpb.KV/Range", &request)?;

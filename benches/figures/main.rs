@@ -9,7 +9,7 @@
 //! * `memory`: growth by a million keys. `scale`: by keys, connections, nodes and sizes. `limits`: the references
 //!   alone.
 //! * `overload`: twice the load that a cluster can serve. `hold`: peak memory compared with the sum of its bounds.
-//! * `release`: an older build under the same loads.
+//! * `release`: an older build under the same loads. `compare`: Synod, etcd and Redis under one load generator.
 //! * `scan`: many keys read beside writes, also from etcd. `one_put`: a process for each put, against an older build.
 //! * `watch`: watches beside puts. `expiry`: many keys that expire together.
 //! * `tls`: what encryption costs. `page`: what an open page costs. `redis`: clients of Redis, also at its own server.
@@ -18,6 +18,7 @@
 //! Run them with `make bench…`. Not here: benchmarks of single components (micro.rs).
 
 mod chart;
+mod compare;
 mod disk;
 mod etcd;
 mod expiry;
@@ -33,6 +34,7 @@ mod overload;
 mod page;
 mod plot;
 mod redis;
+mod redis_server;
 mod reference;
 mod release;
 mod scale;
@@ -86,6 +88,8 @@ enum Command {
     Page(page::Args),
     /// Clients of Redis, by turns at three nodes and at a server of Redis that syncs every write
     Redis(redis::Args),
+    /// Puts and gets at Synod, etcd and Redis in turn, from the same load generator
+    Compare(compare::Args),
     /// Many keys that expire within one second
     Expiry(expiry::Args),
     /// This build and an older one by turns, under the loads of the targets
@@ -118,6 +122,7 @@ fn main() {
         Command::Scan(args) => scan::run(&args),
         Command::Watch(args) => watch::run(&args),
         Command::Redis(args) => redis::run(&args),
+        Command::Compare(args) => compare::run(&args),
         Command::Expiry(args) => expiry::run(&args),
         Command::Page(args) => page::run(&args),
         Command::Tls(args) => tls::run(&args),

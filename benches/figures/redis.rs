@@ -3,10 +3,11 @@
 
 use crate::figure::{Spread, head, row, shown};
 use crate::machine::JsonFile;
+use crate::redis_server::RedisServer;
 use crate::subject::{NodeFlags, Subject};
 use serde_json::{Value, json};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
-use std::process::{Child, Command, Stdio};
+use std::net::SocketAddr;
+use std::process::Command;
 use std::time::Duration;
 use synod::cluster::local::REDIS_ADDRESS;
 
@@ -46,50 +47,6 @@ pub(crate) struct Args {
 const LOADS: [(&str, usize, f64); 4] = [("SET", 1, 0.7), ("GET", 1, 0.9), ("SET", 16, 0.7), ("GET", 16, 0.7)];
 /// Keys that the commands name.
 const KEYS: usize = 10_000;
-const START_TRIES: usize = 500;
-
-/// A `redis-server` that syncs every write. Dropping it kills the process.
-struct Redis {
-    process: Child,
-    address: SocketAddr,
-    _directory: tempfile::TempDir,
-}
-
-impl Redis {
-    fn start(program: &str) -> Redis {
-        let directory = tempfile::tempdir().expect("the system has room for a directory");
-        let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|socket| socket.local_addr());
-        let address = free.expect("a port is free");
-        let options = "--bind 127.0.0.1 --appendonly yes --appendfsync always --save  --port";
-        let process = Command::new(program)
-            .args(options.split(' '))
-            .arg(address.port().to_string())
-            .arg("--dir")
-            .arg(directory.path())
-            .stdout(Stdio::null())
-            .spawn()
-            .unwrap_or_else(|error| panic!("{program}: {error}"));
-        let redis = Redis {
-            process,
-            address,
-            _directory: directory,
-        };
-        for _ in 0..START_TRIES {
-            if TcpStream::connect(address).is_ok() {
-                return redis;
-            }
-            std::thread::sleep(Duration::from_millis(10));
-        }
-        panic!("{program} does not listen");
-    }
-}
-
-impl Drop for Redis {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
 
 /// Runs the benchmark and prints its results.
 pub(crate) fn run(args: &Args) {
@@ -97,7 +54,7 @@ pub(crate) fn run(args: &Args) {
     flags.extend(["--redis-listen".to_owned(), REDIS_ADDRESS.to_owned()]);
     let mut subject = Subject::start(3, &flags);
     let leader = subject.cluster.wait_for_leader();
-    let redis = Redis::start(&args.redis_server);
+    let redis = RedisServer::start(&args.redis_server);
     let synod = subject.cluster.nodes.redis_address(leader);
     let rate = |address, load| args.measure(address, load);
     let mut figures = LOADS.map(|_| (Vec::new(), Vec::new()));

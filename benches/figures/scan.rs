@@ -61,7 +61,6 @@ const END: &str = "t";
 const ETCD_WRITERS: usize = 64;
 /// Distinct keys that writes change.
 const WRITTEN_KEYS: u64 = 10_000;
-const ETCD_PORT: u16 = 23_701;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The figures of one store.
@@ -246,7 +245,7 @@ fn beside<T>(mut read: impl FnMut(&[u8]) -> Read + Send, load: impl FnOnce() -> 
 }
 
 fn of_etcd(program: &str, args: &Args) -> Figures {
-    let etcd = Etcd::start(program, ETCD_PORT);
+    let etcd = Etcd::start(program);
     let clients = || (0..ETCD_WRITERS).map(|_| etcd.leader().expect("etcd has a leader"));
     let value = vec![b'v'; args.value_bytes];
     std::thread::scope(|scope| {
