@@ -6,8 +6,9 @@ use super::limits::LAST_LINES_TIMEOUT;
 use super::log_queue::{Blocking, LogQueue};
 use env_logger::fmt::Formatter;
 use env_logger::fmt::style::{AnsiColor, Style};
-use env_logger::{Builder, Env, Logger, Target, WriteStyle};
+use env_logger::{Builder, Logger, Target, WriteStyle};
 use log::{Level, Log, Metadata, Record};
+use regex_lite::Regex;
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::borrow::Cow;
 use std::fs::File;
@@ -23,6 +24,8 @@ static QUEUE: OnceLock<Arc<LogQueue>> = OnceLock::new();
 struct QueuedLog {
     urgent: Logger,
     ordinary: Logger,
+    /// If set, only messages that match it are logged.
+    pattern: Option<Regex>,
     queue: Arc<LogQueue>,
 }
 
@@ -43,11 +46,8 @@ pub fn start() -> io::Result<()> {
     let queue = LogQueue::start(Blocking(out), |dropped| {
         log::warn!("{dropped} lines of this log were dropped: they were not read in time");
     })?;
-    let log = QueuedLog {
-        urgent: logger(&queue, true),
-        ordinary: logger(&queue, false),
-        queue: Arc::clone(&queue),
-    };
+    let filter = std::env::var("RUST_LOG").unwrap_or_else(|_| "info".to_owned());
+    let log = QueuedLog::new(&queue, &filter);
     let level = log.ordinary.filter();
     if log::set_boxed_logger(Box::new(log)).is_ok() {
         log::set_max_level(level);
@@ -77,7 +77,25 @@ pub fn write_last_message(words: &str) -> bool {
     true
 }
 
-fn logger(queue: &Arc<LogQueue>, is_urgent: bool) -> Logger {
+impl QueuedLog {
+    /// `filter` has the syntax of `RUST_LOG`: levels by module, then optionally `/` and a regular expression.
+    fn new(queue: &Arc<LogQueue>, filter: &str) -> QueuedLog {
+        let (levels, pattern) = filter.split_once('/').unzip();
+        let levels = levels.unwrap_or(filter);
+        let warn = |error: &regex_lite::Error| {
+            let warning = format!("warning: ignoring the regular expression in RUST_LOG: {error}\n");
+            queue.push(warning.as_bytes(), true);
+        };
+        QueuedLog {
+            urgent: logger(queue, levels, true),
+            ordinary: logger(queue, levels, false),
+            pattern: pattern.and_then(|pattern| Regex::new(pattern).inspect_err(warn).ok()),
+            queue: Arc::clone(queue),
+        }
+    }
+}
+
+fn logger(queue: &Arc<LogQueue>, levels: &str, is_urgent: bool) -> Logger {
     let queue = Arc::clone(queue);
     // env_logger detects a terminal only for its own standard targets.
     let is_plain = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty())
@@ -88,9 +106,13 @@ fn logger(queue: &Arc<LogQueue>, is_urgent: bool) -> Logger {
     } else {
         WriteStyle::Always
     };
-    Builder::new()
-        .write_style(style)
-        .parse_env(Env::default().default_filter_or("info"))
+    let mut builder = Builder::new();
+    builder.write_style(style);
+    if let Ok(style) = std::env::var("RUST_LOG_STYLE") {
+        builder.parse_write_style(&style);
+    }
+    builder
+        .parse_filters(levels)
         .target(Target::Pipe(Box::new(Lines { queue, is_urgent })))
         .format(write_line)
         .build()
@@ -140,6 +162,11 @@ impl Log for QueuedLog {
     }
 
     fn log(&self, record: &Record<'_>) {
+        if let Some(pattern) = &self.pattern
+            && !pattern.is_match(&record.args().to_string())
+        {
+            return;
+        }
         let target = public_target(record.target());
         let record = Record::builder()
             .args(*record.args())
@@ -202,6 +229,24 @@ mod tests {
         assert_eq!(line(WriteStyle::Never), "[TIMEZ WARN ] first\n    second\n");
         let coloured = "\x1b[90m[\x1b[0mTIMEZ \x1b[33mWARN \x1b[0m\x1b[90m]\x1b[0m first\n    second\n";
         assert_eq!(line(WriteStyle::Always), coloured);
+    }
+
+    #[test]
+    fn a_filter_may_end_in_a_regular_expression() {
+        let logged = |filter| {
+            let file = tempfile::NamedTempFile::new().expect("a file");
+            let queue = LogQueue::start(Blocking(file.reopen().expect("the same file")), |_| {}).expect("a thread");
+            let log = QueuedLog::new(&queue, filter);
+            log.log(&Record::builder().args(format_args!("n2 leads")).build());
+            log.log(&Record::builder().args(format_args!("n3 follows")).build());
+            assert!(queue.flush(std::time::Duration::from_secs(20)));
+            let text = std::fs::read_to_string(file.path()).expect("what was written");
+            ["leads", "follows", "ignoring"].map(|word| text.contains(word))
+        };
+        assert_eq!(logged("info"), [true, true, false]);
+        assert_eq!(logged("info/^n[0-9] (leads|ends)$"), [true, false, false]);
+        assert_eq!(logged("warn/leads"), [false, false, false]);
+        assert_eq!(logged("info/("), [true, true, true]);
     }
 
     #[test]
