@@ -282,6 +282,13 @@ impl Links {
         self.is_up(reader).then_some(reader).or_else(|| self.up())
     }
 
+    /// Whether no operation can be sent, and none would cause a dial.
+    pub(super) fn is_blocked(&self, now: Time, options: &Options) -> bool {
+        let has_reader = options.reads_from != ReadsFrom::Leader
+            && (self.is_up(self.reader) || self.endpoints[self.reader].may_dial(now));
+        self.up().is_none() && !has_reader
+    }
+
     pub(super) fn is_up(&self, endpoint: usize) -> bool {
         self.endpoints[endpoint].link == Link::Up
     }

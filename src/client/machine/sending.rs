@@ -22,6 +22,10 @@ pub(super) enum Readiness {
 impl ClientMachine {
     /// Sends queued operations if an endpoint is connected.
     pub(super) fn send_ready(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        // This runs after every input, so it must not scan a queue that grows while the client is disconnected.
+        if self.links.is_blocked(now, &self.options) {
+            return;
+        }
         for _ in 0..self.operations.ready() {
             let Some(serial) = self.operations.next_ready() else {
                 return;
