@@ -12,6 +12,7 @@ use clap::builder::BoolishValueParser;
 use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
+pub use synod_client::probe::DEBUG_PORT_OFFSET;
 use synod_client::tls::Files;
 use synod_engine::machine::io::CLOCK_RATE_BOUND_PPM;
 use synod_engine::version::VERSION;
@@ -23,8 +24,6 @@ use synod_platform as platform;
 use synod_proto::units;
 use synod_proto::wire::hello::{ADDRESS_BYTES_MAX, LEASE_MS_MAX, RedisAddresses};
 
-/// The default debug port is the node's port plus this number.
-pub const DEBUG_PORT_OFFSET: u16 = 100;
 /// Smallest ratio of election timeout and heartbeat, so that two lost heartbeats do not cause an election.
 pub const HEARTBEATS_IN_ELECTION_TIMEOUT: u32 = 3;
 /// Smallest ratio of lease and heartbeat. Each heartbeat renews the lease, which must survive the loss of one.

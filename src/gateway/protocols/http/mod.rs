@@ -26,6 +26,7 @@ use request::{Hosts, HttpRequest, Page, Response, Site};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use synod_client::probe::ReplyEnd;
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::wire::message::ErrorCode;
@@ -281,10 +282,9 @@ fn page_address<'a>(member: &'a NodeRecord, own: &NodeRecord) -> Option<&'a str>
 fn command_json(node: NodeId, reply: &[u8]) -> String {
     let (view, end) = split_reply(reply);
     let view: Value = serde_json::from_str(view).unwrap_or_default();
-    let (code, text) = match end.strip_prefix("ERR ") {
-        Some(refusal) => refusal.split_once(' ').unwrap_or((refusal, "")),
-        None => ("", end.trim_start_matches("OK").trim_start()),
+    let (code, text) = match ReplyEnd::parse(end.as_bytes()) {
+        Some(ReplyEnd::Err { code, message }) => (Some(code), message),
+        Some(ReplyEnd::Ok) | None => (None, end.trim_start_matches("OK").trim_start().to_owned()),
     };
-    let code = Some(code).filter(|code| !code.is_empty());
     json!({ "node": node.0, "code": code, "text": text, "reply": view }).to_string()
 }

@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
+use synod_client::probe::ReplyEnd;
 use synod_gateway::command::FaultCommand;
 use synod_gateway::command::fault::Direction;
 use synod_node::console;
@@ -210,10 +211,9 @@ impl Nemesis {
 
     /// Sends a fault to a node's debug port. Returns false if the node is not running or refuses it.
     fn send_fault(&self, cluster: &LocalCluster, node: u16, command: &FaultCommand) -> bool {
+        let end = |reply: String| ReplyEnd::parse(reply.lines().last()?.as_bytes());
         self.processes[&node] == Process::Running
-            && cluster
-                .ask(node, &command.to_string())
-                .is_ok_and(|answer| answer.lines().last().is_some_and(|line| line.starts_with("OK")))
+            && cluster.ask(node, &command.to_string()).ok().and_then(end) == Some(ReplyEnd::Ok)
     }
 
     /// Handles the end of a process. Returns whether it was expected.
