@@ -37,6 +37,8 @@ use synod_proto::wire::nodes::NodeRecord;
 pub(super) struct HttpSession {
     /// The port serves only HTTP, to probes and scrapers without a user.
     is_public: bool,
+    /// The host names of this node, from the first read on.
+    hosts: Option<Hosts>,
     /// The connection closes then, unless the response is queued.
     until: Time,
     /// The complete request, while its response waits for other nodes.
@@ -114,6 +116,7 @@ impl HttpSession {
     pub(super) fn new(is_public: bool, now: Time) -> HttpSession {
         HttpSession {
             is_public,
+            hosts: None,
             until: now + HTTP_TIMEOUT,
             waiting: None,
         }
@@ -122,7 +125,7 @@ impl HttpSession {
     /// Returns whether the request is complete, or refused. `has_ended`: no more bytes will come.
     fn read_request(&mut self, context: &mut Context<'_>, node: &Node<'_>, has_ended: bool) -> bool {
         let site = Site {
-            hosts: &known_hosts(&context.shared.config),
+            hosts: self.hosts.get_or_insert_with(|| known_hosts(&context.shared.config)),
             is_public: self.is_public,
         };
         let Some(parsed) = request::parse(&context.client.buffers.input, has_ended, site) else {
