@@ -40,17 +40,17 @@ fn a_folder_of_certificates_is_made_extended_and_renewed() {
     let path = directory.path().join("my certs");
     let dir = path.to_str().expect("a name in UTF-8");
     let check = |words: &[&str], expected| check(&[], &[&["certs"], words].concat(), "", expected);
-    check(&["renew", dir], (2, "`synod certs init` makes them"));
+    check(&["renew", dir], (2, "create them with `synod certs init`"));
     check(&["init", dir, "--nodes", "1=db1.example"], (2, "is not HOST:PORT"));
     let nodes = "1=db1.example:7001,2=db2.example:7001";
     check(
         &["init", dir, "--nodes", nodes],
         (0, "node-2       copy it to db2.example"),
     );
-    check(&["init", dir, "--nodes", nodes], (2, "has files already"));
+    check(&["init", dir, "--nodes", nodes], (2, "is not empty"));
     check(&["user", "alice", "--dir", dir], (0, "/my certs/user-alice/tls.crt'\n"));
     check(&["user", "alice", "--dir", dir], (2, "has a certificate"));
-    check(&["user", "a/b", "--dir", dir], (2, "is no name of a user"));
+    check(&["user", "a/b", "--dir", dir], (2, "is not a valid user name"));
     check(&["renew", dir], (0, "node-1, node-2, user-admin, user-alice"));
     fs::remove_file(path.join("ca/ca.key")).expect("it is there");
     check(&["renew", dir], (2, "--new-ca"));

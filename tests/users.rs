@@ -94,7 +94,7 @@ fn users_do_what_they_may_and_a_removed_one_loses_its_watch_under_load() {
             "no user of this node has the client's secret",
         ),
         ("", &["get", "shop/1"], "this needs a user"),
-        (&shop, &["debug", "1", "config"], "needs the right admin"),
+        (&shop, &["debug", "1", "config"], "requires the admin right"),
         (
             unknown,
             &["debug", "1", "ping"],
@@ -108,7 +108,7 @@ fn users_do_what_they_may_and_a_removed_one_loses_its_watch_under_load() {
     let backup = directory.path().join("backup");
     let (code, said) = run_as(&shop, &["backup", backup.to_str().expect("text")]);
     assert!(
-        code != Some(0) && said.contains("needs the right admin") && !backup.exists(),
+        code != Some(0) && said.contains("requires the admin right") && !backup.exists(),
         "{said}"
     );
 

@@ -102,7 +102,7 @@ pub fn run(global: &Global, args: &BackupArgs) -> io::Result<u8> {
             client.close()?;
             let End::Done(Served::Done(done)) = &end else {
                 let what = match end.failure().map(|failure| failure.cause) {
-                    Some(Cause::Code(Code::Forbidden)) => "a backup has all keys, so it needs the right admin",
+                    Some(Cause::Code(Code::Forbidden)) => "a backup contains all keys, so it requires the admin right",
                     _ => "the cluster is unavailable",
                 };
                 print_error(&format!("{what}: {end}"));

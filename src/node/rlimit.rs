@@ -30,7 +30,7 @@ pub fn raise(wanted: usize) -> Room {
             maximum: limit.maximum,
         };
         if let Err(error) = setrlimit(Resource::Nofile, raised) {
-            log::warn!("the limit of open files could not be raised: {error}");
+            log::warn!("cannot raise the open file limit: {error}");
         }
     }
     fitting(wanted, getrlimit(Resource::Nofile).current)

@@ -108,7 +108,7 @@ impl fmt::Display for Right<'_> {
             },
             Right::Write(key) => write!(f, "write {}", shown(key)),
             Right::WriteSome => f.write_str("write any key"),
-            Right::Admin => f.write_str("do this: it needs the right admin"),
+            Right::Admin => f.write_str("do this: it requires the admin right"),
         }
     }
 }

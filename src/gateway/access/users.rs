@@ -396,7 +396,7 @@ mod tests {
             (
                 Identity::Secret(hash(1)),
                 Right::Admin,
-                "alice may not do this: it needs the right admin",
+                "alice may not do this: it requires the admin right",
             ),
             (
                 Identity::Secret(hash(2)),

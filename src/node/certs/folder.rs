@@ -88,7 +88,7 @@ impl std::error::Error for CertsError {}
 
 impl From<rcgen::Error> for CertsError {
     fn from(error: rcgen::Error) -> CertsError {
-        CertsError::Refused(format!("a certificate cannot be made: {error}"))
+        CertsError::Refused(format!("cannot create a certificate: {error}"))
     }
 }
 
@@ -110,7 +110,7 @@ impl Folder {
     pub fn create(path: &Path, cluster: &str, nodes: ClusterList, now: SystemTime) -> Result<Folder, CertsError> {
         if fs::read_dir(path).is_ok_and(|mut files| files.next().is_some()) {
             return Err(CertsError::Refused(format!(
-                "{} has files already; `synod certs renew` renews certificates, and `synod certs user` adds a user",
+                "{} is not empty; `synod certs renew` renews certificates, and `synod certs user` adds a user",
                 path.display()
             )));
         }
@@ -145,7 +145,7 @@ impl Folder {
         let text = match fs::read_to_string(&file) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 return Err(CertsError::Refused(format!(
-                    "{} has no certificates of a cluster; `synod certs init` makes them",
+                    "{} contains no cluster certificates; create them with `synod certs init`",
                     path.display()
                 )));
             }
@@ -236,15 +236,15 @@ impl Folder {
     pub fn add_user(&self, user: &str, now: SystemTime) -> Result<Holder, CertsError> {
         if !is_user(user) {
             return Err(CertsError::Refused(format!(
-                "{user:?} is no name of a user: 1 to {USER_BYTES_MAX} letters a to z, digits, and . _ @ -"
+                "{user:?} is not a valid user name: use 1 to {USER_BYTES_MAX} ASCII letters, digits, or any of . _ @ -"
             )));
         }
         let holder = Holder::User(user.into());
         let place = self.path.join(holder.folder());
         if place.exists() {
             return Err(CertsError::Refused(format!(
-                "user {user} has a certificate: {}. To replace a lost key, remove that folder first. A stolen one stays valid: \
-                 remove the user from the users file, and give the next one another name",
+                "user {user} already has a certificate in {}. To replace a lost key, remove that folder first. A stolen key \
+                 stays valid: remove the user from the users file, and create a user with a different name",
                 place.display()
             )));
         }
@@ -287,7 +287,7 @@ impl Folder {
         let old = self.trusted()?;
         if certificates(&old).count() > 1 {
             return Err(CertsError::Refused(
-                "a change of the CA has begun already: go on with `synod certs renew`, then `--drop-old-ca`".into(),
+                "a CA rotation is already in progress: continue with `synod certs renew`, then `--drop-old-ca`".into(),
             ));
         }
         let (_, pair) = Authority::create(&self.cluster, now)?;
@@ -361,7 +361,7 @@ impl Folder {
         let key = match fs::read_to_string(&file) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 return Err(CertsError::Refused(format!(
-                    "{} is missing. Bring it back, or replace the CA with `synod certs renew --new-ca`",
+                    "{} is missing. Restore it, or replace the CA with `synod certs renew --new-ca`",
                     file.display()
                 )));
             }
@@ -373,7 +373,7 @@ impl Folder {
         match certificates(&self.trusted()?).any(|text| is_of(&text, &signer)) {
             true => Ok(authority),
             false => Err(CertsError::Refused(format!(
-                "{} does not belong to {CA_CERTIFICATE} beside it",
+                "{} does not match the {CA_CERTIFICATE} in the same folder",
                 file.display()
             ))),
         }
@@ -513,7 +513,7 @@ mod tests {
         }
         let before = read(&folder, "ca/ca.key");
         let again = Folder::create(&folder.path, "test", folder.nodes.clone(), now());
-        assert!(again.unwrap_err().to_string().contains("has files already"));
+        assert!(again.unwrap_err().to_string().contains("is not empty"));
         assert_eq!(read(&folder, "ca/ca.key"), before);
         assert_eq!(
             fs::read_dir(folder.path.parent().unwrap()).unwrap().count(),
