@@ -533,10 +533,13 @@ impl Inner {
     /// Frees the sectors of files without a name. Open files without a name are not modelled, since no code here keeps
     /// one.
     fn drop_unnamed(&mut self) {
-        for inode in 0..self.inodes.len() {
-            let is_named = |names: &BTreeMap<String, usize>| names.values().any(|&named| named == inode);
-            if !is_named(&self.names) && !is_named(&self.names_durable) {
-                self.inodes[inode] = Inode::default();
+        let mut is_named = vec![false; self.inodes.len()];
+        for inode in self.names.values().chain(self.names_durable.values()) {
+            is_named[*inode] = true;
+        }
+        for (inode, is_named) in self.inodes.iter_mut().zip(is_named) {
+            if !is_named {
+                *inode = Inode::default();
             }
         }
     }
