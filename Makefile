@@ -26,6 +26,7 @@
 ##   make fuzz [DURATION=60s] [TARGET=frame] [INPUT=file]   fuzz everything that reads input, or replay one case
 ##   make test-upgrade                                  build each release, and upgrade a cluster from it under load
 ##   make test-clients [REDIS_SERVER=...] [REDIS_CLI=...]   compare replies with Redis, and run real Redis clients
+##   make test-hosts                                    nodes and tools on separate hosts, in network namespaces (root)
 ##   make test-page [CHROMIUM=chromium]                 the web UI in a real browser
 ##   make test-promtool [PROMTOOL=promtool]             check /metrics and the documented alert rules
 ##   make test-prometheus [PROMETHEUS=prometheus]       evaluate the dashboard and alert queries
@@ -86,7 +87,7 @@ UNIT_TESTS = $(addprefix test-,paxos proto platform client engine gateway node l
 
 .DEFAULT_GOAL := help
 .PHONY: help help-all build build-lab build-external install install-files run-cluster run-workload bench bench-full bench-micro \
-	$(BENCHES) torture test test-all $(UNIT_TESTS) test-upgrade test-reconnect test-promtool test-prometheus test-page test-clients \
+	$(BENCHES) torture test test-all $(UNIT_TESTS) test-upgrade test-hosts test-reconnect test-promtool test-prometheus test-page test-clients \
 	soak soak-memory sim lessons lessons-page model fuzz lint check-package check-macos scripts clean-data clean
 
 help:
@@ -149,7 +150,7 @@ test:
 	@CARGO="$(CARGO)" tests/run
 
 test-all: test
-	$(MAKE) -j1 test-promtool test-prometheus test-page test-clients
+	$(MAKE) -j1 test-hosts test-promtool test-prometheus test-page test-clients
 	$(MAKE) -j2 lessons model fuzz soak SEEDS=200
 	@if [ "$$(git rev-parse --is-shallow-repository)" = false ]; then $(MAKE) test-upgrade; \
 	else echo "skipped: make test-upgrade, which needs the history of the repository" >&2; fi
@@ -161,6 +162,9 @@ $(UNIT_TESTS): test-%:
 
 test-upgrade:
 	$(TEST) --test upgrade -- --nocapture
+
+test-hosts:
+	$(TEST) --test all hosts:: -- --ignored --nocapture
 
 test-reconnect:
 	CONNECTIONS=$(CONNECTIONS) $(TEST) --release --test all tls::reconnect -- --ignored --nocapture --test-threads=1
