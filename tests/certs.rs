@@ -51,7 +51,25 @@ fn a_folder_of_certificates_is_made_extended_and_renewed() {
     check(&["user", "alice", "--dir", dir], (0, "/my certs/user-alice/tls.crt'\n"));
     check(&["user", "alice", "--dir", dir], (2, "has a certificate"));
     check(&["user", "a/b", "--dir", dir], (2, "is not a valid user name"));
-    check(&["renew", dir], (0, "node-1, node-2, user-admin, user-alice"));
+    check(&["node", "4=db4:7001", "--dir", dir], (0, "/my certs/node-4 to db4"));
+    check(
+        &["node", "4=db4:7001", "--dir", dir],
+        (2, "node 4 already has a certificate"),
+    );
+    check(&["node", "4=db4", "--dir", dir], (2, "is not HOST:PORT"));
+    check(
+        &["renew", dir, "--host", "kv.example:6379"],
+        (2, "leave out any scheme and port"),
+    );
+    check(
+        &["renew", dir, "--host", "kv.example"],
+        (0, "also valid for kv.example"),
+    );
+    check(&["node", "5=db5:7001", "--dir", dir], (0, "also valid for kv.example"));
+    check(
+        &["renew", dir],
+        (0, "node-1, node-2, node-4, node-5, user-admin, user-alice"),
+    );
     fs::remove_file(path.join("ca/ca.key")).expect("it is there");
     check(&["renew", dir], (2, "--new-ca"));
     check(&["renew", dir, "--new-ca"], (0, "synod certs renew '"));

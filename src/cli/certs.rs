@@ -3,8 +3,8 @@
 //! Not here: the files ([`crate::certs`]).
 
 use super::exit;
-use crate::certs::{CertsError, Folder, Holder};
-use crate::console::{print, print_error, print_note};
+use crate::certs::{CertsError, Folder, Holder, parse_host};
+use crate::console::{print, print_error, print_note, report};
 use crate::node::cluster_list::{ClusterList, split_port};
 use crate::tls::date;
 use clap::{Args, Subcommand};
@@ -33,6 +33,18 @@ enum Action {
         /// Cluster name, as in --cluster-name of synodd
         #[arg(long, env = "SYNOD_CLUSTER_NAME", value_name = "NAME", default_value = "synod", value_parser = parse_name)]
         cluster_name: String,
+        /// A further host name or IP address for every node's certificate, such as a load balancer's; may be repeated
+        #[arg(long = "host", value_name = "NAME", value_delimiter = ',', value_parser = parse_host)]
+        hosts: Vec<String>,
+    },
+    /// Create the certificate of a further node, or of one that has moved to another address
+    Node {
+        /// The nodes, as in `synod members add`: 4=db4.example:7001
+        #[arg(required = true, value_name = "ID=HOST:PORT")]
+        nodes: Vec<ClusterList>,
+        /// The directory that `init` created
+        #[arg(long = "dir", value_name = "DIR", default_value = "certs")]
+        folder: PathBuf,
     },
     /// Create a user certificate
     User {
@@ -53,6 +65,14 @@ enum Action {
         /// Last step of a CA rotation: stop trusting the old CA
         #[arg(long, conflicts_with = "new_ca")]
         drop_old_ca: bool,
+        /// Add a host name or IP address to every node's certificate, also in later renewals; may be repeated
+        #[arg(long = "host", value_name = "NAME", value_delimiter = ',', value_parser = parse_host)]
+        #[arg(conflicts_with_all = ["new_ca", "drop_old_ca"])]
+        hosts: Vec<String>,
+        /// Remove a name that --host has added
+        #[arg(long = "drop-host", value_name = "NAME", value_delimiter = ',', value_parser = parse_host)]
+        #[arg(conflicts_with_all = ["new_ca", "drop_old_ca"])]
+        dropped_hosts: Vec<String>,
     },
 }
 
@@ -97,8 +117,9 @@ fn act(action: &Action, now: SystemTime) -> Result<String, CertsError> {
             folder: path,
             nodes,
             cluster_name,
+            hosts,
         } => {
-            let folder = Folder::create(path, cluster_name, nodes.clone(), now)?;
+            let folder = Folder::create_with_hosts(path, cluster_name, nodes.clone(), hosts, now)?;
             if !is_like_host_name(cluster_name) {
                 print_note(format_args!(
                     "warning: programs in Go, such as go-redis and Prometheus, cannot parse these certificates, because \
@@ -108,6 +129,7 @@ fn act(action: &Action, now: SystemTime) -> Result<String, CertsError> {
             }
             after_init(path, &folder)
         }
+        Action::Node { nodes, folder: path } => add_nodes(path, nodes, now),
         Action::User { name, folder: path } => {
             let folder = Folder::open(path)?;
             let user = folder.add_user(name, now)?;
@@ -121,8 +143,10 @@ fn act(action: &Action, now: SystemTime) -> Result<String, CertsError> {
             folder: path,
             new_ca,
             drop_old_ca,
+            hosts,
+            dropped_hosts,
         } => {
-            let folder = Folder::open(path)?;
+            let mut folder = Folder::open(path)?;
             let dir = path.to_string_lossy();
             let dir = shlex::try_quote(&dir).unwrap_or_default();
             if *new_ca {
@@ -137,14 +161,43 @@ fn act(action: &Action, now: SystemTime) -> Result<String, CertsError> {
                 let copied = copy("ca.crt", &folder.end_ca()?);
                 return Ok(format!("Round 3 of 3: the old CA will no longer be trusted.\n{copied}"));
             }
+            folder.change_hosts(hosts, dropped_hosts)?;
             let holders = folder.renew(now)?;
             let until = holders.first().map(|holder| folder.expires(holder)).transpose()?;
             let until = until.map(date).unwrap_or_default();
             let copied = copy("tls.crt and tls.key", &holders);
             Ok(format!(
-                "All certificates were renewed, and are valid until {until}.\n{copied}"
+                "All certificates were renewed, and are valid until {until}.\n{}{copied}",
+                shared_hosts(&folder)
             ))
         }
+    }
+}
+
+/// Prints a line as soon as a node has its certificate, because the next one may be refused.
+fn add_nodes(path: &Path, lists: &[ClusterList], now: SystemTime) -> Result<String, CertsError> {
+    let mut folder = Folder::open(path)?;
+    for member in lists.iter().flat_map(ClusterList::members) {
+        if let Some(replaced) = folder.add_node(member, now)? {
+            print_note(format_args!(
+                "warning: {} was the address of node {}, whose certificate stays valid but will not be renewed",
+                member.address, replaced.0
+            ));
+        }
+        let holder = Holder::Node(member.node);
+        let (until, place) = (date(folder.expires(&holder)?), path.join(holder.folder()));
+        let host = split_port(&member.address).map_or("", |(host, _)| host);
+        let (node, place) = (member.node.0, place.display());
+        report(format!("node {node} has a certificate until {until}: copy {place} to {host}\n").as_bytes());
+    }
+    Ok(shared_hosts(&folder))
+}
+
+/// A line about the names that all nodes share, if there are any.
+fn shared_hosts(folder: &Folder) -> String {
+    match folder.hosts() {
+        [] => String::new(),
+        hosts => format!("Every node's certificate is also valid for {}.\n", hosts.join(", ")),
     }
 }
 
@@ -163,6 +216,7 @@ fn after_init(path: &Path, folder: &Folder) -> Result<String, CertsError> {
         line(&Holder::Node(member.node).folder(), &format!("copy it to {host}"));
     }
     line(&admin.folder(), "for the first client");
+    text += &shared_hosts(folder);
     text += "\nEach node needs three more flags, with the files from its folder:\n  \
              synodd … --tls-ca ca.crt --tls-cert tls.crt --tls-key tls.key\n";
     text += "\nA client needs them, too, as flags or as variables:\n";

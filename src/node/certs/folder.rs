@@ -1,7 +1,7 @@
 //! The folder with all certificates of a cluster.
 //!
 //! ```text
-//! cluster.json            name of the cluster, and the addresses of its nodes
+//! cluster.json            name of the cluster, the addresses of its nodes, and host names that all of them share
 //! ca/ca.key               signs all certificates; no node and no client needs it
 //! ca/ca.crt               the certificate of the CA; two during a change of the CA
 //! node-1/ca.crt           a copy
@@ -20,11 +20,12 @@ use serde_json::{Value, json};
 use std::fmt;
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
+use std::net::IpAddr;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 use synod_client::tls::{Credentials, Files};
-use synod_gateway::config::split_port;
+use synod_gateway::config::{Member, split_port};
 use synod_paxos::NodeId;
 
 /// Describes the cluster.
@@ -73,6 +74,8 @@ pub struct Folder {
     path: PathBuf,
     cluster: String,
     nodes: ClusterList,
+    /// Names and addresses that every node's certificate has besides its own.
+    hosts: Vec<String>,
 }
 
 impl fmt::Display for CertsError {
@@ -108,9 +111,23 @@ impl Folder {
     /// # Errors
     /// The folder exists and has files, or it cannot be written. Nothing is left then.
     pub fn create(path: &Path, cluster: &str, nodes: ClusterList, now: SystemTime) -> Result<Folder, CertsError> {
+        Folder::create_with_hosts(path, cluster, nodes, &[], now)
+    }
+
+    /// Like [`Folder::create`], with further host names in every node's certificate.
+    ///
+    /// # Errors
+    /// As [`Folder::create`].
+    pub fn create_with_hosts(
+        path: &Path,
+        cluster: &str,
+        nodes: ClusterList,
+        hosts: &[String],
+        now: SystemTime,
+    ) -> Result<Folder, CertsError> {
         if fs::read_dir(path).is_ok_and(|mut files| files.next().is_some()) {
             return Err(CertsError::Refused(format!(
-                "{} is not empty; `synod certs renew` renews certificates, and `synod certs user` adds a user",
+                "{} is not empty; `synod certs renew` renews certificates, and `synod certs user` or `node` adds one",
                 path.display()
             )));
         }
@@ -118,6 +135,7 @@ impl Folder {
             path: path.into(),
             cluster: cluster.into(),
             nodes,
+            hosts: hosts.to_vec(),
         };
         let (authority, pair) = Authority::create(cluster, now)?;
         create_whole(path, |path| {
@@ -154,7 +172,14 @@ impl Folder {
         let wrong = |why: &str| CertsError::Refused(format!("{}: {why}", file.display()));
         let value: Value = serde_json::from_str(&text).map_err(|error| wrong(&error.to_string()))?;
         let text = |name: &str| value[name].as_str().ok_or_else(|| wrong(&format!("{name} is missing")));
+        let hosts = match &value["hosts"] {
+            Value::Null => Vec::new(),
+            hosts => serde_json::from_value::<Vec<String>>(hosts.clone())
+                .map_err(|_| wrong("hosts is not a list of names"))?,
+        };
+        let hosts = hosts.iter().map(|host| parse_host(host).map_err(|error| wrong(&error)));
         Ok(Folder {
+            hosts: hosts.collect::<Result<_, _>>()?,
             path: path.into(),
             cluster: text("cluster_name")?.into(),
             nodes: text("nodes")?.parse().map_err(|error: String| wrong(&error))?,
@@ -254,6 +279,51 @@ impl Folder {
         Ok(holder)
     }
 
+    /// Issues the certificate of a further node, or of one that has moved, and adds the node to the list. An address belongs
+    /// to one node, so this returns the node that had it before and has left the list.
+    ///
+    /// # Errors
+    /// The node has a certificate for this address, the CA's key is missing, or files cannot be written.
+    pub fn add_node(&mut self, member: &Member, now: SystemTime) -> Result<Option<NodeId>, CertsError> {
+        let holder = Holder::Node(member.node);
+        let place = self.path.join(holder.folder());
+        if self.nodes.member(member.node) == Some(member) && place.exists() {
+            return Err(CertsError::Refused(format!(
+                "node {} already has a certificate in {}. To replace a lost key, remove that folder first",
+                member.node.0,
+                place.display()
+            )));
+        }
+        let (authority, trusted) = (self.authority()?, self.trusted()?);
+        let others = self.nodes.members().iter().filter(|other| other.node != member.node);
+        let (replaced, kept): (Vec<&Member>, Vec<&Member>) = others.partition(|other| other.address == member.address);
+        let replaced = replaced.first().map(|other| other.node);
+        self.nodes = list_of(kept.into_iter().chain([member]))
+            .parse()
+            .map_err(CertsError::Refused)?;
+        self.reissue(&authority, &trusted, &holder, now)?;
+        self.save()?;
+        Ok(replaced)
+    }
+
+    /// The host names that all nodes' certificates share.
+    pub fn hosts(&self) -> &[String] {
+        &self.hosts
+    }
+
+    /// Changes the shared host names. [`Folder::renew`] must follow, which also stores them.
+    ///
+    /// # Errors
+    /// A name to drop is not among them.
+    pub fn change_hosts(&mut self, add: &[String], drop: &[String]) -> Result<(), CertsError> {
+        if let Some(unknown) = drop.iter().find(|host| !self.hosts.contains(host)) {
+            return Err(CertsError::Refused(format!("{unknown} was not added with --host")));
+        }
+        self.hosts.retain(|host| !drop.contains(host) && !add.contains(host));
+        self.hosts.extend_from_slice(add);
+        Ok(())
+    }
+
     /// Replaces the certificates and keys of all nodes and users. The replaced ones stay beside them, with names that end
     /// in `.old`. Returns the holders.
     ///
@@ -263,19 +333,30 @@ impl Folder {
         let (authority, trusted) = (self.authority()?, self.trusted()?);
         let holders = self.holders()?;
         for holder in &holders {
-            let place = self.path.join(holder.folder());
-            let pair = self.issue(&authority, holder, now)?;
-            if !place.exists() {
-                create_whole(&place, |place| write_holder(place, &trusted, &pair))?; // a node that was added to the list
-                continue;
-            }
-            replace(&place.join(CA_CERTIFICATE), &trusted, PUBLIC)?;
-            keep_old(&place.join(KEY))?;
-            keep_old(&place.join(CERTIFICATE))?;
-            replace(&place.join(KEY), &pair.key, SECRET)?;
-            replace(&place.join(CERTIFICATE), &pair.certificate, PUBLIC)?;
+            self.reissue(&authority, &trusted, holder, now)?;
         }
+        self.save()?;
         Ok(holders)
+    }
+
+    /// Writes a new certificate and key into the folder of a holder, which need not exist.
+    fn reissue(
+        &self,
+        authority: &Authority,
+        trusted: &str,
+        holder: &Holder,
+        now: SystemTime,
+    ) -> Result<(), CertsError> {
+        let place = self.path.join(holder.folder());
+        let pair = self.issue(authority, holder, now)?;
+        if !place.exists() {
+            return create_whole(&place, |place| write_holder(place, trusted, &pair));
+        }
+        replace(&place.join(CA_CERTIFICATE), trusted, PUBLIC)?;
+        keep_old(&place.join(KEY))?;
+        keep_old(&place.join(CERTIFICATE))?;
+        replace(&place.join(KEY), &pair.key, SECRET)?;
+        replace(&place.join(CERTIFICATE), &pair.certificate, PUBLIC)
     }
 
     /// Begins to replace the CA: makes a new one, which signs all certificates from now on, and lets all holders trust
@@ -351,7 +432,8 @@ impl Folder {
             Holder::Node(node) => {
                 let address = self.nodes.member(*node).map_or("", |member| &member.address);
                 let host = split_port(address).map_or(address, |(host, _)| host);
-                authority.node(*node, host, now)?
+                let shared = self.hosts.iter().map(String::as_str);
+                authority.node(*node, &[host].into_iter().chain(shared).collect::<Vec<_>>(), now)?
             }
         })
     }
@@ -385,15 +467,40 @@ impl Folder {
         fs::read_to_string(&file).map_err(at(&file))
     }
 
+    fn save(&self) -> Result<(), CertsError> {
+        replace(&self.path.join(CLUSTER), &self.description(), PUBLIC)
+    }
+
     fn description(&self) -> String {
-        let members = self.nodes.members().iter();
-        let nodes: Vec<String> = members
-            .map(|member| format!("{}={}", member.node.0, member.address))
-            .collect();
-        format!(
-            "{:#}\n",
-            json!({ "cluster_name": self.cluster, "nodes": nodes.join(",") })
-        )
+        let nodes = list_of(self.nodes.members().iter());
+        let description = json!({ "cluster_name": self.cluster, "nodes": nodes, "hosts": self.hosts });
+        format!("{description:#}\n")
+    }
+}
+
+/// Members in the form of `--cluster`.
+fn list_of<'a>(members: impl Iterator<Item = &'a Member>) -> String {
+    let items = members.map(|member| format!("{}={}", member.node.0, member.address));
+    items.collect::<Vec<String>>().join(",")
+}
+
+/// Checks a host for a certificate: an IP address, or a DNS name that may begin with `*.`. Returns it in lower case.
+///
+/// # Errors
+/// A message for the user.
+pub fn parse_host(host: &str) -> Result<String, String> {
+    if let Ok(address) = host.trim_matches(['[', ']']).parse::<IpAddr>() {
+        return Ok(address.to_string());
+    }
+    let name = host.strip_suffix('.').unwrap_or(host);
+    let is_part = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+    let is_label = |label: &str| (1..=63).contains(&label.len()) && label.bytes().all(is_part);
+    match name.len() <= 253 && name.strip_prefix("*.").unwrap_or(name).split('.').all(is_label) {
+        true => Ok(name.to_ascii_lowercase()),
+        false => Err(format!(
+            "{host:?} is not a host name or an IP address; leave out any scheme and port, and write other letters than \
+             ASCII as punycode"
+        )),
     }
 }
 
@@ -590,6 +697,60 @@ mod tests {
         let new_ca = read(&folder, "node-2/ca.crt");
         assert!(certificates(&new_ca).count() == 1 && both.starts_with(&new_ca));
         folder.add_user("bob", now()).unwrap();
+    }
+
+    /// Whether a client that checks host names accepts a node's certificate for `host`.
+    fn is_valid_for(folder: &Folder, node: u16, host: &str) -> bool {
+        let text = read(folder, &format!("node-{node}/tls.crt"));
+        let certificate = CertificateDer::from_pem_slice(text.as_bytes()).unwrap();
+        let parsed = rustls::server::ParsedCertificate::try_from(&certificate).unwrap();
+        rustls::client::verify_server_name(&parsed, &host.try_into().unwrap()).is_ok()
+    }
+
+    #[test]
+    fn shared_host_names_reach_every_node_and_outlast_renewals() {
+        let (_place, mut folder) = folder();
+        let hosts = ["Synod.Example.", "10.0.0.9", "*.kv.example"].map(|host| parse_host(host).unwrap());
+        folder.change_hosts(&hosts, &[]).unwrap();
+        folder.renew(now()).unwrap();
+        let mut folder = Folder::open(&folder.path).unwrap();
+        let (node, address) = (NodeId(4), "db4:7001".into());
+        assert_eq!(folder.add_node(&Member { node, address }, now()).unwrap(), None);
+        let mut folder = Folder::open(&folder.path).unwrap();
+        for host in ["synod.example", "10.0.0.9", "a.kv.example", "localhost"] {
+            assert!(
+                [1, 2, 4].iter().all(|node| is_valid_for(&folder, *node, host)),
+                "{host}"
+            );
+        }
+        folder.change_hosts(&[], &hosts[..1]).unwrap();
+        assert!(folder.change_hosts(&[], &hosts[..1]).is_err());
+        folder.renew(now()).unwrap();
+        assert!(is_valid_for(&folder, 4, "db4") && is_valid_for(&folder, 4, "10.0.0.9"));
+        assert!(!is_valid_for(&folder, 1, "db4") && !is_valid_for(&folder, 4, "synod.example"));
+        for host in ["", "a b", "db:7001", "https://db", "a..b", "é.example", "a.*.b"] {
+            assert!(parse_host(host).is_err(), "{host}");
+        }
+    }
+
+    #[test]
+    fn a_node_moves_or_takes_the_address_of_another() {
+        let (_place, mut folder) = folder();
+        let mut add = |node, address: &str| {
+            let (node, address) = (NodeId(node), address.into());
+            folder.add_node(&Member { node, address }, now())
+        };
+        assert!(
+            add(1, "db1.example:7001")
+                .unwrap_err()
+                .to_string()
+                .contains("has a certificate")
+        );
+        assert_eq!(add(1, "new.example:7001").unwrap(), None);
+        assert_eq!(add(6, "10.0.0.2:7001").unwrap(), Some(NodeId(2)));
+        assert!(is_valid_for(&folder, 1, "new.example") && !is_valid_for(&folder, 1, "db1.example"));
+        let nodes: Vec<Holder> = Folder::open(&folder.path).unwrap().nodes().collect();
+        assert_eq!(nodes, [Holder::Node(NodeId(1)), Holder::Node(NodeId(6))]);
     }
 
     #[test]

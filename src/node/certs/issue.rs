@@ -73,26 +73,28 @@ impl Authority {
         name_of(&self.cluster, self.issuer.key())
     }
 
-    /// Makes the certificate of a node. It speaks for the node at any address, and for `host` to programs that check
+    /// Makes the certificate of a node. It speaks for the node at any address, and for `hosts` to programs that check
     /// host names.
     ///
     /// # Errors
-    /// The host is not ASCII.
-    pub fn node(&self, node: NodeId, host: &str, now: SystemTime) -> Result<Pair, Error> {
-        let mut hosts = vec![
+    /// A host is not ASCII.
+    pub fn node(&self, node: NodeId, hosts: &[&str], now: SystemTime) -> Result<Pair, Error> {
+        let mut names = vec![
             SanType::DnsName("localhost".try_into()?),
             SanType::IpAddress(Ipv4Addr::LOCALHOST.into()),
             SanType::IpAddress(Ipv6Addr::LOCALHOST.into()),
         ];
-        let own = match host.trim_matches(['[', ']']).parse::<IpAddr>() {
-            Ok(address) => SanType::IpAddress(address),
-            Err(_) => SanType::DnsName(host.try_into()?),
-        };
-        if !hosts.contains(&own) {
-            hosts.insert(0, own);
+        for &host in hosts.iter().rev() {
+            let name = match host.trim_matches(['[', ']']).parse::<IpAddr>() {
+                Ok(address) => SanType::IpAddress(address),
+                Err(_) => SanType::DnsName(host.try_into()?),
+            };
+            if !names.contains(&name) {
+                names.insert(0, name);
+            }
         }
         let usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        self.sign(Who::Node(node), hosts, usages, now)
+        self.sign(Who::Node(node), names, usages, now)
     }
 
     /// Makes the certificate of a user.

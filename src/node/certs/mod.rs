@@ -7,5 +7,5 @@
 mod folder;
 mod issue;
 
-pub use folder::{CertsError, Folder, Holder};
+pub use folder::{CertsError, Folder, Holder, parse_host};
 pub use issue::{Authority, Pair};
