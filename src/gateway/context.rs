@@ -125,7 +125,7 @@ impl Context<'_> {
         });
     }
 
-    fn authorize_request(&self, op: &RequestOp) -> Result<(), Denied> {
+    pub(crate) fn authorize_request(&self, op: &RequestOp) -> Result<(), Denied> {
         match op {
             _ if self.shared.users.is_none() => Ok(()),
             // A client that has logged out must still be able to end its watches.

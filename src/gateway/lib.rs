@@ -76,6 +76,7 @@ pub mod text;
 pub mod timers;
 pub mod trace;
 
+mod audit;
 mod budget;
 mod client;
 mod cluster;

@@ -68,6 +68,8 @@ pub struct Metrics {
     pub replies_dropped: u64,
     /// Log lines that were suppressed as repetitions.
     pub log_lines_held: u64,
+    /// Unix time at which a client last confirmed a backup from this node, in seconds; 0: none since the start.
+    pub backup_unix_s: u64,
 }
 
 /// The arrival of a request, for the measurement of its latency.

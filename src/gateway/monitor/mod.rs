@@ -37,10 +37,15 @@ pub struct Monitor {
 impl Monitor {
     /// Logs a warning, unless there were too many of this kind in the last second.
     pub fn warn(&mut self, kind: &'static str, now: Time, line: &str) {
+        self.log(log::Level::Warn, kind, now, line);
+    }
+
+    /// The same at any level.
+    pub(crate) fn log(&mut self, level: log::Level, kind: &'static str, now: Time, line: &str) {
         match self.log_limiter.allow(kind, now) {
             None => self.metrics.log_lines_held += 1,
-            Some(0) => log::warn!("{line}"),
-            Some(held) => log::warn!("{line} (and {held} more of this kind since the last line)"),
+            Some(0) => log::log!(level, "{line}"),
+            Some(held) => log::log!(level, "{line} (and {held} more of this kind since the last line)"),
         }
     }
 

@@ -1,6 +1,7 @@
 //! Clients of the binary protocol, after their handshake. Requests are pipelined, and replies may overtake each other.
 
 use crate::access::{Identity, Right, SecretHash};
+use crate::audit;
 use crate::budget::Pressure;
 use crate::client::{Client, Limits};
 use crate::context::{Context, Cost};
@@ -17,7 +18,8 @@ use synod_engine::connections::{Refusal, Role};
 use synod_engine::input::TurnInput;
 use synod_engine::snapshots::transfer::Remote;
 use synod_proto::wire::message::ErrorCode;
-use synod_proto::wire::{Code, Frame, Hello, HelloKind, Outcome, Reply, Request, RequestOp, Served, frame};
+use synod_proto::wire::transfer::OFFSET_OF_RECEIPT;
+use synod_proto::wire::{Code, Frame, Hello, HelloKind, Outcome, Reply, Request, RequestOp, Served, Transfer, frame};
 
 #[derive(Debug)]
 struct BinarySession {
@@ -66,6 +68,14 @@ impl Session for BinarySession {
             // A snapshot has all keys.
             Frame::Transfer(transfer) => match context.authorize(Right::Admin) {
                 Ok(()) => {
+                    if let Transfer::Ask {
+                        slot,
+                        offset: OFFSET_OF_RECEIPT,
+                        ..
+                    } = transfer
+                    {
+                        audit::backup_stored(context, slot);
+                    }
                     let from = Remote::Client(context.client.id);
                     context.shared.inputs.push(TurnInput::Transfer { from, transfer });
                 }
@@ -176,6 +186,7 @@ impl BinarySession {
             waited: context.client.waited(context.now),
             ..Cost::reserving(bytes)
         };
+        audit::deletion(context, &request.op);
         context.admit(id, request, cost);
         Step::Taken
     }

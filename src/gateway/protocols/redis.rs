@@ -43,6 +43,9 @@ impl RedisSession {
     }
 
     fn begin(&mut self, context: &mut Context<'_>, ask: Ask) -> Next {
+        if self.commands.is_flushing() {
+            crate::audit::deletion(context, &ask.op);
+        }
         self.cluster.set_cluster(context.shared.redis.cluster);
         self.cluster
             .begin(context.now, Task::Request(ask.op), ask.timeout, self.client_id)

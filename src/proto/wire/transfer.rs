@@ -19,6 +19,8 @@ pub const CHUNK_BYTES: usize = 256 << 10;
 
 /// An offset beyond every file. A request for it is answered with an offer of the snapshot or a later one.
 pub const OFFSET_OF_NO_BYTE: u64 = COUNT_MAX;
+/// Like [`OFFSET_OF_NO_BYTE`], and also reports that the client has verified and stored the snapshot as a backup.
+pub const OFFSET_OF_RECEIPT: u64 = OFFSET_OF_NO_BYTE - 1;
 
 /// A message about a snapshot's file. All of them may be sent before the sync, since they claim nothing about the
 /// sender's log.

@@ -378,6 +378,11 @@ fn disk(page: &mut Page, now: &Observation<'_>) {
         newest.map_or(0, |kept| kept.bytes),
     );
     page.gauge(
+        "synod_backup_timestamp_seconds",
+        "Unix time of the last backup that was copied from this node, verified and stored; 0: none since its start.",
+        metrics.backup_unix_s,
+    );
+    page.gauge(
         "synod_log_since_snapshot_bytes",
         "Growth of the log since the newest snapshot.",
         snapshots.log_bytes,

@@ -214,6 +214,11 @@ enum Work {
 }
 
 impl Session {
+    /// Whether FLUSHDB or FLUSHALL is running.
+    pub(crate) fn is_flushing(&self) -> bool {
+        matches!(&self.work, Work::Keyspace(task) if task.has_changed_keys())
+    }
+
     /// A new connection, with its number and the address of the client.
     pub fn new(id: u64, address: String, now: Time) -> Session {
         Session {
