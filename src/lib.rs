@@ -65,7 +65,7 @@ pub use synod_paxos::{rules, time};
 pub use {synod_client as client, synod_paxos as paxos};
 #[cfg(feature = "server")]
 pub use {
-    synod_engine::{machine, storage, version},
+    synod_engine::{machine, salvage, storage, version},
     synod_gateway::{access, command, redis, text},
     synod_lab::{cluster, sim, workload},
     synod_node::{certs, console, environment},

@@ -24,6 +24,7 @@ mod prometheus;
 mod protocol_md;
 mod quota;
 mod redis;
+mod salvage;
 mod scripts;
 mod shell;
 mod shrink;

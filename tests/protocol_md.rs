@@ -275,6 +275,7 @@ fn check_snapshot(example_name: &str, mut state: State) {
         summary: state.begin_snapshot(),
         config: 1,
         members: vec![NodeId(1), NodeId(2), NodeId(3)],
+        taken_unix_ms: 0,
     };
     let disk = SimDisk::new(1);
     let mut writer = snapshot::SnapshotWriter::begin(&disk, &header).expect("the disk works");

@@ -4,7 +4,7 @@
 use super::global::Global;
 use super::{
     backup, bundle, certs, debug, doctor, exit, explain, export, import, inspect, lesson, load, lock, pages, restore,
-    sim, top, trace, user,
+    salvage, sim, top, trace, user,
 };
 use crate::cluster::run::ClusterArgs;
 use crate::command::{DataCommand, Verb};
@@ -33,7 +33,7 @@ fn command_groups() -> [(&'static str, Vec<&'static str>); 5] {
         ),
         (
             "Administration",
-            [names("backup restore inspect certs user"), admin].concat(),
+            [names("backup restore salvage inspect certs user"), admin].concat(),
         ),
         ("Testing and learning", names("cluster run bench check sim lesson")),
         ("Shell integration", names("shell completions man")),
@@ -57,11 +57,12 @@ fn synonyms(verb: Verb) -> &'static [&'static str] {
 }
 
 /// Names that other tools use for the remaining commands.
-const SYNONYMS: [(&str, &[&str]); 10] = [
+const SYNONYMS: [(&str, &[&str]); 11] = [
     ("export", &["dump", "save"]),
     ("import", &["load"]),
     ("lock", &["flock", "mutex", "acquire", "exec"]),
     ("status", &["info", "nodes", "members", "health"]),
+    ("salvage", &["recover", "rescue", "repair"]),
     ("top", &["htop", "monitor"]),
     ("explain", &["why", "slow"]),
     ("doctor", &["diagnose", "checkup"]),
@@ -109,6 +110,7 @@ pub(super) enum Command {
     Inspect(inspect::InspectArgs),
     Backup(backup::BackupArgs),
     Restore(restore::RestoreArgs),
+    Salvage(salvage::SalvageArgs),
     Certs(certs::CertsArgs),
     Export(export::ExportArgs),
     Import(import::ImportArgs),

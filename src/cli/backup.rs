@@ -5,35 +5,30 @@
 //! 2. A node, preferably a follower, is asked for a snapshot of that slot or a later one. It takes one if it has none.
 //! 3. The file arrives in pieces and is stored under a temporary name. If the connection breaks, the copy continues
 //!    from any node that offers the same file: snapshots of the same slot have the same bytes on all nodes.
-//! 4. The file is synced and read back, and its digest is compared with the one that was offered
-//!    ([`crate::storage::backup`]). Only then does it get its name, or go to standard output.
+//! 4. The file is verified against the digest that was offered, and only then gets its name (`backup_file`).
+//! 5. The node gets a receipt, so that its metric for the last backup counts only those that were stored.
 
-use super::restore::{as_json, as_words, code};
+use super::backup_file::{self, BackupFile, FileError, Written};
 use super::{Global, Output, exit};
 use crate::client::blocking::Client;
 use crate::client::source::Source;
 use crate::client::{Cause, End};
-use crate::console::{print_all, print_error, print_note, report, signals};
-use crate::kv::item::Summary;
+use crate::console::print_error;
 use crate::kv::{Expect, Op};
 use crate::paxos::Slot;
-use crate::storage::{Disk, Failure, File, Files, OpenError, backup};
+use crate::storage::{Failure, File};
 use crate::text::escape;
-use crate::wire::transfer::{CHUNK_BYTES, OFFSET_OF_NO_BYTE};
+use crate::wire::transfer::{CHUNK_BYTES, OFFSET_OF_NO_BYTE, OFFSET_OF_RECEIPT};
 use crate::wire::{Code, RequestOp, Served, Transfer};
 use bytes::Bytes;
 use clap::Args;
-use serde_json::{Value, json};
-use std::fs::{self, OpenOptions};
-use std::io::{self, IoSlice, IsTerminal};
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
+use serde_json::Value;
+use std::io::{self, IoSlice};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// Number of pieces that are requested ahead.
 const PIECES_AHEAD: u64 = 4;
-/// The file name that means standard output.
-const STDOUT: &str = "-";
 /// Pause before a node that is still taking its snapshot is asked again.
 const ASK_AGAIN: Duration = Duration::from_millis(100);
 /// Number of times that all endpoints are tried without receiving another piece.
@@ -52,16 +47,6 @@ pub struct BackupArgs {
     force: bool,
 }
 
-/// Why there is no backup.
-enum BackupError {
-    /// The file cannot be written, or its contents are not what was offered.
-    File(OpenError),
-    /// The name is in use by something that must not be replaced; the reason.
-    Taken(String),
-    /// No node could be copied from; the reason of each.
-    NoSource(Vec<String>),
-}
-
 /// A snapshot that a node offers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Offer {
@@ -70,20 +55,9 @@ struct Offer {
     content: u64,
 }
 
-/// Destination of a backup.
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Target {
-    Stdout,
-    File(PathBuf),
-}
-
 /// The file while it is incomplete.
 struct PartialFile {
-    target: Target,
-    /// The directory of the file.
-    disk: Disk,
-    temporary: String,
-    file: fs::File,
+    output: BackupFile,
     offer: Option<Offer>,
     /// Bytes received so far.
     length: u64,
@@ -95,45 +69,49 @@ struct PartialFile {
 /// # Errors
 /// The operating system failed this process, or the backup cannot be written to standard output.
 pub fn run(global: &Global, args: &BackupArgs) -> io::Result<u8> {
-    let made = match target(&args.file, args.force) {
-        Ok(target) => {
-            let mut client = global.client()?;
-            let end = last_slot(&mut client)?;
-            client.close()?;
-            let End::Done(Served::Done(done)) = &end else {
-                let what = match end.failure().map(|failure| failure.cause) {
-                    Some(Cause::Code(Code::Forbidden)) => "a backup contains all keys, so it requires the admin right",
-                    _ => "the cluster is unavailable",
-                };
-                print_error(&format!("{what}: {end}"));
-                return Ok(exit::of(&end));
-            };
-            make(global, target, args.force, done.slot)?
-        }
-        Err(refused) => Err(refused),
+    let target = match backup_file::target(&args.file, args.force, "backup") {
+        Ok(target) => target,
+        Err(error) => return Ok(error.report()),
     };
-    match made {
-        Ok((summary, bytes)) => {
-            let words = words(global.output, &args.file, &summary, bytes);
-            match args.file == Path::new(STDOUT) {
-                true => print_note(words.trim_end()),
-                false => report(words.as_bytes()),
-            }
-            Ok(exit::DONE)
+    let mut client = global.client()?;
+    let end = last_slot(&mut client)?;
+    client.close()?;
+    let End::Done(Served::Done(done)) = &end else {
+        let what = match end.failure().map(|failure| failure.cause) {
+            Some(Cause::Code(Code::Forbidden)) => "a backup contains all keys, so it requires the admin right",
+            _ => "the cluster is unavailable (if its majority is lost for good, see `synod salvage --help`)",
+        };
+        print_error(&format!("{what}: {end}"));
+        return Ok(exit::of(&end));
+    };
+    let mut copy = match BackupFile::create(target, args.force) {
+        Ok(output) => PartialFile::new(output),
+        Err(error) => return Ok(error.report()),
+    };
+    copy.output.remove_on_signal()?;
+    let (offer, endpoint) = match fetch(global, &mut copy, done.slot)? {
+        Ok(fetched) => fetched,
+        Err(CopyError::Failed(failure)) => return Ok(FileError::from(failure).report()),
+        Err(CopyError::Source(reasons)) => {
+            reasons.lines().for_each(print_error);
+            return Ok(exit::UNREACHABLE);
         }
-        Err(BackupError::Taken(why)) => {
-            print_error(&why);
-            Ok(exit::NOT_DONE)
-        }
-        Err(BackupError::File(error)) => {
-            print_error(&error.finding().to_string());
-            Ok(code(&error))
-        }
-        Err(BackupError::NoSource(reasons)) => {
-            reasons.iter().for_each(|reason| print_error(reason));
-            Ok(exit::UNREACHABLE)
-        }
+    };
+    let written = match copy.finish(offer)? {
+        Ok(written) => written,
+        Err(error) => return Ok(error.report()),
+    };
+    if let Err(error) = send_receipt(global, &endpoint, offer.slot) {
+        print_error(&format!(
+            "warning: the backup is complete, but the metrics of {endpoint} may not show it: {error}"
+        ));
     }
+    let words = match global.output {
+        Output::Json => escape::json_line(written.as_json(&args.file)),
+        Output::Text => written.as_line(&args.file),
+    };
+    backup_file::report_on(&args.file, &words);
+    Ok(exit::DONE)
 }
 
 /// A slot that is not below any acknowledged write, found by a conditional write that never matches.
@@ -153,76 +131,16 @@ fn last_slot(client: &mut Client) -> io::Result<End> {
     }
 }
 
-/// Determines the destination. Only a regular file is replaced, and only with `--force`.
-fn target(file: &Path, force: bool) -> Result<Target, BackupError> {
-    let name = file.display();
-    if file == Path::new(STDOUT) {
-        return match io::stdout().is_terminal() {
-            true => Err(BackupError::Taken(
-                "a backup is binary: redirect the output to a file or a pipe".into(),
-            )),
-            false => Ok(Target::Stdout),
-        };
-    }
-    let Ok(found) = fs::symlink_metadata(file) else {
-        return Ok(Target::File(file.to_owned())); // it does not exist, or opening it will report the error
-    };
-    if found.is_symlink() {
-        return match fs::canonicalize(file) {
-            Ok(path) => target(&path, force),
-            Err(error) => Err(BackupError::Taken(format!(
-                "{name} is a dangling symbolic link: {error}"
-            ))),
-        };
-    }
-    if !found.is_file() {
-        let why = format!("{name} is not a regular file and is not replaced; `synod backup - >{name}` writes into it");
-        return Err(BackupError::Taken(why));
-    }
-    match force {
-        true => Ok(Target::File(file.to_owned())),
-        false => Err(BackupError::Taken(format!("{name} exists; --force replaces it"))),
-    }
+/// Tells the node that its snapshot is stored as a backup, and waits until it has read that.
+fn send_receipt(global: &Global, endpoint: &str, slot: Slot) -> io::Result<()> {
+    let mut source = Source::connect_with(endpoint, global.timeout, global.security()?)?;
+    source.ask(slot, OFFSET_OF_RECEIPT, 1)?;
+    let answer = source.receive(global.timeout)?;
+    answer.map(|_| ()).ok_or_else(|| io::ErrorKind::TimedOut.into())
 }
 
-fn words(output: Output, file: &Path, summary: &Summary, bytes: u64) -> String {
-    match output {
-        Output::Json => {
-            let mut object = as_json(summary);
-            object["file"] = json!(file.display().to_string());
-            object["file_bytes"] = json!(bytes);
-            escape::json_line(object)
-        }
-        Output::Text => format!("{}: {} ({bytes} in the file)\n", file.display(), as_words(summary)),
-    }
-}
-
-/// Writes the file; returns the summary of its contents and its length.
-fn make(global: &Global, target: Target, force: bool, floor: Slot) -> io::Result<Result<(Summary, u64), BackupError>> {
-    let mut copy = match PartialFile::create(target) {
-        Ok(copy) => copy,
-        Err(failure) => return Ok(Err(BackupError::File(failure.into()))),
-    };
-    let temporary = copy.disk.path(&copy.temporary);
-    signals::clean_up_with(move || {
-        let _ = fs::remove_file(temporary); // it may just have been renamed
-    })?;
-    let made = match fetch(global, &mut copy, floor)? {
-        Ok(offer) => copy.verify(offer),
-        Err(refused) => Err(refused),
-    };
-    if made.is_ok() && copy.target == Target::Stdout {
-        copy.print()?;
-    }
-    let made = made.and_then(|summary| copy.publish(force).map(|()| (summary, copy.length)));
-    if made.is_err() {
-        copy.abandon();
-    }
-    Ok(made)
-}
-
-/// Copies the file from any node that has it; returns the offer.
-fn fetch(global: &Global, copy: &mut PartialFile, floor: Slot) -> io::Result<Result<Offer, BackupError>> {
+/// Copies the file from any node that has it; returns the offer, and the endpoint of the last node.
+fn fetch(global: &Global, copy: &mut PartialFile, floor: Slot) -> io::Result<Result<(Offer, String), CopyError>> {
     let mut reasons = Vec::new();
     let mut rounds = 0;
     while rounds < ROUNDS_MAX {
@@ -230,15 +148,15 @@ fn fetch(global: &Global, copy: &mut PartialFile, floor: Slot) -> io::Result<Res
         reasons.clear();
         for endpoint in sources(global)? {
             match copy_from(global, &endpoint, copy, floor) {
-                Ok(offer) => return Ok(Ok(offer)),
-                Err(CopyError::Failed(failure)) => return Ok(Err(BackupError::File(failure.into()))),
+                Ok(offer) => return Ok(Ok((offer, endpoint))),
+                Err(failed @ CopyError::Failed(_)) => return Ok(Err(failed)),
                 Err(CopyError::Source(why)) => reasons.push(format!("{endpoint}: {why}")),
             }
         }
         rounds = if copy.length > before { 0 } else { rounds + 1 };
         std::thread::sleep(ASK_AGAIN);
     }
-    Ok(Err(BackupError::NoSource(reasons)))
+    Ok(Err(CopyError::Source(reasons.join("\n"))))
 }
 
 /// The endpoints in the order in which they are tried: followers first, to spare the leader.
@@ -254,11 +172,11 @@ fn sources(global: &Global) -> io::Result<Vec<String>> {
     Ok(endpoints.into_iter().map(|(_, endpoint)| endpoint).collect())
 }
 
-/// Why copying from one node stopped.
+/// Why copying stopped.
 enum CopyError {
     /// The file cannot be written.
     Failed(Failure),
-    /// The node or the connection to it failed.
+    /// Nodes or the connections to them failed: one line for each.
     Source(String),
 }
 
@@ -333,41 +251,13 @@ fn now() -> Instant {
 }
 
 impl PartialFile {
-    fn create(target: Target) -> Result<PartialFile, Failure> {
-        let (directory, temporary) = match &target {
-            Target::File(path) => {
-                let name = path.file_name().unwrap_or_default().to_string_lossy();
-                (path.parent().map(Path::to_owned), format!("{name}.tmp"))
-            }
-            Target::Stdout => {
-                let random = fastrand::u64(..);
-                (Some(std::env::temp_dir()), format!("synod-backup-{random:016x}"))
-            }
-        };
-        let directory = directory.filter(|directory| !directory.as_os_str().is_empty());
-        let disk = Disk::new(directory.as_deref().unwrap_or(Path::new(".")));
-        let path = disk.path(&temporary);
-        let file = match target {
-            Target::File(_) => disk.create(&temporary),
-            // Other users share this directory, so an existing file must not be opened. Without a name, the file
-            // disappears with this process.
-            Target::Stdout => {
-                let mut options = OpenOptions::new();
-                options.read(true).write(true).create_new(true).mode(0o600);
-                options
-                    .open(&path)
-                    .and_then(|file| fs::remove_file(&path).map(|()| file))
-            }
-        };
-        Ok(PartialFile {
-            file: file.map_err(|source| Failure::new("create", path, source))?,
-            target,
-            disk,
-            temporary,
+    fn new(output: BackupFile) -> PartialFile {
+        PartialFile {
+            output,
             offer: None,
             length: 0,
             restarts: 0,
-        })
+        }
     }
 
     /// Keeps the bytes received so far if the offer is of the same file, and starts again if not.
@@ -383,7 +273,10 @@ impl PartialFile {
             }
         }
         (self.offer, self.length) = (Some(offer), 0);
-        self.file.truncate(0).map_err(|source| self.failed("cut", source))
+        self.output
+            .file
+            .truncate(0)
+            .map_err(|source| self.failed("cut", source))
     }
 
     fn put(&mut self, offset: u64, crc: u32, bytes: &[u8]) -> Result<(), CopyError> {
@@ -395,65 +288,19 @@ impl PartialFile {
                 "the piece at offset {offset} arrived damaged"
             )));
         }
-        let written = self.file.write_all_at(&mut [IoSlice::new(bytes)], offset);
+        let written = self.output.file.write_all_at(&mut [IoSlice::new(bytes)], offset);
         written.map_err(|source| self.failed("write to", source))?;
         self.length += bytes.len() as u64;
         Ok(())
     }
 
     fn failed(&self, op: &'static str, source: io::Error) -> CopyError {
-        CopyError::Failed(Failure::new(op, self.disk.path(&self.temporary), source))
+        CopyError::Failed(Failure::new(op, self.output.path(), source))
     }
 
-    /// Syncs the file and reads all of it back.
-    fn verify(&mut self, offer: Offer) -> Result<Summary, BackupError> {
-        let path = self.disk.path(&self.temporary);
-        let op = |op, source| BackupError::File(Failure::new(op, path.clone(), source).into());
-        self.file.sync().map_err(|source| op("sync", source))?;
-        let file = self.file.try_clone().map_err(|source| op("read", source))?;
-        let proven = backup::prove(file, &path).map_err(BackupError::File)?;
-        let summary = proven.header.summary;
-        if (summary.slot, summary.content) != (offer.slot, offer.content) {
-            let (slot, content) = (offer.slot, offer.content);
-            let what = format!("it is not the snapshot of slot {slot} with digest {content:016x} that was offered");
-            return Err(BackupError::File(backup::not_what_it_says(&path, what)));
-        }
-        Ok(summary)
-    }
-
-    /// Writes the file to standard output.
-    fn print(&self) -> io::Result<()> {
-        let mut piece = vec![0; CHUNK_BYTES];
-        let mut offset = 0;
-        while offset < self.length {
-            let length = (self.length - offset).min(CHUNK_BYTES as u64);
-            let piece = &mut piece[..length as usize];
-            self.file.read_exact_at(piece, offset)?;
-            print_all(piece)?;
-            offset += length;
-        }
-        Ok(())
-    }
-
-    /// Renames the file to its final name, unless that name was taken in the meantime.
-    fn publish(&self, force: bool) -> Result<(), BackupError> {
-        let Target::File(path) = &self.target else {
-            return Ok(());
-        };
-        target(path, force)?;
-        let name = path.file_name().unwrap_or_default().to_string_lossy();
-        self.disk
-            .rename(&self.temporary, &name)
-            .and_then(|()| self.disk.sync_directory())
-            .map_err(|source| BackupError::File(Failure::new("rename", path.display().to_string(), source).into()))
-    }
-
-    fn abandon(&self) {
-        if self.target != Target::Stdout
-            && let Err(error) = self.disk.remove(&self.temporary)
-        {
-            print_error(&format!("{} is left: {error}", self.disk.path(&self.temporary)));
-        }
+    /// Gives the file its name if it is the snapshot that was offered.
+    fn finish(&mut self, offer: Offer) -> io::Result<Result<Written, FileError>> {
+        self.output.finish(offer.slot, offer.content)
     }
 }
 
@@ -466,6 +313,7 @@ impl From<io::Error> for CopyError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::storage::OpenError;
 
     const OFFER: Offer = Offer {
         slot: Slot(7),
@@ -475,8 +323,9 @@ mod tests {
 
     fn copy() -> (tempfile::TempDir, PartialFile) {
         let place = tempfile::tempdir().expect("a temporary directory can be created");
-        let copy = PartialFile::create(Target::File(place.path().join("out.snap"))).expect("it can be made");
-        (place, copy)
+        let target = backup_file::Target::File(place.path().join("out.snap"));
+        let output = BackupFile::create(target, false).expect("it can be made");
+        (place, PartialFile::new(output))
     }
 
     fn put(copy: &mut PartialFile, offset: u64, bytes: &[u8]) -> Result<(), CopyError> {
@@ -501,7 +350,10 @@ mod tests {
         assert!(put(&mut copy, 100, &[2; 100]).is_ok());
         let newer = Offer { slot: Slot(8), ..OFFER };
         assert!(copy.accept_offer(newer).is_ok());
-        assert_eq!((copy.length, copy.file.metadata().map_or(1, |data| data.len())), (0, 0));
+        assert_eq!(
+            (copy.length, copy.output.file.metadata().map_or(1, |data| data.len())),
+            (0, 0)
+        );
     }
 
     #[test]
@@ -522,30 +374,9 @@ mod tests {
     fn a_backup_is_verified_before_it_is_renamed() {
         let (place, mut copy) = copy();
         assert!(copy.accept_offer(OFFER).is_ok() && put(&mut copy, 0, &[1; 300]).is_ok());
-        let refused = copy.verify(OFFER);
-        assert!(matches!(refused, Err(BackupError::File(OpenError::Damage(_)))));
-        copy.abandon();
+        let refused = copy.finish(OFFER);
+        assert!(matches!(refused, Ok(Err(FileError::File(OpenError::Damage(_))))));
+        drop(copy);
         assert_eq!(place.path().read_dir().map_or(1, Iterator::count), 0, "nothing is left");
-    }
-
-    #[test]
-    fn only_a_regular_file_is_replaced_and_a_link_is_kept() {
-        let place = tempfile::tempdir().expect("a temporary directory can be created");
-        let path = |name: &str| place.path().join(name);
-        let file = path("file").canonicalize().unwrap_or_else(|_| path("file"));
-        assert!(
-            matches!(target(&file, false), Ok(Target::File(found)) if found == file),
-            "a new one"
-        );
-        fs::write(&file, "").expect("written");
-        assert!(matches!(target(&file, false), Err(BackupError::Taken(_))));
-        std::os::unix::fs::symlink(&file, path("link")).expect("a link");
-        std::os::unix::fs::symlink(path("nothing"), path("lost")).expect("a link");
-        let real = file.canonicalize().expect("it is there");
-        assert!(matches!(target(&path("link"), true), Ok(Target::File(found)) if found == real));
-        let _socket = std::os::unix::net::UnixListener::bind(path("socket")).expect("a socket");
-        for other in [path("lost"), path("socket"), place.path().to_owned()] {
-            assert!(matches!(target(&other, true), Err(BackupError::Taken(_))), "{other:?}");
-        }
     }
 }

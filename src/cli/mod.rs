@@ -9,7 +9,7 @@
 //! * [`lock`]: a command that runs once at a time in the cluster. `job`: supervision of that command, and of the
 //!   command of `watch`.
 //! * [`inspect`]: the contents of a node's files. [`backup`] and [`restore`]: a cluster's state in one file, and back.
-//!   `data_file`: their input, from files and pipes.
+//!   [`salvage`]: a backup from data directories. `data_file`, `backup_file`: their input and output, also through pipes.
 //! * [`export`] and [`import`]: keys and values as lines of JSON, and back.
 //! * [`load`]: `run` and `bench`; also a script under `synod cluster --run`, which may kill and start nodes.
 //! * [`certs`]: the certificates of a cluster.
@@ -22,6 +22,7 @@
 
 mod args;
 pub mod backup;
+mod backup_file;
 pub mod bundle;
 pub mod certs;
 pub mod data;
@@ -45,6 +46,7 @@ mod progress;
 mod quota;
 pub mod reports;
 pub mod restore;
+pub mod salvage;
 mod secret;
 pub mod shell;
 pub mod sim;
@@ -99,6 +101,7 @@ fn run(cli: &Cli) -> io::Result<u8> {
         Command::Inspect(args) => inspect::run(&cli.global, args),
         Command::Backup(args) => backup::run(&cli.global, args),
         Command::Restore(args) => restore::run(&cli.global, args),
+        Command::Salvage(args) => salvage::run(&cli.global, args),
         Command::Export(args) => export::run(&cli.global, args),
         Command::Import(args) => import::run(&cli.global, args),
         Command::Status => status::run(&cli.global),

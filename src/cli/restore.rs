@@ -9,21 +9,24 @@ use crate::console::{print_error, report};
 use crate::kv::item::Summary;
 use crate::kv::{REVISION_GAP, TIMELINE_VERSION};
 use crate::storage::identity::IDENTITY_NAME;
+use crate::storage::snapshot::Header;
 use crate::storage::{Disk, Failure, OpenError, backup};
 use crate::text::escape;
+use crate::tls::date;
 use clap::Args;
 use serde_json::{Value, json};
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
 
 /// An exit code and a message.
-type Refusal = (u8, String);
+pub(super) type Refusal = (u8, String);
 
 /// Create the data directories of a new cluster from a backup
 #[derive(Args, Debug)]
 pub struct RestoreArgs {
-    /// A file written by `synod backup`, or a pipe; - means standard input
+    /// A file written by `synod backup` or `synod salvage`, or a pipe; - means standard input
     #[arg(value_name = "FILE")]
     backup: PathBuf,
     /// A new or empty directory (`lost+found` is ignored); repeat for each node of the new cluster
@@ -46,9 +49,9 @@ pub fn run(global: &Global, args: &RestoreArgs) -> io::Result<u8> {
         }
     }
     match restore(args) {
-        Ok(summary) => {
-            report(words(global.output, &summary, &args.data_dirs).as_bytes());
-            if let Some(warning) = revision_warning(&summary, args.min_revision) {
+        Ok(header) => {
+            report(words(global.output, &header, &args.data_dirs).as_bytes());
+            if let Some(warning) = revision_warning(&header.summary, args.min_revision) {
                 print_error(&warning);
             }
             Ok(exit::DONE)
@@ -106,16 +109,16 @@ fn names(directory: &Path) -> io::Result<Vec<String>> {
         .collect()
 }
 
-/// Opens the backup; returns it and its name.
-fn open(path: &Path) -> Result<(File, String), Refusal> {
+/// Opens a backup; returns it and its name. `command`: the command line that reads one from standard input.
+pub(super) fn open(path: &Path, command: &str) -> Result<(File, String), Refusal> {
     if data_file::is_terminal(path) {
-        let message = "a backup is binary: name a file, or pipe one into `synod restore -`";
-        return Err((exit::USAGE, message.into()));
+        let message = format!("a backup is binary: name a file, or pipe one into `{command}`");
+        return Err((exit::USAGE, message));
     }
     let input = DataFile::open(path).map_err(|message| (exit::NOT_DONE, message))?;
     let name = input.name.clone();
     if !input.is_backup() {
-        let message = input.foreign_format("synod restore - --data-dir DIR");
+        let message = input.foreign_format(command);
         let message = message.unwrap_or_else(|| match (input.is_empty(), input.is_own()) {
             (true, _) => format!("{name} is empty; check the command that wrote it"),
             (_, true) => format!("{name} is a file of a data directory, not a backup; `synod backup` writes one"),
@@ -127,8 +130,8 @@ fn open(path: &Path) -> Result<(File, String), Refusal> {
     Ok((file, name))
 }
 
-fn restore(args: &RestoreArgs) -> Result<Summary, Refusal> {
-    let (file, name) = open(&args.backup)?;
+fn restore(args: &RestoreArgs) -> Result<Header, Refusal> {
+    let (file, name) = open(&args.backup, "synod restore - --data-dir DIR")?;
     let reopen = || {
         let file = file.try_clone();
         file.map_err(|source| refusal(Failure::new("read", name.clone(), source).into()))
@@ -138,13 +141,13 @@ fn restore(args: &RestoreArgs) -> Result<Summary, Refusal> {
     for directory in &args.data_dirs {
         backup::begin_cluster(reopen()?, &name, &proven, &Disk::new(directory)).map_err(refusal)?;
     }
-    Ok(proven.header.summary)
+    Ok(proven.header)
 }
 
 /// The next step that the error itself gives is for a node's directory, and does not fit a backup.
-fn refusal(error: OpenError) -> Refusal {
+pub(super) fn refusal(error: OpenError) -> Refusal {
     let next_step = match error {
-        OpenError::Damage(_) => "; restore another copy of it, or an older backup",
+        OpenError::Damage(_) => "; use another copy of it, or an older backup",
         _ => "",
     };
     (code(&error), format!("{}{next_step}", error.finding()))
@@ -167,17 +170,32 @@ fn revision_warning(backup: &Summary, min_revision: Option<u64>) -> Option<Strin
 }
 
 /// A summary of the backup, as members of a JSON object.
-pub(super) fn as_json(summary: &Summary) -> Value {
+pub(super) fn as_json(header: &Header) -> Value {
+    let summary = &header.summary;
     json!({
         "slot": summary.slot.0,
         "revision": summary.revision,
         "keys": summary.keys,
         "bytes": summary.bytes,
         "content": format!("{:016x}", summary.content),
+        "taken": taken(header),
     })
 }
 
-/// The same as text.
+/// The date at which a backup was taken, if it has one.
+pub(super) fn taken(header: &Header) -> Option<String> {
+    /// The end of the year 9999. Later dates cannot be formatted.
+    const UNIX_MS_MAX: u64 = 253_402_300_799_999;
+    let unix_ms = Some(header.taken_unix_ms).filter(|unix_ms| (1..=UNIX_MS_MAX).contains(unix_ms))?;
+    Some(date(UNIX_EPOCH + Duration::from_millis(unix_ms)))
+}
+
+/// The date as the end of a sentence, or nothing.
+pub(super) fn taken_words(header: &Header) -> String {
+    taken(header).map(|date| format!(", taken {date}")).unwrap_or_default()
+}
+
+/// A summary of the backup as text.
 pub(super) fn as_words(summary: &Summary) -> String {
     let Summary {
         slot,
@@ -189,17 +207,18 @@ pub(super) fn as_words(summary: &Summary) -> String {
     format!("slot {slot}, revision {revision}, {keys} keys, {bytes} bytes")
 }
 
-fn words(output: Output, summary: &Summary, directories: &[PathBuf]) -> String {
+fn words(output: Output, header: &Header, directories: &[PathBuf]) -> String {
     let names: Vec<String> = directories.iter().map(|path| path.display().to_string()).collect();
     match output {
         Output::Json => {
-            let mut object = as_json(summary);
+            let mut object = as_json(header);
             object["directories"] = json!(names);
             escape::json_line(object)
         }
         Output::Text => {
             let mut words: String = names.iter().map(|name| format!("restored {name}\n")).collect();
-            words.push_str(&format!("{}; start a node on each\n", as_words(summary)));
+            let (summary, taken) = (as_words(&header.summary), taken_words(header));
+            words.push_str(&format!("{summary}{taken}; start a node on each\n"));
             words
         }
     }

@@ -57,6 +57,7 @@
 //! 3. [`mod@env`] and [`turn`]: the loop.
 //! 4. [`storage`] and [`recover`]: the files, and startup. `snapshots` and `scrub`: the background work.
 //! 5. [`connections`]: handshakes and the dialling of peers, also without sockets.
+//! 6. [`salvage`]: a backup from the directories that are left of a cluster.
 //!
 //! Not here: consensus (`synod-paxos`), frames (`synod-proto`), Redis and authorization (`synod-gateway`), sockets,
 //! signals and flags (`synod-node`).
@@ -73,6 +74,7 @@ pub mod kv;
 pub mod limits;
 pub mod machine;
 pub mod recover;
+pub mod salvage;
 pub mod scrub;
 pub mod snapshots;
 pub mod storage;

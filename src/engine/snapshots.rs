@@ -300,6 +300,7 @@ impl<Fs: Files> Snapshots<Fs> {
             summary,
             config: membership.number,
             members: membership.voters().to_vec(),
+            taken_unix_ms: 0,
         };
         (self.is_requested, self.owed_bytes) = (false, 0);
         let files = context.storage.files();

@@ -164,6 +164,43 @@ fn a_backup_comes_from_a_pipe_as_from_a_file() {
 }
 
 #[test]
+fn export_selects_keys_of_a_released_backup_and_check_prints_none() {
+    let run = |words: &[&str]| {
+        let output = synod_reading(&golden_backup(), words);
+        let (code, errors) = refusal(&output);
+        (code, String::from_utf8_lossy(&output.stdout).into_owned(), errors)
+    };
+    let export = |words: &[&str]| run(&[&["export", "--backup", "-"], words].concat());
+    let (code, all, note) = export(&[]);
+    assert!(code == Some(0) && note.starts_with("4 keys as of revision"), "{note}");
+    let lines: Vec<&str> = all.split_inclusive('\n').collect();
+    assert_eq!(lines[3], "{\"key\":\"lease\",\"value\":\"12\",\"ttl_ms\":30000}\n");
+    assert_eq!(export(&["key-"]).1, lines[..3].concat());
+    let (code, found, errors) = export(&["--key", "key-000002", "--key", "key-", "--key", "lease"]);
+    assert_eq!((code, found), (Some(1), [lines[1], lines[3]].concat()));
+    assert!(errors.contains("the backup has no key \"key-\""), "{errors}");
+
+    let mut damaged = golden_backup();
+    *damaged.last_mut().expect("it has a trailer") ^= 1;
+    for words in [["export", "--backup", "-"], ["inspect", "--check", "-"]] {
+        let output = synod_reading(&damaged, &words);
+        assert_eq!(output.status.code(), Some(6), "{output:?}");
+        assert!(!String::from_utf8_lossy(&output.stdout).contains("lease"), "{output:?}");
+    }
+    let (code, summary, _) = run(&["inspect", "--check", "-"]);
+    assert!(
+        code == Some(0) && summary.contains("4 keys") && summary.lines().count() == 3,
+        "{summary}"
+    );
+    assert!(
+        !run(&["--output", "json", "inspect", "--check", "-"])
+            .1
+            .contains("lease")
+    );
+    assert!(run(&["inspect", "-"]).1.contains("lease"));
+}
+
+#[test]
 fn restore_and_inspect_tell_foreign_files_from_damaged_backups() {
     let place = tempfile::tempdir().expect("a temporary directory can be created");
     let (file, target) = (place.path().join("input"), place.path().join("target"));

@@ -238,6 +238,7 @@ fn write_snapshot(disk: &SimDisk) -> String {
         summary: state.begin_snapshot(),
         config: 1,
         members: vec![NodeId(1), NodeId(2), NodeId(3)],
+        taken_unix_ms: 0,
     };
     let mut writer = SnapshotWriter::begin(disk, &header).expect("no faults");
     while state

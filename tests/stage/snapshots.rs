@@ -26,6 +26,7 @@ impl Stage {
             summary,
             config: 1,
             members: Vec::new(),
+            taken_unix_ms: 0,
         };
         let mut writer = SnapshotWriter::begin(&node.files, &header).expect("the stage's disk works");
         while machine

@@ -42,6 +42,7 @@ fn upgrade(from: Release) {
     let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
     let (release, present) = (Build::release(from), Build::present());
     let directory = tempfile::tempdir().expect("the system has room for a directory");
+    salvage_release(&release, &present, directory.path());
     let mut cluster = start_cluster_of(&release.synodd, 3, &[]);
     let endpoints = cluster.endpoints();
     for (build, key) in [(&release, "by-release"), (&present, "by-present")] {
@@ -90,6 +91,31 @@ fn upgrade(from: Release) {
     assert_eq!(versions(&cluster), [NEWEST; 3]);
     loads.into_iter().for_each(|load| load.finish(&present));
     check();
+}
+
+/// This build backs up a cluster of the release and salvages its directories, and the release restores both files.
+fn salvage_release(release: &Build, present: &Build, place: &Path) {
+    let mut cluster = start_cluster_of(&release.synodd, 3, &[]);
+    let endpoints = cluster.endpoints();
+    let text = |path: &Path| path.to_str().expect("a name in ASCII").to_owned();
+    let [backup, saved] = ["backup.snap", "saved.snap"].map(|name| text(&place.join(name)));
+    succeed(&release.synod(&endpoints, &["put", "early", "value"]));
+    succeed(&present.synod(&endpoints, &["backup", &backup]));
+    succeed(&release.synod(&endpoints, &["put", "last", "value"]));
+    cluster.kill_all();
+    let [one, three] = [1, 3].map(|id| text(&cluster.data_dir(id)));
+    succeed(&present.synod(
+        &endpoints,
+        &["salvage", &saved, "--data-dir", &one, "--data-dir", &three],
+    ));
+    for (file, keys) in [(&backup, 1), (&saved, 2)] {
+        let exported = succeed(&present.synod(&endpoints, &["export", "--backup", file]));
+        assert_eq!(exported.lines().count(), keys, "{exported}");
+        succeed(&release.synod(
+            &endpoints,
+            &["restore", file, "--data-dir", &format!("{file}.restored")],
+        ));
+    }
 }
 
 /// A counter with a TTL, which the clients of both builds increment at every stage of the upgrade.

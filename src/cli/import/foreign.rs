@@ -103,7 +103,7 @@ pub(super) fn binary_file(head: &[u8]) -> Option<String> {
     }
     Some(match head {
         _ if head.starts_with(SNAPSHOT_MAGIC) => {
-            "a backup, from which `synod restore` makes a new cluster; `synod export` writes what import reads".into()
+            "a backup, from which `synod restore` makes a new cluster; `synod export --backup FILE` writes what import reads".into()
         }
         [b'R', b'E', b'D', b'I', b'S', b'0'..=b'9', b'0'..=b'9', ..] => {
             format!("a Redis snapshot (RDB); let Redis write an append-only file, and send that {FROM_REDIS}")

@@ -42,6 +42,9 @@ pub struct InspectArgs {
     /// with the line
     #[arg(long, value_name = "HEX", conflicts_with = "files")]
     hex: Option<String>,
+    /// Verify every byte, but print only a summary and any damage: no keys and no values
+    #[arg(long, conflicts_with = "hex")]
+    check: bool,
 }
 
 /// Runs the command and returns the exit code.
@@ -49,7 +52,7 @@ pub struct InspectArgs {
 /// # Errors
 /// Standard output cannot be written.
 pub fn run(global: &Global, args: &InspectArgs) -> io::Result<u8> {
-    let mut printer = Printer::new(global.output);
+    let mut printer = Printer::new(global.output, args.check);
     let shown = match &args.hex {
         Some(hex) => hex::show_hex(hex, &mut printer),
         None => args.files.iter().try_for_each(|path| show_path(path, &mut printer)),

@@ -2,6 +2,7 @@
 
 use super::{show, text};
 use crate::cli::Output;
+use crate::cli::restore::{as_words, taken_words};
 use crate::console::print_error;
 use crate::storage::inspect::{Ended, Part};
 use crate::text::escape;
@@ -12,6 +13,8 @@ use std::io::{self, BufWriter, Write};
 pub(super) struct Printer {
     out: BufWriter<io::Stdout>,
     output: Output,
+    /// Only the headers of snapshots and the faults are printed.
+    is_brief: bool,
     files: u64,
     parts: u64,
     pub(super) damage: u64,
@@ -25,10 +28,11 @@ pub(super) enum InspectError {
 }
 
 impl Printer {
-    pub(super) fn new(output: Output) -> Printer {
+    pub(super) fn new(output: Output, is_brief: bool) -> Printer {
         Printer {
             out: BufWriter::new(io::stdout()),
             output,
+            is_brief,
             files: 0,
             parts: 0,
             damage: 0,
@@ -57,12 +61,31 @@ impl Printer {
             self.out.flush()?; // keep the order if both streams go to one terminal
             print_error(&format!("{path} is damaged at offset {offset} ({kind}): {what}"));
         }
+        if self.is_brief {
+            match (&part, self.output) {
+                (Part::Snapshot(header, _), Output::Text) => {
+                    self.parts += 1;
+                    return writeln!(self.out, "  {}{}", as_words(&header.summary), taken_words(header));
+                }
+                (Part::Snapshot(..) | Part::TornTail(_) | Part::Damage(..), _) => {}
+                _ => {
+                    self.parts += 1;
+                    return Ok(());
+                }
+            }
+        }
         let (name, fields) = show::part(&part);
-        self.fields(path, offset, name, fields)
+        self.print(path, offset, name, fields)
+    }
+
+    /// Prints one part that was given in hex.
+    pub(super) fn fields(&mut self, path: &str, offset: u64, name: &str, fields: Value) -> io::Result<()> {
+        let fields = if self.is_brief { json!({}) } else { fields };
+        self.print(path, offset, name, fields)
     }
 
     /// Prints one part with its name and fields.
-    pub(super) fn fields(&mut self, path: &str, offset: u64, name: &str, fields: Value) -> io::Result<()> {
+    fn print(&mut self, path: &str, offset: u64, name: &str, fields: Value) -> io::Result<()> {
         self.parts += 1;
         match self.output {
             Output::Text => {

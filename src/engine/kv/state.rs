@@ -180,16 +180,21 @@ impl State {
     /// A lower version than the present one changes nothing.
     fn apply_version(&mut self, slot: Slot, stamp: Stamp, version: u16) -> Applied {
         self.begin_entry(slot, stamp, 0);
-        if !self.has_timeline() && version >= TIMELINE_VERSION {
-            self.timeline.begin(self.log_time, self.store.last_expiry());
-        }
-        self.version = self.version.max(version);
+        self.raise_version(version);
         self.digest.version(self.version);
         Applied::Done(Done {
             slot,
             revision: self.store.revision(),
             answer: Answer::Version(self.version),
         })
+    }
+
+    /// Puts a version in force. Only a salvage does so without an entry, if that entry is lost.
+    pub(crate) fn raise_version(&mut self, version: u16) {
+        if !self.has_timeline() && version >= TIMELINE_VERSION {
+            self.timeline.begin(self.log_time, self.store.last_expiry());
+        }
+        self.version = self.version.max(version);
     }
 
     fn advance_slot(&mut self, slot: Slot) {

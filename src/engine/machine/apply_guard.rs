@@ -10,13 +10,14 @@ use synod_paxos::Slot;
 ///
 /// # Errors
 /// The message with which the node must stop. The state may be half changed, so it must not be used again.
-pub(super) fn catch_panic(slot: Slot, apply: impl FnOnce()) -> Result<(), String> {
+pub(crate) fn catch_panic(slot: Slot, apply: impl FnOnce()) -> Result<(), String> {
     catch_unwind(AssertUnwindSafe(apply)).map_err(|panic| {
         let owned = panic.downcast_ref::<String>().map(String::as_str);
         let cause = owned.or_else(|| panic.downcast_ref::<&str>().copied());
         format!(
             "slot {slot}: applying the entry panicked: {}; this is a bug or faulty memory: keep the data directory, \
-             and if all nodes stop at this slot, run a corrected build",
+             and if all nodes stop at this slot, run a corrected build, or save the data without this entry: \
+             `synod salvage --skip {slot}` (docs/operations.md, \"A lost majority\")",
             cause.unwrap_or("no message")
         )
     })
@@ -49,6 +50,9 @@ mod tests {
         let mut machine = Machine::new(Settings::new(NodeId(1), vec![NodeId(1)]));
         let error = machine.recover(Record::Learned { slot, entry }).unwrap_err();
         assert!(error.starts_with("slot 1: applying the entry panicked: "), "{error}");
-        assert!(error.contains("overflow"), "{error}");
+        assert!(
+            error.contains("overflow") && error.contains("salvage --skip 1"),
+            "{error}"
+        );
     }
 }

@@ -40,6 +40,7 @@ mod views;
 mod vote_wait;
 mod watches;
 
+pub(crate) use apply_guard::catch_panic;
 pub use bounds::Bounded;
 pub use clients::{QUEUE_WAIT_MAX, ReadIndexCounts, busy_for};
 pub use identity::{Identity, LeaseView, Origin};
@@ -48,5 +49,6 @@ pub use machine::Machine;
 pub use notices::awaits_confirmation;
 pub use quota::{Quota, QuotaView};
 pub use status::Status;
+pub(crate) use translate::content as decode_entry;
 pub use views::{SlotState, SlotView};
 pub use watches::PROGRESS_EVERY;

@@ -122,6 +122,6 @@ fn needs_peers(what: &str, has: &[NodeId], needed: usize) -> String {
     };
     format!(
         "{what} {names}, needs {needed} peers with intact data: start them with their data directories; if these \
-         are gone, the data can only come from a backup"
+         are gone, save the remaining data with `synod salvage`, or restore a backup"
     )
 }

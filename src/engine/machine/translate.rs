@@ -91,7 +91,7 @@ pub(super) fn effect(output: Output, identity: &Identity, bytes_max: usize) -> O
 ///
 /// # Errors
 /// In words, why this version cannot apply the entry.
-pub(super) fn content(slot: Slot, entry: &Entry, version_max: u16) -> Result<(Stamp, EntryContent<&[u8]>), String> {
+pub(crate) fn content(slot: Slot, entry: &Entry, version_max: u16) -> Result<(Stamp, EntryContent<&[u8]>), String> {
     let is_known = match entry.kind {
         EntryKind::Batch | EntryKind::Noop => true,
         EntryKind::Version => version_max > 1,

@@ -17,11 +17,13 @@
 
 use super::error::{Damage, DamageKind, Failure, OpenError};
 use super::files::{File, Files};
-use super::snapshot::{Header, SnapshotReader, SnapshotWriter, publish, temporary_name};
+use super::snapshot::{Header, SnapshotReader, SnapshotWriter, TRAILER_BYTES, publish, temporary_name};
 use crate::kv::digest::Digest;
 use crate::kv::item::{Item, Summary};
 use crate::kv::snapshot::Checker;
 use crate::kv::{REVISION_GAP, TIMELINE_VERSION};
+use crc32fast::Hasher;
+use std::io::IoSlice;
 use synod_proto::wire::bytes::COUNT_MAX;
 
 /// The restored file is synced after each piece of this size.
@@ -76,6 +78,7 @@ pub fn prove_with_min_revision<F: File>(file: F, path: &str, min_revision: u64) 
                     summary: keys.found(), // `restore-drops-sessions`
                     config: 0,
                     members: Vec::new(),
+                    taken_unix_ms: 0,
                 };
                 return Ok(Proven { header, beginning });
             }
@@ -100,6 +103,34 @@ fn restored(backup: Summary, min_revision: u64) -> Option<Summary> {
         digest: digest.value(),
         ..backup
     })
+}
+
+/// Writes the date into the header of a backup. Formats 1 and 2 have no such field and stay as they are, so that the
+/// releases can read them.
+///
+/// The checksum of the file is adjusted by the difference between the headers. Computing it again would hide damage.
+///
+/// # Errors
+/// As [`prove`].
+pub fn set_date<F: File>(file: F, path: &str, unix_ms: u64) -> Result<(), OpenError> {
+    let reader = SnapshotReader::over(file, path)?;
+    let (mut header, length) = (reader.header().clone(), reader.length());
+    let old = header.encode();
+    header.taken_unix_ms = unix_ms;
+    let new = header.encode();
+    if length < (new.len() + TRAILER_BYTES) as u64 {
+        return Err(reader.damage(reader.at(), "the trailer is missing".into()));
+    }
+    let (mut file, mut stated) = (reader.into_file(), [0; 4]);
+    let crc_at = length - stated.len() as u64;
+    let read = file.read_exact_at(&mut stated, crc_at);
+    read.map_err(|source| Failure::new("read", path, source))?;
+    let mut crc = Hasher::new_with_initial(crc32fast::hash(&old) ^ crc32fast::hash(&new));
+    let rest = crc_at - new.len() as u64;
+    crc.combine(&Hasher::new_with_initial_len(u32::from_be_bytes(stated), rest));
+    file.write_all_at(&mut [IoSlice::new(&new)], 0)
+        .and_then(|()| file.write_all_at(&mut [IoSlice::new(&crc.finalize().to_be_bytes())], crc_at))
+        .map_err(|source| Failure::new("write to", path, source).into())
 }
 
 /// The error for a file that is whole but is not the backup that it is said to be.
@@ -165,7 +196,7 @@ fn write_keys<F: File, Fs: Files>(file: F, path: &str, proven: &Proven, files: &
 #[cfg(test)]
 mod tests {
     use super::super::sim::SimDisk;
-    use super::super::snapshot::tests::{state, state_of_version_2, write};
+    use super::super::snapshot::tests::{state, state_of_version_2, state_of_version_3, write};
     use super::super::snapshot::{Loading, snapshot_name};
     use super::*;
     use crate::kv::State;
@@ -233,6 +264,33 @@ mod tests {
         assert_eq!(restored_with(5), plain);
         assert_eq!(raised.0, MIN_REVISION_MAX);
         assert_ne!(raised.1, plain.1, "nodes with different revisions found no cluster");
+    }
+
+    #[test]
+    fn only_format_3_takes_a_date_which_hides_no_damage_and_is_not_restored() {
+        const DATE: u64 = 1_800_000_000_000;
+        let date = |disk: &SimDisk, name: &str| set_date(disk.open(name).unwrap(), "out.snap", DATE).unwrap();
+        for mut state in [state(40, 100), state_of_version_2(40, 100)] {
+            let disk = SimDisk::new(1);
+            let name = snapshot_name(write(&disk, &mut state));
+            let before = disk.contents(&name);
+            date(&disk, &name);
+            assert_eq!(disk.contents(&name), before);
+        }
+        let disk = SimDisk::new(1);
+        let slot = write(&disk, &mut state_of_version_3(40, 100));
+        let (name, dated, bad) = (snapshot_name(slot), disk.fork(), disk.fork());
+        date(&dated, &name);
+        assert_eq!(proven(&dated, slot).unwrap().header.taken_unix_ms, DATE);
+        let restored = |backup| {
+            let target = SimDisk::new(2);
+            restore(backup, slot, &target).unwrap();
+            target.contents(&name)
+        };
+        assert_eq!(restored(&dated), restored(&disk));
+        assert!(bad.flip_bit(&name, disk.contents(&name).unwrap().len() as u64 - 1, 0));
+        date(&bad, &name);
+        assert!(matches!(proven(&bad, slot), Err(OpenError::Damage(_))));
     }
 
     #[test]

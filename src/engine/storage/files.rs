@@ -144,6 +144,7 @@ pub trait File: fmt::Debug {
 pub struct Disk {
     directory: PathBuf,
     reserve: Arc<Reserve>,
+    is_read_only: bool,
 }
 
 /// Reserves for moments in which the system is short of something.
@@ -160,6 +161,15 @@ impl Disk {
         Disk {
             directory: path.into(),
             reserve: Arc::default(),
+            is_read_only: false,
+        }
+    }
+
+    /// Like [`Disk::new`], but existing files are opened for reading only, which also works on a read-only mount.
+    pub fn read_only(path: impl Into<PathBuf>) -> Disk {
+        Disk {
+            is_read_only: true,
+            ..Disk::new(path)
         }
     }
 
@@ -295,7 +305,7 @@ impl Files for Disk {
     }
 
     fn open(&self, name: &str) -> io::Result<fs::File> {
-        self.open_with(name, fs::OpenOptions::new().read(true).write(true))
+        self.open_with(name, fs::OpenOptions::new().read(true).write(!self.is_read_only))
     }
 
     fn create(&self, name: &str) -> io::Result<fs::File> {

@@ -21,7 +21,7 @@
 //! * `unit_reader`: takes units apart, for `reader`, [`scrub`] and [`inspect`] alike.
 //! * [`snapshot`]: the state in a file, and the snapshots of a directory at a start. [`scrub`]: the search for damage.
 //! * [`backup`]: snapshots outside of a directory, and the start of a new cluster from one.
-//! * [`inspect`]: shows any of these files, damaged or not.
+//! * [`inspect`]: shows any of these files, damaged or not. `read_only`: the log of a directory that must not change.
 
 pub mod backup;
 mod error;
@@ -29,6 +29,7 @@ pub mod files;
 pub mod identity;
 mod index;
 pub mod inspect;
+pub(crate) mod read_only;
 mod reader;
 mod recovery;
 mod replacement;

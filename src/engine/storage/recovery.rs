@@ -37,6 +37,10 @@ pub(super) struct Recovery<'a, Fs: Files> {
     pub(super) log_id: u64,
     /// A snapshot covers entries up to this slot, so a damaged body of one is not needed.
     pub(super) covered: Slot,
+    /// Nothing is written, and a torn tail stays where it is.
+    pub(super) is_read_only: bool,
+    /// The torn tail that a read-only run has ignored.
+    pub(super) torn_tail: Option<Damage>,
 }
 
 impl<Fs: Files> Recovery<'_, Fs> {
@@ -96,6 +100,9 @@ impl<Fs: Files> Recovery<'_, Fs> {
     /// Writes a unit over itself. Once [`Recovery::clear`] has synced it, it is durable, whatever the earlier process
     /// did.
     fn rewrite(&mut self, unit: UnitHeader) -> Result<(), OpenError> {
+        if self.is_read_only {
+            return Ok(());
+        }
         let name = segment_name(unit.at.segment);
         let failed = |source| Failure::new("write again", self.files.path(&name), source);
         let mut file = self.files.open(&name).map_err(failed)?;
@@ -113,6 +120,9 @@ impl<Fs: Files> Recovery<'_, Fs> {
     /// Writes zeros from the end of the log to the end of its segment, and in the segment ahead, and syncs both. Zeros
     /// that are already there are written again, since an earlier start may have died before its sync.
     fn clear(&mut self, end: Position) -> Result<(), OpenError> {
+        if self.is_read_only {
+            return Ok(());
+        }
         for (&segment, &size) in self.segments.range(end.segment..) {
             let from = end.max(beginning_of(segment)).offset;
             let name = segment_name(segment);
@@ -152,6 +162,10 @@ impl<Fs: Files> Recovery<'_, Fs> {
         if let Some(stray) = self.find_unit(torn.end())? {
             damage.what = proven_by(stray, &damage.what);
             return Err(damage.into());
+        }
+        if self.is_read_only {
+            self.torn_tail = Some(damage);
+            return Ok(torn.at);
         }
         let name = segment_name(torn.at.segment);
         let path = self.files.path(&name);

@@ -33,6 +33,7 @@ use super::segment::{self, NewSegment, SegmentHeader, beginning_of, segment_name
 use super::unit::{Position, UNIT_HEADER_BYTES, UnitBuffer};
 use ahead::Ahead;
 use read::Reread;
+pub(super) use read::Scan;
 use std::io::IoSlice;
 use synod_paxos::Slot;
 use synod_proto::wire::Record;

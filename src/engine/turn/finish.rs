@@ -49,7 +49,7 @@ impl<F: Files> Turn<F> {
             .collect();
         log::error!(
             "{} is damaged, and was not repaired before shutdown: {why}. Start this node only while a \
-             majority of the others is up: it recovers from them. A node without peers needs a backup (docs/operations.md, \"Damage\")",
+             majority of the others is up: it recovers from them. A node without peers needs `synod salvage` or a backup (docs/operations.md, \"Damage\")",
             files.join(", ")
         );
         Ok(())

@@ -13,6 +13,7 @@
 //! | `node_state`, `log_growth` | the state of a node after a turn |
 //! | `time` | expiry and uncertain writes, against real time |
 //! | `quota` | the data against the memory quota |
+//! | `salvage` | the result of a salvage against what was acknowledged |
 //! | `upgrades` | the change to another version of the protocol |
 //! | `watches` | the changes that watches report |
 //!
@@ -27,6 +28,7 @@ mod outcomes;
 mod quota;
 mod reads;
 mod replies;
+mod salvage;
 #[cfg(test)]
 mod tests;
 mod time;

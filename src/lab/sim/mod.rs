@@ -27,6 +27,7 @@
 //! | `checks` | what must hold after each step |
 //! | [`report`], `transcript`, [`narrate`], `mermaid` | the result of a run, and its story |
 //! | [`scenario`] | a cluster whose faults a test chooses |
+//! | [`salvage`] | runs whose disks are salvaged at random moments |
 //! | [`shrink`], [`lessons`] | small failing runs, and rules that are broken on purpose |
 //!
 //! `docs/testing.md` explains how to replay a seed and how to add a fault or a check.
@@ -59,6 +60,7 @@ pub mod prng;
 pub mod queue;
 mod redis_clients;
 pub mod report;
+pub mod salvage;
 pub mod scenario;
 pub mod shrink;
 mod sockets;

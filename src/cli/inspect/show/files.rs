@@ -67,6 +67,7 @@ pub(super) fn snapshot(header: &Header, format: u32) -> Value {
         shown["unix_ms"] = timeline.unix_ms.into();
         shown["guarded_until_ms"] = timeline.guarded_until.0.into();
         shown["restored"] = timeline.is_restored.into();
+        shown["taken_unix_ms"] = header.taken_unix_ms.into();
     }
     shown
 }

@@ -43,6 +43,8 @@ pub struct Header {
     pub config: u64,
     /// The members of that configuration, ascending.
     pub members: Vec<NodeId>,
+    /// Unix time at which a backup was taken, in milliseconds. 0 in a node's own files, and before format 3.
+    pub taken_unix_ms: u64,
 }
 
 impl Header {
@@ -84,6 +86,7 @@ impl Header {
             out.u64(timeline.unix_ms);
             timeline.guarded_until.put(&mut out);
             out.flag(timeline.is_restored);
+            out.u64(self.taken_unix_ms);
         }
         let crc = crc32fast::hash(&bytes);
         Writer::new(&mut bytes).u32(crc);
@@ -96,12 +99,12 @@ impl Header {
     }
 
     /// Length of the header: the prefix, a cluster id, the eight numbers of the summary, the configuration, in format 2
-    /// clients and version, in format 3 also the timeline, the crc.
+    /// clients and version, in format 3 also the timeline and the date, the crc.
     fn encoded_bytes(&self) -> usize {
         let more = match self.format() {
             FORMAT_1 => 0,
             FORMAT_2 => 8 + 2,
-            _ => 8 + 2 + 10 + 8 + 8 + 1,
+            _ => 8 + 2 + 10 + 8 + 8 + 1 + 8,
         };
         HEADER_PREFIX_BYTES + 8 + 8 * 8 + 8 + 1 + 2 * self.members.len() + more + 4
     }
@@ -133,6 +136,7 @@ impl Header {
             summary.clients = from.count("clients")?;
             summary.version = from.u16("version")?;
         }
+        let mut taken_unix_ms = 0;
         if format > FORMAT_2 {
             summary.timeline = Timeline {
                 ballot: Ballot::take(&mut from, "ballot")?,
@@ -140,6 +144,7 @@ impl Header {
                 guarded_until: LogTime::take(&mut from, "guarded until")?,
                 is_restored: from.flag("restored")?,
             };
+            taken_unix_ms = from.count("taken")?;
         }
         from.finish()?;
         Ok(Header {
@@ -147,6 +152,7 @@ impl Header {
             summary,
             config,
             members,
+            taken_unix_ms,
         })
     }
 }

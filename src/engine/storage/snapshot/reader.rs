@@ -104,6 +104,11 @@ impl<F: File> SnapshotReader<F> {
         &self.header
     }
 
+    /// Ends the reading, and returns the file.
+    pub fn into_file(self) -> F {
+        self.file
+    }
+
     /// Bytes of the file.
     pub fn length(&self) -> u64 {
         self.length

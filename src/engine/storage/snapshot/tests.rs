@@ -108,12 +108,13 @@ pub(in crate::storage) fn state_of_version_3(keys: u64, value_bytes: usize) -> S
     state
 }
 
-fn header(summary: Summary) -> Header {
+pub(in crate::storage) fn header(summary: Summary) -> Header {
     Header {
         cluster_id: 0xc1,
         summary,
         config: 1,
         members: vec![NodeId(1), NodeId(2), NodeId(3)],
+        taken_unix_ms: 0,
     }
 }
 
@@ -124,7 +125,7 @@ pub(in crate::storage) fn write(disk: &SimDisk, state: &mut State) -> Slot {
 }
 
 /// Writes a snapshot of `state`, which has been begun, with any header.
-fn write_under(disk: &SimDisk, state: &mut State, header: &Header) -> Slot {
+pub(in crate::storage) fn write_under(disk: &SimDisk, state: &mut State, header: &Header) -> Slot {
     let mut writer = SnapshotWriter::begin(disk, header).unwrap();
     loop {
         let room = writer.room();

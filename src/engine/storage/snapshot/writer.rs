@@ -68,12 +68,17 @@ impl<F: File> SnapshotWriter<F> {
         file: std::io::Result<F>,
         length: u64,
     ) -> Result<SnapshotWriter<F>, Failure> {
-        let slot = header.summary.slot;
-        let path = files.path(&temporary_name(slot));
+        let path = files.path(&temporary_name(header.summary.slot));
+        let file = file.map_err(|source| Failure::new("create", path.clone(), source))?;
+        SnapshotWriter::in_file(file, path, header, length)
+    }
+
+    /// Begins in an open file of `length` bytes, which errors refer to as `path`.
+    pub(crate) fn in_file(file: F, path: String, header: &Header, length: u64) -> Result<SnapshotWriter<F>, Failure> {
         let mut writer = SnapshotWriter {
-            file: file.map_err(|source| Failure::new("create", path.clone(), source))?,
+            file,
             path,
-            slot,
+            slot: header.summary.slot,
             content: header.summary.content,
             block: Vec::with_capacity(BLOCK_HEAD_BYTES + BLOCK_BYTES),
             block_items: 0,

@@ -15,9 +15,10 @@ use super::super::snapshot::{self, Loading, snapshot_name};
 use super::super::testing::{self, SEGMENT_BYTES, ballot, entry, open, options};
 use super::super::{DISK_FORMAT, DISK_FORMAT_OF_VERSION_1, Files, Identity, OpenError, Storage, Wal};
 use crate::kv::{Action, Command, Op, Stamp, State, Txn, Writer};
+use crate::salvage::{self, AfterGap};
 use std::path::PathBuf;
 use synod_paxos::{Incarnation, LogTime, NodeId, Slot, Start};
-use synod_proto::wire::hello::Base;
+use synod_proto::wire::hello::{Base, cluster_id};
 use synod_proto::wire::{Record, RosterEntry, body};
 
 /// Bytes in one line of a golden file.
@@ -256,6 +257,32 @@ fn directories_of_every_format_hold_what_was_written_and_can_be_continued() {
         drop(storage);
         let (.., records) = open(&disk).unwrap();
         assert_eq!(records.last(), Some(&testing::accepted(20, 50)), "format {format}");
+    }
+}
+
+#[test]
+fn directories_of_every_format_are_salvaged() {
+    for format in 1..=DISK_FORMAT {
+        let (disk, records) = (directory(format), units_of(format).concat());
+        let roster = records.iter().find_map(|record| match record {
+            Record::Roster(roster) => Some(roster),
+            _ => None,
+        });
+        // The logs continue a snapshot of slot 5 or, where one was installed, of slot 6.
+        let mut state = snapshot::tests::state(if format == 1 { 4 } else { 5 }, 20);
+        let header = snapshot::Header {
+            cluster_id: cluster_id("test", roster.unwrap()),
+            ..snapshot::tests::header(state.begin_snapshot())
+        };
+        snapshot::tests::write_under(&disk, &mut state, &header);
+        let options = salvage::Options {
+            after_gap: Some(AfterGap::Keep),
+            ..salvage::Options::default()
+        };
+        let salvaged = salvage::salvage(&[disk], &options, &mut |_, _| {});
+        let salvaged = salvaged.unwrap_or_else(|error| panic!("format {format}: {error}"));
+        let last = records.iter().filter_map(super::super::unit::slot_of).max();
+        assert_eq!(Some(salvaged.state.applied()), last, "format {format}");
     }
 }
 

@@ -22,6 +22,16 @@ pub(super) struct Reread {
     unit: Option<UnitReader>,
 }
 
+/// The result of reading a whole log.
+#[derive(Debug)]
+pub(crate) struct Scan {
+    end: Position,
+    /// Damaged bodies of entries that a snapshot covers.
+    pub(crate) outlived: Vec<Damage>,
+    /// An incomplete last unit that is still there.
+    pub(crate) torn_tail: Option<Damage>,
+}
+
 impl<Fs: Files> Wal<Fs> {
     /// Reads the whole log back in bounded memory and passes on every record in order. These records are durable.
     /// Returns the damage of bodies that are not needed, because a snapshot up to slot `covered` replaces them.
@@ -33,6 +43,34 @@ impl<Fs: Files> Wal<Fs> {
         covered: Slot,
         give: &mut dyn FnMut(Record),
     ) -> Result<Vec<Damage>, OpenError> {
+        let Scan { end, outlived, .. } = self.scan(covered, false, give)?;
+        let name = segment_name(end.segment);
+        let file = self
+            .files
+            .open(&name)
+            .map_err(|source| Failure::new("open", self.files.path(&name), source))?;
+        let synced = end;
+        let is_left = false;
+        self.state = State::Open(Tip {
+            file,
+            end,
+            synced,
+            is_left,
+        });
+        self.covered = covered;
+        Ok(outlived)
+    }
+
+    /// Like [`Wal::recover`], but changes no file. The log can then be read, and not appended to.
+    pub(in crate::storage) fn read_back(
+        &mut self,
+        covered: Slot,
+        give: &mut dyn FnMut(Record),
+    ) -> Result<Scan, OpenError> {
+        self.scan(covered, true, give)
+    }
+
+    fn scan(&mut self, covered: Slot, is_read_only: bool, give: &mut dyn FnMut(Record)) -> Result<Scan, OpenError> {
         assert!(matches!(self.state, State::Unread), "the log is read back once");
         let (index, truncation) = (&mut self.index, &mut self.truncation);
         let first = *self.segments.keys().next().expect("a log has a segment");
@@ -42,6 +80,8 @@ impl<Fs: Files> Wal<Fs> {
             segments: &self.segments,
             log_id: self.log_id,
             covered,
+            is_read_only,
+            torn_tail: None,
         };
         let mut outlived = Vec::new();
         let end = recovery.run(&mut |found: Found| {
@@ -61,23 +101,14 @@ impl<Fs: Files> Wal<Fs> {
                 give(record);
             }
         })?;
+        let torn_tail = recovery.torn_tail;
         self.check_beginning(first)?;
         self.reader.close();
-        let name = segment_name(end.segment);
-        let file = self
-            .files
-            .open(&name)
-            .map_err(|source| Failure::new("open", self.files.path(&name), source))?;
-        let synced = end;
-        let is_left = false;
-        self.state = State::Open(Tip {
-            file,
+        Ok(Scan {
             end,
-            synced,
-            is_left,
-        });
-        self.covered = covered;
-        Ok(outlived)
+            outlived,
+            torn_tail,
+        })
     }
 
     /// The entries from `first` to at most `last` without a gap: about `bytes_max` bytes, but at least one entry if the

@@ -70,6 +70,7 @@ fn restore_foreign_backup(disk: &SimDisk, slots: u64) -> Result<(), OpenError> {
         summary,
         config: 1,
         members: Vec::new(),
+        taken_unix_ms: 0,
     };
     let mut writer = SnapshotWriter::begin(&shelf, &header)?;
     let room = writer.room();

@@ -1,0 +1,275 @@
+//! The output of `backup` and `salvage`. It is written under a temporary name, dated, synced and read back. Only then
+//! does it get its name, or go to standard output.
+
+use super::exit;
+use super::restore::{as_json, as_words, code};
+use crate::console::{print_all, print_error, print_note, report, signals};
+use crate::paxos::Slot;
+use crate::storage::snapshot::Header;
+use crate::storage::{Disk, Failure, File, Files, OpenError, backup};
+use crate::wire::transfer::CHUNK_BYTES;
+use serde_json::{Value, json};
+use std::fs::{self, OpenOptions};
+use std::io::{self, IsTerminal};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+/// The file name that means standard output.
+const STDOUT: &str = "-";
+
+/// Why there is no file.
+#[derive(Debug)]
+pub(super) enum FileError {
+    /// The file cannot be written, or its contents are not the expected ones.
+    File(OpenError),
+    /// The name is in use by something that must not be replaced; the reason.
+    Taken(String),
+}
+
+/// Destination of a backup.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Target {
+    Stdout,
+    File(PathBuf),
+}
+
+/// A backup that is being written. Dropping it removes an unfinished file.
+pub(super) struct BackupFile {
+    pub(super) file: fs::File,
+    target: Target,
+    /// The directory of the file.
+    disk: Disk,
+    temporary: String,
+    force: bool,
+    is_published: bool,
+}
+
+/// A finished backup.
+#[derive(Debug)]
+pub(super) struct Written {
+    header: Header,
+    bytes: u64,
+}
+
+impl FileError {
+    /// Prints the error, and returns the exit code.
+    pub(super) fn report(&self) -> u8 {
+        match self {
+            FileError::Taken(why) => {
+                print_error(why);
+                exit::NOT_DONE
+            }
+            FileError::File(error) => {
+                print_error(&error.finding().to_string());
+                code(error)
+            }
+        }
+    }
+}
+
+impl From<Failure> for FileError {
+    fn from(failure: Failure) -> FileError {
+        FileError::File(failure.into())
+    }
+}
+
+/// Determines the destination. Only a regular file is replaced, and only with `--force`. `command`: the
+/// subcommand, for messages.
+pub(super) fn target(file: &Path, force: bool, command: &str) -> Result<Target, FileError> {
+    let name = file.display();
+    if file == Path::new(STDOUT) {
+        return match io::stdout().is_terminal() {
+            true => Err(FileError::Taken(
+                "a backup is binary: redirect the output to a file or a pipe".into(),
+            )),
+            false => Ok(Target::Stdout),
+        };
+    }
+    let Ok(found) = fs::symlink_metadata(file) else {
+        return Ok(Target::File(file.to_owned())); // it does not exist, or opening it will report the error
+    };
+    if found.is_symlink() {
+        return match fs::canonicalize(file) {
+            Ok(path) => target(&path, force, command),
+            Err(error) => Err(FileError::Taken(format!("{name} is a dangling symbolic link: {error}"))),
+        };
+    }
+    if !found.is_file() {
+        let why =
+            format!("{name} is not a regular file and is not replaced; `synod {command} - >{name}` writes into it");
+        return Err(FileError::Taken(why));
+    }
+    match force {
+        true => Ok(Target::File(file.to_owned())),
+        false => Err(FileError::Taken(format!("{name} exists; --force replaces it"))),
+    }
+}
+
+/// Prints the report about a backup: to standard error if the backup itself went to standard output.
+pub(super) fn report_on(file: &Path, words: &str) {
+    match file == Path::new(STDOUT) {
+        true => print_note(words.trim_end()),
+        false => report(words.as_bytes()),
+    }
+}
+
+impl BackupFile {
+    /// Creates the temporary file. `force`: it may replace an existing one.
+    pub(super) fn create(target: Target, force: bool) -> Result<BackupFile, FileError> {
+        let (directory, temporary) = match &target {
+            Target::File(path) => {
+                let name = path.file_name().unwrap_or_default().to_string_lossy();
+                (path.parent().map(Path::to_owned), format!("{name}.tmp"))
+            }
+            Target::Stdout => {
+                let random = fastrand::u64(..);
+                (Some(std::env::temp_dir()), format!("synod-backup-{random:016x}"))
+            }
+        };
+        let directory = directory.filter(|directory| !directory.as_os_str().is_empty());
+        let disk = Disk::new(directory.as_deref().unwrap_or(Path::new(".")));
+        let path = disk.path(&temporary);
+        let file = match target {
+            Target::File(_) => disk.create(&temporary),
+            // Other users share this directory, so an existing file must not be opened. Without a name, the file
+            // disappears with this process.
+            Target::Stdout => {
+                let mut options = OpenOptions::new();
+                options.read(true).write(true).create_new(true).mode(0o600);
+                options
+                    .open(&path)
+                    .and_then(|file| fs::remove_file(&path).map(|()| file))
+            }
+        };
+        Ok(BackupFile {
+            file: file.map_err(|source| Failure::new("create", path, source))?,
+            target,
+            disk,
+            temporary,
+            force,
+            is_published: false,
+        })
+    }
+
+    /// The temporary name, for messages.
+    pub(super) fn path(&self) -> String {
+        self.disk.path(&self.temporary)
+    }
+
+    /// Removes the temporary file if a signal ends the process.
+    pub(super) fn remove_on_signal(&self) -> io::Result<()> {
+        let temporary = self.path();
+        signals::clean_up_with(move || {
+            let _ = fs::remove_file(temporary); // it may just have been renamed
+        })
+    }
+
+    /// Completes the backup, which must be the snapshot of `slot` with the digest `content`. The outer error: standard
+    /// output cannot be written.
+    pub(super) fn finish(&mut self, slot: Slot, content: u64) -> io::Result<Result<Written, FileError>> {
+        let written = match self.verify(slot, content) {
+            Ok(written) => written,
+            Err(error) => return Ok(Err(FileError::File(error))),
+        };
+        Ok(match self.target.clone() {
+            Target::Stdout => self.print(written.bytes).map(|()| Ok(written))?,
+            Target::File(path) => self.publish(&path).map(|()| written),
+        })
+    }
+
+    /// Dates the file, syncs it and reads all of it back.
+    fn verify(&mut self, slot: Slot, content: u64) -> Result<Written, OpenError> {
+        let path = self.path();
+        let failed = |op, source| Failure::new(op, path.clone(), source);
+        let reopen = |file: &fs::File| file.try_clone().map_err(|source| failed("read", source));
+        #[expect(clippy::disallowed_methods, reason = "a backup has a date")]
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        backup::set_date(reopen(&self.file)?, &path, now.as_millis() as u64)?;
+        self.file.sync().map_err(|source| failed("sync", source))?;
+        let header = backup::prove(reopen(&self.file)?, &path)?.header;
+        if (header.summary.slot, header.summary.content) != (slot, content) {
+            let what = format!("it is not the expected snapshot of slot {slot} with digest {content:016x}");
+            return Err(backup::not_what_it_says(&path, what));
+        }
+        let bytes = self.file.length().map_err(|source| failed("read", source))?;
+        Ok(Written { header, bytes })
+    }
+
+    /// Writes the file to standard output.
+    fn print(&self, bytes: u64) -> io::Result<()> {
+        let mut piece = vec![0; CHUNK_BYTES];
+        for offset in (0..bytes).step_by(CHUNK_BYTES) {
+            let piece = &mut piece[..(bytes - offset).min(CHUNK_BYTES as u64) as usize];
+            self.file.read_exact_at(piece, offset)?;
+            print_all(piece)?;
+        }
+        Ok(())
+    }
+
+    /// Renames the file to its final name, unless that name was taken in the meantime.
+    fn publish(&mut self, path: &Path) -> Result<(), FileError> {
+        target(path, self.force, "backup")?;
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let failed = |source| Failure::new("rename", path.display().to_string(), source);
+        self.disk.rename(&self.temporary, &name).map_err(failed)?;
+        self.is_published = true;
+        Ok(self.disk.sync_directory().map_err(failed)?)
+    }
+}
+
+impl Drop for BackupFile {
+    fn drop(&mut self) {
+        if self.target != Target::Stdout
+            && !self.is_published
+            && let Err(error) = self.disk.remove(&self.temporary)
+        {
+            print_error(&format!("{} is left: {error}", self.path()));
+        }
+    }
+}
+
+impl Written {
+    /// The members of a JSON report. `file`: the name that the user gave.
+    pub(super) fn as_json(&self, file: &Path) -> Value {
+        let mut object = as_json(&self.header);
+        object["file"] = json!(file.display().to_string());
+        object["file_bytes"] = json!(self.bytes);
+        object
+    }
+
+    /// The same as a line of text.
+    pub(super) fn as_line(&self, file: &Path) -> String {
+        let words = as_words(&self.header.summary);
+        format!("{}: {words} ({} in the file)\n", file.display(), self.bytes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_regular_file_is_replaced_and_a_link_is_kept() {
+        let place = tempfile::tempdir().expect("a temporary directory can be created");
+        let path = |name: &str| place.path().join(name);
+        let file = path("file").canonicalize().unwrap_or_else(|_| path("file"));
+        assert!(
+            matches!(target(&file, false, "backup"), Ok(Target::File(found)) if found == file),
+            "a new one"
+        );
+        fs::write(&file, "").expect("written");
+        assert!(matches!(target(&file, false, "backup"), Err(FileError::Taken(_))));
+        std::os::unix::fs::symlink(&file, path("link")).expect("a link");
+        std::os::unix::fs::symlink(path("nothing"), path("lost")).expect("a link");
+        let real = file.canonicalize().expect("it is there");
+        assert!(matches!(target(&path("link"), true, "backup"), Ok(Target::File(found)) if found == real));
+        let _socket = std::os::unix::net::UnixListener::bind(path("socket")).expect("a socket");
+        for other in [path("lost"), path("socket"), place.path().to_owned()] {
+            assert!(
+                matches!(target(&other, true, "backup"), Err(FileError::Taken(_))),
+                "{other:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,403 @@
+//! Recovers the data of a cluster that has lost its majority, from the directories that are left.
+//!
+//! This is phase 1 of Paxos with disks in place of acceptors. It starts from the newest snapshot, and takes for each
+//! later slot the entry that any directory knows as chosen, or else the vote with the highest ballot. Votes matter,
+//! because a node records lazily what is chosen: the last acknowledged write is usually only a vote on disk.
+//!
+//! `salvage-keeps-acknowledged`: If n − q + 1 voters are read with their durable state, the result has every
+//! acknowledged write. Each quorum includes one of them, and no higher ballot proposes another entry for a chosen slot.
+//! With fewer voters, writes may be missing, and an entry that was never chosen may take the place of one that was.
+//!
+//! No directory is changed or locked. The result is a backup, from which a new cluster is restored.
+//!
+//! * `directory`: what one directory holds. `error`: the refusals.
+//!
+//! Not here: the output file and the report (`cli::salvage`), and the new cluster ([`crate::storage::backup`]).
+
+mod directory;
+mod error;
+#[cfg(test)]
+mod tests;
+
+pub use error::{SalvageError, describe_gaps};
+
+use crate::kv::{EntryContent, State, TIMELINE_VERSION};
+use crate::machine::{catch_panic, decode_entry};
+use crate::storage::read_only::fingerprint;
+use crate::storage::snapshot::{self, Header, Loading, SnapshotWriter, snapshot_name};
+use crate::storage::{Damage, Failure, File, Files, OpenError};
+use directory::{Claim, Directory};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+use synod_paxos::{Ballot, Entry, LogTime, NodeId, Slot};
+use synod_proto::wire::body;
+use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
+
+/// Maximum number of missing slots that [`AfterGap::Keep`] fills. No node votes this far ahead of its log.
+const GAP_SLOTS_MAX: u64 = 1 << 24;
+
+/// What to do with the entries after a slot that no directory has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AfterGap {
+    /// Apply them, with no-ops in the gap. The result may be a state that never existed.
+    Keep,
+    /// End before the gap.
+    Drop,
+}
+
+/// The operator's decisions.
+#[derive(Clone, Debug, Default)]
+pub struct Options {
+    /// `None`: a gap is refused.
+    pub after_gap: Option<AfterGap>,
+    /// Slots whose entries are replaced by no-ops.
+    pub skip: BTreeSet<Slot>,
+}
+
+/// What was found in one directory.
+#[derive(Clone, Debug)]
+pub struct Source {
+    /// The name of the directory.
+    pub directory: String,
+    /// Its owner.
+    pub node: NodeId,
+    /// The number of the newest configuration that it knows.
+    pub config: u64,
+    /// The end of the prefix that it knows as chosen.
+    pub chosen_upto: Slot,
+    /// Number of later slots for which it has an entry.
+    pub later_entries: u64,
+    /// Why it may lack votes that its node has cast. It then does not count as a voter.
+    pub lost_state: Option<&'static str>,
+    /// An incomplete last write, which is ignored.
+    pub torn_tail: Option<Damage>,
+}
+
+/// How many voters of a configuration were read with their durable state.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Coverage {
+    /// The number of the configuration.
+    pub config: u64,
+    /// Its voters, ascending.
+    pub voters: Vec<NodeId>,
+    /// Those of them that were not read.
+    pub missing: Vec<NodeId>,
+}
+
+/// The recovered state, and what is known about it.
+#[derive(Debug)]
+pub struct Salvaged {
+    /// The state after the last entry.
+    pub state: State,
+    /// The directories, in the given order.
+    pub sources: Vec<Source>,
+    /// The voters of the last configuration. If an earlier one has undecided slots and too few voters, that one.
+    pub coverage: Coverage,
+    /// The slots that no directory has, although one has a later slot.
+    pub gaps: Vec<RangeInclusive<Slot>>,
+    /// Number of entries after the first gap.
+    pub entries_after_gap: u64,
+    /// Damage to data that another file provides.
+    pub harmless_damage: Vec<Damage>,
+    cluster_id: u64,
+    /// The last configuration.
+    config: u64,
+    voters: Vec<NodeId>,
+}
+
+/// The snapshot that the entries are applied to.
+struct Base {
+    state: State,
+    /// The index of its directory, and its header. `None`: there is no snapshot.
+    origin: Option<(usize, Header)>,
+    /// Newer snapshots, which are damaged.
+    damaged: Vec<Damage>,
+}
+
+/// For each slot, the best claim and the index of the directory that has it.
+type Picks = BTreeMap<Slot, (Claim, usize)>;
+
+/// Recovers the state from the directories of one cluster. `on_applied` sees each entry, and the state after it.
+///
+/// # Errors
+/// [`SalvageError`].
+///
+/// # Panics
+/// If there is no directory.
+pub fn salvage<Fs: Files>(
+    directories: &[Fs],
+    options: &Options,
+    on_applied: &mut dyn FnMut(&Entry, &State),
+) -> Result<Salvaged, SalvageError> {
+    assert!(!directories.is_empty(), "salvage needs a directory");
+    let before = directories.iter().map(fingerprint);
+    let before = before.collect::<Result<Vec<u32>, Failure>>().map_err(OpenError::from)?;
+    let salvaged = read_and_apply(directories, options, on_applied);
+    // Also after an error: a log that is being written can look damaged.
+    for (files, before) in directories.iter().zip(before) {
+        if fingerprint(files).ok() != Some(before) {
+            return Err(SalvageError::Changed(files.directory()));
+        }
+    }
+    salvaged
+}
+
+fn read_and_apply<Fs: Files>(
+    disks: &[Fs],
+    options: &Options,
+    on_applied: &mut dyn FnMut(&Entry, &State),
+) -> Result<Salvaged, SalvageError> {
+    let base = newest_snapshot(disks)?;
+    let covered = base.state.applied();
+    let directories = disks.iter().map(|files| Directory::read(files, covered));
+    let mut directories = directories.collect::<Result<Vec<_>, _>>()?;
+    let cluster_id = check_cluster(&directories, &base)?;
+    check_reach(&directories, &base)?;
+    let mut sources: Vec<Source> = directories.iter().map(|one| one.source(&directories)).collect();
+
+    let picks = pick(&directories, covered)?;
+    let gaps = gaps(&picks, covered);
+    let entries_after_gap = gaps.first().map_or(0, |gap| picks.range(*gap.end()..).count() as u64);
+    let founders = founders(&directories, &base);
+    let cover = |state: &State| Coverage::of(configuration(state, &founders), &sources);
+
+    let Base { mut state, damaged, .. } = base;
+    let last = last_slot(&picks, &gaps, covered, options);
+    // For a refused gap, the entries before it still show which voters count.
+    let end = match (&last, gaps.first()) {
+        (Ok(last), _) => *last,
+        (Err(SalvageError::Gap { .. }), Some(gap)) => Slot(gap.start().0 - 1),
+        (Err(_), _) => covered,
+    };
+    let mut configs = BTreeMap::from([(covered, configuration(&state, &founders).0)]);
+    let mut shortfall = None;
+    for slot in (covered.0 + 1..=end.0).map(Slot) {
+        let pick = picks.get(&slot);
+        if shortfall.is_none() && !pick.is_some_and(|(claim, _)| claim.is_chosen()) {
+            shortfall = Some(cover(&state)).filter(|coverage| !coverage.is_complete());
+        }
+        let entry = match pick {
+            Some((_, index)) if !options.skip.contains(&slot) => directories[*index].entry(slot)?,
+            _ => body::noop(LogTime(0)),
+        };
+        apply(&mut state, slot, &entry)?;
+        on_applied(&entry, &state);
+        let (config, _) = configuration(&state, &founders);
+        if configs.last_key_value().is_some_and(|(_, last)| *last != config) {
+            configs.insert(slot, config);
+        }
+    }
+    let coverage = shortfall.unwrap_or_else(|| cover(&state));
+    last.map_err(|error| error.with_coverage(&coverage))?;
+
+    for source in &mut sources {
+        let at_its_slot = configs.range(..=source.chosen_upto).next_back();
+        source.config = source.config.max(at_its_slot.map_or(0, |(_, config)| *config));
+    }
+    let (config, voters) = configuration(&state, &founders);
+    let outlived = directories.into_iter().flat_map(|directory| directory.outlived);
+    Ok(Salvaged {
+        state,
+        sources,
+        coverage,
+        gaps,
+        entries_after_gap,
+        harmless_damage: damaged.into_iter().chain(outlived).collect(),
+        cluster_id,
+        config,
+        voters,
+    })
+}
+
+/// Loads the newest undamaged snapshot of any directory.
+fn newest_snapshot<Fs: Files>(disks: &[Fs]) -> Result<Base, OpenError> {
+    let mut all = Vec::new();
+    for (index, files) in disks.iter().enumerate() {
+        all.extend(snapshot::list(files)?.into_iter().map(|slot| (slot, index)));
+    }
+    all.sort_by_key(|(slot, _)| std::cmp::Reverse(*slot));
+    let mut damaged = Vec::new();
+    for (slot, index) in all {
+        match Loading::begin(&disks[index], &snapshot_name(slot), State::new()).and_then(Loading::finish) {
+            Ok((header, state)) => {
+                let origin = Some((index, header));
+                return Ok(Base { state, origin, damaged });
+            }
+            Err(OpenError::Damage(damage)) => damaged.push(damage),
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(Base {
+        state: State::new(),
+        origin: None,
+        damaged,
+    })
+}
+
+/// Checks that the directories and the snapshot belong to one cluster, and returns its id.
+fn check_cluster<Fs: Files>(directories: &[Directory<Fs>], base: &Base) -> Result<u64, SalvageError> {
+    let first = &directories[0];
+    let mixed = |other: String| SalvageError::MixedClusters {
+        first: first.name.clone(),
+        other,
+    };
+    if let Some(other) = directories.iter().find(|other| other.cluster_id != first.cluster_id) {
+        return Err(mixed(other.name.clone()));
+    }
+    if let Some((index, header)) = &base.origin {
+        let is_own = match header.cluster_id {
+            0 => directories.iter().any(|directory| directory.was_restored_from(header)),
+            id => id == first.cluster_id,
+        };
+        if !is_own {
+            let name = snapshot_name(header.summary.slot);
+            return Err(mixed(format!("{}/{name}", directories[*index].name)));
+        }
+    }
+    Ok(first.cluster_id)
+}
+
+/// Checks that the snapshot reaches the beginning of every log.
+fn check_reach<Fs: Files>(directories: &[Directory<Fs>], base: &Base) -> Result<(), OpenError> {
+    let newest = base.state.applied();
+    match directories.iter().find(|directory| directory.needs() > newest) {
+        None => Ok(()),
+        Some(directory) => Err(OpenError::NoSnapshot {
+            directory: directory.name.clone(),
+            needs: directory.needs(),
+            newest: base.origin.as_ref().map(|_| newest),
+            damaged: base.damaged.clone(),
+        }),
+    }
+}
+
+/// `salvage-keeps-acknowledged`: a chosen entry wins, and otherwise the highest ballot.
+fn pick<Fs: Files>(directories: &[Directory<Fs>], covered: Slot) -> Result<Picks, SalvageError> {
+    let mut picks = Picks::new();
+    for (index, directory) in directories.iter().enumerate() {
+        for (slot, claim) in directory.claims_after(covered) {
+            let (best, holder) = picks.entry(slot).or_insert((claim, index));
+            if best.is_chosen() && claim.is_chosen() && best.crc != claim.crc {
+                let (first, other) = (directories[*holder].name.clone(), directory.name.clone());
+                return Err(SalvageError::Conflict { slot, first, other });
+            }
+            if claim.rank > best.rank {
+                (*best, *holder) = (claim, index);
+            }
+        }
+    }
+    Ok(picks)
+}
+
+fn gaps(picks: &Picks, covered: Slot) -> Vec<RangeInclusive<Slot>> {
+    let before = std::iter::once(&covered).chain(picks.keys());
+    let apart = before.zip(picks.keys()).filter(|(before, slot)| before.next() < **slot);
+    apart.map(|(before, slot)| before.next()..=Slot(slot.0 - 1)).collect()
+}
+
+/// The last slot to apply.
+fn last_slot(
+    picks: &Picks,
+    gaps: &[RangeInclusive<Slot>],
+    covered: Slot,
+    options: &Options,
+) -> Result<Slot, SalvageError> {
+    let highest = picks.last_key_value().map_or(covered, |(slot, _)| *slot);
+    let missing = highest.0 - covered.0 - picks.len() as u64;
+    let last = match (gaps.first(), options.after_gap) {
+        (None, _) => highest,
+        (Some(_), Some(AfterGap::Keep)) if missing <= GAP_SLOTS_MAX => highest,
+        (Some(_), Some(AfterGap::Keep)) => return Err(SalvageError::GapTooLong(missing)),
+        (Some(gap), Some(AfterGap::Drop)) => Slot(gap.start().0 - 1),
+        (Some(gap), None) => {
+            return Err(SalvageError::Gap {
+                gaps: gaps.to_vec(),
+                later_entries: picks.range(*gap.end()..).count() as u64,
+                is_complete: false,
+            });
+        }
+    };
+    if let Some(&slot) = options.skip.iter().find(|slot| **slot <= covered || **slot > last) {
+        return Err(SalvageError::CannotSkip { slot, covered, last });
+    }
+    match last {
+        Slot::ZERO => Err(SalvageError::NoData),
+        last => Ok(last),
+    }
+}
+
+fn apply(state: &mut State, slot: Slot, entry: &Entry) -> Result<(), SalvageError> {
+    let decoded = decode_entry(slot, entry, PROTOCOL_VERSION_MAX);
+    let (stamp, content) = decoded.map_err(|reason| SalvageError::CannotDecode { slot, reason })?;
+    // The entry that raised the version may be missing or skipped, and an older snapshot format cannot hold the new data.
+    state.raise_version(match content {
+        _ if stamp.ballot != Ballot::ZERO => TIMELINE_VERSION,
+        EntryContent::Commands { unix_ms: Some(_), .. } => 2,
+        _ => 1,
+    });
+    state.share(&entry.body);
+    catch_panic(slot, || state.apply_entry(slot, stamp, &content, &mut Vec::new())).map_err(SalvageError::Panic)
+}
+
+/// The voters of the first configuration.
+fn founders<Fs: Files>(directories: &[Directory<Fs>], base: &Base) -> Vec<NodeId> {
+    match directories.iter().find(|directory| !directory.roster.is_empty()) {
+        Some(directory) => directory.roster.iter().map(|entry| entry.node).collect(),
+        None => base
+            .origin
+            .iter()
+            .flat_map(|(_, header)| header.members.clone())
+            .collect(),
+    }
+}
+
+/// The number and the voters of the configuration that decides the next slot.
+fn configuration(_state: &State, founders: &[NodeId]) -> (u64, Vec<NodeId>) {
+    (1, founders.to_vec())
+}
+
+impl Coverage {
+    fn of((config, voters): (u64, Vec<NodeId>), sources: &[Source]) -> Coverage {
+        let is_read = |node: &NodeId| {
+            let mut own = sources.iter().filter(|source| source.node == *node);
+            own.any(|source| source.lost_state.is_none())
+        };
+        let missing = voters.iter().copied().filter(|node| !is_read(node)).collect();
+        Coverage {
+            config,
+            voters,
+            missing,
+        }
+    }
+
+    /// Whether the missing voters are too few to have chosen an entry on their own (`salvage-keeps-acknowledged`).
+    pub fn is_complete(&self) -> bool {
+        !self.voters.is_empty() && self.missing.len() <= self.voters.len() / 2
+    }
+}
+
+impl Salvaged {
+    /// Writes the state as a backup into an empty file, which errors refer to as `path`. The file is not synced.
+    ///
+    /// # Errors
+    /// [`Failure`].
+    pub fn write<F: File>(&mut self, file: F, path: &str) -> Result<(), Failure> {
+        let header = Header {
+            cluster_id: self.cluster_id,
+            summary: self.state.begin_snapshot(),
+            config: self.config,
+            members: self.voters.clone(),
+            taken_unix_ms: 0,
+        };
+        let mut writer = SnapshotWriter::in_file(file, path.into(), &header, 0)?;
+        loop {
+            let more = self.state.next_of_snapshot(writer.room(), &mut |item| writer.add(item));
+            if !more.map_err(|mismatch| Failure::new("write", path, std::io::Error::other(mismatch.to_string())))? {
+                return writer.finish();
+            }
+            if writer.room() == 0 {
+                writer.write_block()?;
+            }
+        }
+    }
+}

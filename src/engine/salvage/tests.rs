@@ -1,0 +1,303 @@
+//! Directories whose records each test writes itself. The simulator tests whole clusters (`synod_lab::sim::salvage`).
+
+use super::*;
+use crate::kv::testing::put_of;
+use crate::kv::{Action, Command, Op, Txn, Writer};
+use crate::storage::segment::{UNITS_BEGIN, segment_name};
+use crate::storage::sim::SimDisk;
+use crate::storage::{self, Storage, backup};
+use synod_paxos::testing::ballot;
+use synod_paxos::{Incarnation, Start};
+use synod_proto::wire::hello::{self, cluster_id};
+use synod_proto::wire::{Record, RosterEntry};
+
+fn roster() -> Vec<RosterEntry> {
+    let entry = |node| RosterEntry {
+        node: NodeId(node),
+        incarnation: Incarnation::default(),
+        base: hello::Base::default(),
+    };
+    vec![entry(1), entry(2), entry(3)]
+}
+
+/// Appends each record as a unit of its own, at a new start of the node.
+fn append(disk: &SimDisk, (cluster, node): (&str, u16), records: &[Record]) -> storage::Identity {
+    let options = storage::Options {
+        segment_bytes: 1 << 20,
+        ..storage::Options::new(NodeId(node), cluster, node.into())
+    };
+    let (mut storage, identity) = Storage::open(disk.clone(), &options).unwrap();
+    storage.recover(|_| {}).unwrap();
+    for record in records {
+        storage.wal_mut().append(std::slice::from_ref(record)).unwrap();
+        storage.wal_mut().sync().unwrap();
+    }
+    identity
+}
+
+fn directory_of(cluster: &str, node: u16, records: &[Record]) -> SimDisk {
+    let disk = SimDisk::new(1).named(&format!("dir{node}"));
+    let founded = [Record::Roster(roster()), Record::Founded];
+    append(&disk, (cluster, node), &[&founded, records].concat());
+    disk
+}
+
+fn directory(node: u16, records: &[Record]) -> SimDisk {
+    directory_of("test", node, records)
+}
+
+fn batch(slot: u64, op: Op) -> Entry {
+    let command = Command {
+        writer: Writer::Client {
+            id: 7,
+            valid_until: LogTime(1_000),
+        },
+        number: slot,
+        low: slot,
+        op,
+    };
+    // Of version 2, as if the entry that raised the version were lost.
+    let mut batch = body::Batch::new(LogTime(slot), Some(0), 0);
+    batch.push(&command);
+    batch.seal()
+}
+
+/// An entry that sets the key `slot` to `value`.
+fn put(slot: u64, value: &'static str) -> Entry {
+    batch(slot, put_of(slot.to_string(), value))
+}
+
+fn vote(slot: u64, round: u64, value: &'static str) -> Record {
+    Record::Accepted {
+        slot: Slot(slot),
+        ballot: ballot(round, 1),
+        entry: put(slot, value),
+    }
+}
+
+fn learned(slot: u64, value: &'static str) -> Record {
+    Record::Learned {
+        slot: Slot(slot),
+        entry: put(slot, value),
+    }
+}
+
+fn run_with(disks: &[&SimDisk], options: &Options) -> Result<Salvaged, SalvageError> {
+    let disks: Vec<SimDisk> = disks.iter().copied().cloned().collect();
+    let changes = || disks.iter().map(SimDisk::changes).collect::<Vec<u64>>();
+    let before = changes();
+    let salvaged = salvage(&disks, options, &mut |_, _| {});
+    assert_eq!(changes(), before, "no directory is changed");
+    salvaged
+}
+
+fn run(disks: &[&SimDisk]) -> Salvaged {
+    run_with(disks, &Options::default()).unwrap()
+}
+
+fn refusal(disks: &[&SimDisk]) -> String {
+    run_with(disks, &Options::default()).unwrap_err().to_string()
+}
+
+/// The value that each slot has set, or `-`.
+fn values(salvaged: &Salvaged) -> String {
+    let value = |slot: u64| match salvaged.state.get(slot.to_string().as_bytes()) {
+        Some(found) => String::from_utf8_lossy(&found.value).into_owned(),
+        None => "-".into(),
+    };
+    let values: Vec<String> = (1..=salvaged.state.applied().0).map(value).collect();
+    values.join(" ")
+}
+
+/// Adds a snapshot of everything that `from` holds. Returns its name.
+fn add_snapshot(disk: &SimDisk, from: &SimDisk) -> String {
+    let mut salvaged = run(&[from]);
+    let name = snapshot_name(salvaged.state.applied());
+    salvaged.write(disk.create(&name).unwrap(), &name).unwrap();
+    name
+}
+
+/// Flips a bit in the first occurrence of `text` in the log.
+fn damage(disk: &SimDisk, text: &str) {
+    let bytes = disk.contents(&segment_name(1)).unwrap();
+    let mut windows = bytes[..2 * UNITS_BEGIN as usize].windows(text.len());
+    let offset = windows.position(|window| window == text.as_bytes()).unwrap();
+    assert!(disk.flip_bit(&segment_name(1), offset as u64, 0));
+}
+
+#[test]
+fn a_chosen_entry_wins_and_otherwise_the_vote_of_the_highest_ballot() {
+    let copied = Record::Copied {
+        slot: Slot(4),
+        ballot: ballot(3, 1),
+        entry: put(4, "copied"),
+    };
+    let one = [vote(1, 1, "chosen"), Record::ChosenUpto(Slot(1)), vote(2, 1, "low")];
+    let one = directory(
+        1,
+        &[&one[..], &[vote(3, 1, "old"), vote(3, 3, "high"), copied]].concat(),
+    );
+    let two = directory(2, &[vote(2, 2, "high"), vote(3, 2, "low"), vote(4, 2, "low")]);
+    for disks in [[&one, &two], [&two, &one]] {
+        let salvaged = run(&disks);
+        assert_eq!(values(&salvaged), "chosen high high copied");
+        assert!(salvaged.coverage.is_complete());
+    }
+    let alone = run(&[&one]);
+    assert_eq!(values(&alone), "chosen low high copied");
+    assert_eq!(alone.coverage.missing, [NodeId(2), NodeId(3)]);
+    assert!(!alone.coverage.is_complete() && !run(&[&one, &one]).coverage.is_complete());
+    let source = &alone.sources[0];
+    assert_eq!((source.chosen_upto, source.later_entries), (Slot(1), 3));
+    assert_eq!(
+        values(&run(&[&one, &directory(3, &[learned(2, "known")])])),
+        "chosen known high copied"
+    );
+}
+
+#[test]
+fn a_gap_is_refused_until_the_operator_decides() {
+    let one = directory(1, &[vote(1, 1, "a"), vote(4, 1, "d"), vote(6, 1, "f")]);
+    let words = refusal(&[&one]);
+    assert!(
+        words.contains("slots 2 to 3, 5;") && words.contains("--after-gap keep"),
+        "{words}"
+    );
+    assert!(refusal(&[&one, &directory(2, &[])]).contains("none of them was acknowledged"));
+    for (after_gap, expected) in [(AfterGap::Drop, "a"), (AfterGap::Keep, "a - - d - f")] {
+        let options = Options {
+            after_gap: Some(after_gap),
+            ..Options::default()
+        };
+        let salvaged = run_with(&[&one], &options).unwrap();
+        assert_eq!((values(&salvaged).as_str(), salvaged.entries_after_gap), (expected, 2));
+        let far = run_with(&[&directory(1, &[vote(1, 1, "a"), vote(1 << 40, 1, "z")])], &options);
+        assert_eq!(
+            matches!(far, Err(SalvageError::GapTooLong(_))),
+            after_gap == AfterGap::Keep
+        );
+    }
+    let two = directory(2, &[learned(2, "b"), vote(3, 1, "c"), vote(5, 1, "e")]);
+    assert_eq!(values(&run(&[&one, &two])), "a b c d e f");
+}
+
+#[test]
+fn an_entry_that_panics_is_named_and_can_be_skipped() {
+    // No leader proposes so many actions: the space for their answers underflows.
+    let txn = Txn {
+        then: vec![Action::Get { key: "k".into() }; 40_000],
+        ..Txn::default()
+    };
+    let (slot, entry) = (Slot(2), batch(2, Op::Txn(Box::new(txn))));
+    let one = directory(1, &[learned(1, "a"), Record::Learned { slot, entry }, learned(3, "c")]);
+    assert!(refusal(&[&one]).contains("--skip 2"));
+    let skipping = |slot| {
+        let options = Options {
+            skip: [Slot(slot)].into(),
+            ..Options::default()
+        };
+        run_with(&[&one], &options)
+    };
+    assert_eq!(values(&skipping(2).unwrap()), "a - c");
+    assert!(skipping(4).unwrap_err().to_string().contains("the last slot is 3"));
+    add_snapshot(&one, &directory(2, &[learned(1, "a")]));
+    assert!(skipping(1).unwrap_err().to_string().contains("already includes"));
+}
+
+#[test]
+fn votes_before_an_installed_snapshot_are_never_applied() {
+    let installed = Record::Installed { slot: Slot(2) };
+    let records = [vote(1, 1, "stale"), vote(2, 1, "stale"), installed, vote(3, 2, "c")];
+    let one = directory(1, &[&records[..], &[Record::ChosenUpto(Slot(3))]].concat());
+    let two = directory(2, &[learned(1, "a"), learned(2, "b")]);
+    let name = add_snapshot(&one, &two);
+    assert_eq!(values(&run(&[&one])), "a b c");
+
+    assert!(one.flip_bit(&name, 150, 0));
+    let words = refusal(&[&one]);
+    assert!(words.contains("slot 2") && words.contains("is damaged"), "{words}");
+    add_snapshot(&two, &two);
+    let salvaged = run(&[&one, &two]);
+    assert_eq!(
+        (values(&salvaged).as_str(), salvaged.harmless_damage.len()),
+        ("a b c", 1)
+    );
+}
+
+#[test]
+fn damage_is_refused_unless_it_is_a_torn_tail_or_a_snapshot_covers_it() {
+    let records = [vote(1, 1, "first"), vote(2, 1, "last")];
+    let torn = directory(1, &records);
+    damage(&torn, "last");
+    let salvaged = run(&[&torn]);
+    assert!(values(&salvaged) == "first" && salvaged.sources[0].torn_tail.is_some());
+
+    let damaged = directory(1, &records);
+    damage(&damaged, "first");
+    assert!(refusal(&[&damaged]).contains("dir1/wal-0000000001.log is damaged at offset"));
+    add_snapshot(&damaged, &torn);
+    let salvaged = run(&[&damaged]);
+    assert_eq!(
+        (values(&salvaged).as_str(), salvaged.harmless_damage.len()),
+        ("first last", 1)
+    );
+}
+
+#[test]
+fn directories_that_do_not_belong_together_are_refused() {
+    let one = directory(1, &[learned(1, "a")]);
+    let foreign = directory_of("other", 2, &[learned(1, "a"), learned(2, "b")]);
+    assert!(refusal(&[&one, &foreign]).contains("dir2 belongs to another cluster than dir1"));
+    assert!(refusal(&[&one, &directory(2, &[learned(1, "b")])]).contains("different chosen entries in slot 1"));
+    assert!(refusal(&[&directory(2, &[])]).contains("no snapshot and no entry"));
+    let new = SimDisk::new(1);
+    assert!(refusal(&[&one, &new]).contains("IDENTITY is missing"));
+    append(&new, ("test", 3), &[]);
+    assert!(refusal(&[&one, &new]).contains("holds no data of a founded cluster"));
+    let name = add_snapshot(&one, &foreign);
+    assert!(refusal(&[&one]).contains(&format!("{name} belongs to another cluster")));
+}
+
+#[test]
+fn a_directory_that_may_lack_its_votes_adds_entries_but_is_no_voter() {
+    let incarnation = Incarnation {
+        generation: 2,
+        token: 9,
+    };
+    let one = directory(1, &[vote(1, 1, "a")]);
+    let two = directory(2, &[Record::Life(incarnation), learned(2, "b")]);
+    let salvaged = run(&[&one, &two]);
+    assert!(values(&salvaged) == "a b" && !salvaged.coverage.is_complete());
+    append(&two, ("test", 2), &[Record::Recovered]);
+    assert!(run(&[&one, &two]).coverage.is_complete());
+
+    let old_copy = two.fork();
+    let start: Start = append(&two, ("test", 2), &[]).start();
+    let node = NodeId(2);
+    let seen = Record::Peer {
+        node,
+        incarnation,
+        start,
+    };
+    append(&one, ("test", 1), &[seen]);
+    assert!(run(&[&one, &two]).coverage.is_complete() && !run(&[&one, &old_copy]).coverage.is_complete());
+}
+
+#[test]
+fn a_log_that_changes_while_it_is_read_is_refused() {
+    let one = directory(1, &[vote(1, 1, "a")]);
+    let write = &mut |_: &Entry, _: &State| _ = append(&one, ("test", 1), &[vote(2, 1, "b")]);
+    let refused = salvage(std::slice::from_ref(&one), &Options::default(), write);
+    assert!(matches!(refused, Err(SalvageError::Changed(directory)) if directory == "dir1"));
+}
+
+#[test]
+fn the_result_is_a_backup_of_the_cluster() {
+    let (one, shelf) = (directory(1, &[vote(1, 1, "a")]), SimDisk::new(2));
+    let name = add_snapshot(&shelf, &one);
+    let header = backup::prove(shelf.open(&name).unwrap(), &name).unwrap().header;
+    assert_eq!(
+        (header.cluster_id, header.summary.keys),
+        (cluster_id("test", &roster()), 1)
+    );
+}

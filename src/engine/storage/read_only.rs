@@ -1,0 +1,69 @@
+//! The log of a directory that must not change, and that a node may be using.
+//!
+//! It is read by the code that a start uses, so both agree on what is damage and what is a torn tail. No lock is taken.
+//! [`fingerprint`] shows afterwards whether a node has written meanwhile.
+
+use super::error::{Failure, OpenError};
+use super::files::{File, Files};
+use super::identity::{IDENTITY_NAME, Identity};
+use super::reader::SLICE_BYTES;
+use super::segment::segment_of;
+use super::wal::{SEGMENT_BYTES, Scan, Wal};
+use super::{names, resize};
+use synod_paxos::{Entry, Slot};
+use synod_proto::wire::Record;
+
+/// A log that was read back.
+#[derive(Debug)]
+pub(crate) struct ReadOnlyLog<Fs: Files> {
+    wal: Wal<Fs>,
+}
+
+impl<Fs: Files> ReadOnlyLog<Fs> {
+    /// Passes every record to `give`, in order. Entries up to slot `covered` may have damaged bodies.
+    pub(crate) fn read(
+        files: &Fs,
+        identity: &Identity,
+        covered: Slot,
+        give: &mut dyn FnMut(Record),
+    ) -> Result<(ReadOnlyLog<Fs>, Scan), OpenError> {
+        let mut wal = Wal::open(files.clone(), identity, SEGMENT_BYTES)?;
+        let scan = wal.read_back(covered, give)?;
+        Ok((ReadOnlyLog { wal }, scan))
+    }
+
+    /// The log may lack entries up to this slot, so it needs a snapshot of it or of a later one.
+    pub(crate) fn needs(&self) -> Slot {
+        self.wal.needs()
+    }
+
+    /// The entry in the last record of a slot.
+    pub(crate) fn entry(&mut self, slot: Slot) -> Result<Option<Entry>, OpenError> {
+        Ok(self.wal.read_chosen(slot, slot, 0)?.pop())
+    }
+}
+
+/// The owner of a directory.
+pub(crate) fn identity<Fs: Files>(files: &Fs) -> Result<Identity, OpenError> {
+    Identity::read(files)?.ok_or_else(|| OpenError::Missing {
+        file: files.path(IDENTITY_NAME),
+        reason: "every data directory on which a node has run has one".into(),
+    })
+}
+
+/// A checksum over the names and bytes of all segments.
+pub(crate) fn fingerprint<Fs: Files>(files: &Fs) -> Result<u32, Failure> {
+    let (mut crc, mut slice) = (crc32fast::Hasher::new(), Vec::new());
+    for name in names(files)?.iter().filter(|name| segment_of(name).is_some()) {
+        let failed = |source| Failure::new("read", files.path(name), source);
+        let file = files.open(name).map_err(failed)?;
+        let length = file.length().map_err(failed)?;
+        crc.update(name.as_bytes());
+        for at in (0..length).step_by(SLICE_BYTES) {
+            resize(&mut slice, (length - at).min(SLICE_BYTES as u64) as usize);
+            file.read_exact_at(&mut slice, at).map_err(failed)?;
+            crc.update(&slice);
+        }
+    }
+    Ok(crc.finalize())
+}

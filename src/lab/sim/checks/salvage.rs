@@ -1,0 +1,69 @@
+//! What a salvage must find (`salvage-keeps-acknowledged`).
+
+use super::Checks;
+use crate::sim::salvage::Replay;
+use synod_paxos::time::Time;
+use synod_paxos::{Ballot, NodeId, Slot};
+
+impl Checks {
+    /// The highest slot in any reply so far.
+    pub(crate) fn last_acknowledged(&self) -> Slot {
+        self.acknowledged.by(Time(u64::MAX))
+    }
+
+    /// The last acknowledged slot for which a disk holds another entry than the chosen one.
+    pub(crate) fn disputed_slot(&self) -> Option<Slot> {
+        let last = self.last_acknowledged();
+        let of_disks = self.disks.iter().filter_map(|disk| {
+            let undecided = disk.held.range(disk.base.max(disk.marked).next()..);
+            let mut acknowledged = undecided.take_while(|(slot, _)| **slot <= last);
+            acknowledged.find(|(slot, (_, crc))| self.chosen(**slot).is_some_and(|(_, entry)| entry.crc != *crc))
+        });
+        of_disks.map(|(slot, _)| *slot).max()
+    }
+
+    /// Checks that a salvage has passed through the state after the last acknowledged slot.
+    pub(crate) fn check_salvaged(&self, replay: &Replay) -> Result<(), String> {
+        let (acknowledged, state) = (self.last_acknowledged(), &replay.salvaged.state);
+        if state.applied() < acknowledged {
+            return Err(format!(
+                "slot {acknowledged} was acknowledged, and the salvage ends at {}",
+                state.applied()
+            ));
+        }
+        // The snapshot may be newer than the last reply.
+        let (slot, digest) = match replay.slots.range(acknowledged..).next() {
+            Some((slot, (_, digest))) => (*slot, *digest),
+            None => (state.applied(), state.digest()),
+        };
+        match self.digests.get(slot.0 as usize - 1) {
+            Some((expected, _)) if *expected != digest => {
+                Err(format!("the state after slot {slot} is not the cluster's"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that a salvage of one directory has every acknowledged entry that its node helped to choose, or has
+    /// learned. Returns the number of those that the directory holds only as votes.
+    pub(crate) fn check_own_votes(&self, node: NodeId, replay: &Replay) -> Result<u64, String> {
+        let (salvaged, mut votes) = (&replay.salvaged, 0);
+        let snapshot = Slot(salvaged.state.applied().0 - replay.slots.len() as u64);
+        let held = self.disks[usize::from(node.0) - 1].held.range(snapshot.next()..);
+        for (slot, (ballot, _)) in held.take_while(|(slot, _)| **slot <= self.last_acknowledged()) {
+            let Some((chosen_at, entry)) = self.chosen(*slot) else {
+                continue;
+            };
+            if *ballot != Ballot::ZERO && ballot < chosen_at {
+                continue;
+            }
+            if replay.slots.get(slot).is_none_or(|(crc, _)| *crc != entry.crc) {
+                return Err(format!(
+                    "{node} voted for the acknowledged slot {slot}, and its salvage lacks it"
+                ));
+            }
+            votes += u64::from(*slot > salvaged.sources[0].chosen_upto);
+        }
+        Ok(votes)
+    }
+}

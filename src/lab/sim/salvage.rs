@@ -1,0 +1,130 @@
+//! Salvage under faults: a cluster runs as in any other simulation, and at random moments all of its disks are copied,
+//! as if every process had been killed or every machine had lost power. Subsets of the copies are salvaged, and the
+//! checker compares the results with what was acknowledged (`salvage-keeps-acknowledged`).
+
+use super::options::Options;
+use super::report::{Counts, Violation};
+use super::transcript::Transcript;
+use super::world::World;
+use fastrand::Rng;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use synod_engine::kv::State;
+use synod_engine::salvage::{self, AfterGap, SalvageError, Salvaged};
+use synod_engine::storage::sim::SimDisk;
+use synod_engine::storage::{Files, backup};
+use synod_paxos::time::Time;
+use synod_paxos::{Entry, NodeId, Slot};
+
+/// Longest time between two stops, in microseconds.
+const PAUSE_US_MAX: u64 = 2_000_000;
+/// Interval at which the run looks for disks with different votes. These last only until the next leader has recovered.
+const LOOK_EVERY: Duration = Duration::from_millis(20);
+
+/// The result of one salvage, with the entry's checksum and the state's digest for each slot that it applied.
+pub(super) struct Replay {
+    pub(super) salvaged: Salvaged,
+    pub(super) slots: BTreeMap<Slot, (u32, u64)>,
+}
+
+/// Runs the faults of one seed, and returns counts of what was checked.
+///
+/// # Errors
+/// The first violation.
+pub fn run(options: &Options) -> Result<Counts, Violation> {
+    let mut world = World::new(options, Transcript::default());
+    let (mut rng, mut counts) = (Rng::with_seed(options.seed), Counts::default());
+    let (mut next_stop, mut last_disputed) = (Time::ZERO, None);
+    while world.now < Time::ZERO + options.fault_duration {
+        world.run_to(world.now + Duration::from_micros(rng.u64(..2 * LOOK_EVERY.as_micros() as u64)))?;
+        let disputed = world.shared.checks.borrow().disputed_slot();
+        let is_new_dispute = disputed.is_some() && disputed != last_disputed;
+        if world.now >= next_stop || is_new_dispute {
+            counts.marks("stops with different votes", u64::from(is_new_dispute));
+            stop(&world, &mut rng, &mut counts).map_err(|text| Violation {
+                rule: "salvage-keeps-acknowledged",
+                text: format!("at {:?}: {text}", world.now.since(Time::ZERO)),
+            })?;
+            last_disputed = disputed;
+            next_stop = world.now + Duration::from_micros(rng.u64(..PAUSE_US_MAX));
+        }
+    }
+    Ok(counts)
+}
+
+/// Salvages each directory alone, and then more and more of them until the result claims to be complete.
+fn stop(world: &World, rng: &mut Rng, counts: &mut Counts) -> Result<(), String> {
+    let checks = world.shared.checks.borrow();
+    if checks.last_acknowledged() == Slot::ZERO {
+        return Ok(());
+    }
+    // Salvage cannot always tell an old copy, or a flipped bit in the last unit, from an intact directory.
+    let intact = world.nodes.iter().filter(|node| {
+        checks.is_founded(node.id)
+            && !checks.has_lost_state(node.id)
+            && node.flipped_bit.is_none()
+            && !node.has_foreign_data
+    });
+    let mut copies: Vec<(NodeId, SimDisk)> = intact.map(|node| (node.id, node.disk.fork())).collect();
+    copies.iter().filter(|_| rng.bool()).for_each(|(_, disk)| disk.crash());
+    rng.shuffle(&mut copies);
+    for copy in &copies {
+        if let Some(mut replay) = replay(std::slice::from_ref(copy), AfterGap::Keep)? {
+            if !replay.salvaged.gaps.is_empty() {
+                check_backup(&mut replay.salvaged)?;
+            }
+            counts.marks("votes found in one directory", checks.check_own_votes(copy.0, &replay)?);
+            counts.marks("salvages with a gap", u64::from(!replay.salvaged.gaps.is_empty()));
+        }
+    }
+    for count in 1..=copies.len() {
+        let nodes: Vec<NodeId> = copies[..count].iter().map(|(node, _)| *node).collect();
+        let Some(mut replay) = replay(&copies[..count], AfterGap::Drop)? else {
+            continue;
+        };
+        let coverage = &replay.salvaged.coverage;
+        let voters = coverage.voters.iter().filter(|voter| nodes.contains(voter)).count();
+        let quorum = coverage.voters.len() / 2 + 1;
+        if coverage.is_complete() != (voters > coverage.voters.len() - quorum) {
+            return Err(format!(
+                "the directories of {nodes:?} are intact, and count as {coverage:?}"
+            ));
+        }
+        if coverage.is_complete() {
+            let checked = checks
+                .check_salvaged(&replay)
+                .and_then(|()| check_backup(&mut replay.salvaged));
+            counts.marks("complete salvages", 1);
+            return checked.map_err(|text| format!("from {nodes:?}: {text}"));
+        }
+    }
+    Ok(())
+}
+
+/// `None`: the directories have no entry yet.
+fn replay(copies: &[(NodeId, SimDisk)], after_gap: AfterGap) -> Result<Option<Replay>, String> {
+    let disks: Vec<SimDisk> = copies.iter().map(|(_, disk)| disk.clone()).collect();
+    let options = salvage::Options {
+        after_gap: Some(after_gap),
+        ..salvage::Options::default()
+    };
+    let mut slots = BTreeMap::new();
+    let note = &mut |entry: &Entry, state: &State| _ = slots.insert(state.applied(), (entry.crc, state.digest()));
+    match salvage::salvage(&disks, &options, note) {
+        Ok(salvaged) => Ok(Some(Replay { salvaged, slots })),
+        Err(SalvageError::NoData) => Ok(None),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+fn check_backup(salvaged: &mut Salvaged) -> Result<(), String> {
+    let (shelf, name) = (SimDisk::new(0), "saved.snap");
+    let file = shelf.create(name).map_err(|error| error.to_string())?;
+    salvaged.write(file, name).map_err(|error| error.to_string())?;
+    let file = shelf.open(name).map_err(|error| error.to_string())?;
+    let proven = backup::prove(file, name).map_err(|error| error.to_string())?;
+    match proven.header.summary == salvaged.state.summary() {
+        true => Ok(()),
+        false => Err("the backup differs from the salvaged state".into()),
+    }
+}
