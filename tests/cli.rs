@@ -777,6 +777,7 @@ fn hello(debug: &str) -> Hello {
         version_max: 2,
         features: 0,
         kind: HelloKind::Node(Box::new(NodeHello {
+            config: None,
             node: NodeId(1),
             incarnation: Incarnation::default(),
             start: Start::default(),

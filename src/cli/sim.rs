@@ -86,6 +86,9 @@ pub struct SimArgs {
     /// Whether clients authenticate as users whose rights change [default: random]
     #[arg(long)]
     pub users: Option<bool>,
+    /// Whether an operator changes the members [default: random]
+    #[arg(long)]
+    pub members: Option<bool>,
     /// Read lease duration, or 0s for none [default: random]
     #[arg(long, value_name = "DURATION", value_parser = crate::units::parse_duration)]
     pub read_lease: Option<Duration>,
@@ -324,6 +327,7 @@ impl SimArgs {
             lockers: self.lockers.map(usize::from),
             redis_clients: self.redis_clients.map(usize::from),
             users: self.users,
+            members: self.members,
             mute: self.mute.iter().fold(FaultSet::NONE, |set, fault| set.with(*fault)),
             keep_faults: self.keep_faults.clone(),
             keep_ops: self.keep_ops.clone(),
@@ -492,6 +496,7 @@ mod tests {
                 lockers: Some(2),
                 redis_clients: Some(3),
                 users: Some(true),
+                members: Some(true),
                 luck: 3,
                 mute: FaultSet::NONE.with(Fault::Loss),
                 keep_faults: Some([3, 17].into()),

@@ -131,7 +131,7 @@ impl Operation {
 
     /// Whether it goes through the log.
     pub(super) fn is_write(&self) -> bool {
-        matches!(self.op, RequestOp::Write(_) | RequestOp::FinishUpgrade)
+        self.op.has_effect()
     }
 
     /// Whether any node may serve it, with the same result everywhere.

@@ -179,6 +179,7 @@ fn code_words(code: Code) -> &'static str {
         Code::NumberReused => "another process writes in the name of this client",
         Code::TooEarly => "the client's reading of log time is wrong",
         Code::Forbidden => "this user may not do that",
+        Code::Refused => "the cluster has refused the change",
         Code::Other => "the node refused for a reason that this version does not know",
     }
 }

@@ -45,6 +45,7 @@ pub fn recover<F: Files>(
     settings: Settings,
     mut watch: impl FnMut(Progress<'_>),
 ) -> Result<(Turn<F>, Identity), RecoverError> {
+    // The list of a voter with peers has some of them (`list-has-majority`).
     let has_peers = settings.nodes.len() > 1;
     let error = match recover_once(files.clone(), options, settings.clone(), &[], &mut watch) {
         Err(RecoverError::Directory(error)) if has_peers && error.is_loss_of_memory() => error,
@@ -141,10 +142,9 @@ fn note_origin<F: Files>(
     storage: &Storage<F>,
     newest: Option<&Header>,
 ) -> Result<(), RecoverError> {
-    let members = newest.map_or(&[][..], |header| &header.members);
     machine
         .identity()
-        .check_members(members)
+        .check_members()
         .map_err(RecoverError::OptionsMismatch)?;
     let Some(Header {
         cluster_id, summary, ..

@@ -2,6 +2,8 @@
 //!
 //! Not here: the flags that it comes from, with their defaults (`synod_node::flags`).
 
+pub use synod_proto::wire::members::split_port;
+
 use crate::command::AcceptorFailures;
 use clap::ValueEnum;
 use std::path::PathBuf;
@@ -183,15 +185,10 @@ impl Config {
             disk_reserve: self.disk_reserve,
             quota: self.quota,
             progress_every: self.heartbeat,
+            addresses: (self.members.iter())
+                .map(|member| (member.node, member.address.clone()))
+                .collect(),
             ..Settings::new(self.node, self.members.iter().map(|member| member.node).collect())
         }
     }
-}
-
-/// Splits `host:port`, `1.2.3.4:port` or `[v6]:port`. `None` if the address has another format or the port is 0.
-pub fn split_port(address: &str) -> Option<(&str, u16)> {
-    let (host, port) = address.rsplit_once(':')?;
-    let port = port.parse().ok().filter(|port| *port > 0)?;
-    let bare_v6 = host.contains(':') && !(host.starts_with('[') && host.ends_with(']'));
-    (!host.is_empty() && !bare_v6 && !host.contains(char::is_whitespace)).then_some((host, port))
 }

@@ -50,6 +50,7 @@ pub(crate) fn answer_size(op: &RequestOp) -> AnswerSize<'_> {
         },
         RequestOp::Status | RequestOp::FinishUpgrade | RequestOp::Watch { .. } | RequestOp::Unwatch { .. } => SMALL,
         RequestOp::Nodes => AnswerSize::Bytes(ANSWER_HEAD_BYTES + nodes::LIST_BYTES_MAX),
+        RequestOp::Members(_) => AnswerSize::Bytes(ANSWER_HEAD_BYTES + synod_proto::wire::members::VIEW_BYTES_MAX),
     }
 }
 
@@ -77,6 +78,7 @@ pub(crate) fn answer_bytes(reply: &Reply) -> usize {
             _ => None,
         },
         Outcome::Done(Served::Nodes(list)) => return ANSWER_HEAD_BYTES + list.encoded_bytes(),
+        Outcome::Done(Served::Members(view)) => return ANSWER_HEAD_BYTES + view.encoded_bytes(),
         Outcome::Done(Served::Changes(changes)) => {
             let changes = changes.changes.iter().map(KeyChange::memory_bytes);
             return ANSWER_HEAD_BYTES + changes.sum::<usize>();

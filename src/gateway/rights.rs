@@ -23,7 +23,8 @@ pub(crate) fn of_request<'a, E>(op: &'a RequestOp, check: &mut dyn FnMut(Right<'
         RequestOp::Watch { range, after: _ } => check(Right::ReadRange(range)),
         // Private parts of the status are left out for users who are no admins.
         RequestOp::Status | RequestOp::Nodes | RequestOp::Unwatch { request_id: _ } => Ok(()),
-        RequestOp::FinishUpgrade => check(Right::Admin),
+        RequestOp::Members(_) if !op.has_effect() => Ok(()),
+        RequestOp::FinishUpgrade | RequestOp::Members(_) => check(Right::Admin),
     }
 }
 

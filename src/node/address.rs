@@ -1,4 +1,4 @@
-//! The address of a peer in `--cluster`, and the socket addresses that it resolves to.
+//! An address of a peer, and the socket addresses that it resolves to.
 //!
 //! A numeric address is never looked up. A host name is looked up before the first dial, and again after a dial has
 //! failed; meanwhile the node dials the addresses that it knows. After a failure it tries the next one, whatever its
@@ -12,7 +12,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use synod_paxos::time::Time;
 
-/// An address of `--cluster`.
+/// One `host:port`.
 #[derive(Clone, Debug)]
 pub(crate) struct Address {
     /// As the operator wrote it.
@@ -48,11 +48,6 @@ impl Address {
             current: 0,
             reached_at: None,
         }
-    }
-
-    /// Whether it is a host name, which needs a look-up.
-    pub(crate) fn is_name(&self) -> bool {
-        self.look_up.is_some()
     }
 
     /// Whether it resolves to this IP address, as far as this node knows.
@@ -160,7 +155,7 @@ mod tests {
     fn a_name_has_one_look_up_at_a_time_and_its_known_addresses_are_dialled_meanwhile() {
         let mut address = Address::new("db:7002");
         let silent = || Err(io::Error::other("no name server"));
-        assert!(address.is_name() && address.must_look_up(Time::ZERO, false));
+        assert!(address.must_look_up(Time::ZERO, false));
         assert!(!address.must_look_up(Time::ZERO, false), "it is pending");
         assert!(address.next().unwrap_err().to_string().contains("looked up"));
         address.failed();

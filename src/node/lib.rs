@@ -59,6 +59,7 @@ mod link;
 mod log_queue;
 pub mod logging;
 mod memory;
+mod peer_addresses;
 mod pending_ids;
 mod resolver;
 pub mod rlimit;

@@ -16,8 +16,11 @@ use synod_paxos::membership::MEMBERS_MAX;
 #[derive(Debug)]
 pub(crate) struct Resolver {
     names: SyncSender<(NodeId, String)>,
-    found: Receiver<(NodeId, io::Result<Vec<SocketAddr>>)>,
+    found: Receiver<Found>,
 }
+
+/// A peer, one of its names, and the result of the look-up.
+pub(crate) type Found = (NodeId, String, io::Result<Vec<SocketAddr>>);
 
 impl Resolver {
     /// Starts the thread. `waker` wakes the event loop for each result.
@@ -36,14 +39,14 @@ impl Resolver {
         waker: Waker,
         look_up: impl Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + 'static,
     ) -> io::Result<Resolver> {
-        // Each peer has at most one pending look-up, so neither queue is ever full.
+        // Each address has at most one pending look-up. One that does not fit is repeated later.
         let (names, questions) = sync_channel::<(NodeId, String)>(MEMBERS_MAX);
         let (answers, found) = sync_channel(MEMBERS_MAX);
         std::thread::Builder::new().name("resolver".into()).spawn(move || {
             for (node, name) in questions {
                 let answer = look_up(&name);
                 // An error means that the event loop has ended.
-                if answers.send((node, answer)).is_err() || waker.wake().is_err() {
+                if answers.send((node, name, answer)).is_err() || waker.wake().is_err() {
                     return;
                 }
             }
@@ -57,7 +60,7 @@ impl Resolver {
     }
 
     /// The next result.
-    pub(crate) fn take(&self) -> Option<(NodeId, io::Result<Vec<SocketAddr>>)> {
+    pub(crate) fn take(&self) -> Option<Found> {
         self.found.try_recv().ok()
     }
 }

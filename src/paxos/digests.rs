@@ -155,7 +155,7 @@ impl Digests {
         let mut equal: Vec<Slot> = others.map(|node| self.peer(*node).equal).collect();
         equal.sort_unstable_by(|a, b| b.cmp(a));
         // This node and `quorum - 1` peers are a quorum. A cluster of one agrees with itself.
-        let last = membership.quorum(self.last).checked_sub(2);
+        let last = membership.quorum().checked_sub(2);
         let agreed = last.and_then(|last| equal.get(last).copied()).unwrap_or_default();
         if agreed > self.agreed.0
             && let Some(digest) = self.digest_at(agreed)
@@ -163,9 +163,16 @@ impl Digests {
             self.agreed = (agreed, digest);
         }
         let disagreeing: Vec<Slot> = self.disagreeing().map(|(_, slot)| slot).collect();
-        if membership.suffice(self.last, disagreeing.len()) {
+        if membership.suffice(disagreeing.len()) {
             self.diverged = self.diverged.or(disagreeing.into_iter().min());
         }
+    }
+
+    /// A configuration with other voters begins.
+    pub(crate) fn forget_peers(&mut self) {
+        self.peers.clear();
+        self.waiting.retain(|source, _| *source == Source::Quorum);
+        self.has_news = true;
     }
 
     /// Whether a digest was compared since the last call.

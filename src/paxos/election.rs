@@ -39,7 +39,7 @@ impl PreVote {
         if attempt == self.attempt && granted {
             members.add(&mut self.granted, from);
         }
-        members.is_quorum(super::Slot::ZERO, self.granted)
+        members.is_quorum(self.granted)
     }
 }
 

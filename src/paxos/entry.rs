@@ -12,7 +12,7 @@ pub enum EntryKind {
     Batch,
     /// No commands: a barrier, the filler of a gap, or a step of log time.
     Noop,
-    /// A change of members. Reserved: no version proposes it yet.
+    /// The next configuration of members.
     Config,
     /// A change of the version of the protocol in force.
     Version,
@@ -35,9 +35,9 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// Whether this is a no-op without a stamp: a new leader's barrier, or the filler of a gap.
+    /// Whether it has no stamp: a new leader's barrier, the filler of a gap, or a configuration.
     pub fn is_unstamped(&self) -> bool {
-        self.kind == EntryKind::Noop && self.stamp == LogTime(0)
+        matches!(self.kind, EntryKind::Noop | EntryKind::Config) && self.stamp == LogTime(0)
     }
 }
 

@@ -39,7 +39,7 @@ pub struct PeerIdentity {
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Voter {
     pub incarnation: Incarnation,
-    /// The newest generation that the voter knows of each node, in node order.
+    /// The newest generation that the voter knows of each voter of its configuration, in node order.
     pub generations: Arc<[(NodeId, u32)]>,
 }
 
@@ -63,6 +63,8 @@ impl fmt::Display for Start {
 #[derive(Clone, Debug)]
 pub struct Incarnations {
     own: Voter,
+    /// The voters of the current configuration. Other nodes are remembered, but not listed in votes.
+    voters: Vec<NodeId>,
     known: BTreeMap<NodeId, Incarnation>,
     newest: BTreeMap<NodeId, u32>,
     /// Nodes with a newer incarnation or start that is not durable here yet.
@@ -83,12 +85,20 @@ impl Incarnations {
                 incarnation,
                 generations,
             },
+            voters: vec![node],
             known,
             newest,
             unproven: BTreeSet::new(),
             highest_votes: BTreeMap::new(),
             forgetful: BTreeMap::new(),
         }
+    }
+
+    /// A configuration with these voters begins. Votes of earlier ones no longer matter.
+    pub fn set_voters(&mut self, voters: &[NodeId]) {
+        self.voters = voters.to_vec();
+        self.highest_votes.clear();
+        self.list_generations();
     }
 
     /// What this node's own votes carry.
@@ -140,8 +150,7 @@ impl Incarnations {
     pub fn counts(&mut self, from: NodeId, voter: &Voter, outdated: &mut Vec<NodeId>) -> bool {
         if voter.generations != self.own.generations {
             for (node, generation) in voter.generations.iter() {
-                // Nodes that are not known here are no voters.
-                if self.known.contains_key(node) && self.raise(*node, *generation) {
+                if self.voters.contains(node) && self.raise(*node, *generation) {
                     outdated.push(*node);
                 }
             }
@@ -180,12 +189,13 @@ impl Incarnations {
             return false;
         }
         *newest = generation;
-        self.own.generations = self
-            .newest
-            .iter()
-            .map(|(node, generation)| (*node, *generation))
-            .collect();
+        self.list_generations();
         true
+    }
+
+    fn list_generations(&mut self) {
+        let newest = self.newest.iter().map(|(node, generation)| (*node, *generation));
+        self.own.generations = newest.filter(|(node, _)| self.voters.contains(node)).collect();
     }
 }
 
@@ -202,6 +212,7 @@ mod tests {
             generations: list.into(),
         };
         let mut lives = Incarnations::new(a, life(1, 10));
+        lives.set_voters(&[a, b, c]);
         let mut outdated = Vec::new();
         assert!(
             !lives.counts(b, &vote(life(1, 20), &[]), &mut outdated),

@@ -123,6 +123,11 @@ impl Grants {
         }
     }
 
+    /// The configuration has ended. Its leaders no longer read by their leases (`no-reads-after-last-slot`).
+    pub(crate) fn release_all(&mut self) {
+        self.to.clear();
+    }
+
     /// The lease that keeps this acceptor from answering a PREPARE of `asker`, if there is one; the longest.
     pub fn blocking(&self, asker: NodeId) -> Option<BlockingLease> {
         if self.length.is_zero() {

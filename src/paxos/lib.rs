@@ -82,6 +82,13 @@
 //! the leader skips the round. Leases are the only part of this package whose safety depends on clocks: their rates
 //! must be close.
 //!
+//! # Changing the members
+//!
+//! The members are themselves agreed in the log. A [`Configuration`] that is chosen in slot s takes over after slot
+//! s + α, and a leader never proposes more than α slots ahead of what it has applied. So it always knows whose votes
+//! count in a slot, and each slot has one set of voters. Ballots carry the number of their configuration, and the new
+//! voters begin with a phase 1 of their own.
+//!
 //! # Interface
 //!
 //! A [`Replica`] is one node's part in all of this. Its methods append [`Output`]s to an [`Outbox`], which the caller
@@ -96,6 +103,7 @@
 //! | the leader has reads to confirm | [`Replica::begin_read_round`], later [`Replica::confirmed_round`] |
 //! | records have been synced | [`Outbox::note_synced`] |
 //! | after each of these | [`Replica::release`], then [`Replica::next_to_apply`] until it returns `None` |
+//! | an entry was applied | [`Replica::follow`] |
 //!
 //! # Guarantees
 //!
@@ -114,6 +122,7 @@
 //! 3. `outbox`, `replica`: the roles wired together, with timers and durability.
 //! 4. `election`, `rounds`, `lease`: when to campaign, and how a leader knows that it still leads.
 //! 5. `identity`, `recovery`, `digests`: nodes that lose their disk, and nodes whose state has diverged.
+//! 6. `configuration`, `replica::reconfiguration`: changing the members.
 //!
 //! `docs/paxos.md` is a longer introduction with traces of a real cluster, and `docs/safety.md` has the proofs. The
 //! algorithm is from Lamport, "Paxos Made Simple" (2001).
@@ -123,6 +132,7 @@
 
 pub mod acceptor;
 pub mod ballot;
+pub mod configuration;
 mod digests;
 pub mod election;
 pub mod entry;
@@ -144,6 +154,7 @@ pub mod testing;
 pub mod time;
 
 pub use ballot::{Ballot, NodeId, Slot};
+pub use configuration::{Announcement, Configuration, Configurations, Member, MemberRole};
 pub use digests::Health;
 pub use entry::{Entry, EntryKind, LogTime};
 pub use identity::{Incarnation, PeerIdentity, Start, Voter};

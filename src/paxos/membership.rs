@@ -1,21 +1,22 @@
 //! Members and quorums.
 //!
 //! Two quorums of one [`Membership`] share at least one node; all of Paxos rests on that. So a quorum is a set of
-//! distinct voters (`count-votes-once`), and at least a `majority` of all members, connected or not.
+//! distinct voters (`count-votes-once`), and at least a `majority` of all voters, connected or not.
 
-use super::{NodeId, Slot};
+use super::{Configuration, MemberRole, NodeId};
 use crate::rules::Rules;
 use std::fmt;
 
 /// Limit for the number of members: a [`VoterSet`] is one machine word.
 pub const MEMBERS_MAX: usize = 64;
 
-/// The voting members. Replicated state: `--cluster` only names them when the cluster is founded.
+/// The members of one configuration, as agreement needs them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Membership {
     /// Number of the configuration, carried by PREPARE and ACCEPT; 1 at founding.
     pub number: u64,
     voters: Vec<NodeId>,
+    learners: Vec<NodeId>,
     rules: Rules,
 }
 
@@ -40,7 +41,17 @@ impl Membership {
         Membership {
             number: 1,
             voters,
+            learners: Vec::new(),
             rules: Rules::KEPT,
+        }
+    }
+
+    /// The members of a later configuration.
+    pub fn of(configuration: &Configuration) -> Membership {
+        Membership {
+            number: configuration.number,
+            learners: configuration.ids(MemberRole::Learner),
+            ..Membership::founding(configuration.ids(MemberRole::Voter))
         }
     }
 
@@ -55,14 +66,23 @@ impl Membership {
         &self.voters
     }
 
+    /// The learners in ascending order.
+    pub fn learners(&self) -> &[NodeId] {
+        &self.learners
+    }
+
+    /// Whether `node` is a voter or a learner.
+    pub fn is_member(&self, node: NodeId) -> bool {
+        self.contains(node) || self.learners.contains(&node)
+    }
+
     /// Whether `node` is a voter.
     pub fn contains(&self, node: NodeId) -> bool {
         self.index(node).is_some()
     }
 
-    /// How many distinct voters are a quorum for `slot`. There is one configuration, so the slot does not matter yet; a
-    /// later configuration may begin at a slot.
-    pub fn quorum(&self, _slot: Slot) -> usize {
+    /// How many distinct voters are a quorum.
+    pub fn quorum(&self) -> usize {
         let majority = self.voters.len() / 2 + 1;
         if self.rules.majority {
             majority
@@ -74,21 +94,21 @@ impl Membership {
     /// How many peers must answer a node that lost its durable state. Together they share a node with every quorum that
     /// the lost state was part of, other than the node itself. With an odd number of members this is a quorum.
     pub fn witnesses(&self) -> usize {
-        self.voters.len() + 1 - self.quorum(Slot::ZERO)
+        self.voters.len() + 1 - self.quorum()
     }
 
-    /// Whether `votes` are a quorum for `slot`.
-    pub fn is_quorum(&self, slot: Slot, votes: VoterSet) -> bool {
-        self.suffice(slot, votes.len())
+    /// Whether `votes` are a quorum.
+    pub fn is_quorum(&self, votes: VoterSet) -> bool {
+        self.suffice(votes.len())
     }
 
-    /// Whether this number of distinct voters is a quorum for `slot`. More than a majority is one, too
+    /// Whether this number of distinct voters is a quorum. More than a majority is one, too
     /// (`more-than-majority`).
-    pub fn suffice(&self, slot: Slot, voters: usize) -> bool {
+    pub fn suffice(&self, voters: usize) -> bool {
         if self.rules.more_than_majority {
-            voters >= self.quorum(slot)
+            voters >= self.quorum()
         } else {
-            voters == self.quorum(slot)
+            voters == self.quorum()
         }
     }
 
@@ -150,21 +170,14 @@ mod tests {
             let membership = Membership::founding((1..=members).map(NodeId));
             let mut votes = VoterSet::EMPTY;
             for node in 1..=members {
-                assert_eq!(
-                    membership.is_quorum(Slot(1), votes),
-                    votes.len() >= quorum,
-                    "{members} members"
-                );
+                assert_eq!(membership.is_quorum(votes), votes.len() >= quorum, "{members} members");
                 assert!(membership.add(&mut votes, NodeId(node)));
                 assert!(
                     !membership.add(&mut votes, NodeId(node)),
                     "a vote that arrives twice counts once"
                 );
             }
-            assert!(
-                membership.is_quorum(Slot(1), votes),
-                "more votes than needed still are a quorum"
-            );
+            assert!(membership.is_quorum(votes), "more votes than needed still are a quorum");
         }
     }
 
@@ -172,7 +185,7 @@ mod tests {
     fn witnesses_meet_every_quorum_beside_the_node_that_forgot() {
         for members in 1..=9_usize {
             let membership = Membership::founding((1..=members as u16).map(NodeId));
-            let (quorum, witnesses) = (membership.quorum(Slot(1)), membership.witnesses());
+            let (quorum, witnesses) = (membership.quorum(), membership.witnesses());
             // Of `members - 1` peers, the rest of a quorum and the witnesses share one. Two sets of witnesses share
             // one, too.
             assert!(quorum - 1 + witnesses > members - 1, "{members} members");

@@ -107,6 +107,8 @@ pub enum Message {
         attempt: u32,
         /// The first slot that the node does not know as chosen.
         from_slot: Slot,
+        /// Number of the configuration in which it recovers.
+        config: u64,
     },
     /// Answers a RECOVER, in one or more parts. Sent after the sync of the new incarnation and of all that the answer
     /// reports.
@@ -276,6 +278,16 @@ impl Message {
             Message::Fetch { .. } | Message::Chosen { .. } | Message::Recover { .. } | Message::ReadPosition { .. } => {
                 None
             }
+        }
+    }
+
+    /// The configuration in which the message was sent; `None` if it is valid in all.
+    pub fn config(&self) -> Option<u64> {
+        match self {
+            Message::Recover { config, .. } => Some(*config),
+            // Its promise may be from an earlier configuration.
+            Message::RecoverAnswer(answer) => Some(answer.highest.config()),
+            _ => self.ballot().map(Ballot::config),
         }
     }
 

@@ -3,7 +3,7 @@
 //! Records are numbered from 1 in the order of the requests. The environment reports durability as an input: all
 //! records up to number N are synced. (etcd-io/raft calls this asynchronous storage writes.)
 
-use super::{Ballot, Entry, Incarnation, Message, NodeId, Slot};
+use super::{Announcement, Ballot, Entry, Incarnation, Message, NodeId, Slot};
 use std::fmt;
 use std::time::Duration;
 
@@ -28,8 +28,8 @@ pub enum Write {
         ballot: Ballot,
         entry: Entry,
     },
-    /// The node has recovered its state and votes from now on (`recover-before-votes`).
-    Recovered,
+    /// The node has recovered its state in this configuration, and votes there from now on (`recover-before-votes`).
+    Recovered { config: u64 },
 }
 
 /// One request to the environment, in order.
@@ -137,14 +137,8 @@ pub enum Note {
     },
     /// A peer did what no correct peer does.
     PeerFault { peer: NodeId, fault: PeerFault },
-    /// A peer uses another configuration. Its PREPARE and ACCEPT are dropped.
-    OtherConfig {
-        from: NodeId,
-        /// The number of the peer's configuration.
-        config: u64,
-        /// The number of this node's configuration.
-        own: u64,
-    },
+    /// This node has applied the last slot of its configuration, and continues in this one.
+    Switches(Announcement),
     /// This node's state differs from a peer's, and it is unknown which one is wrong. It does not serve until that is
     /// known.
     DigestsDiffer {
@@ -213,11 +207,7 @@ impl Note {
     pub fn is_alarm(&self) -> bool {
         matches!(
             self,
-            Note::VoteMissing { .. }
-                | Note::PeerFault { .. }
-                | Note::OtherConfig { .. }
-                | Note::DigestsDiffer { .. }
-                | Note::Diverged { .. }
+            Note::VoteMissing { .. } | Note::PeerFault { .. } | Note::DigestsDiffer { .. } | Note::Diverged { .. }
         )
     }
 }
@@ -348,10 +338,7 @@ impl fmt::Display for Note {
                 "{node} lost its memory: it voted for slot={slot} at ballot={ballot} and does not show it; its votes are dropped"
             ),
             Note::PeerFault { peer, fault } => write!(f, "{peer} {fault}; its links are closed"),
-            Note::OtherConfig { from, config, own } => write!(
-                f,
-                "{from} knows configuration {config}, this node {own}: what it proposes is dropped"
-            ),
+            Note::Switches(next) => write!(f, "switches to {next}"),
             Note::DigestsDiffer { slot, peer } => write!(
                 f,
                 "DIFFERS from {peer} at slot={slot}: one of the two states is wrong; serves nobody until a quorum shows which"

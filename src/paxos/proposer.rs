@@ -54,7 +54,7 @@ impl Phase1 {
     /// as it does over a slow link: the ballot is the same.
     pub(crate) fn add(&mut self, members: &Membership, from: NodeId, part: message::Promise) -> bool {
         let is_ours = part.ballot == self.ballot && (1..=self.attempt).contains(&part.attempt);
-        is_ours && self.promises.add(members, from, part) && members.is_quorum(self.from_slot, self.promises.whole_of())
+        is_ours && self.promises.add(members, from, part) && members.is_quorum(self.promises.whole_of())
     }
 
     /// Nodes whose promise is incomplete.
@@ -98,6 +98,8 @@ pub(crate) struct Phase2 {
     pub recovery_upto: Slot,
     /// The highest `chosen_upto` of phase 1. Slots up to here are fetched, not proposed (`never-propose-over-chosen`).
     pub phase1_chosen_upto: Slot,
+    /// Open slots above this one have not been sent yet (`alpha-window`).
+    sent_upto: Slot,
     open: BTreeMap<Slot, Open>,
     open_bytes: usize,
     /// The highest slot for which a peer voted while it was open, and when the last such vote came.
@@ -127,6 +129,7 @@ impl Phase2 {
             next_slot: recovery_upto.next(),
             recovery_upto,
             phase1_chosen_upto: report.chosen_upto,
+            sent_upto: Slot::ZERO,
             open: BTreeMap::new(),
             open_bytes: 0,
             voted: (Slot::ZERO, now),
@@ -165,6 +168,14 @@ impl Phase2 {
         self.next_slot = self.next_slot.max(slot.next());
     }
 
+    /// The next open slot up to `limit` that was never sent. It counts as sent at `now`.
+    pub(crate) fn next_to_send(&mut self, limit: Slot, now: Time) -> Option<(Slot, Entry)> {
+        let unsent = self.open.range_mut(self.sent_upto.next()..).next();
+        let (slot, open) = unsent.filter(|(slot, _)| **slot <= limit)?;
+        (self.sent_upto, open.sent_at) = (*slot, now);
+        Some((*slot, open.entry.clone()))
+    }
+
     /// Takes the vote of one node for `slot` at this ballot. Returns the entry once a quorum has voted: it is chosen.
     pub(crate) fn vote(&mut self, members: &Membership, slot: Slot, from: NodeId) -> Option<Entry> {
         let open = self.open.get_mut(&slot)?; // closed already: more votes than needed change nothing
@@ -172,7 +183,7 @@ impl Phase2 {
         if !is_new && !self.rules.count_votes_once {
             open.repeated += 1;
         }
-        if !members.suffice(slot, open.votes.len() + open.repeated) {
+        if !members.suffice(open.votes.len() + open.repeated) {
             return None;
         }
         let Open { entry, .. } = self.open.remove(&slot)?;
@@ -180,8 +191,9 @@ impl Phase2 {
         Some(entry)
     }
 
-    /// Open slots in `first..=last`.
+    /// Open slots in `first..=last` that were sent.
     pub(crate) fn open_in(&self, first: Slot, last: Slot) -> Vec<Slot> {
+        let last = last.min(self.sent_upto);
         if first > last {
             return Vec::new();
         }
@@ -203,9 +215,9 @@ impl Phase2 {
         (self.open.len(), self.open_bytes)
     }
 
-    /// All open slots in order.
+    /// All open slots that were sent, in order.
     pub(crate) fn iter_open(&self) -> impl Iterator<Item = (Slot, &Open)> {
-        self.open.iter().map(|(slot, open)| (*slot, open))
+        self.open.range(..=self.sent_upto).map(|(slot, open)| (*slot, open))
     }
 
     /// A peer voted for open slots up to `last`.
@@ -225,7 +237,8 @@ impl Phase2 {
         let voted = self.voted;
         let is_overdue = |slot, open: &Open| Self::silent_since(voted, slot, open.sent_at) <= before;
         let mut overdue = Vec::new();
-        for (slot, open) in self.open.iter_mut().filter(|(slot, open)| is_overdue(**slot, open)) {
+        let sent = self.open.range_mut(..=self.sent_upto);
+        for (slot, open) in sent.filter(|(slot, open)| is_overdue(**slot, open)) {
             open.sent_at = now;
             overdue.push((*slot, open.clone()));
         }
@@ -235,7 +248,7 @@ impl Phase2 {
     /// The earliest time since which an open slot is without progress.
     pub(crate) fn oldest_sent(&self) -> Option<Time> {
         let silent = |(slot, open): (&Slot, &Open)| Self::silent_since(self.voted, *slot, open.sent_at);
-        self.open.iter().map(silent).min()
+        self.open.range(..=self.sent_upto).map(silent).min()
     }
 
     /// Drops the votes of `node`, which lost the state that gave them.
@@ -355,6 +368,7 @@ mod tests {
         let mut phase2 = Phase2::new(ballot(5, 1), &QuorumReport::default(), Slot::ZERO, at(0));
         for slot in 1..=4 {
             phase2.open(Slot(slot), entry(b"a"), at(0));
+            phase2.next_to_send(Slot(slot), at(0));
         }
         phase2.note_voted(Slot(2), at(90));
         assert_eq!(phase2.oldest_sent(), Some(at(0)), "slot 1 was passed over");

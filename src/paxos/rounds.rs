@@ -172,7 +172,7 @@ fn reached_by_quorum<T: Copy + Default + Ord>(members: &Membership, of: impl Fn(
         *place = of(*node);
     }
     reached.sort_unstable_by(|a, b| b.cmp(a));
-    reached[members.quorum(Slot::ZERO) - 1]
+    reached[members.quorum() - 1]
 }
 
 /// How old the state of this node can be, compared with the leader's. Invariant:

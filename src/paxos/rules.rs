@@ -87,6 +87,9 @@ pub struct Rules {
     /// Votes of an old incarnation do not count once any voter names a newer one. Otherwise a late promise of the old
     /// incarnation hides what the new one has helped to choose.
     pub drop_forgotten_votes: bool,
+    /// A leader proposes at most α slots ahead of what it has applied. Otherwise the old voters choose entries in slots
+    /// that belong to the next configuration, whose voters choose others there.
+    pub alpha_window: bool,
     /// More votes than a majority are a quorum, too. Otherwise a cluster without faults serves no client. (Liveness.)
     pub more_than_majority: bool,
     /// A node waits after a lost election, longer each time. Otherwise candidates keep refusing each other. (Liveness.)
@@ -106,8 +109,9 @@ pub struct UnknownRule {
 /// The field of a rule.
 type Switch = fn(&mut Rules) -> &mut bool;
 
-/// All rules by name, in the order of lessons: promises, votes, learning, reads, clients, lost state, liveness.
-const SWITCHES: [(&str, Switch); 27] = [
+/// All rules by name, in the order of lessons: promises, votes, learning, reads, clients, lost state, members,
+/// liveness.
+const SWITCHES: [(&str, Switch); 28] = [
     ("sync-before-promise", |rules| &mut rules.sync_before_promise),
     ("promise-survives-restart", |rules| &mut rules.promise_survives_restart),
     ("use-ballots-once", |rules| &mut rules.use_ballots_once),
@@ -132,6 +136,7 @@ const SWITCHES: [(&str, Switch); 27] = [
     ("recover-from-the-whole", |rules| &mut rules.recover_from_the_whole),
     ("match-data-to-cluster", |rules| &mut rules.match_data_to_cluster),
     ("drop-forgotten-votes", |rules| &mut rules.drop_forgotten_votes),
+    ("alpha-window", |rules| &mut rules.alpha_window),
     ("more-than-majority", |rules| &mut rules.more_than_majority),
     ("backoff", |rules| &mut rules.backoff),
     ("pre-vote", |rules| &mut rules.pre_vote),
@@ -164,6 +169,7 @@ impl Rules {
         recover_from_the_whole: true,
         match_data_to_cluster: true,
         drop_forgotten_votes: true,
+        alpha_window: true,
         more_than_majority: true,
         backoff: true,
         pre_vote: true,

@@ -307,6 +307,11 @@ fn describe_entry(bytes: &[u8]) -> String {
             assert_eq!(body::version(entry.stamp, version).body, bytes);
             "a version".into()
         }
+        Ok((stamp, EntryContent::Config(next))) => {
+            let again = body::config(stamp.ballot, &next);
+            assert_eq!(body::content::<Bytes>(&again), Ok(EntryContent::Config(next)));
+            "a configuration".into()
+        }
         Ok((stamp, EntryContent::Commands { unix_ms, commands })) => {
             let is_batch = entry.kind == EntryKind::Batch;
             let mut again = body::Batch::new(stamp, unix_ms, 0);

@@ -1,8 +1,9 @@
 //! What must hold in every state.
 
 use super::coverage::{Coverage, Event};
+use super::members::OLD;
 use super::node::{Envelope, Node};
-use super::world::{is_own, name};
+use super::world::{World, is_own, name};
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -80,7 +81,7 @@ pub(crate) fn check_node<'a>(node: &Node, said: impl Iterator<Item = &'a Envelop
         is_broken(Check::Order, format!("applied a later slot before slot {slot}"));
     }
     let mut proposed: BTreeMap<(Ballot, Slot), &Entry> = BTreeMap::new();
-    for Envelope { message, .. } in said {
+    for Envelope { message, .. } in said.filter(|envelope| envelope.generation == node.generation()) {
         match message {
             Message::Promise(promise) if promise.ballot > on_disk => {
                 is_broken(
@@ -119,6 +120,8 @@ pub(crate) fn check_node<'a>(node: &Node, said: impl Iterator<Item = &'a Envelop
 pub(crate) struct Votes {
     votes: Vec<(Slot, Ballot, Entry)>,
     values: Vec<(Slot, Entry)>,
+    /// The votes at ballots of the configuration after a change.
+    after_change: u64,
 }
 
 /// The part of a node that the checks over all nodes need.
@@ -133,8 +136,10 @@ pub(crate) struct Facts {
 impl Votes {
     pub(crate) fn facts(&mut self, node: &Node) -> Facts {
         let mut facts = Facts::default();
-        for vote @ (slot, _, entry) in &node.votes {
-            facts.votes |= 1 << number(&mut self.votes, vote.clone());
+        for vote @ (slot, ballot, entry) in &node.votes {
+            let bit = 1 << number(&mut self.votes, vote.clone());
+            facts.votes |= bit;
+            self.after_change |= if ballot.config() > OLD { bit } else { 0 };
             number(&mut self.values, (*slot, entry.clone()));
         }
         let islands = node.replica.learner().chosen_after_gap(Slot(1));
@@ -146,9 +151,23 @@ impl Votes {
     }
 
     /// Checks that each slot has one value, and that a quorum has it on disk.
-    pub(crate) fn check(&self, nodes: [&Facts; 3], slots: u64, coverage: &mut Coverage) -> Vec<Broken> {
-        let [a, b, c] = nodes.map(|facts| facts.votes);
-        let by_quorum = a & b | a & c | b & c;
+    pub(crate) fn check(&self, nodes: [&Facts; 3], world: &World, coverage: &mut Coverage) -> Vec<Broken> {
+        let of_majority = |voters: &[u16]| {
+            let votes = |place: usize| nodes[usize::from(voters[place % voters.len()]) - 1].votes;
+            let [a, b, c] = [0, 1, 2].map(votes);
+            if voters.len() == 3 {
+                a & b | a & c | b & c
+            } else {
+                a & b
+            }
+        };
+        let by_quorum = match world.change {
+            Some(change) => of_majority(change.from) & !self.after_change | of_majority(change.to) & self.after_change,
+            None => of_majority(&[1, 2, 3]),
+        };
+        if by_quorum & self.after_change != 0 {
+            coverage.insert(Event::ChosenByNewVoters);
+        }
         let taken = nodes.iter().fold(0, |all, facts| all | facts.taken);
         if by_quorum | taken == 0 {
             return Vec::new();
@@ -157,7 +176,7 @@ impl Votes {
         let agreement = self.check_agreement(chosen | taken, nodes);
         let durability = self.check_durability(taken & !chosen, nodes);
         let broken: Vec<Broken> = agreement.into_iter().chain(durability).collect();
-        if broken.is_empty() && u64::from(chosen.count_ones()) == slots {
+        if broken.is_empty() && u64::from(chosen.count_ones()) == world.slots {
             coverage.insert(Event::AllChosen);
         }
         broken

@@ -35,11 +35,15 @@ pub(crate) enum Event {
     ChosenAtHigherBallot,
     /// A value is chosen at two ballots.
     ChosenTwice,
+    /// The voters after a change of members choose a value.
+    ChosenByNewVoters,
+    /// A node that lost its disk votes again.
+    RecoversLostDisk,
 }
 
 impl Event {
     /// All of them.
-    pub(crate) const ALL: [Event; 12] = [
+    pub(crate) const ALL: [Event; 14] = [
         Event::CrashLosesPromise,
         Event::CrashLosesAcceptance,
         Event::RefusesAfterRestart,
@@ -52,6 +56,8 @@ impl Event {
         Event::AllChosen,
         Event::ChosenAtHigherBallot,
         Event::ChosenTwice,
+        Event::ChosenByNewVoters,
+        Event::RecoversLostDisk,
     ];
 }
 
@@ -68,18 +74,23 @@ pub(crate) fn observe(
         met.extend(before.pending.iter().filter_map(|write| match write {
             Write::Promised(_) => Some(Event::CrashLosesPromise),
             Write::Accepted { .. } => Some(Event::CrashLosesAcceptance),
-            Write::Used(_) | Write::Learned { .. } | Write::ChosenUpto(_) | Write::Copied { .. } | Write::Recovered => {
-                None
-            }
+            Write::Used(_)
+            | Write::Learned { .. }
+            | Write::ChosenUpto(_)
+            | Write::Copied { .. }
+            | Write::Recovered { .. } => None,
         }));
     }
+    met.extend(after.replica.recovered_in().map(|_| Event::RecoversLostDisk));
     met.extend(said.iter().filter_map(|envelope| match &envelope.message {
         // The promise is the one on disk, and this process has not promised anything itself.
         Message::Nack { promised, .. } if before.crashes > 0 && before.promised == *promised => {
             Some(Event::RefusesAfterRestart)
         }
         Message::Accept { entry, .. } if entry.kind == EntryKind::Noop => Some(Event::FillsGap),
-        Message::Accept { ballot, entry, .. } if !is_own(*ballot, entry) => Some(Event::Recovers),
+        Message::Accept { ballot, entry, .. } if entry.kind == EntryKind::Batch && !is_own(*ballot, entry) => {
+            Some(Event::Recovers)
+        }
         _ => None,
     }));
     met.extend(got.and_then(|message| event_of(before, message, after)));

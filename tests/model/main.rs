@@ -8,6 +8,7 @@
 //! The search is breadth-first, so it finds a shortest path to each violation.
 //!
 //! * [`node`]: one node as a value, and its steps. [`world`]: the bounds. [`receiver`]: messages without effect.
+//! * [`members`]: worlds whose voters change.
 //! * [`space`]: the search. [`table`]: the known states. [`trace`]: a path as text.
 //! * [`checks`]: what must hold in each state. [`coverage`]: events that a search must have seen.
 //!
@@ -16,6 +17,7 @@
 
 mod checks;
 mod coverage;
+mod members;
 mod node;
 mod receiver;
 mod space;
@@ -84,6 +86,11 @@ fn small_worlds() -> Vec<World> {
             nacks: true,
             forgets: false,
             ..World::new("a slot, a crash of the acceptor, all messages kept", 1).with_crashes([0, 0, 1], 1)
+        },
+        World::of_change("n1 is replaced by n2, α is 1, a crash", &[1], &[2], 1).with_crashes([1, 1, 0], 1),
+        World {
+            erases: Some(2),
+            ..World::of_change("n1 is replaced by n3, α is 1, n2 loses its disk", &[1, 2], &[2, 3], 1)
         },
     ]
 }
@@ -205,6 +212,10 @@ fn each_broken_rule_that_a_small_world_can_show_is_found_by_a_shortest_path() {
         }),
         lesson("majority", 3, 100, |world| world),
         lesson("compare-ballots", 9, 10_000, |world| world),
+        lesson("alpha-window", 8, 100_000, |world| World {
+            rules: world.rules,
+            ..World::of_change(world.name, &[1], &[2], 1)
+        }),
         Lesson {
             check: Check::Order,
             ..lesson("apply-without-holes", 4, 100, |world| World { slots: 2, ..world })

@@ -5,16 +5,19 @@
 //! Paxos. The time is always zero and all durations are zero, so every deadline is always due. Acting on one is a step
 //! like any other, which covers all timings.
 
+use super::members::{Change, Generations, OLD, incarnation};
 use super::world::{World, noop, value};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::hash::{DefaultHasher, Hasher};
 use std::time::Duration;
+use synod_paxos::configuration::ALPHA;
 use synod_paxos::election::Timing;
 use synod_paxos::replica::{Config, PART_BYTES};
 use synod_paxos::time::Time;
 use synod_paxos::{
-    Ballot, Entry, Incarnation, Membership, Message, NodeId, Outbox, Output, Replica, Role, Slot, Write,
+    Announcement, Ballot, Configurations, Entry, Incarnation, Membership, Message, NodeId, Outbox, Output, Replica,
+    Role, Slot, Write,
 };
 
 /// The time of everything.
@@ -26,6 +29,8 @@ const NOW: Time = Time::ZERO;
 pub(crate) struct Envelope {
     pub(crate) from: NodeId,
     pub(crate) to: NodeId,
+    /// The generation of the sender, which HELLO tells the receiver.
+    pub(crate) generation: u32,
     pub(crate) message: Message,
 }
 
@@ -36,6 +41,12 @@ pub(crate) enum Step {
     Campaign,
     /// A leader receives a write of a client.
     Propose,
+    /// A leader proposes the change of members.
+    ProposeChange,
+    /// A peer announces that the new configuration begins at this slot.
+    Announced(NodeId, Slot),
+    /// Its disk is lost, and it starts again with the next incarnation.
+    Erase,
     /// A leader sends its watermark.
     Heartbeat,
     /// The turn ends: its records are durable, and the messages that waited for them are sent.
@@ -55,7 +66,13 @@ pub(crate) struct Node {
     out: Outbox,
     /// The replica that a restart recovers from its disk. (The records would differ by their order, too.)
     recovered: Replica,
-    /// The acceptances on its disk, by slot and ballot.
+    /// The configurations in its applied state.
+    configurations: Configurations,
+    /// The first slot of the new configuration, if it has ever switched. Announcements stay in transit, too.
+    pub(crate) announced: Option<Slot>,
+    /// It stores a new incarnation of a peer at once.
+    generations: Generations,
+    /// The acceptances that were ever on its disk, by slot and ballot.
     pub(crate) votes: Vec<(Slot, Ballot, Entry)>,
     /// The highest ballot that a record on its disk promises.
     pub(crate) promised: Ballot,
@@ -85,11 +102,12 @@ impl Node {
     /// A node with an empty disk.
     pub(crate) fn new(id: NodeId, world: &World) -> Node {
         let recovered = replica(id, world);
-        let mut replica = recovered.clone();
-        replica.start(NOW);
         let mut node = Node {
             id,
-            replica,
+            replica: recovered.clone(),
+            configurations: Configurations::default(),
+            announced: None,
+            generations: [0; 3],
             out: Outbox::default(),
             recovered,
             votes: Vec::new(),
@@ -106,6 +124,7 @@ impl Node {
             recovered_print: 0,
             own_print: 0,
         };
+        node.restart(world);
         node.recovered_print = print(format_args!("{:?}", node.recovered));
         node.own_print = node.print_own();
         node
@@ -114,6 +133,16 @@ impl Node {
     /// Its index.
     pub(crate) fn index(&self) -> usize {
         usize::from(self.id.0) - 1
+    }
+
+    /// Its own generation.
+    pub(crate) fn generation(&self) -> u32 {
+        self.generations[self.index()]
+    }
+
+    /// Whether it may still lose its disk.
+    pub(crate) fn may_erase(&self, world: &World) -> bool {
+        world.erases == Some(self.id.0) && self.generation() == 0
     }
 
     /// Whether this turn has taken all its inputs.
@@ -125,7 +154,11 @@ impl Node {
     pub(crate) fn own_steps(&self, world: &World) -> Vec<Step> {
         let leads = matches!(self.replica.role(), Role::Leader(_));
         let is_open = !self.is_turn_full(world);
+        let is_old = world.change.is_some() && self.replica.membership().number == OLD;
+        let may_change = is_old && self.replica.has_window() && self.replica.first_slot_of_next() <= Slot(world.slots);
         let steps = [
+            (Step::Erase, self.may_erase(world)),
+            (Step::ProposeChange, is_open && leads && may_change),
             (Step::Sync, !self.pending.is_empty()),
             (Step::Crash, self.crashes < world.crashes[self.index()]),
             (
@@ -136,7 +169,10 @@ impl Node {
                 Step::Heartbeat,
                 is_open && leads && self.replica.learner().chosen_upto() > self.watermark_sent,
             ),
-            (Step::Campaign, is_open && self.ballots < world.ballots[self.index()]),
+            (
+                Step::Campaign,
+                is_open && self.replica.votes() && self.ballots < world.ballots[self.index()],
+            ),
         ];
         steps
             .into_iter()
@@ -151,27 +187,69 @@ impl Node {
         match step {
             Step::Campaign => self.campaign(),
             Step::Propose => {
-                let entry = value(self.replica.used(), self.crashes);
+                let entry = value(self.replica.used(), self.crashes + self.generation() as u8);
                 self.replica.propose(NOW, entry, &mut self.out);
             }
+            Step::ProposeChange => {
+                let entry = Change::entry(self.replica.first_slot_of_next(), self.generations);
+                self.replica.propose(NOW, entry, &mut self.out);
+            }
+            Step::Announced(from, first) => {
+                let (number, none) = (OLD + 1, Announcement::default());
+                let next = Announcement { number, first, ..none };
+                self.replica.on_announcement(NOW, from, &next, false, &mut self.out);
+            }
+            Step::Erase => self.erase(world),
             Step::Heartbeat => {
                 self.replica.begin_round(NOW, &mut self.out);
             }
             Step::Sync => self.sync(&mut said),
-            Step::Crash => self.crash(),
-            Step::Deliver(_) => {
-                let Envelope { from, message, .. } = envelope.expect("a delivery has something to deliver");
-                self.replica.on_message(NOW, *from, message.clone(), &mut self.out);
+            Step::Crash => {
+                self.crashes += 1;
+                self.restart(world);
             }
+            Step::Deliver(_) => self.receive(envelope.expect("a delivery has something to deliver")),
         }
-        self.finish(&mut said);
+        self.finish(world, &mut said);
         // Without another crash, a late sync only delays messages, and they may be late anyway.
-        if !self.pending.is_empty() && self.crashes == world.crashes[self.index()] && step != Step::Sync {
+        while !self.pending.is_empty() && self.crashes == world.crashes[self.index()] {
             self.sync(&mut said);
-            self.finish(&mut said);
+            self.finish(world, &mut said);
         }
         self.own_print = self.print_own();
         said
+    }
+
+    /// The connections of a peer's earlier incarnation are closed.
+    fn receive(&mut self, envelope: &Envelope) {
+        let Envelope { from, generation, .. } = *envelope;
+        self.know(from, generation);
+        if generation < self.generations[usize::from(from.0) - 1] {
+            return;
+        }
+        match envelope.message {
+            Message::Recover {
+                nonce,
+                attempt,
+                from_slot,
+                ..
+            } if self.replica.accepts_message(from, &envelope.message) => {
+                self.replica
+                    .on_recover(from, (nonce, attempt), from_slot, &[], &mut self.out);
+            }
+            _ => self
+                .replica
+                .on_message(NOW, from, envelope.message.clone(), &mut self.out),
+        }
+    }
+
+    fn know(&mut self, peer: NodeId, generation: u32) {
+        let known = &mut self.generations[usize::from(peer.0) - 1];
+        if generation > *known {
+            *known = generation;
+            self.replica.know(peer, incarnation(generation));
+            self.recovered.know(peer, incarnation(generation));
+        }
     }
 
     /// A leader or candidate first becomes a follower. Each change takes one deadline.
@@ -195,9 +273,11 @@ impl Node {
                     self.votes.push((*slot, *ballot, entry.clone()));
                     self.votes.sort_by_key(|(slot, ballot, _)| (*slot, *ballot));
                 }
-                Write::Used(_) | Write::Learned { .. } | Write::ChosenUpto(_) => {}
-                // Nobody loses a directory in these worlds.
-                Write::Copied { .. } | Write::Recovered => {}
+                Write::Used(_)
+                | Write::Learned { .. }
+                | Write::ChosenUpto(_)
+                | Write::Copied { .. }
+                | Write::Recovered { .. } => {}
             }
             self.recovered.recover(write);
         }
@@ -205,27 +285,60 @@ impl Node {
         self.out.note_synced(self.out.written());
     }
 
-    fn crash(&mut self) {
-        self.crashes += 1;
+    fn erase(&mut self, world: &World) {
+        (self.generations, self.promised) = ([0; 3], Ballot::ZERO);
+        self.generations[self.index()] = 1;
+        self.recovered = replica(self.id, world);
+        self.recovered.begin_incarnation(incarnation(1));
+        self.recovered_print = print(format_args!("{:?}", self.recovered));
+        self.restart(world);
+    }
+
+    /// The process starts from its disk.
+    fn restart(&mut self, world: &World) {
         self.pending.clear();
-        self.out = Outbox::default();
         self.replica = self.recovered.clone();
+        self.configurations = world.change.map(Change::initial).unwrap_or_default();
+        self.replica.follow(NOW, &self.configurations, &mut Outbox::default());
+        self.out = Outbox::default();
         self.replica.start(NOW);
         (self.applied_upto, self.skipped, self.watermark_sent) = (Slot::ZERO, None, Slot::ZERO);
     }
 
+    /// The machine's part in a change of members, after it has applied an entry.
+    fn follow(&mut self, world: &World, slot: Slot, entry: &Entry) {
+        if let Some(next) = world.change.and_then(|change| change.read(entry)) {
+            self.configurations.apply(slot, &next);
+        }
+        self.configurations.advance(slot);
+        if self.replica.follow(NOW, &self.configurations, &mut self.out) {
+            let current = self.configurations.current().cloned().expect("it has switched");
+            (self.announced, self.watermark_sent) = (Some(current.first), Slot::ZERO);
+            for member in &current.members {
+                self.know(member.node, member.incarnation.unwrap_or_default().generation);
+            }
+        }
+    }
+
     /// The end of each step, as in the machine: messages that wait for no record are sent, and chosen entries applied.
-    fn finish(&mut self, said: &mut Vec<Envelope>) {
+    fn finish(&mut self, world: &World, said: &mut Vec<Envelope>) {
         self.replica.release(NOW, &mut self.out);
         while let Some((slot, entry)) = self.replica.next_to_apply() {
             if slot != self.applied_upto.next() {
                 self.skipped.get_or_insert(self.applied_upto.next());
             }
             self.applied_upto = slot;
+            self.follow(world, slot, &entry);
             if !self.applied.contains(&(slot, entry.clone())) {
                 self.applied.push((slot, entry));
                 self.applied.sort_by_key(|(slot, _)| *slot);
             }
+            self.replica.release(NOW, &mut self.out);
+        }
+        if self.replica.must_recover() {
+            let nonce = self.replica.membership().number << 8 | u64::from(self.crashes);
+            self.replica.begin_recovery(NOW, nonce, &mut self.out);
+            self.replica.set_may_vote(true);
         }
         self.collect(said);
         self.replica.check();
@@ -243,8 +356,13 @@ impl Node {
                     if let Message::Heartbeat(heartbeat) = &message {
                         self.watermark_sent = self.watermark_sent.max(heartbeat.chosen_upto);
                     }
-                    let from = self.id;
-                    said.push(Envelope { from, to, message });
+                    let (from, generation) = (self.id, self.generations[usize::from(self.id.0) - 1]);
+                    said.push(Envelope {
+                        from,
+                        to,
+                        generation,
+                        message,
+                    });
                 }
                 Output::Note(_) | Output::Refuse { .. } => {}
                 Output::ReadChosen { .. } | Output::Reread { .. } => {
@@ -267,6 +385,9 @@ impl Node {
             replica,
             out: _, // its counters show in the replica's claims
             recovered: _,
+            configurations: _, // follows from the applied entries
+            announced,
+            generations,
             votes,
             promised,
             pending,
@@ -283,7 +404,7 @@ impl Node {
         } = self;
         print(format_args!(
             "{replica:?}{recovered_print:x}{votes:?}{promised}{pending:?}{inputs},{applied:?}\
-             {applied_upto}{skipped:?}{watermark_sent},{ballots},{crashes}"
+             {applied_upto}{skipped:?}{watermark_sent},{ballots},{crashes}{announced:?}{generations:?}"
         ))
     }
 }
@@ -307,6 +428,7 @@ fn replica(id: NodeId, world: &World) -> Replica {
     let mut replica = Replica::new(Config {
         node: id,
         membership: Membership::founding(members).under(rules),
+        alpha: world.change.map_or(ALPHA, |change| change.alpha),
         incarnation: Incarnation::default(),
         base: Slot::ZERO,
         timing: Timing {

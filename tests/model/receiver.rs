@@ -5,6 +5,7 @@
 //! worlds with broken rules keep all messages. A test compares the outcomes of one world with and without them.
 
 use super::node::Node;
+use super::world::World;
 use synod_paxos::{Ballot, Message, NodeId, Role};
 
 /// The part of a node that decides which messages can have an effect on it.
@@ -14,11 +15,17 @@ pub(crate) struct Receiver {
     promised: Ballot,
     used: Ballot,
     role: Role,
+    /// The lowest configuration that it can be in again.
+    config: u64,
+    may_erase: bool,
 }
 
 impl Receiver {
-    pub(crate) fn of(node: &Node) -> Receiver {
+    pub(crate) fn of(node: &Node, world: &World) -> Receiver {
+        let may_crash = node.crashes < world.crashes[node.index()];
         Receiver {
+            config: if may_crash { 0 } else { node.replica.membership().number },
+            may_erase: node.may_erase(world),
             id: node.id,
             promised: node.promised,
             used: node.replica.used(),
@@ -29,6 +36,8 @@ impl Receiver {
     /// Whether `message` can have no effect on this node.
     pub(crate) fn ignores(&self, message: &Message) -> bool {
         match message {
+            _ if self.may_erase => false,
+            _ if message.config().is_some_and(|config| config < self.config) => true,
             // Refused forever: the promise on disk never falls, and nothing else in the message matters.
             Message::Prepare { ballot, .. } | Message::Accept { ballot, .. } => *ballot < self.promised,
             Message::Heartbeat(heartbeat) => heartbeat.ballot < self.promised,

@@ -34,6 +34,8 @@ struct Local {
     /// Envelopes it sent, by receiver.
     sent_to: [Vec<u16>; 3],
     own: Option<Vec<(Step, Next)>>,
+    /// The results of announcements.
+    announced: Vec<(Step, Next)>,
     /// By number of the envelope.
     delivered: Vec<Next>,
     /// For each receiver, by number: the same state without the messages that it ignores.
@@ -164,6 +166,10 @@ impl Space {
                 continue;
             }
             for sender in (0..3).filter(|sender| *sender != n) {
+                let peer = self.node(sender, state[sender]);
+                if let Some(step) = peer.announced.map(|first| Step::Announced(peer.id, first)) {
+                    steps.push((n, step, self.announce(n, state[n], step)));
+                }
                 for i in 0..self.locals[sender][state[sender] as usize].sent_to[n].len() {
                     let number = self.locals[sender][state[sender] as usize].sent_to[n][i];
                     steps.push((n, Step::Deliver(number), self.deliver(n, state[n], number)));
@@ -186,7 +192,7 @@ impl Space {
             return None;
         }
         let facts = [0, 1, 2].map(|n| &self.locals[n][state[n] as usize].facts);
-        let broken = self.votes.check(facts, self.world.slots, &mut self.coverage);
+        let broken = self.votes.check(facts, &self.world, &mut self.coverage);
         broken.into_iter().find(|broken| self.watched.contains(&broken.check))
     }
 
@@ -236,6 +242,16 @@ impl Space {
             .own
             .as_deref()
             .expect("it was just put there")
+    }
+
+    fn announce(&mut self, n: usize, at: u32, step: Step) -> Next {
+        let mut tried = self.locals[n][at as usize].announced.iter();
+        if let Some((_, next)) = tried.find(|(tried, _)| *tried == step) {
+            return *next;
+        }
+        let next = self.take(n, at, step);
+        self.locals[n][at as usize].announced.push((step, next));
+        next
     }
 
     fn deliver(&mut self, n: usize, at: u32, number: u16) -> Next {
@@ -306,9 +322,10 @@ impl Space {
             }
             self.locals[n].push(Local {
                 facts: self.votes.facts(&node),
-                receiver: self::number(&mut self.receivers, Receiver::of(&node)),
+                receiver: self::number(&mut self.receivers, Receiver::of(&node, &self.world)),
                 sent_to,
                 own: None,
+                announced: Vec::new(),
                 delivered: Vec::new(),
                 cleaned: Vec::new(),
                 node,

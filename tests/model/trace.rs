@@ -41,6 +41,9 @@ fn describe_step(space: &Space, before: &Node, step: Step) -> String {
         }
         (Step::Campaign, _) => format!("{id} campaigns"),
         (Step::Propose, _) => format!("{id} proposes a write"),
+        (Step::ProposeChange, _) => format!("{id} proposes the change of members"),
+        (Step::Announced(from, _), _) => format!("{id} hears that {from} has switched"),
+        (Step::Erase, _) => format!("{id} loses its disk and restarts"),
         (Step::Heartbeat, _) => format!("{id} sends its watermark"),
         (Step::Sync, _) => format!("{id} syncs"),
         (Step::Crash, _) if before.pending.is_empty() => format!("{id} crashes and restarts"),
@@ -93,7 +96,7 @@ fn records(writes: &[Write]) -> String {
         Write::Learned { slot, entry } => format!("LEARNED {} for slot {slot}", name(entry)),
         Write::ChosenUpto(slot) => format!("CHOSEN_UPTO {slot}"),
         Write::Copied { slot, ballot, entry } => format!("COPIED {} for slot {slot} at {ballot}", name(entry)),
-        Write::Recovered => "RECOVERED".into(),
+        Write::Recovered { .. } => "RECOVERED".into(),
     });
     words.collect::<Vec<_>>().join(", ")
 }

@@ -1,5 +1,6 @@
 //! The bounds of a small world, and the values that are proposed in it.
 
+use super::members::Change;
 use bytes::Bytes;
 use synod_paxos::rules::Rules;
 use synod_paxos::{Ballot, Entry, EntryKind, LogTime, Message, Slot};
@@ -27,6 +28,10 @@ pub(crate) struct World {
     pub(crate) nacks: bool,
     /// Whether messages without effect are dropped (`receiver.rs`). That leaves at most a tenth of the states.
     pub(crate) forgets: bool,
+    /// The change of members that leaders may propose.
+    pub(crate) change: Option<Change>,
+    /// The node that may lose its disk, once.
+    pub(crate) erases: Option<u16>,
     /// The rules that the nodes keep.
     pub(crate) rules: Rules,
 }
@@ -45,7 +50,19 @@ impl World {
             catch_up: false,
             nacks: false,
             forgets: true,
+            change: None,
+            erases: None,
             rules: Rules::KEPT,
+        }
+    }
+
+    /// n1 leads the voters `from`. The change can be chosen in slot 1, and the voters `to` then decide the last slot.
+    pub(crate) fn of_change(name: &'static str, from: &'static [u16], to: &'static [u16], alpha: u64) -> World {
+        World {
+            change: Some(Change { from, to, alpha }),
+            leads: true,
+            catch_up: true,
+            ..World::new(name, alpha + 2)
         }
     }
 
@@ -93,7 +110,7 @@ pub(crate) fn is_own(ballot: Ballot, entry: &Entry) -> bool {
     name(entry).trim_end_matches('\'') == format!("v{ballot}")
 }
 
-fn entry(kind: EntryKind, body: Bytes) -> Entry {
+pub(crate) fn entry(kind: EntryKind, body: Bytes) -> Entry {
     // The debug form shows kind, length and checksum; the checksum tells values apart.
     let crc = crc32fast::hash(&body);
     Entry {

@@ -259,6 +259,7 @@ fn messages() -> Vec<(&'static str, Message)> {
         (
             "recover",
             Message::Recover {
+                config: 1,
                 incarnation: second_incarnation(),
                 nonce: NONCE,
                 attempt: 1,
@@ -322,6 +323,7 @@ pub(super) fn hello_of(cluster_id: u64, kind: HelloKind) -> Frame {
 
 pub(super) fn node_hello() -> NodeHello {
     NodeHello {
+        config: None,
         node: NodeId(2),
         incarnation: incarnation(2),
         start: start_of_2(),
@@ -406,6 +408,7 @@ fn between_nodes() -> Vec<(&'static str, u64, Frame)> {
             "progress",
             0,
             Frame::Progress(synod::wire::Progress {
+                config: None,
                 applied: Slot(9),
                 free_bytes: 10 << 30,
                 clock_ms: 61_000,
@@ -615,7 +618,7 @@ pub(super) fn records() -> Vec<(&'static str, Record)> {
                 entry: noop(),
             },
         ),
-        ("record-recovered", Record::Recovered),
+        ("record-recovered", Record::Recovered { config: 1 }),
         (
             "record-checkpoint",
             Record::Checkpoint {

@@ -4,10 +4,13 @@
 //! cluster 3 [apart] [led by n1] [pre_vote=off] [backoff=off] [cache_bytes=0] [read_lease=500ms] [version=2]
 //!                              creates a founded cluster without a leader; apart: without starting its nodes;
 //!                              version: the highest version of the protocol that its nodes know, 1 if not given
+//! cluster 3 alpha=2            members can change: version 3 with this α, and nodes send PROGRESS every 100 ms; a
+//!                              learner is promoted after keeping up for a second
 //! node n4 lists n1 n2 n4       adds or replaces a node, with this --cluster
-//! start n1 [read_lease=0ms] [version=2], crash n1, shutdown n1
+//! start n1 [read_lease=0ms] [version=2] [lists=5], crash n1, shutdown n1    lists: --cluster has the ids 1 to 5
 //! erase n1, save n1, restore n1    deletes, copies, or restores the copy of the data directory
 //! meet n1 n2                   the two nodes dial each other
+//! meet                         all nodes dial the peers that they want to reach
 //! open n1                      the client opens its session at n1
 //! put n1 x=1, get n2 x [--stale], del n1 x, cas n1 x --old 1 2
 //!                              the client sends a request to a node
@@ -17,6 +20,8 @@
 //! again n2                     the client retries its last write, with the same sequence number
 //! decide n2                    the client asks whether its last write ran, and prevents it if not (version 2)
 //! finish-upgrade n1            an operator asks for the change to the node's highest version of the protocol
+//! members n1 [add n4 n5] [replica n6] [remove n1], members n1 [cancel | leader n2 | prefer n2]
+//!                              an operator who has seen the node's newest configuration sends a request
 //! deliver [[n1 ->] n2] [KIND]  delivers messages; each receiver processes its messages in one turn
 //! drop, repeat [[n1 ->] n2] [KIND] [#2]    loses or duplicates messages (#2: only the second match)
 //! keep [[n1 ->] n2] [KIND]     messages are received but not processed, so a crash of the sender does not lose them
@@ -26,6 +31,7 @@
 //! wait n1                      time passes until the node's next deadline
 //! sleep n1 600ms               the machine is suspended: only its boot-time clock and its wall clock advance
 //! run 2s                       time passes at all nodes, and messages are delivered immediately
+//! run until n1 proposes        the same until n1 has proposed a configuration; its ACCEPTs wait in the network
 //! campaign n1                  time passes at n1 until it starts an election
 //! elect n1                     the same until it is the leader, with all messages delivered
 //! cut n1 [-> n2], heal         messages are lost, including those in the network; ends this
@@ -35,7 +41,7 @@
 //! snapshot n1                  takes a snapshot, and removes the entries that it replaces from the log
 //! damage n1                    flips a bit in the newest snapshot
 //! corrupt n1                   changes the applied state without a log entry
-//! status [n1], disk n1, waiting, show|hide heartbeats|records|founding
+//! status [n1], disk n1, waiting, show|hide heartbeats|records|founding|reports|all
 //! ```
 
 use super::{SentMessage, Stage, words};
@@ -75,6 +81,9 @@ impl Stage {
             ("save", [id]) => self.save(node(id)),
             ("restore", [id]) => self.restore(node(id)),
             ("meet", [a, b]) => self.meet_again(node(a), node(b)),
+            ("meet", []) => self.dial_wanted_peers(),
+            ("members", [id, words @ ..]) => self.members(node(id), words),
+            ("run", ["until", id, "proposes"]) => self.run_until_configuration(node(id)),
             ("shutdown", [id]) => self.turn(node(id), vec![Input::Shutdown]),
             ("open", [id]) => self.send_request(node(id), RequestOp::Write(Op::Open)),
             ("finish-upgrade", [id]) => self.send_request(node(id), RequestOp::FinishUpgrade),
@@ -145,12 +154,7 @@ impl Stage {
     fn cluster(&mut self, count: u16, options: &[&str]) {
         let ids: Vec<NodeId> = (1..=count).map(NodeId).collect();
         for id in &ids {
-            let mut settings = Settings::new(*id, ids.clone());
-            settings.features &= !FEATURE_PROGRESS; // regular reports would hide the messages of a scenario
-            settings.start.counter = 0;
-            settings.version = 1;
-            options.iter().for_each(|option| set_option(&mut settings, option));
-            self.add(settings);
+            self.add(settings(*id, ids.clone(), options));
         }
         self.session.id = 1;
         if options.contains(&"apart") {
@@ -178,12 +182,7 @@ impl Stage {
 
     fn another_node(&mut self, id: NodeId, words: &[&str]) {
         let (options, listed): (Vec<&str>, Vec<&str>) = words.iter().partition(|word| word.contains('='));
-        let mut settings = Settings::new(id, listed.into_iter().map(node).collect());
-        settings.features &= !FEATURE_PROGRESS; // regular reports would hide the messages of a scenario
-        settings.start.counter = 0;
-        settings.version = 1;
-        options.iter().for_each(|option| set_option(&mut settings, option));
-        self.add(settings);
+        self.add(settings(id, listed.into_iter().map(node).collect(), &options));
     }
 
     /// In a founded cluster, a node connects to all others when it starts. Before that, the script decides which nodes
@@ -204,7 +203,7 @@ impl Stage {
     }
 
     /// Between founded nodes, the rosters that follow each HELLO are delivered immediately.
-    fn meet_again(&mut self, a: NodeId, b: NodeId) {
+    pub(super) fn meet_again(&mut self, a: NodeId, b: NodeId) {
         self.meet(a, b);
         if self.is_founded(a) && self.is_founded(b) {
             let is_between = |message: &SentMessage| [(a, b), (b, a)].contains(&(message.from, message.to));
@@ -368,6 +367,8 @@ impl Stage {
 
     fn set_shown(&mut self, what: &str, is_shown: bool) {
         *match what {
+            "all" => return self.is_quiet = !is_shown,
+            "reports" => &mut self.shown.reports,
             "heartbeats" => &mut self.shown.heartbeats,
             "records" => &mut self.shown.records,
             "founding" => &mut self.shown.founding,
@@ -417,12 +418,34 @@ impl SentMessage {
     }
 }
 
+fn settings(id: NodeId, listed: Vec<NodeId>, options: &[&str]) -> Settings {
+    let mut settings = Settings::new(id, listed);
+    settings.features &= !FEATURE_PROGRESS; // its timer would change what `wait n1` waits for
+    settings.start.counter = 0;
+    settings.version = 1;
+    options.iter().for_each(|option| set_option(&mut settings, option));
+    settings
+}
+
 fn set_option(settings: &mut Settings, option: &str) {
     let Some((name, value)) = option.split_once('=') else {
         return;
     };
     match name {
         "pre_vote" => settings.rules.pre_vote = value == "on",
+        "alpha" => {
+            (settings.alpha, settings.version) = (parsed(value), 3);
+            settings.features |= FEATURE_PROGRESS;
+            (settings.progress_every, settings.promote_after) = (Duration::from_millis(100), Duration::from_secs(1));
+            settings.addresses = settings
+                .nodes
+                .iter()
+                .map(|node| (*node, format!("{node}:7001")))
+                .collect();
+        }
+        "lists" => {
+            settings.nodes = (1..=parsed(value)).map(NodeId).collect();
+        }
         "backoff" => settings.rules.backoff = value == "on",
         "cache_bytes" => settings.cache_bytes = parsed(value),
         "lease_from_sending" => settings.rules.lease_from_sending = value == "on",
@@ -433,7 +456,7 @@ fn set_option(settings: &mut Settings, option: &str) {
     }
 }
 
-fn node(word: &str) -> NodeId {
+pub(super) fn node(word: &str) -> NodeId {
     let number = word.strip_prefix('n').unwrap_or_else(|| panic!("{word} is no node"));
     NodeId(parsed(number))
 }

@@ -57,7 +57,7 @@ impl Disk {
             | Record::Lease(_)
             | Record::Peer { .. }
             | Record::Life(_)
-            | Record::Recovered => {}
+            | Record::Recovered { .. } => {}
         }
         self.records.push(record);
     }

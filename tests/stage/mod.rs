@@ -6,10 +6,11 @@
 //! back. Nothing is random, so a script always has the same output.
 //!
 //! * [`commands`]: parses and executes the lines of a script. [`words`]: formats the output. [`snapshots`]: snapshot
-//!   files, and their transfer between nodes.
+//!   files, and their transfer between nodes. [`members`]: changes of members.
 
 pub(crate) mod commands;
 mod disk;
+mod members;
 mod snapshots;
 mod words;
 
@@ -76,6 +77,7 @@ struct Shown {
     heartbeats: bool,
     records: bool,
     founding: bool,
+    reports: bool,
 }
 
 /// The state of a script.
@@ -379,7 +381,9 @@ impl Stage {
                     let from = id;
                     self.send(id, to, "ROSTER", Input::Roster { from, founded, roster }, first_line);
                 }
-                Effect::SendProgress { .. } => unreachable!("nodes of a scenario lack this feature"),
+                Effect::SendProgress { to, progress } => {
+                    self.send(id, to, "PROGRESS", Input::Progress { from: id, progress }, first_line);
+                }
                 Effect::Forward {
                     to,
                     relay,

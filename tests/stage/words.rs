@@ -8,7 +8,7 @@ use synod::kv::{Action, Answer, Done, EntryContent, Expect, Op, Stamp, Test, Ver
 use synod::machine::{Input, Note};
 use synod::node::input::TurnInput;
 use synod::paxos::message::RecoverAnswer;
-use synod::paxos::{Ballot, Entry, EntryKind, Message, NodeId, Slot};
+use synod::paxos::{Ballot, Entry, EntryKind, MemberRole, Message, NodeId, Slot};
 use synod::wire::{Code, Outcome, Record, Reply, Request, RequestOp, Served, body};
 
 /// Longest value that is shown. For longer ones, only the length is shown.
@@ -48,6 +48,7 @@ impl Stage {
     pub(super) fn is_shown(&self, kind: &str) -> bool {
         match kind {
             "HEARTBEAT" | "HEARTBEAT_ACK" => self.shown.heartbeats,
+            "PROGRESS" => self.shown.reports,
             "ROSTER" => self.shown.founding,
             _ => true,
         }
@@ -169,6 +170,10 @@ impl Stage {
         match input {
             Input::Paxos { message, .. } => self.of_message(message),
             Input::Roster { founded, .. } => format!("{kind} founded={founded}"),
+            Input::Progress { progress, .. } => {
+                let config = progress.config.as_ref().map_or(1, |config| config.number);
+                format!("{kind} applied={} config={config}", progress.applied)
+            }
             Input::Forward { request, .. } => format!("{kind} {}", of_request(request)),
             Input::ForwardReply { reply, .. } => format!("{kind} {}", of_reply(reply)),
             other => unreachable!("{other:?} is no message"),
@@ -209,6 +214,7 @@ impl Stage {
         let has_ballot = stamp.ballot != Ballot::ZERO;
         let words = match content {
             EntryContent::Version(_) => entry.to_string(),
+            EntryContent::Config(next) => return format!("[{}]", next.announcement()),
             _ if entry.is_unstamped() && (has_ballot || self.barriers.contains(&slot)) => "barrier".into(),
             _ if entry.is_unstamped() => "noop".into(),
             _ if entry.kind == EntryKind::Noop => format!("noop time={}ms", stamp.time.0),
@@ -236,7 +242,7 @@ impl Stage {
                 let nodes: Vec<String> = roster.iter().map(|entry| entry.node.to_string()).collect();
                 format!("{name} {}", nodes.join(" "))
             }
-            Record::Founded | Record::Recovered => name.into(),
+            Record::Founded | Record::Recovered { .. } => name.into(),
             Record::Lease(ms) => format!("{name} {ms}ms"),
             Record::Life(incarnation) => format!("{name} {}", incarnation.generation),
             Record::Peer { node, .. } => format!("{name} {node}"),
@@ -300,6 +306,7 @@ pub(super) fn of_request(request: &Request) -> String {
         RequestOp::Get { key } => format!("get {}", text(key)),
         RequestOp::GetStale { key, .. } => format!("get {} --stale", text(key)),
         RequestOp::Watch { range, after } => format!("watch {} after={after}", text(&range.start)),
+        RequestOp::Members(request) => format!("members {}", request.op),
         other => other.name().into(),
     }
 }
@@ -308,10 +315,10 @@ pub(super) fn of_reply(reply: &Reply) -> String {
     match &reply.outcome {
         Outcome::Done(served) => of_served(served),
         Outcome::NotDone {
-            code: Code::NotSupported,
+            code: code @ (Code::NotSupported | Code::Refused),
             detail,
             ..
-        } => format!("not done, {}: {detail}", Code::NotSupported.name()),
+        } => format!("not done, {}: {detail}", code.name()),
         Outcome::NotDone { code, .. } => {
             let leader = reply.leader.as_ref();
             let hint = leader.map_or(String::new(), |(node, _)| format!(", leader={node}"));
@@ -357,6 +364,27 @@ fn of_served(served: &Served) -> String {
         }
         Served::Compacted { after } => format!("compacted, after={after}"),
         Served::Status(text) => text.clone(),
+        Served::Members(view) => {
+            let members = view.members.iter().map(|member| match member.target {
+                Some(role) if role == member.role => format!("{} {}", member.node, role.name()),
+                target => format!(
+                    "{} {} -> {}",
+                    member.node,
+                    member.role.name(),
+                    target.map_or("removed", MemberRole::name)
+                ),
+            });
+            let state = match &view.waits_for[..] {
+                _ if view.is_complete => "complete",
+                "" => "in progress",
+                obstacles => obstacles,
+            };
+            format!(
+                "configuration {}: {}; {state}",
+                view.config,
+                Vec::from_iter(members).join(", ")
+            )
+        }
         other => render::answer_name(other).into(),
     }
 }

@@ -235,6 +235,7 @@ pub(super) fn hello_of(node: u16, cluster_id: u64) -> Hello {
         version_max: PROTOCOL_VERSION_MAX,
         features: 0,
         kind: HelloKind::Node(Box::new(NodeHello {
+            config: None,
             node: NodeId(node),
             incarnation: Incarnation::default(),
             start: Start::default(),

@@ -107,6 +107,7 @@ pub(crate) fn hello(node: u16, version: u16, log_time: LogTime) -> Hello {
         version_max: version,
         features: 0,
         kind: HelloKind::Node(Box::new(NodeHello {
+            config: None,
             node: NodeId(node),
             incarnation: Incarnation::default(),
             start: Start::default(),

@@ -33,10 +33,11 @@ pub use peer::{DialFailure, Peer};
 pub use security::{Channel, Security};
 pub use state::{Role, State};
 
-use crate::machine::{Identity, Input};
+use crate::machine::{DialList, Identity, Input};
 use bytes::Bytes;
 use state::Overdue;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::wire::frame::FrameType;
@@ -84,6 +85,8 @@ pub struct Connections {
     /// Accepted connections without a HELLO.
     fresh: BTreeSet<ConnectionId>,
     peers: BTreeMap<NodeId, Peer>,
+    /// The list that `peers` follows.
+    dial_list: Arc<DialList>,
     /// The node is shutting down and takes no more clients.
     is_ending: bool,
     rng: fastrand::Rng,
@@ -98,6 +101,7 @@ impl Connections {
             clients: 0,
             fresh: BTreeSet::new(),
             peers: peers.into_iter().map(|peer| (peer, Peer::new(peer, now))).collect(),
+            dial_list: Arc::default(),
             is_ending: false,
             rng: fastrand::Rng::with_seed(seed),
         }
@@ -108,9 +112,31 @@ impl Connections {
         self.security = security;
     }
 
-    /// Adds a peer, which is due to be dialled.
-    pub fn add_peer(&mut self, peer: NodeId, now: Time) {
-        self.peers.insert(peer, Peer::new(peer, now));
+    /// Dials the peers in the identity's list from now on, and no others. Called before [`Connections::due_dials`].
+    /// Returns whether the list has changed.
+    pub fn follow(&mut self, identity: &Identity, now: Time) -> bool {
+        let list = identity.dial_list();
+        let has_changed = !self.follows(identity);
+        if has_changed {
+            for (node, addresses) in list.iter() {
+                let peer = self.peers.entry(*node).or_insert_with(|| Peer::new(*node, now));
+                if self.dial_list.get(node) != Some(addresses) {
+                    peer.hurry(now);
+                }
+            }
+            for peer in self.peers.values_mut() {
+                peer.is_wanted = list.contains_key(&peer.node);
+            }
+            self.dial_list = Arc::clone(list);
+        }
+        self.peers
+            .retain(|_, peer| peer.is_wanted || peer.incoming.or(peer.outgoing).is_some());
+        has_changed
+    }
+
+    /// Whether the identity's list is the one of the last [`Connections::follow`].
+    pub fn follows(&self, identity: &Identity) -> bool {
+        Arc::ptr_eq(identity.dial_list(), &self.dial_list)
     }
 
     /// All peers.
@@ -217,6 +243,9 @@ impl Connections {
                     if code == ErrorCode::WrongCluster {
                         let (from, dialled) = (peer, false);
                         actions.push(Action::Deliver(Input::Hello { from, hello, dialled }));
+                    } else if code == ErrorCode::UnknownNode && self.security.check(&hello.kind, &state.channel).is_ok()
+                    {
+                        actions.push(Action::Deliver(Input::Excluded { hello }));
                     }
                     return;
                 }
@@ -313,7 +342,9 @@ impl Connections {
             hello,
             dialled: true,
         }));
-        let older = self.peers.get_mut(&from).and_then(|peer| peer.accepted(id, features));
+        // A peer that is ahead may be unknown here. It is dialled once the machine has taken its HELLO.
+        let peer = self.peers.entry(from).or_insert_with(|| Peer::unwanted(from, now));
+        let older = peer.accepted(id, features);
         actions.extend(older.map(|older| {
             let detail = "a newer connection of the same node".to_string();
             Action::Refuse(older, Refusal::of(Some(from), ErrorCode::Replaced, detail))

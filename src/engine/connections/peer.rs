@@ -30,6 +30,8 @@ pub struct Peer {
     pub up_since: Option<Time>,
     /// Whether the peer answers DEBUG on `outgoing`.
     takes_debug: bool,
+    /// Whether this node dials it. Otherwise the peer is forgotten once its connections have closed.
+    pub(super) is_wanted: bool,
     /// `None` while `outgoing` exists.
     dial_at: Option<Time>,
     /// Consecutive failures.
@@ -59,6 +61,7 @@ impl Peer {
             outgoing: None,
             up_since: None,
             takes_debug: false,
+            is_wanted: true,
             dial_at: Some(now),
             failed_dials: 0,
             short_links: 0,
@@ -66,9 +69,17 @@ impl Peer {
         }
     }
 
+    /// A peer that has connected, and that this node does not dial yet.
+    pub(super) fn unwanted(node: NodeId, now: Time) -> Peer {
+        Peer {
+            is_wanted: false,
+            ..Peer::new(node, now)
+        }
+    }
+
     /// When the next dial is due.
     pub fn dial_at(&self) -> Option<Time> {
-        self.dial_at
+        self.dial_at.filter(|_| self.is_wanted)
     }
 
     /// How many dials have failed since the last handshake.

@@ -16,8 +16,9 @@ use super::expiry::Expiry;
 use super::item::{ClientHead, SessionHead, Summary};
 use super::timeline::TIMELINE_VERSION;
 use super::txn::{Action, ActionAnswer, Condition, Test, Ttl, Txn, TxnAnswer};
-use synod_paxos::Ballot;
 use synod_paxos::ids::LogTime;
+use synod_paxos::{Ballot, Configuration};
+use synod_proto::wire::bytes::{self, Field};
 
 /// A running digest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,6 +85,13 @@ impl Digest {
     pub(crate) fn version(&mut self, version: u16) {
         self.word(u64::MAX - 3);
         self.word(version.into());
+    }
+
+    /// Adds a `Config` entry.
+    pub(crate) fn configuration(&mut self, next: &Configuration, takes_effect: bool) {
+        self.word(u64::MAX - 6);
+        self.word(of_configuration(next));
+        self.word(takes_effect.into());
     }
 
     /// Adds an entry that is void.
@@ -324,6 +332,15 @@ pub(crate) fn of_key(key: &[u8], found: ValueRef<'_>, expiry: Option<Expiry>) ->
     if let Some(expiry) = expiry {
         digest.word(expiry.word());
     }
+    digest.value()
+}
+
+/// The part of a configuration.
+pub(crate) fn of_configuration(configuration: &Configuration) -> u64 {
+    let mut encoded = Vec::new();
+    configuration.put(&mut bytes::Writer::new(&mut encoded));
+    let mut digest = Digest::default();
+    digest.bytes(&encoded);
     digest.value()
 }
 

@@ -1,4 +1,4 @@
-//! The items of a snapshot: sessions, clients, their kept replies, and keys; and the summary of a snapshot.
+//! The items of a snapshot: configurations, sessions, clients, their kept replies, and keys; and the summary of a snapshot.
 //!
 //! Not here: how a state is cut into items ([`super::state`]) and loaded from them ([`super::snapshot`]).
 
@@ -6,6 +6,8 @@ use super::command::{Done, SessionRef, ValueRef, Versioned};
 use super::expiry::Expiry;
 use super::timeline::Timeline;
 use std::fmt;
+use std::sync::Arc;
+use synod_paxos::Configuration;
 use synod_paxos::ids::{LogTime, Slot};
 
 /// The position of a command in the log: its slot, and its index in the slot's batch.
@@ -96,6 +98,8 @@ pub struct SessionHead {
 /// One item of a state that is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ItemRef<'a> {
+    /// The current or the pending configuration.
+    Configuration(&'a Configuration),
     /// A session; its replies follow.
     Session(SessionHead),
     /// A client of version 2; its replies follow.
@@ -123,6 +127,8 @@ pub enum ItemRef<'a> {
 /// One item of a state that is loaded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Item {
+    /// See [`ItemRef::Configuration`].
+    Configuration(Arc<Configuration>),
     /// See [`ItemRef::Session`].
     Session(SessionHead),
     /// See [`ItemRef::Client`].
@@ -160,6 +166,7 @@ impl Item {
     /// Borrows the item.
     pub fn as_ref(&self) -> ItemRef<'_> {
         match self {
+            Item::Configuration(configuration) => ItemRef::Configuration(configuration),
             Item::Session(head) => ItemRef::Session(*head),
             Item::Client(head) => ItemRef::Client(*head),
             Item::Reply {
@@ -184,6 +191,7 @@ impl ItemRef<'_> {
     /// Copies the item.
     pub fn to_owned(self) -> Item {
         match self {
+            ItemRef::Configuration(configuration) => Item::Configuration(Arc::new(configuration.clone())),
             ItemRef::Session(head) => Item::Session(head),
             ItemRef::Client(head) => Item::Client(head),
             ItemRef::Reply {

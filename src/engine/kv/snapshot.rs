@@ -1,7 +1,8 @@
 //! A snapshot of the state as of one slot, taken in slices while later slots are applied.
 //!
-//! [`State::begin_snapshot`] fixes the slot. [`State::next_of_snapshot`] gives the items: sessions by id, each with its
-//! replies, then clients in the same way, then keys. `super::store` and [`super::session`] keep what changes before it was given (copy on write).
+//! [`State::begin_snapshot`] fixes the slot. [`State::next_of_snapshot`] gives the items: configurations, sessions by id,
+//! each with its replies, then clients in the same way, then keys. `super::store` and [`super::session`] keep what changes
+//! before it was given (copy on write).
 //! [`Loader`] builds a state from the items. Invariants:
 //! * `snapshot-is-one-slot`: The items are the state as of the slot in the summary, whatever is applied meanwhile.
 //!   Their digest is compared with the digest that the state had then, when they are given and when they are loaded.
@@ -20,8 +21,10 @@ use super::state::State;
 use super::store::Store;
 use super::stored::Stored;
 use std::fmt;
+use std::sync::Arc;
 use synod_paxos::ids::LogTime;
 use synod_paxos::rules::Rules;
+use synod_paxos::{Configuration, Configurations};
 
 /// Keys that are inserted together.
 const KEYS_TOGETHER: usize = 256;
@@ -58,6 +61,7 @@ pub struct Loader {
     store: Store,
     sessions: Sessions,
     clients: Clients,
+    configurations: Configurations,
     /// The last session or client, and the number of its replies that are missing.
     open: Option<(Owner, usize)>,
     /// Keys that are not inserted yet.
@@ -72,6 +76,7 @@ pub struct Loader {
 pub struct Checker {
     summary: Summary,
     sum: u64,
+    configurations: Configurations,
     keys: u64,
     sessions: u64,
     clients: u64,
@@ -90,6 +95,7 @@ impl Loader {
             store,
             sessions,
             clients,
+            configurations: Configurations::default(),
             open: None,
             keys: Vec::new(),
             keys_expected: 0,
@@ -115,6 +121,7 @@ impl Loader {
     /// [`LoadError::Order`], [`LoadError::Count`]. The loader must not be used after one.
     pub fn add(&mut self, item: Item) -> Result<(), LoadError> {
         match item {
+            Item::Configuration(configuration) => self.add_configuration(configuration),
             Item::Session(head) => self.add_session(&head),
             Item::Client(head) => self.add_client(&head),
             Item::Reply {
@@ -124,6 +131,12 @@ impl Loader {
             } => self.add_reply(number, valid_until, done),
             Item::Key { key, value, expiry } => self.add_key(&key, value.view(), expiry),
         }
+    }
+
+    fn add_configuration(&mut self, configuration: Arc<Configuration>) -> Result<(), LoadError> {
+        let is_first = self.open.is_none() && self.last_key().is_none();
+        let is_loaded = is_first && self.configurations.load(self.summary.slot, configuration);
+        if is_loaded { Ok(()) } else { Err(LoadError::Order) }
     }
 
     fn add_session(&mut self, head: &SessionHead) -> Result<(), LoadError> {
@@ -223,7 +236,14 @@ impl Loader {
             }
         }
         let stated = self.summary.content;
-        let state = State::loaded(&self.summary, self.store, self.sessions, self.clients, self.rules);
+        let state = State::loaded(
+            &self.summary,
+            self.store,
+            self.sessions,
+            self.clients,
+            self.configurations,
+            self.rules,
+        );
         match state.content() {
             found if found == stated => Ok(state),
             found => Err(LoadError::Content(Mismatch { stated, found })),
@@ -237,6 +257,7 @@ impl Checker {
         Checker {
             summary,
             sum: 0,
+            configurations: Configurations::default(),
             keys: 0,
             sessions: 0,
             clients: 0,
@@ -252,6 +273,11 @@ impl Checker {
     /// [`LoadError::Order`]. The checker must not be used after one.
     pub fn add(&mut self, item: &Item) -> Result<(), LoadError> {
         let is_in_place = match item {
+            Item::Configuration(configuration) => {
+                self.sum = self.sum.wrapping_add(digest::of_configuration(configuration));
+                let is_first = self.open.is_none() && self.last_key.is_none();
+                is_first && self.configurations.load(self.summary.slot, Arc::clone(configuration))
+            }
             Item::Session(head) => {
                 self.sessions += 1;
                 self.open(Owner::Session(head.session.id), head.replies, digest::of_session(head))

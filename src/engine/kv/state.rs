@@ -25,6 +25,7 @@ use super::store::{Change, Store};
 use super::stored::Stored;
 use super::timeline::{TIMELINE_VERSION, Timeline, revision_after_restore};
 use bytes::Bytes;
+use synod_paxos::Configurations;
 use synod_paxos::ids::{LogTime, Slot};
 use synod_paxos::rules::Rules;
 use synod_paxos::time::Time;
@@ -38,9 +39,11 @@ pub(crate) const EXPIRED_KEYS_MAX: u64 = 500;
 const EXPIRED_BYTES_MAX: usize = 16 << 20;
 
 /// A snapshot that is being read.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 struct Cut {
     summary: Summary,
+    /// They are the first items; empty once they were read.
+    configurations: Configurations,
     /// Sum of the digests of all items read so far.
     sum: u64,
 }
@@ -56,6 +59,7 @@ pub struct State {
     applied: Slot,
     log_time: LogTime,
     timeline: Timeline,
+    configurations: Configurations,
     digest: Digest,
     rules: Rules,
     /// Number of keys that expired since this process started.
@@ -94,6 +98,7 @@ impl State {
             applied: Slot::ZERO,
             log_time: LogTime(0),
             timeline: Timeline::default(),
+            configurations: Configurations::default(),
             digest: Digest::default(),
             rules,
             expired_keys: 0,
@@ -121,8 +126,8 @@ impl State {
         self.apply_at(slot, stamp.into(), 0, commands, applied);
     }
 
-    /// As [`State::apply`], for an entry of any kind: a change of the version in force has one [`Applied`], too. A void
-    /// entry has none.
+    /// As [`State::apply`], for an entry of any kind: a change of the version in force has one [`Applied`], too. A
+    /// configuration and a void entry have none.
     ///
     /// # Panics
     /// As [`State::apply`].
@@ -143,6 +148,11 @@ impl State {
                 self.apply_at(slot, stamp, unix_ms.unwrap_or(0), commands, applied);
             }
             EntryContent::Version(version) => applied.push(self.apply_version(slot, stamp, *version)),
+            EntryContent::Config(next) => {
+                self.begin_entry(slot, stamp, 0);
+                let takes_effect = self.configurations.apply(slot, next);
+                self.digest.configuration(next, takes_effect);
+            }
         }
     }
 
@@ -205,6 +215,7 @@ impl State {
         );
         self.applied = slot;
         self.digest.word(slot.0);
+        self.configurations.advance(slot);
     }
 
     /// The part of an entry before its commands: log time, and what expires by it.
@@ -253,6 +264,11 @@ impl State {
     /// Whether version 3 of the protocol is in force.
     pub(crate) fn has_timeline(&self) -> bool {
         self.version >= TIMELINE_VERSION
+    }
+
+    /// The current and the pending configuration.
+    pub fn configurations(&self) -> &Configurations {
+        &self.configurations
     }
 
     /// Ballot and dates of the applied entries.
@@ -453,7 +469,8 @@ impl State {
             timeline: self.timeline,
         };
         let parts = [self.store.content(), self.sessions.content(), self.clients.content()];
-        summary.content = content_of(parts.into_iter().fold(0, u64::wrapping_add), &summary);
+        let configurations = self.configurations.iter().map(|part| digest::of_configuration(part));
+        summary.content = content_of(configurations.chain(parts).fold(0, u64::wrapping_add), &summary);
         summary
     }
 
@@ -464,12 +481,16 @@ impl State {
         self.sessions.begin_cut(self.applied);
         self.clients.begin_cut(self.applied);
         self.store.begin_cut();
-        self.cut = Some(Cut { summary, sum: 0 });
+        self.cut = Some(Cut {
+            summary,
+            configurations: self.configurations.clone(),
+            sum: 0,
+        });
         summary
     }
 
-    /// Passes the next items to `give`: sessions and clients by id, then keys in order. Stops when the sizes that `give` returns
-    /// reach `bytes_max`, which must be above 0. Returns whether there are more. The snapshot ends after the last item.
+    /// Passes the next items to `give`: configurations, sessions and clients by id, then keys in order. Stops when the
+    /// sizes that `give` returns reach `bytes_max`, which must be above 0. Returns whether there are more. The snapshot ends after the last item.
     ///
     /// # Errors
     /// [`Mismatch`] after the last item, if the items do not match the digest of the state. Then the memory of this
@@ -483,6 +504,14 @@ impl State {
         give: &mut dyn FnMut(ItemRef<'_>) -> usize,
     ) -> Result<bool, Mismatch> {
         let cut = self.cut.as_mut().expect("a snapshot was begun");
+        let mut given = 0;
+        for configuration in std::mem::take(&mut cut.configurations).iter() {
+            cut.sum = cut.sum.wrapping_add(digest::of_configuration(configuration));
+            given += give(ItemRef::Configuration(configuration));
+        }
+        if given > 0 {
+            return Ok(true);
+        }
         if self.sessions.next_of_cut(bytes_max, &mut cut.sum, give)
             || self.clients.next_of_cut(bytes_max, &mut cut.sum, give)
         {
@@ -498,7 +527,7 @@ impl State {
         if self.store.next_of_cut(bytes_max, &mut counted) {
             return Ok(true);
         }
-        let Cut { summary, sum } = *cut;
+        let Cut { summary, sum, .. } = *cut;
         self.cut = None;
         let found = content_of(sum, &summary);
         if found == summary.content {
@@ -535,6 +564,7 @@ impl State {
         mut store: Store,
         sessions: Sessions,
         clients: Clients,
+        configurations: Configurations,
         rules: Rules,
     ) -> State {
         store.set_revision(summary.revision);
@@ -546,6 +576,7 @@ impl State {
             applied: summary.slot,
             log_time: summary.log_time,
             timeline: summary.timeline,
+            configurations,
             digest: Digest::resume(summary.digest),
             rules,
             expired_keys: 0,

@@ -39,7 +39,7 @@ impl<'a> Agreement<'a> {
             confirmed_round: replica.confirmed_round(),
             open_slots,
             open_bytes,
-            quorum: replica.membership().quorum(replica.first_open()),
+            quorum: replica.membership().quorum(),
             has_disk_space: true,
             heartbeat: HeartbeatId::default(),
             identity,
@@ -60,7 +60,7 @@ impl<'a> Agreement<'a> {
     /// Why [`Agreement::reachable_leader`] is `None`: with links to less than a quorum this node cannot learn of a
     /// leader.
     pub(super) fn why_no_leader(&self) -> Code {
-        if self.identity.connected().len() + 1 < self.quorum {
+        if self.identity.reachable_voters() < self.quorum {
             Code::NoQuorum
         } else {
             Code::NoLeader

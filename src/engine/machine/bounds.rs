@@ -8,7 +8,9 @@
 use super::clients::Reads;
 use super::machine::Machine;
 use crate::kv::session::SESSIONS_MAX;
+use synod_paxos::EntryKind;
 use synod_paxos::acceptor::AHEAD_SLOTS_MAX;
+use synod_paxos::membership::MEMBERS_MAX;
 
 /// One size and its bound.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,8 +32,10 @@ impl Machine {
         // All slots that phase 1 finds are open at once, also beyond the window. An acceptor limits their number.
         let open = window.saturating_add(AHEAD_SLOTS_MAX);
         let (open_slots, _) = self.replica.open_size();
-        // A change of the version does not wait for room in the window, which may always be full under load.
-        let batches = window.saturating_add(usize::from(self.clients.writes.await_version()));
+        // A change of version or members does not wait for room in the window, which may always be full under load.
+        let batches = window.saturating_add(usize::from(
+            self.clients.writes.awaits(EntryKind::Version) || self.clients.writes.awaits(EntryKind::Config),
+        ));
         let waiting = self.clients.waiting();
         let row = |what, held, most| Bounded { what, held, most };
         [
@@ -41,7 +45,7 @@ impl Machine {
             row(
                 "read index requests that wait",
                 waiting.read_index_requests,
-                Reads::pending_requests_max(settings.nodes.len()),
+                Reads::pending_requests_max(MEMBERS_MAX),
             ),
             row("requests relayed", waiting.relays, requests),
             row("bytes of requests relayed", waiting.relay_bytes, bytes),

@@ -2,8 +2,10 @@
 
 use super::quota::Quota;
 use crate::kv::query::PAGE_BYTES;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
+use synod_paxos::configuration::ALPHA;
 use synod_paxos::election::Timing;
 use synod_paxos::message::HeartbeatId;
 use synod_paxos::replica::{Config, PART_BYTES};
@@ -44,6 +46,8 @@ pub enum Input {
         /// `false`: this node did, and they arrive as [`Input::Answer`].
         dialled: bool,
     },
+    /// The HELLO of a dialled peer that `check_hello` refused, because one of the two nodes is no member.
+    Excluded { hello: Hello },
     /// A connection that this node dialled has completed its handshake: messages to `peer` may arrive from now on.
     LinkUp { peer: NodeId },
     /// That connection is closed. Messages that were sent and not acknowledged may be lost.
@@ -215,6 +219,8 @@ pub enum Note {
     Founded { cluster_id: u64 },
     /// The node waits for these peers to found the cluster.
     WaitsFor { nodes: Vec<NodeId> },
+    /// The newest configuration that this node has heard of does not list it.
+    Removed { config: u64 },
     /// This node lost its durable state, and must not vote.
     LostMemory { reason: String },
     /// A new leader has advanced log time by the time in which no leader did.
@@ -257,8 +263,10 @@ pub struct Settings {
     pub node: NodeId,
     /// The cluster's name.
     pub cluster_name: String,
-    /// All founders, this node included, ascending.
+    /// The nodes of `--cluster`, this node included, ascending. They found the cluster if none of them has one.
     pub nodes: Vec<NodeId>,
+    /// Their addresses.
+    pub addresses: BTreeMap<NodeId, String>,
     /// Address that HELLO and leader hints advertise.
     pub advertise: String,
     /// Address of the debug port, empty if off.
@@ -299,6 +307,12 @@ pub struct Settings {
     pub count_downtime: bool,
     /// Deadline of a request that names none.
     pub request_timeout: Duration,
+    /// [`ALPHA`]. Tests use less, but always the same on all nodes.
+    pub alpha: u64,
+    /// How long a learner must have been current before it becomes a voter.
+    pub promote_after: Duration,
+    /// How long a preferred voter must have been current before it is first handed leadership.
+    pub prefer_after: Duration,
     /// Most slots that are proposed and not yet chosen.
     pub window_slots: u64,
     /// Most bytes of the entries in them. One entry is always allowed.
@@ -337,6 +351,7 @@ impl Settings {
         Config {
             node: self.node,
             membership,
+            alpha: self.alpha,
             incarnation: self.incarnation,
             base: self.base.slot,
             timing: Timing {
@@ -360,6 +375,7 @@ impl Settings {
             node,
             cluster_name: "synod".into(),
             nodes,
+            addresses: BTreeMap::new(),
             advertise: String::new(),
             debug: String::new(),
             redis: RedisAddresses::default(),
@@ -386,6 +402,9 @@ impl Settings {
             request_timeout: Duration::from_secs(5),
             progress_every: Duration::from_millis(50),
             quota: Quota::NONE,
+            alpha: ALPHA,
+            promote_after: Duration::from_secs(3),
+            prefer_after: Duration::from_secs(10),
             window_slots: 256,
             window_bytes: 4 << 20,
             batch_bytes: 1 << 20,
@@ -412,6 +431,7 @@ impl Note {
             | Note::SnapshotRefused { .. }
             | Note::DamageFound(_) => true,
             Note::Founded { .. }
+            | Note::Removed { .. }
             | Note::WaitsFor { .. }
             | Note::CountedDowntime { .. }
             | Note::SnapshotTaken { .. }
@@ -433,6 +453,10 @@ impl fmt::Display for Note {
                 write!(f, "not founded yet, waiting for")?;
                 nodes.iter().try_for_each(|node| write!(f, " {node}"))
             }
+            Note::Removed { config } => write!(
+                f,
+                "not a member in configuration {config}: refuses clients, and keeps its data"
+            ),
             Note::LostMemory { reason } => write!(f, "must not vote: {reason}"),
             Note::CountedDowntime { span } => write!(f, "downtime counts towards TTLs, ms={}", span.as_millis()),
             Note::SnapshotTaken { slot, bytes, took } => {

@@ -8,10 +8,11 @@
 //! * `apply-without-holes`: Entries are applied in slot order without gaps. One that cannot be applied stops the node.
 
 use super::agreement::Agreement;
-use super::clients::{Clients, Requester, check, delayed_forward, not_done, not_founded, reply};
+use super::clients::{Clients, Requester, check, delayed_forward, not_done, not_founded, not_member, reply};
 use super::identity::{Identity, Origin, Records};
 use super::io::{Effect, Input, Note, RequestId, Settings};
 use super::log_time::{Demand, Stamps, Timekeeper};
+use super::members::Leadership;
 use super::notices::Notices;
 use super::progress::Reports;
 use super::quota::QuotaCheck;
@@ -19,10 +20,10 @@ use super::shutdown::Shutdown;
 use super::vote_wait::VoteWait;
 use super::watches::Watches;
 use super::{apply_guard, translate};
-use crate::kv::State;
+use crate::kv::{Applied, EntryContent, State};
 use synod_paxos::message::HeartbeatId;
 use synod_paxos::time::{Boottime, Time};
-use synod_paxos::{Health, Membership, Message, NodeId, Outbox, Output, Replica, Role, Slot};
+use synod_paxos::{Entry, EntryKind, Health, Membership, Message, NodeId, Outbox, Output, Replica, Role, Slot};
 use synod_proto::wire::hello::HelloKind;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Code, Hello, Outcome, Record, Reply, Request, RequestOp, Served};
@@ -30,6 +31,8 @@ use synod_proto::wire::{Code, Hello, Outcome, Record, Reply, Request, RequestOp,
 /// Most keys that expire in a turn before it leaves further entries to the next one. A node that has missed the expiry
 /// of many keys would be busy for seconds otherwise.
 const EXPIRED_KEYS_MAX: u64 = 500;
+
+type AppliedEntry<'a> = (EntryContent<&'a [u8]>, Option<Vec<Applied>>);
 
 /// One node without its sockets, files and clock.
 #[derive(Debug)]
@@ -41,12 +44,15 @@ pub struct Machine {
     pub(super) clients: Clients,
     pub(super) time: Timekeeper,
     pub(super) reports: Reports,
+    pub(super) leadership: Leadership,
     vote_wait: VoteWait,
     pub(super) watches: Watches,
     pub(super) shutdown: Option<Shutdown>,
     notices: Notices,
     pub(super) out: Outbox,
     pub(super) started: Time,
+    /// It has applied all that a leader reported as chosen, at some time since it started.
+    pub(super) has_caught_up: bool,
     /// An entry could not be applied: nothing is done any more.
     is_halted: bool,
     /// So many keys have expired in this turn that the next entries are left to the next one.
@@ -69,10 +75,11 @@ impl Machine {
             settings.node
         );
         Machine {
-            identity: Identity::new(&settings, &membership),
+            identity: Identity::new(&settings),
             clients: Clients::new(&settings),
             time: Timekeeper::new(&settings),
             reports: Reports::default(),
+            leadership: Leadership::new(settings.prefer_after),
             vote_wait: VoteWait::default(),
             watches: Watches::new(settings.page_bytes, settings.election_timeout),
             state: State::under(settings.rules, settings.seed),
@@ -82,6 +89,7 @@ impl Machine {
             notices: Notices::default(),
             out: Outbox::default(),
             started: Time::ZERO,
+            has_caught_up: false,
             is_halted: false,
             is_pausing: false,
             expired_before: 0,
@@ -105,7 +113,10 @@ impl Machine {
                 Err(record) => self.identity.recover(record),
             }
         }
-        self.apply_chosen(u64::MAX, &mut Vec::new())
+        while let Some((slot, entry)) = self.replica.next_to_apply() {
+            self.apply_entry(slot, &entry)?;
+        }
+        Ok(())
     }
 
     /// Once the log was read back: where the state of the snapshot comes from that the log goes on from.
@@ -125,11 +136,11 @@ impl Machine {
             self.replica.know(node, peer.incarnation);
         }
         self.replica.set_lease_length(self.identity.lease_length());
+        self.update_peers(now, effects);
+        self.follow_configuration(now, effects);
         self.replica.start(now);
         self.replica.note_digest(self.state.applied(), self.state.digest());
-        if self.replica.must_recover() && self.identity.lost_state().is_none() {
-            self.replica.begin_recovery(now, self.identity.nonce(), &mut self.out);
-        }
+        self.recover_if_needed(now);
         let records = self.identity.start(self.out.written());
         self.append(records, effects);
         self.note_start(effects);
@@ -162,6 +173,7 @@ impl Machine {
             Input::Paxos { from, message } => self.on_message(now, from, true, message, effects),
             Input::Answer { from, message } => self.on_message(now, from, false, message, effects),
             Input::Hello { from, hello, dialled } => self.on_hello(from, &hello, dialled, effects),
+            Input::Excluded { hello } => self.identity.on_excluded(&hello),
             Input::Roster { from, founded, roster } => {
                 self.on_frame(from, true, effects);
                 let records = self.identity.on_roster(from, founded, &roster, self.out.written());
@@ -169,11 +181,12 @@ impl Machine {
             }
             Input::Progress { from, progress } => {
                 self.on_frame(from, true, effects);
-                self.on_progress(from, progress);
+                self.on_progress(now, from, progress);
             }
             Input::LinkUp { peer } => self.on_link_up(now, peer, effects),
             Input::LinkDown { peer } => {
                 self.identity.on_link_down(peer);
+                self.reports.on_link_down(peer);
                 let agreement = Agreement::of(&self.replica, &self.identity);
                 self.clients.on_link_down(peer, &agreement, effects);
             }
@@ -216,6 +229,8 @@ impl Machine {
             self.next_batch_at(),
             self.watches.deadline(),
             self.reports.deadline(),
+            self.identity.deadline(),
+            self.leadership.deadline(),
             self.shutdown.as_ref().and_then(Shutdown::deadline),
         ]
         .into_iter()
@@ -237,13 +252,14 @@ impl Machine {
     /// A message of agreement. Some concern clients, or the identity of a node, before or instead of the replica.
     fn on_message(&mut self, now: Time, from: NodeId, dialled: bool, message: Message, effects: &mut Vec<Effect>) {
         self.on_frame(from, dialled, effects);
-        if self.replica.membership().contains(from) && from != self.settings.node {
+        let is_of_configuration = self.replica.accepts_message(from, &message);
+        if is_of_configuration {
             self.time.on_message(now, from, &message);
         }
         match message {
             Message::ReadPosition { ask } => {
                 let is_served = self.replica.role().keeps_clients() && self.write_refusal().is_none();
-                if is_served {
+                if is_served && self.replica.membership().is_member(from) {
                     self.clients.reads.on_read_index_request(from, ask);
                 }
             }
@@ -252,10 +268,11 @@ impl Machine {
                 nonce,
                 attempt,
                 from_slot,
+                ..
             } => {
                 // Another incarnation than that of the last HELLO: the message is from an earlier connection.
-                if self.identity.goes_by(from, incarnation) {
-                    let peers = self.identity.known_peers();
+                if is_of_configuration && self.identity.goes_by(from, incarnation) {
+                    let peers = self.identity.known_members();
                     self.replica
                         .on_recover(from, (nonce, attempt), from_slot, &peers, &mut self.out);
                 }
@@ -280,6 +297,7 @@ impl Machine {
                     self.clients.reads.on_read_index(*ask, *chosen_upto, *log_time);
                 }
                 if let Message::RecoverAnswer(answer) = &message
+                    && is_of_configuration
                     && self.replica.recovery().is_some()
                 {
                     // Recorded first: the identities in the answer are true, whether or not its votes count in the end.
@@ -310,6 +328,7 @@ impl Machine {
         }
         self.send_progress(now, effects);
         self.replica.on_link_up(now, peer, &mut self.out);
+        self.fetch_from(now, peer, false);
         let agreement = Agreement::of(&self.replica, &self.identity);
         self.clients.on_link_up(now, peer, &agreement);
     }
@@ -330,7 +349,6 @@ impl Machine {
         if self.replica.tick_clock(now, clock) {
             self.time.on_suspend();
         }
-        self.reports.on_turn(clock);
         self.is_pausing = false;
         self.clients.reads.on_turn();
         if self.identity.note_log(self.state.version(), self.log_time(now)) {
@@ -373,6 +391,13 @@ impl Machine {
             let deadline = now + self.clients.time_for(&request);
             return self.finish_upgrade(now, requester, deadline, effects);
         }
+        if let RequestOp::Members(asked) = &request.op
+            && self.answers_members(asked, &agreement)
+        {
+            let deadline = now + self.clients.time_for(&request);
+            self.on_members(now, requester, asked, deadline, effects);
+            return self.after_step(now, effects);
+        }
         if let Some(bytes) = self.clients.disk_space_needed(&request) {
             agreement.has_disk_space = self.replica.has_room_at_quorum(bytes);
         }
@@ -398,13 +423,14 @@ impl Machine {
             None if request.op.version() > 1 => self.version_refusal(request).map_or(Ok(()), Err),
             None => Ok(()),
             Some(Code::NotFounded) => Err(not_founded(&self.identity.waits_for())),
+            Some(Code::ShuttingDown) if !self.is_member() => Err(not_member()),
             Some(code) => Err(not_done(code)),
         }
     }
 
     /// Why this node serves no linearizable request at present, whatever its role.
     fn refusal(&self) -> Option<Code> {
-        if self.shutdown.is_some() {
+        if self.shutdown.is_some() || !self.is_member() {
             Some(Code::ShuttingDown)
         } else if self.replica.digests().health() != Health::Sound {
             Some(Code::Diverged)
@@ -496,6 +522,7 @@ impl Machine {
         match self.check_own_data() {
             Ok(()) => Ok(()),
             Err(Code::NotFounded) => Err(not_founded(&self.identity.waits_for())),
+            Err(Code::ShuttingDown) => Err(not_member()),
             Err(code) => Err(not_done(code)),
         }
     }
@@ -558,7 +585,8 @@ impl Machine {
     /// The stamps for the next batch, if writes wait and one can be proposed now.
     pub(super) fn stamps_for_batch(&self) -> Option<Stamps> {
         let agreement = Agreement::of(&self.replica, &self.identity);
-        if !self.clients.writes.can_propose(&agreement) || self.next_batch_at().is_some() {
+        let is_held = self.next_batch_at().is_some() || self.leadership.holds_writes() || !self.replica.has_window();
+        if !self.clients.writes.can_propose(&agreement) || is_held {
             return None;
         }
         self.time.next_stamps(&self.state)
@@ -604,6 +632,7 @@ impl Machine {
         self.clients.on_deadline(now, &agreement, effects);
         if self.reports.deadline().is_some_and(|due| now >= due) {
             self.send_progress(now, effects);
+            self.pursue_targets(now);
         }
     }
 
@@ -642,47 +671,61 @@ impl Machine {
         if !self.settings.rules.expire_by_log_time {
             self.state.look_at_clock(now);
         }
-        if let Err(reason) = self.apply_chosen(EXPIRED_KEYS_MAX, effects) {
+        if let Err(reason) = self.apply_chosen(now, effects) {
             self.is_halted = true;
             effects.push(Effect::Halt { reason });
         }
         !self.is_halted
     }
 
-    /// Pauses after the expiry of `expired_max` keys.
-    fn apply_chosen(&mut self, expired_max: u64, effects: &mut Vec<Effect>) -> Result<(), String> {
+    /// Pauses after the expiry of [`EXPIRED_KEYS_MAX`] keys.
+    fn apply_chosen(&mut self, now: Time, effects: &mut Vec<Effect>) -> Result<(), String> {
         let expired_before = self.state.expired_keys();
-        while self.state.expired_keys() - expired_before < expired_max {
+        while self.state.expired_keys() - expired_before < EXPIRED_KEYS_MAX {
             let Some((slot, entry)) = self.replica.next_to_apply() else {
                 return Ok(());
             };
-            let (stamp, content) = translate::content(slot, &entry, self.settings.version)?;
-            let commands = content.commands();
-            let mut applied = Vec::with_capacity(commands.len().max(1));
-            self.state.share(&entry.body);
-            let is_void = self.state.is_void(stamp);
-            apply_guard::catch_panic(slot, || self.state.apply_entry(slot, stamp, &content, &mut applied))?;
-            self.time.on_applied(!is_void && !entry.is_unstamped(), &self.state);
-            self.replica.note_digest(slot, self.state.digest());
+            let (content, applied) = self.apply_entry(slot, &entry)?;
             if let Some(batch) = self.clients.writes.take_proposed(slot) {
                 let agreement = Agreement::of(&self.replica, &self.identity);
-                match is_void {
-                    true => batch.give_up(&agreement, effects),
-                    false => batch.on_applied((&entry, commands), applied, &self.state, &agreement, effects),
+                match applied {
+                    Some(_) if entry.kind == EntryKind::Config && batch.entry == entry => {
+                        batch.answer_all(&self.members_outcome(now), &agreement, effects);
+                    }
+                    Some(applied) => {
+                        batch.on_applied((&entry, content.commands()), applied, &self.state, &agreement, effects);
+                    }
+                    None => batch.give_up(&agreement, effects),
                 }
             }
+            self.follow_configuration(now, effects);
         }
         self.is_pausing = self.replica.has_to_apply();
         Ok(())
+    }
+
+    /// Returns the content of the entry, and the results of its commands unless it is void.
+    fn apply_entry<'a>(&mut self, slot: Slot, entry: &'a Entry) -> Result<AppliedEntry<'a>, String> {
+        let (stamp, content) = translate::content(slot, entry, self.settings.version)?;
+        let mut applied = Vec::with_capacity(content.commands().len().max(1));
+        self.state.share(&entry.body);
+        let is_void = self.state.is_void(stamp);
+        apply_guard::catch_panic(slot, || self.state.apply_entry(slot, stamp, &content, &mut applied))?;
+        self.time.on_applied(!is_void && !entry.is_unstamped(), &self.state);
+        self.replica.note_digest(slot, self.state.digest());
+        Ok((content, (!is_void).then_some(applied)))
     }
 
     // After each step.
 
     /// What follows from any step: messages whose records are durable leave, clients get their replies.
     pub(super) fn after_step(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        self.update_peers(now, effects);
         self.check_own_state(now, effects);
         self.replica.release(now, &mut self.out);
         self.keep_time(now, effects);
+        self.continue_transfer(now, effects);
+        self.note_caught_up();
         self.vote_wait.update(now, self.replica.learner().chosen_upto());
         self.drain(effects);
         // A leader that steps down first replies to the writes that are chosen: otherwise their outcome would be
@@ -728,6 +771,8 @@ impl Machine {
         if replica.digests().health() != Health::Sound {
             self.clients.refuse_all(Code::Diverged, &agreement, effects);
             self.watches.refuse_all(Code::Diverged, effects);
+        } else if !self.identity.is_member() {
+            self.watches.refuse_all(Code::ShuttingDown, effects);
         }
     }
 
@@ -769,9 +814,9 @@ impl Machine {
             return;
         };
         self.replica.begin_incarnation(incarnation);
-        self.replica.begin_recovery(now, self.identity.nonce(), &mut self.out);
-        let others = self.settings.nodes.iter().filter(|node| **node != self.settings.node);
-        effects.extend(others.map(|peer| Effect::Refuse {
+        self.identity.confirm_incarnation();
+        self.recover_if_needed(now);
+        effects.extend(self.identity.dial_list().keys().map(|peer| Effect::Refuse {
             peer: *peer,
             code: ErrorCode::Replaced,
             detail: format!("this node begins a new life, incarnation {incarnation}"),

@@ -2,7 +2,7 @@
 //!
 //! [`Machine`] routes inputs to parts that own their state: [`synod_paxos`] agrees on entries, [`crate::kv`] applies
 //! them, `identity` founds the cluster and knows the peers, `clients` batches, forwards and answers requests,
-//! `log_time` stamps entries, and `watches` reports changes.
+//! `log_time` stamps entries, `watches` reports changes, and `members` decides about other members and leaders.
 //! Imports go one way: the parts know `io`, and `machine` knows the parts. One loop calls it, `node::turn`, in a real
 //! node and in the simulator. How to drive it:
 //!
@@ -24,11 +24,13 @@ pub mod io;
 mod log_time;
 #[expect(clippy::module_inception, reason = "the machine itself, beside what it is made of")]
 mod machine;
+mod members;
 mod node_list;
 mod notices;
 mod progress;
 mod queries;
 mod quota;
+mod reconfiguration;
 mod shutdown;
 mod snapshot;
 mod status;
@@ -43,7 +45,7 @@ mod watches;
 pub(crate) use apply_guard::catch_panic;
 pub use bounds::Bounded;
 pub use clients::{QUEUE_WAIT_MAX, ReadIndexCounts, busy_for};
-pub use identity::{Identity, LeaseView, Origin};
+pub use identity::{DialList, Identity, LeaseView, Origin};
 pub use io::{DamageFinding, Effect, Input, Note, RequestId, Settings};
 pub use machine::Machine;
 pub use notices::awaits_confirmation;

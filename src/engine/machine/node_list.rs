@@ -7,13 +7,14 @@ use synod_proto::wire::hello::RedisAddresses;
 use synod_proto::wire::nodes::{NodeList, NodeRecord, NodeRole};
 
 impl Machine {
-    /// The members of the cluster, as this node knows them.
+    /// The members of the configuration that this node has applied.
     pub fn node_list(&self, now: Time) -> NodeList {
         let leader = self.replica.leader().map(|ballot| ballot.node);
         let members = self.replica.membership();
-        let nodes = members.voters().iter().map(|&node| NodeRecord {
+        let nodes = self.member_ids().into_iter().map(|node| NodeRecord {
             node,
             role: match leader {
+                _ if !members.contains(node) => NodeRole::Learner,
                 None => NodeRole::Unknown,
                 Some(leader) if leader == node => NodeRole::Leader,
                 Some(_) => NodeRole::Follower,
@@ -30,12 +31,20 @@ impl Machine {
         }
     }
 
-    /// The addresses of all members for clients of Redis, and whether this node can reach the member.
+    /// The addresses of all voters for Redis clients, and whether this node can reach the voter.
     pub fn redis_addresses(&self) -> impl Iterator<Item = (NodeId, &RedisAddresses, bool)> {
         let members = self.replica.membership().voters().iter();
         members.map(|&node| {
             let is_connected = node == self.settings.node || self.identity.connected().contains(&node);
             (node, self.identity.redis_addresses_of(node), is_connected)
         })
+    }
+
+    /// Voters and learners in ascending order.
+    pub fn member_ids(&self) -> Vec<NodeId> {
+        let members = self.replica.membership();
+        let mut ids = [members.voters(), members.learners()].concat();
+        ids.sort_unstable();
+        ids
     }
 }

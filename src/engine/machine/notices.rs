@@ -14,6 +14,7 @@ const STUCK_AFTER: Duration = Duration::from_secs(5);
 #[derive(Debug, Default)]
 pub(super) struct Notices {
     is_founded: bool,
+    is_removed: bool,
     /// Nodes that this one waited for to be founded.
     waits_for: Vec<NodeId>,
     recovery: Option<Progress>,
@@ -34,6 +35,10 @@ impl Notices {
     pub(super) fn update(&mut self, now: Time, replica: &Replica, identity: &Identity, effects: &mut Vec<Effect>) {
         self.report_founding(identity, effects);
         self.report_recovery(now, replica, identity, effects);
+        if !std::mem::replace(&mut self.is_removed, !identity.is_member()) && self.is_removed {
+            let config = identity.newest_config().number;
+            effects.push(Effect::Note(Note::Removed { config }));
+        }
     }
 
     fn report_founding(&mut self, identity: &Identity, effects: &mut Vec<Effect>) {
@@ -54,9 +59,10 @@ impl Notices {
     }
 
     fn report_recovery(&mut self, now: Time, replica: &Replica, identity: &Identity, effects: &mut Vec<Effect>) {
+        let is_newest = replica.membership().number >= identity.newest_config().number;
         let peers = match (identity.witnesses(), replica.recovery()) {
             (Some((met, _)), _) => met.len(),
-            (None, Some(view)) if view.stage == Stage::Asking => view.answered.len(),
+            (None, Some(view)) if view.stage == Stage::Asking && is_newest => view.answered.len(),
             (None, _) => {
                 self.recovery = None;
                 return;

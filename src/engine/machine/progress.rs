@@ -2,14 +2,14 @@
 //!
 //! A report is replaced only by the next one, so that of an absent voter stays until this process ends.
 //!
-//! Not here: what follows from the reports (`quota`, `views`).
+//! Not here: what follows from the reports (`quota`, `views`, `members`).
 
 use super::io::Effect;
 use super::machine::Machine;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
-use synod_paxos::time::{Boottime, Time};
-use synod_paxos::{Health, NodeId};
+use synod_paxos::time::Time;
+use synod_paxos::{Health, NodeId, Slot};
 use synod_proto::wire::Progress;
 use synod_proto::wire::hello::FEATURE_PROGRESS;
 
@@ -20,26 +20,63 @@ const SYNCS_KEPT: usize = 31;
 #[derive(Debug, Default)]
 pub(super) struct Reports {
     /// At most one for each member.
-    last: BTreeMap<NodeId, Progress>,
+    last: BTreeMap<NodeId, Report>,
+    /// The end of the chosen prefix at recent times, oldest first. One is kept that is older than an election timeout.
+    chosen: VecDeque<(Time, Slot)>,
     /// When the next report is due; `None` while no connected peer reads reports.
     due: Option<Time>,
-    /// The reading at the start of this turn.
-    clock: Boottime,
     syncs_us: VecDeque<u32>,
+}
+
+#[derive(Debug)]
+struct Report {
+    progress: Progress,
+    at: Time,
+    /// Since when the peer is connected, healthy and keeps up with the log; `None`: it does not.
+    keeps_up_since: Option<Time>,
 }
 
 impl Reports {
     /// The last report of a peer.
     pub(super) fn of(&self, peer: NodeId) -> Option<&Progress> {
-        self.last.get(&peer)
+        self.last.get(&peer).map(|report| &report.progress)
+    }
+
+    /// The same, unless it is older than `age_max`.
+    pub(super) fn recent(&self, peer: NodeId, now: Time, age_max: Duration) -> Option<&Progress> {
+        let report = self.last.get(&peer)?;
+        (now.since(report.at) < age_max).then_some(&report.progress)
+    }
+
+    /// Since when all reports of a peer show it healthy, with everything applied that was chosen an election timeout
+    /// before.
+    pub(super) fn keeps_up_since(&self, peer: NodeId) -> Option<Time> {
+        self.last.get(&peer)?.keeps_up_since
+    }
+
+    /// The next process there may have restarted, or lost its disk.
+    pub(super) fn on_link_down(&mut self, peer: NodeId) {
+        if let Some(report) = self.last.get_mut(&peer) {
+            report.keeps_up_since = None;
+        }
+    }
+
+    /// Drops the reports of nodes that are no longer members.
+    pub(super) fn keep_only(&mut self, is_member: impl Fn(NodeId) -> bool) {
+        self.last.retain(|node, _| is_member(*node));
+    }
+
+    fn note_chosen(&mut self, now: Time, upto: Slot, kept_for: Duration) {
+        while self.chosen.get(1).is_some_and(|(at, _)| now.since(*at) >= kept_for) {
+            self.chosen.pop_front();
+        }
+        if self.chosen.back().is_none_or(|(_, last)| *last < upto) {
+            self.chosen.push_back((now, upto));
+        }
     }
 
     pub(super) fn deadline(&self) -> Option<Time> {
         self.due
-    }
-
-    pub(super) fn on_turn(&mut self, clock: Boottime) {
-        self.clock = clock;
     }
 
     fn sync_median_us(&self) -> u32 {
@@ -59,10 +96,39 @@ impl Machine {
         syncs.push_back(u32::try_from(took.as_micros()).unwrap_or(u32::MAX));
     }
 
-    pub(super) fn on_progress(&mut self, from: NodeId, progress: Progress) {
-        if self.replica.membership().contains(from) {
-            self.reports.last.insert(from, progress);
+    /// How long a report counts as recent.
+    pub(super) fn report_age_max(&self) -> Duration {
+        self.settings.election_timeout.max(3 * self.settings.progress_every)
+    }
+
+    pub(super) fn on_progress(&mut self, now: Time, from: NodeId, progress: Progress) {
+        if let Some(config) = &progress.config {
+            self.on_announcement(now, from, config);
         }
+        let members = self.replica.membership();
+        if !members.is_member(from) {
+            return;
+        }
+        if !members.contains(from) {
+            self.replica.note_clock_of(from, progress.clock_ms);
+        }
+        let (chosen, timeout) = (self.replica.learner().chosen_upto(), self.settings.election_timeout);
+        self.reports.note_chosen(now, chosen, timeout);
+        let is_healthy = !progress.is_recovering && !progress.is_diverged && !progress.is_stopping;
+        let keeps_up = is_healthy
+            && self
+                .reports
+                .chosen
+                .front()
+                .is_some_and(|(_, upto)| progress.applied >= *upto);
+        let before = self.reports.recent(from, now, self.report_age_max());
+        let since = before.and(self.reports.keeps_up_since(from)).unwrap_or(now);
+        let report = Report {
+            progress,
+            at: now,
+            keeps_up_since: keeps_up.then_some(since),
+        };
+        self.reports.last.insert(from, report);
     }
 
     /// Reports to all peers that read reports, and schedules the next report.
@@ -75,24 +141,28 @@ impl Machine {
         if identity.is_silent() {
             return;
         }
-        let progress = self.own_progress();
+        let progress = self.own_progress(now);
         effects.extend(readers.into_iter().map(|to| Effect::SendProgress {
             to,
             progress: progress.clone(),
         }));
     }
 
-    fn own_progress(&self) -> Progress {
+    pub(super) fn own_progress(&self, now: Time) -> Progress {
+        let members = self.replica.membership();
+        let connected = self.identity.connected().iter().copied();
         Progress {
             applied: self.state.applied(),
             free_bytes: self.replica.free_bytes(),
-            is_recovering: self.identity.lost_state().is_some() || self.replica.recovery().is_some(),
+            is_recovering: self.identity.lost_state().is_some()
+                || members.contains(self.settings.node) && !self.replica.votes(),
             is_diverged: self.replica.digests().health() != Health::Sound,
             is_stopping: self.shutdown.is_some(),
-            clock_ms: self.reports.clock.0 / 1_000_000,
+            clock_ms: self.replica.clock_ms(now),
             quota_bytes: self.settings.quota.bytes,
             sync_median_us: self.reports.sync_median_us(),
-            connected: self.identity.connected().iter().copied().collect(),
+            connected: connected.filter(|node| members.is_member(*node)).collect(),
+            config: self.identity.announcement(),
         }
     }
 
@@ -105,6 +175,6 @@ impl Machine {
         };
         let membership = self.replica.membership();
         let with_room = membership.voters().iter().filter(has_room).count();
-        membership.suffice(self.replica.first_open(), with_room)
+        membership.suffice(with_room)
     }
 }

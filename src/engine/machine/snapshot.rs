@@ -16,7 +16,7 @@ use crate::kv::item::{ItemRef, Mismatch, Summary};
 use std::time::Duration;
 use synod_paxos::replica::HardState;
 use synod_paxos::time::Time;
-use synod_paxos::{Health, NodeId, Slot};
+use synod_paxos::{Health, MemberRole, NodeId, Role, Slot};
 use synod_proto::wire::Record;
 use synod_proto::wire::hello::FEATURE_SNAPSHOTS;
 
@@ -93,7 +93,7 @@ impl Machine {
             used,
             chosen_upto,
         } = carried;
-        let mut records = self.identity.carried(self.replica.has_recovered());
+        let mut records = self.identity.carried(self.replica.recovered_in());
         // The last record of its unit: the others are durable when it is.
         records.push(Record::Checkpoint {
             segment,
@@ -110,7 +110,20 @@ impl Machine {
     pub(crate) fn wanted_by_peers(&self, now: Time) -> Option<Slot> {
         let peers = self.replica.peer_progress().into_iter();
         let living = peers.filter(|(_, peer)| now.since(peer.heard_at) < PEER_GONE);
-        living.map(|(_, peer)| peer.chosen_upto).min()
+        let voters = living.map(|(_, peer)| peer.chosen_upto);
+        // No log is kept for a read replica.
+        let members = self
+            .state
+            .configurations()
+            .current()
+            .into_iter()
+            .flat_map(|current| &current.members);
+        let joining = members.filter(|member| member.target == Some(MemberRole::Voter) && !member.is_voter());
+        let joining = joining.filter_map(|member| self.reports.recent(member.node, now, PEER_GONE));
+        let is_leader = matches!(self.replica.role(), Role::Leader(_));
+        voters
+            .chain(joining.filter(|_| is_leader).map(|report| report.applied))
+            .min()
     }
 
     /// Whether a peer that needs entries that no log contains may be offered a snapshot of this node.
@@ -145,6 +158,7 @@ impl Machine {
         self.expired_before += old.expired_keys();
         self.append(vec![Record::Installed { slot }], effects);
         effects.push(Effect::Note(Note::SnapshotInstalled { slot }));
+        self.follow_configuration(now, effects);
         self.after_step(now, effects);
         self.apply(now, effects); // entries after the snapshot that were chosen already
         old

@@ -15,8 +15,14 @@ use synod_paxos::{Ballot, Health, NodeId, Role, Slot};
 pub struct Status {
     /// This node.
     pub id: NodeId,
-    /// `leader`, `candidate` or `follower`.
+    /// `leader`, `candidate`, `follower`, `learner` or `removed`.
     pub role: &'static str,
+    /// The number of the configuration that this node has applied.
+    pub config: u64,
+    /// Its voters, ascending.
+    pub voters: Vec<NodeId>,
+    /// Its learners, ascending.
+    pub learners: Vec<NodeId>,
     /// The leader that this node follows, or this node itself.
     pub leader: Option<NodeId>,
     /// The ballot of that leader; zero without one.
@@ -115,6 +121,8 @@ impl Machine {
         let role = match replica.role() {
             Role::Leader(_) => "leader",
             Role::Candidate { .. } => "candidate",
+            Role::Follower if !self.is_member() => "removed",
+            Role::Follower if !replica.membership().contains(self.settings.node) => "learner",
             Role::Follower => "follower",
         };
         let waiting = self.clients.waiting();
@@ -122,6 +130,9 @@ impl Machine {
         Status {
             id: self.settings.node,
             role,
+            config: replica.membership().number,
+            voters: replica.membership().voters().to_vec(),
+            learners: replica.membership().learners().to_vec(),
             leader: replica.leader().map(|ballot| ballot.node),
             ballot: replica.leader().unwrap_or(Ballot::ZERO),
             promised: replica.promised(),
@@ -146,7 +157,7 @@ impl Machine {
             founded: self.identity.is_founded(),
             cluster_id: self.identity.cluster_id(),
             waits_for: self.identity.waits_for(),
-            voter: replica.votes() && self.identity.unconfirmed_by() == 0 && self.identity.check_belongs().is_ok(),
+            voter: self.is_confirmed_voter(),
             voter_reason: self.voter_reason(),
             generation: self.identity.incarnation().generation,
             diverged: match replica.digests().health() {
@@ -226,8 +237,16 @@ impl Machine {
         }
     }
 
-    fn voter_reason(&self) -> String {
-        if self.identity.lost_state().is_some() {
+    /// See [`Status::voter`].
+    pub(super) fn is_confirmed_voter(&self) -> bool {
+        self.replica.votes() && self.identity.unconfirmed_by() == 0 && self.identity.check_belongs().is_ok()
+    }
+
+    pub(super) fn voter_reason(&self) -> String {
+        let (own, newest) = (self.replica.membership(), self.identity.newest_config().number);
+        if !self.is_member() {
+            format!("it is not a member in configuration {newest}")
+        } else if self.identity.lost_state().is_some() {
             notices::durable_state(&self.replica, &self.identity)
         } else if !self.identity.is_founded() {
             self.identity.why_unfounded()
@@ -237,6 +256,10 @@ impl Machine {
                 "its data directory belongs to another cluster than those of {}: start it with its own, or with an empty one",
                 names.join(" ")
             )
+        } else if own.number < newest && !self.replica.votes() {
+            format!("it is catching up from configuration {} to {newest}", own.number)
+        } else if !own.contains(self.settings.node) {
+            "it is a learner".into()
         } else if self.replica.digests().is_diverged() {
             "its state differs from a quorum's".into()
         } else if self.replica.acceptor().is_none() {

@@ -4,6 +4,7 @@ use super::identity::Identity;
 use super::io::{Effect, Note};
 use crate::kv::{EntryContent, Stamp};
 use synod_paxos::{Entry, EntryKind, Output, Slot, Write};
+use synod_proto::wire::hello::VERSION_WITH_CONFIG;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Record, body, frame};
 
@@ -16,7 +17,7 @@ pub(super) fn record(write: Write) -> Record {
         Write::Learned { slot, entry } => Record::Learned { slot, entry },
         Write::ChosenUpto(slot) => Record::ChosenUpto(slot),
         Write::Copied { slot, ballot, entry } => Record::Copied { slot, ballot, entry },
-        Write::Recovered => Record::Recovered,
+        Write::Recovered { config } => Record::Recovered { config },
     }
 }
 
@@ -32,7 +33,7 @@ pub(super) fn write(record: Record) -> Result<Write, Record> {
         Record::Learned { slot, entry } => Ok(Write::Learned { slot, entry }),
         Record::ChosenUpto(slot) => Ok(Write::ChosenUpto(slot)),
         Record::Copied { slot, ballot, entry } => Ok(Write::Copied { slot, ballot, entry }),
-        Record::Recovered => Ok(Write::Recovered),
+        Record::Recovered { config } => Ok(Write::Recovered { config }),
         Record::Roster(_)
         | Record::Founded
         | Record::Lease(_)
@@ -95,7 +96,8 @@ pub(crate) fn content(slot: Slot, entry: &Entry, version_max: u16) -> Result<(St
     let is_known = match entry.kind {
         EntryKind::Batch | EntryKind::Noop => true,
         EntryKind::Version => version_max > 1,
-        EntryKind::Config | EntryKind::Unknown(_) => false,
+        EntryKind::Config => version_max >= VERSION_WITH_CONFIG,
+        EntryKind::Unknown(_) => false,
     };
     if !is_known {
         return Err(format!(

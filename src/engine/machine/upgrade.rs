@@ -2,7 +2,8 @@
 //!
 //! The version in force is part of the replicated state. A leader raises it with an entry of its own kind, on request,
 //! or by itself while there is no data. Invariants:
-//! * `upgrade-with-all`: The entry is proposed only while every member is connected and knows the new version.
+//! * `upgrade-with-all`: The entry is proposed only while every member is connected and knows the new version. An absent
+//!   read replica does not count: if it returns with an older build, only it is refused.
 //! * `old-version-same-bytes`: Before the entry, state, digests and snapshots are those of the older version.
 //!
 //! A member may return to an older build between the proposal and the choice. It cannot apply the entry, and all others
@@ -13,11 +14,11 @@
 
 use super::agreement::Agreement;
 use super::clients::{Requester, not_done, not_supported, reply};
-use super::io::{Effect, RESERVE_FOR_VOTES};
+use super::io::Effect;
 use super::machine::Machine;
 use crate::kv::{Answer, Done};
 use synod_paxos::time::Time;
-use synod_paxos::{EntryKind, NodeId, Role};
+use synod_paxos::{EntryKind, Member, NodeId, Role};
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::request::UPGRADE_DETAIL;
 use synod_proto::wire::{Code, Outcome, Request, Served, body};
@@ -31,7 +32,10 @@ impl Machine {
         if is_in_force || !self.replica.role().keeps_clients() {
             return None;
         }
-        if !self.is_sure_of_version() || self.clients.writes.await_version() || self.first_version().is_some() {
+        if !self.is_sure_of_version()
+            || self.clients.writes.awaits(EntryKind::Version)
+            || self.first_version().is_some()
+        {
             return Some(not_done(Code::Busy));
         }
         let version = self.state.version();
@@ -42,7 +46,7 @@ impl Machine {
     }
 
     /// Whether this node leads, and has applied its barrier. Otherwise, a later version may be in force already.
-    fn is_sure_of_version(&self) -> bool {
+    pub(super) fn is_sure_of_version(&self) -> bool {
         let is_leader = matches!(self.replica.role(), Role::Leader(_));
         is_leader && self.time.is_serving(&self.state)
     }
@@ -57,7 +61,7 @@ impl Machine {
     ) {
         let outcome = match self.begin_upgrade(now) {
             Some(outcome) => outcome,
-            None if self.clients.await_version(now, requester, deadline) => return,
+            None if self.clients.await_change(now, EntryKind::Version, requester, deadline) => return,
             None => not_done(Code::Busy),
         };
         let agreement = Agreement::of(&self.replica, &self.identity);
@@ -76,15 +80,11 @@ impl Machine {
         if !self.is_sure_of_version() {
             return Some(not_done(Code::Busy)); // a refusal for another reason would say that nothing changes
         }
-        if self.clients.writes.await_version() {
+        if self.clients.writes.awaits(EntryKind::Version) {
             return None;
         }
         if let Some(words) = self.upgrade_obstacle() {
             return Some(not_supported(words));
-        }
-        let reserve = self.settings.disk_reserve / RESERVE_FOR_VOTES;
-        if !self.replica.has_room_at_quorum(reserve) {
-            return Some(not_done(Code::NoSpace));
         }
         self.propose_version(now, self.settings.version);
         None
@@ -96,7 +96,7 @@ impl Machine {
         let has_open_entries = self.replica.open_size().0 > 0;
         if !has_open_entries
             && self.is_sure_of_version()
-            && !self.clients.writes.await_version()
+            && !self.clients.writes.awaits(EntryKind::Version)
             && let Some(version) = self.first_version()
         {
             self.propose_version(now, version);
@@ -122,7 +122,13 @@ impl Machine {
         if !self.settings.rules.upgrade_with_all || self.state.version() >= version {
             return None;
         }
-        let (absent, older) = self.identity.version_obstacles(version);
+        let current = self.state.configurations().current();
+        let is_replica = |node| {
+            current
+                .and_then(|current| current.member(node))
+                .is_some_and(Member::is_read_replica)
+        };
+        let (absent, older) = self.identity.version_obstacles(version, is_replica);
         let names = |nodes: &[NodeId]| nodes.iter().map(NodeId::to_string).collect::<Vec<_>>().join(" ");
         let older = (!older.is_empty()).then(|| format!("older builds run on: {}", names(&older)));
         let absent = (!absent.is_empty()).then(|| format!("not connected: {}", names(&absent)));
@@ -153,7 +159,7 @@ impl Machine {
         let entry = body::version(stamp.time, version);
         if let Some(slot) = self.replica.propose(now, entry.clone(), &mut self.out) {
             self.time.on_write_proposed(now, slot, &self.state);
-            self.clients.writes.on_version_proposed(slot, entry);
+            self.clients.writes.on_change_proposed(slot, entry);
         }
     }
 }

@@ -9,8 +9,8 @@
 //! * `restore-raises-revision`: Nothing that the old cluster numbered looks newer than a change in the new one. From version
 //!   3 of the protocol on, the first leader raises the revision by the date (`kv::timeline`). Older backups get a fixed gap
 //!   here. The operator can set a higher minimum.
-//! * `restore-drops-sessions`: It contains no session and no record of a client. A late request from a client of the old
-//!   cluster is refused, because it names another cluster or a session that does not exist, and never runs.
+//! * `restore-drops-sessions`: It contains no configuration, no session and no record of a client. A late request from a
+//!   client of the old cluster is refused, because it names another cluster or a session that does not exist, and never runs.
 //!
 //! Not here: how a backup is fetched from a running node (`cli::backup`), and when nodes agree on a base
 //! (`machine::identity`).

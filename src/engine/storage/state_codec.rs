@@ -1,7 +1,7 @@
 //! Layout of the replicated state in a snapshot: a sequence of items, in the blocks of the file.
 //!
-//! `kind u8`, then by kind: a session or client, a reply kept for the preceding one, or a key with its value. The order
-//! is that of [`crate::kv::snapshot`]. Format 1 of snapshots has no clients and no keys that expire. Not here: blocks,
+//! `kind u8`, then by kind: a configuration, a session or client, a reply kept for the preceding one, or a key with its
+//! value. The order is that of [`crate::kv::snapshot`]. Format 1 of snapshots has no clients and no keys that expire. Not here: blocks,
 //! header and trailer of the file ([`crate::storage::snapshot`]).
 
 use crate::kv::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
@@ -9,7 +9,7 @@ use crate::kv::item::{ClientHead, Item, ItemRef, Position, SessionHead};
 use crate::kv::session::IN_FLIGHT_MAX;
 use crate::kv::txn::ANSWER_BYTES_MAX;
 use crate::kv::{Done, Expiry, SessionRef};
-use synod_paxos::{LogTime, Slot};
+use synod_paxos::{Configuration, LogTime, Slot};
 use synod_proto::wire::answer::{put_answer, put_versioned, take_answer, take_versioned};
 use synod_proto::wire::body::BODY_BYTES_MAX;
 use synod_proto::wire::bytes::{DecodeError, Field, Reader, Writer};
@@ -20,6 +20,7 @@ const KIND_KEY: u8 = 3;
 const KIND_CLIENT: u8 = 4;
 const KIND_CLIENT_REPLY: u8 = 5;
 const KIND_EXPIRING_KEY: u8 = 6;
+const KIND_CONFIGURATION: u8 = 7;
 
 /// Upper bound on the bytes of an item: the reply to a transaction, and its other fields.
 pub(crate) const ITEM_BYTES_MAX: usize = ANSWER_BYTES_MAX + 128;
@@ -42,6 +43,10 @@ pub fn put_item(item: ItemRef<'_>, bytes: &mut Vec<u8>) -> usize {
     let before = bytes.len();
     let mut out = Writer::new(bytes);
     match item {
+        ItemRef::Configuration(configuration) => {
+            out.u8(KIND_CONFIGURATION);
+            configuration.put(&mut out);
+        }
         ItemRef::Session(head) => put_session(&head, &mut out),
         ItemRef::Client(head) => {
             out.u8(KIND_CLIENT);
@@ -99,6 +104,7 @@ fn put_session(head: &SessionHead, out: &mut Writer<'_>) {
 /// Any [`DecodeError`]; the bytes after it are unusable.
 pub fn take_item(from: &mut Reader<'_>) -> Result<Item, DecodeError> {
     match from.u8("item kind")? {
+        KIND_CONFIGURATION => Ok(Item::Configuration(Configuration::take(from, "configuration")?.into())),
         KIND_SESSION => take_session(from).map(Item::Session),
         KIND_CLIENT => take_client(from).map(Item::Client),
         KIND_REPLY => take_reply(from, false),

@@ -104,7 +104,7 @@ impl AnswerKind {
             Served::Stale { found: Some(_), .. } => AnswerKind::Found,
             Served::Stale { found: None, .. } => AnswerKind::NotFound,
             Served::Status(_) => AnswerKind::Status,
-            Served::Nodes(_) => AnswerKind::Nodes,
+            Served::Nodes(_) | Served::Members(_) => AnswerKind::Nodes,
             Served::Changes(_) => AnswerKind::Changes,
             Served::Compacted { .. } => AnswerKind::Compacted,
             Served::Unwatched => AnswerKind::Unwatched,

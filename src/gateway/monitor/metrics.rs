@@ -99,6 +99,7 @@ impl RequestKind {
             }
             RequestOp::Status
             | RequestOp::FinishUpgrade
+            | RequestOp::Members(_)
             | RequestOp::Nodes
             | RequestOp::Watch { .. }
             | RequestOp::Unwatch { .. } => None,

@@ -29,7 +29,7 @@ impl Readiness {
     pub fn of(machine: &Machine, status: &Status, now: Time) -> Readiness {
         let is_ending = machine.is_ending();
         let obstacle = machine.write_obstacle(now);
-        let quorum = machine.replica().membership().quorum(status.first_open);
+        let quorum = machine.replica().membership().quorum();
         Readiness {
             alive: Part {
                 holds: !is_ending,

@@ -8,10 +8,12 @@ use crate::access::{Denied, Identity, SecretHash, Users};
 use crate::command::{DataCommand, FaultCommand};
 use crate::rights::*;
 use bytes::Bytes;
+use synod_paxos::NodeId;
 use synod_paxos::{LogTime, Slot};
 use synod_proto::kv::{Action, Condition, Op, Query, Txn};
 use synod_proto::kv::{Expect, Range, Test, Ttl};
 use synod_proto::wire::{Frame, RequestOp};
+use synod_proto::wire::{MembersOp, MembersRequest};
 use synod_proto::wire::{Request, Secret, frame};
 
 /// All keys in the examples begin with this, and nothing else contains it.
@@ -122,8 +124,26 @@ fn next_request(last: Option<&RequestOp>) -> Option<RequestOp> {
         Some(RequestOp::Unwatch { .. }) => RequestOp::Status,
         Some(RequestOp::Status) => RequestOp::Nodes,
         Some(RequestOp::Nodes) => RequestOp::FinishUpgrade,
-        Some(RequestOp::FinishUpgrade) => return None,
+        Some(RequestOp::FinishUpgrade) => members(MembersOp::List),
+        Some(RequestOp::Members(request)) => match request.op {
+            MembersOp::List => members(MembersOp::Change {
+                add: Vec::new(),
+                remove: vec![NodeId(1)],
+            }),
+            MembersOp::Change { .. } => members(MembersOp::Cancel),
+            MembersOp::Cancel => members(MembersOp::Prefer(Vec::new())),
+            MembersOp::Prefer(_) => members(MembersOp::Leader(NodeId(1))),
+            MembersOp::Leader(_) => return None,
+        },
     })
+}
+
+fn members(op: MembersOp) -> RequestOp {
+    RequestOp::Members(Box::new(MembersRequest { config: 0, op }))
+}
+
+fn is_for_admins(op: &RequestOp) -> bool {
+    *op == RequestOp::FinishUpgrade || matches!(op, RequestOp::Members(request) if request.op != MembersOp::List)
 }
 
 /// Every request, with every write and every query in it.
@@ -185,10 +205,7 @@ fn serve(user: u8, op: &RequestOp) {
     assert!((1..=4).contains(&user), "{op:?} of a stranger");
     assert!(user != 1 || !names_keys(op), "{op:?} of a user with another prefix");
     assert!(user != 2 || !changes_keys(op), "{op:?} of a user who may only read");
-    assert!(
-        is_admin || *op != RequestOp::FinishUpgrade,
-        "{op:?} of a user who is no admin"
-    );
+    assert!(is_admin || !is_for_admins(op), "{op:?} of a user who is no admin");
 }
 
 #[test]
@@ -205,7 +222,7 @@ fn every_request_needs_the_right_to_every_key_that_it_names() {
             if verdict.is_ok() {
                 serve(user, &op);
             }
-            let is_for_admins = op == RequestOp::FinishUpgrade;
+            let is_for_admins = is_for_admins(&op);
             let expected = match user {
                 0 => false,
                 1 => !names_keys(&op) && !is_for_admins,

@@ -8,6 +8,7 @@
 //! | module | checks |
 //! |---|---|
 //! | `messages`, `elections` | messages between nodes |
+//! | `configurations` | who votes in which slot |
 //! | `replies`, `reads`, `outcomes` | replies to clients, and what clients conclude from them |
 //! | `expected` | the answers of the store, computed a second time |
 //! | `node_state`, `log_growth` | the state of a node after a turn |
@@ -19,6 +20,7 @@
 //!
 //! Not here: linearizability of all replies, and liveness (`liveness`).
 
+mod configurations;
 mod elections;
 mod expected;
 mod log_growth;
@@ -43,6 +45,7 @@ pub(super) use watches::WatchPosition;
 
 use super::narrate;
 use super::report::{Counts, Violation};
+use configurations::Configurations;
 use elections::Elections;
 use expected::Expected;
 use log_growth::LogGrowth;
@@ -71,6 +74,7 @@ pub(super) struct Checks {
     slots: Vec<SlotState>,
     /// End of the chosen prefix.
     chosen_upto: Slot,
+    configurations: Configurations,
     used: BTreeSet<Ballot>,
     /// Checksum of the entry in each proposal that was sent.
     proposed: BTreeMap<(Slot, Ballot), u32>,
@@ -93,6 +97,8 @@ pub(super) struct Checks {
     followed: Followed,
     /// Whether any durable state was lost or damaged. Only then may a node report that a peer lost its state.
     pub any_state_lost: bool,
+    /// The incarnation with which each node's directory was created.
+    created: BTreeMap<NodeId, Incarnation>,
     /// Every incarnation that a node's disk has held.
     incarnations: BTreeMap<NodeId, BTreeSet<Incarnation>>,
     /// Nodes that lost their durable state and have not recovered, with their incarnations until then. A record that
@@ -123,8 +129,8 @@ struct DiskState {
     confirmed: (Ballot, u64),
     /// The present incarnation. Its generation is 0 if the directory never had another one.
     incarnation: Incarnation,
-    /// Whether the present incarnation still has to recover.
-    recovers: bool,
+    /// The configuration in which the present incarnation has recovered.
+    recovered_in: Option<u64>,
     /// The newest durable generation of each peer.
     knows: Rc<BTreeMap<NodeId, u32>>,
     /// The newest durable start of each peer.
@@ -233,6 +239,7 @@ impl Checks {
             disks: (0..nodes).map(|_| DiskState::default()).collect(),
             slots: Vec::new(),
             chosen_upto: Slot::ZERO,
+            configurations: Configurations::new(nodes),
             used: BTreeSet::new(),
             proposed: BTreeMap::new(),
             reference: State::new(),
@@ -249,6 +256,7 @@ impl Checks {
             asked_positions: AskedPositions::default(),
             followed: Followed::default(),
             any_state_lost: false,
+            created: BTreeMap::new(),
             incarnations: BTreeMap::new(),
             lost_state: BTreeMap::new(),
             overlooked: BTreeSet::new(),
@@ -324,6 +332,7 @@ impl Checks {
     pub(super) fn count(&self, counts: &mut Counts) {
         counts.marks("keys expired", self.reference.expired_keys());
         counts.marks("transactions", self.operations.transactions());
+        counts.marks("configurations", self.newest_configuration().number - 1);
         counts.marks("void entries", self.void_entries);
         counts.marks("clusters of version 2", u64::from(self.version() == 2));
         counts.marks("clusters of version 3", u64::from(self.version() == 3));
@@ -344,20 +353,16 @@ impl Checks {
         self.lost_state.contains_key(&node)
     }
 
-    /// Whether all peers have a later start of `node` on disk. An old copy of its directory from this start is then
-    /// recognised by the first peer that it meets.
+    /// Whether all other voters have a later start of `node` on disk. An old copy of its directory from this start is
+    /// then recognised by the first voter that it meets.
     pub(crate) fn is_known_as_old(&self, node: NodeId, start: Start) -> bool {
-        let places = self.disks.iter().enumerate();
-        let mut others = places.filter(|(place, _)| *place != usize::from(node.0) - 1);
+        let disks = (1..).map(NodeId).zip(&self.disks);
+        let mut others = disks.filter(|(other, _)| *other != node && self.is_needed(*other));
         others.all(|(_, disk)| {
             disk.starts
                 .get(&node)
                 .is_some_and(|known| known.counter > start.counter)
         })
-    }
-
-    fn quorum(&self) -> usize {
-        self.disks.len() / 2 + 1
     }
 
     fn disk_mut(&mut self, node: NodeId) -> &mut DiskState {
@@ -367,6 +372,15 @@ impl Checks {
     /// A leader sends or writes an entry of its ballot. `limit`: see [`KnownQuotas::limit`].
     pub(super) fn on_proposal(&mut self, slot: Slot, entry: &Entry, limit: u64) {
         self.quota.on_proposal(slot, entry, limit);
+        if slot > self.chosen_upto {
+            self.configurations.on_proposal(slot, entry);
+        }
+    }
+
+    /// A node has opened a directory that was created with this incarnation.
+    pub(super) fn on_directory(&mut self, node: NodeId, created: Incarnation) {
+        self.created.insert(node, created);
+        self.incarnations.entry(node).or_default().insert(created);
     }
 
     /// A node writes records.
@@ -402,7 +416,7 @@ impl Checks {
             {
                 self.report("use-ballots-once", format!("{node} uses ballot {ballot} a second time"))?;
             }
-            if record == Record::Recovered {
+            if let Record::Recovered { .. } = record {
                 self.recovered(node);
             }
             self.on_durable(node, &record)?;
@@ -413,7 +427,7 @@ impl Checks {
     /// The present incarnation of a node has recovered. An old copy of its directory may hold the same record from an
     /// earlier incarnation, so that one does not count.
     fn recovered(&mut self, node: NodeId) {
-        let incarnation = self.disk_mut(node).incarnation;
+        let incarnation = self.incarnation_of(node);
         if self
             .lost_state
             .get(&node)
@@ -445,10 +459,10 @@ impl Checks {
             }
             Record::Founded => disk.founded = true,
             Record::Life(incarnation) => {
-                (disk.incarnation, disk.recovers) = (*incarnation, true);
+                (disk.incarnation, disk.recovered_in) = (*incarnation, None);
                 self.incarnations.entry(node).or_default().insert(*incarnation);
             }
-            Record::Recovered => disk.recovers = false,
+            Record::Recovered { config } => disk.recovered_in = Some(*config),
             Record::Peer {
                 node: peer,
                 incarnation,
@@ -477,7 +491,9 @@ impl Checks {
 
     /// A durable acceptance is a vote. A quorum of votes makes the entry chosen.
     fn count_vote(&mut self, node: NodeId, slot: Slot, ballot: Ballot, entry: &Entry) -> CheckResult {
-        let quorum = self.quorum();
+        self.check_voter(node, ballot.config(), || format!("accepts slot {slot}"))?;
+        self.check_slot(node, slot, ballot)?;
+        let quorum = self.configurations.quorum(ballot);
         let voter = self.disk_mut(node);
         let (generation, knows) = (voter.incarnation.generation.max(1), Rc::clone(&voter.knows));
         let disk = self.slot_mut(slot);
@@ -530,11 +546,18 @@ impl Checks {
             let text = format!("slot {slot} is chosen at ballot {ballot}: {}", narrate::entry(entry));
             events.push((None, text));
         }
-        while self
-            .slot(self.chosen_upto.next())
-            .is_some_and(|disk| disk.chosen.is_some())
+        while let Some(next) = self
+            .slots
+            .get(self.chosen_upto.0 as usize)
+            .filter(|next| next.chosen.is_some())
         {
             self.chosen_upto = self.chosen_upto.next();
+            if let Some(next) = self
+                .configurations
+                .on_chosen(self.chosen_upto, next.stamp, &next.content)
+            {
+                self.on_configuration(self.chosen_upto, &next)?;
+            }
         }
         Ok(())
     }

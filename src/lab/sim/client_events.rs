@@ -331,6 +331,14 @@ impl World {
 
     /// A late copy of a write arrives, on a connection whose replies are not read.
     pub(super) fn on_late_copy(&mut self, node: usize, bytes: Bytes) -> Result<(), Violation> {
+        if self.nodes[node].is_up() {
+            self.fault(Fault::LateDuplicate);
+        }
+        self.send_as_operator(node, "an old copy", bytes) // it was authorized when it was first sent
+    }
+
+    /// A request arrives on a new connection that has all rights, and whose replies are not read.
+    pub(super) fn send_as_operator(&mut self, node: usize, what: &str, bytes: Bytes) -> Result<(), Violation> {
         if !self.nodes[node].is_up() {
             return Ok(());
         }
@@ -338,17 +346,16 @@ impl World {
         self.shared.numbers.set(connection);
         let hello = Hello::of_client(String::new(), 0);
         let copied = narrate::frame(&env::decode(bytes.clone())[0].1).unwrap_or_default();
-        self.log(|| format!("an old copy arrives at {}: {copied}", Host::Node(node)));
+        self.log(|| format!("{what} arrives at {}: {copied}", Host::Node(node)));
         let Some(process) = &mut self.nodes[node].process else {
             return Ok(());
         };
-        let shown = users::shown_by_operator(); // it was judged when it was first sent
+        let shown = users::shown_by_operator();
         process
             .env
             .arrive(Arrival::Accepted(connection, Port::Binary, shown), self.now);
         let hello = frame::encode_to_bytes(&Frame::Hello(hello), 0);
         process.env.arrive(Arrival::Frame(connection, hello), self.now);
-        self.fault(Fault::LateDuplicate);
         self.arrive(node, Arrival::Frame(connection, bytes))
     }
 }

@@ -1,6 +1,6 @@
 //! Faults that destroy durable state: lost directories, flipped bits, and restored old copies.
 //!
-//! A node with such a fault must recover before its votes count. A majority of nodes keeps its durable state at every
+//! A node with such a fault must recover before its votes count. A majority of the voters keeps its durable state at every
 //! moment, because nothing could be recovered without it.
 
 mod foreign_backup;
@@ -18,8 +18,8 @@ use synod_engine::storage::segment::segment_of;
 use synod_engine::storage::sim::SimDisk;
 use synod_engine::storage::snapshot::snapshot_of;
 use synod_engine::storage::unit::{UNIT_HEADER_BYTES, UnitHeader};
-use synod_paxos::Start;
 use synod_paxos::time::Time;
+use synod_paxos::{NodeId, Start};
 
 /// Offset of the first unit in a segment.
 const UNITS_BEGIN: usize = 4096;
@@ -65,13 +65,26 @@ impl World {
     /// Whether one more node may lose its durable state.
     fn may_lose_disk(&self, node: usize) -> bool {
         let checks = self.shared.checks.borrow();
-        let is_well = |node: &SimNode| node.flipped_bit.is_none() && !checks.has_lost_state(node.id);
-        let well = self.nodes.iter().filter(|node| is_well(node)).count();
-        let is_founded = self
-            .nodes
-            .iter()
-            .all(|node| checks.has_lost_state(node.id) || checks.is_founded(node.id));
-        is_founded && is_well(&self.nodes[node]) && 2 * (well - 1) > self.nodes.len()
+        let SimNode { id, flipped_bit, .. } = &self.nodes[node];
+        let keeps_majority = |(voters, mut intact): (Vec<NodeId>, Vec<NodeId>)| {
+            intact.retain(|voter| voter != id);
+            !voters.contains(id) || 2 * self.without_flipped_bits(&intact) > voters.len()
+        };
+        let is_well = flipped_bit.is_none() && !checks.has_lost_state(*id) && checks.is_founded(*id);
+        is_well && self.are_founders_founded() && checks.intact_voters().into_iter().all(keeps_majority)
+    }
+
+    /// Whether every founder knows that the cluster is founded, or knew it before it lost its disk.
+    pub(super) fn are_founders_founded(&self) -> bool {
+        let checks = self.shared.checks.borrow();
+        let knew = |node: &NodeId| checks.has_lost_state(*node) || checks.is_founded(*node);
+        checks.founders().iter().all(knew)
+    }
+
+    /// How many of these nodes have no flipped bit.
+    pub(super) fn without_flipped_bits(&self, nodes: &[NodeId]) -> usize {
+        let is_whole = |node: &&NodeId| self.nodes[usize::from(node.0) - 1].flipped_bit.is_none();
+        nodes.iter().filter(is_whole).count()
     }
 
     /// Flips a bit at rest, in the log or in the newest snapshot. If the node runs, its scrub must find it; if the node
@@ -208,7 +221,6 @@ mod tests {
     use super::*;
     use synod_engine::machine::Settings;
     use synod_engine::storage::scrub::Pace;
-    use synod_paxos::NodeId;
 
     fn node() -> SimNode {
         let clock = Clock::new(Time::ZERO, Time::ZERO, 0);

@@ -150,7 +150,7 @@ impl SimEnvironment {
         shared: Shared,
     ) -> SimEnvironment {
         let last = shared.numbers.clone();
-        let sockets = Sockets::new(others, clock.at(now), seed.rotate_left(32), last);
+        let sockets = Sockets::new(clock.at(now), seed.rotate_left(32), last);
         SimEnvironment {
             quotas: KnownQuotas::new(Quota::NONE),
             node,
@@ -280,7 +280,8 @@ impl SimEnvironment {
 
     /// Processes arrivals. The next turn, which does not wait, processes those beyond the limit.
     fn read_inbox(&mut self, machine: &Machine, inputs: &mut Vec<TurnInput>) {
-        self.quotas.on_gather(machine.state().version());
+        self.quotas
+            .on_gather(machine.state().version(), machine.replica().membership());
         // Reading takes a little time, in which more input may arrive.
         self.now = self.now + Duration::from_nanos(self.rng.u64(1_000..20_000));
         let (local, unix_us) = (self.local(), self.unix_ms() * 1000);
@@ -303,7 +304,7 @@ impl SimEnvironment {
         if self.inbox.is_empty() {
             self.sockets.on_deadlines(self.local(), machine.identity(), inputs);
         }
-        self.sockets.dial(self.local());
+        self.sockets.dial(self.local(), machine.identity());
         let now = self.now;
         self.slow.retain(|_, until| *until > now);
         let host = &self.sockets;
@@ -320,6 +321,11 @@ impl SimEnvironment {
     /// Whether there are arrivals to process.
     pub(crate) fn has_arrivals(&self) -> bool {
         !self.inbox.is_empty()
+    }
+
+    /// Whether the machine has other peers to dial. A node's server looks at them before it waits.
+    pub(super) fn must_follow(&self, machine: &Machine) -> bool {
+        self.sockets.must_follow(machine.identity())
     }
 
     /// Whether the connection is open at this end.
@@ -521,6 +527,7 @@ impl SimEnvironment {
         self.shared.counts.borrow_mut().mark(match note {
             Note::Founded { .. } => "founded",
             Note::WaitsFor { .. } => "waits to be founded",
+            Note::Removed { .. } => "is no member",
             Note::LostMemory { .. } => "knows that memory is lost",
             Note::CountedDowntime { .. } => "counts downtime",
             Note::SnapshotTaken { .. } => "takes a snapshot",
@@ -543,7 +550,7 @@ impl SimEnvironment {
                 paxos::Note::LeaderLost { .. } => "loses its leader",
                 paxos::Note::VoteMissing { .. } => "peer is forgetful",
                 paxos::Note::PeerFault { .. } => "peer breaks a rule",
-                paxos::Note::OtherConfig { .. } => "knows another configuration",
+                paxos::Note::Switches(_) => "switches",
                 paxos::Note::DigestsDiffer { .. } => "differs from a peer",
                 paxos::Note::DigestsAgree { .. } => "agrees with a quorum again",
                 paxos::Note::Diverged { .. } => "differs from a quorum",

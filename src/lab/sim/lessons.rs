@@ -53,7 +53,7 @@ pub struct Lesson {
 }
 
 /// Every lesson, in the order of [`Rules::names`]. The rule `lease-from-sending` has none: a script shows it.
-pub const LESSONS: [Lesson; 26] = [
+pub const LESSONS: [Lesson; 27] = [
     Lesson {
         name: "sync-before-promise",
         rule: "An acceptor syncs a promise to disk before it sends it.",
@@ -488,6 +488,26 @@ pub const LESSONS: [Lesson; 26] = [
         overlook: &[],
     },
     Lesson {
+        name: "alpha-window",
+        rule: "A leader proposes at most α slots ahead of what it has applied, so it knows the voters of every slot that \
+               it uses.",
+        broken: "It goes on proposing until it has applied the next configuration.",
+        look: "A leader proposes a configuration, and further writes after it. The old voters choose one of them in a \
+               slot that already belongs to the new voters. None of those has seen it, and they propose another entry \
+               for the same slot.",
+        shows: "never-propose-over-chosen",
+        seed: 1,
+        seeds: 600,
+        nodes: 3,
+        faults: &[Fault::Kill, Fault::CutOneWay, Fault::SlowDisk],
+        read_lease: Duration::ZERO,
+        watchers: 0,
+        lockers: 0,
+        users: false,
+        fault_seconds: 6,
+        overlook: &["alpha-window"],
+    },
+    Lesson {
         name: "more-than-majority",
         rule: "More votes than a majority are a quorum, too.",
         broken: "Only an exact majority is a quorum.",
@@ -570,6 +590,7 @@ impl Lesson {
             lockers: Some(self.lockers),
             redis_clients: Some(0),
             users: Some(self.users),
+            members: (self.name == "alpha-window").then_some(true),
             faults: self.faults.iter().copied().fold(FaultSet::NONE, FaultSet::with),
             fault_duration: Duration::from_secs(self.fault_seconds),
             overlook: self.overlook.iter().map(ToString::to_string).collect(),

@@ -1,12 +1,13 @@
 //! The liveness phase at the end of a run: faults end for a connected majority, and every request must be served.
 //!
-//! The other nodes stay as the faults left them: down, or cut off in one or both directions. From any state, every new
+//! The other nodes stay as the faults left them: down, or cut off in one or both directions. If the members change, faults
+//! end for all nodes, the change in progress must finish, and every member must serve. From any state, every new
 //! request must be done within [`PATIENCE`], and all nodes of the majority must apply the same log. Then the history of
 //! all clients is checked.
 
 use super::env::Arrival;
 use super::network::Conditions;
-use super::node::SimNode;
+use super::node::{SimNode, StopCause};
 use super::prng::Stream;
 use super::report::Violation;
 use super::world::World;
@@ -16,9 +17,9 @@ use fastrand::Rng;
 use std::ops::Range;
 use std::time::Duration;
 use synod_client::End as OperationEnd;
-use synod_engine::machine::Input;
+use synod_engine::machine::{Input, Machine};
 use synod_paxos::time::Time;
-use synod_paxos::{Role, Slot};
+use synod_paxos::{Member, Role, Slot};
 use synod_proto::kv::command::IDLE_EXPIRY_MS;
 
 /// Longest time of a request after faults have ended, and a third of the time until all nodes have applied the same
@@ -76,6 +77,11 @@ impl World {
             asked: Vec::new(),
         });
         self.lift_quotas();
+        if self.operator.is_some() && self.are_founders_founded() {
+            for node in self.extend_lists() {
+                self.stop_process(node, StopCause::Killed);
+            }
+        }
         for other in (0..self.nodes.len()).filter(|node| !majority.contains(node)) {
             self.leave_out(other, &majority, &mut rng);
         }
@@ -95,9 +101,13 @@ impl World {
         self.permit_everything()
     }
 
-    /// The nodes without faults, at the end of a run.
-    pub(super) fn majority(&self) -> &[usize] {
-        self.liveness_phase.as_ref().map_or(&[], |phase| &phase.majority)
+    /// The members without faults, at the end of a run.
+    pub(super) fn majority(&self) -> Vec<usize> {
+        let members = self.shared.checks.borrow().newest_configuration();
+        let healthy = self.liveness_phase.iter().flat_map(|phase| &phase.majority).copied();
+        healthy
+            .filter(|node| members.member(self.nodes[*node].id).is_some())
+            .collect()
     }
 
     fn last_requests(&self) -> u32 {
@@ -114,6 +124,9 @@ impl World {
     /// Draws a majority of nodes with intact durable state; all of them, unless one of the majority knows that the
     /// cluster is founded. Some nodes that lost their state join, and must recover.
     fn draw_majority(&self, rng: &mut Rng) -> Vec<usize> {
+        if self.operator.is_some() {
+            return (0..self.nodes.len()).collect();
+        }
         let checks = self.shared.checks.borrow();
         let has_lost_state = |node: &usize| checks.has_lost_state(self.nodes[*node].id);
         let can_vote = |node: &usize| self.nodes[*node].flipped_bit.is_none() && !has_lost_state(node);
@@ -200,15 +213,19 @@ impl World {
         if !is_served && !is_late {
             return Ok(false); // this runs before each event
         }
-        let applied: Vec<Option<Slot>> = phase.majority.iter().map(|node| self.applied(*node)).collect();
+        let majority = self.majority();
+        let applied: Vec<Option<Slot>> = majority.iter().map(|node| self.applied(*node)).collect();
         let has_all_done = || applied[0] >= Some(self.shared.checks.borrow().done_upto());
         let is_even = applied.iter().all(|slot| *slot == applied[0]) && has_all_done();
+        let newest = self.shared.checks.borrow().newest_configuration();
         let votes = |node: &usize| {
-            self.nodes[*node]
-                .machine()
-                .is_some_and(|machine| machine.replica().votes())
+            let node = &self.nodes[*node];
+            let is_voter = newest.member(node.id).is_some_and(Member::is_voter);
+            let serves =
+                |machine: &Machine| machine.replica().votes() == is_voter && machine.replica().leader().is_some();
+            node.machine().is_some_and(serves)
         };
-        let all_vote = phase.majority.iter().all(votes);
+        let all_vote = majority.iter().all(votes) && self.shared.checks.borrow().is_change_complete();
         if is_served && is_even && all_vote {
             return Ok(true);
         }
@@ -231,10 +248,8 @@ impl World {
         let until = self.now + QUIET;
         self.check_last_key_expires()?;
         self.run_to(until.max(self.now))?;
-        let Some(phase) = &self.liveness_phase else {
-            return Ok(());
-        };
-        let machines = phase.majority.iter().filter_map(|node| {
+        let majority = self.majority();
+        let machines = majority.iter().filter_map(|node| {
             let node = &self.nodes[*node];
             Some((node, node.machine()?))
         });
@@ -302,8 +317,15 @@ impl World {
         };
         let status = process.turn.machine().status(node.clock.at(self.now));
         format!(
-            "{} is {}, follows {:?}, has chosen {} and applied {}, votes: {} ({})",
-            node.id, status.role, status.leader, status.chosen, status.applied, status.voter, status.voter_reason
+            "{} is {} in configuration {}, follows {:?}, has chosen {} and applied {}, votes: {} ({})",
+            node.id,
+            status.role,
+            status.config,
+            status.leader,
+            status.chosen,
+            status.applied,
+            status.voter,
+            status.voter_reason
         )
     }
 

@@ -20,6 +20,7 @@
 //! | `watchers`, `lockers` | clients that watch a range, or take turns at a lock |
 //! | `redis_clients` | clients on the Redis port |
 //! | `users` | clients as users whose rights change |
+//! | `operator` | changes of members and leaders |
 //! | `network` | loss, delay and cuts |
 //! | `queue` | future events |
 //! | `faults`, `plan`, `nemesis`, `disk_loss` | the kinds of faults, their schedule and their effects |
@@ -54,6 +55,7 @@ mod network;
 mod node;
 mod node_events;
 mod operations;
+mod operator;
 pub mod options;
 pub mod plan;
 pub mod prng;

@@ -8,7 +8,7 @@ use synod_client::End as OperationEnd;
 use synod_engine::machine::Note;
 use synod_paxos::message::{AcceptedEntry, Promise};
 use synod_paxos::{self as paxos, Ballot, Entry, EntryKind, Message, Slot};
-use synod_proto::kv::{Action, Answer, Command, Done, Expect, Op, Previous, Query, Txn, Versioned};
+use synod_proto::kv::{Action, Answer, Command, Done, EntryContent, Expect, Op, Previous, Query, Txn, Versioned};
 use synod_proto::wire::{Frame, Outcome, Record, RequestOp, Served, body};
 
 /// First word of the text of a heartbeat.
@@ -114,8 +114,9 @@ fn slots(first: Slot, last: Slot) -> String {
 
 /// The contents of an entry.
 pub(super) fn entry(entry: &Entry) -> String {
-    match (entry.kind, body::commands(entry)) {
-        (EntryKind::Batch, Ok(held)) => commands(&held),
+    match (entry.kind, body::content(entry)) {
+        (EntryKind::Batch, Ok(EntryContent::Commands { commands: held, .. })) => commands(&held),
+        (_, Ok(EntryContent::Config(next))) => next.announcement().to_string(),
         _ => entry.to_string(),
     }
 }
@@ -144,6 +145,7 @@ pub(super) fn operation(wanted: &RequestOp) -> String {
         RequestOp::Query(asked) => query(asked),
         RequestOp::QueryStale { query: asked, .. } => format!("{} (stale)", query(asked)),
         RequestOp::FinishUpgrade => "finish the upgrade".into(),
+        RequestOp::Members(request) => format!("members {}", request.op),
         RequestOp::Get { key } => format!("get {}", shown(key)),
         RequestOp::GetStale { key, .. } => format!("get {} (stale)", shown(key)),
         RequestOp::Status => "status".into(),
@@ -243,6 +245,7 @@ fn served(served: &Served) -> String {
         Served::StaleDone { done, .. } => format!("as of slot {}: {}", done.slot, answer(done)),
         Served::Status(_) => "status".into(),
         Served::Nodes(_) => "nodes".into(),
+        Served::Members(view) => format!("configuration {}", view.config),
         Served::Changes(changes) => {
             let keys = few(changes.changes.iter().map(|change| shown(&change.key)));
             format!("changes up to revision {}: {keys}", changes.revision)
@@ -353,7 +356,7 @@ pub(super) fn note(note: &Note) -> (String, bool) {
 
 /// The invariants that the checker knows (`docs/invariants.md`), and the reason for each. The last two are no
 /// invariants of the store.
-pub const RULES: [(&str, &str); 56] = [
+pub const RULES: [(&str, &str); 58] = [
     (
         "never-accept-below-promise",
         "a new leader relies on the promise: whatever is accepted below it, the leader does not see",
@@ -557,6 +560,14 @@ pub const RULES: [(&str, &str); 56] = [
     (
         "no-blind-repeat",
         "Redis clients repeat a whole pipeline after LOADING or TRYAGAIN, so its earlier writes would run twice",
+    ),
+    (
+        "alpha-window",
+        "a slot must have one set of voters, or the old and the new ones can each choose an entry for it",
+    ),
+    (
+        "learner-never-counts",
+        "two quorums share a node only if both are counted among the same voters",
     ),
     ("panic", "an assertion in the code failed"),
     (

@@ -40,7 +40,8 @@ impl Nemesis {
     /// The faults of a seed.
     pub(super) fn new(options: &Options, prng: Prng) -> Nemesis {
         let plan = Plan::draw(options, prng);
-        let muted = options.mute.iter();
+        // No set of wrong wall clocks is a minority of every configuration.
+        let muted = (options.mute.iter()).chain(options.changes_members().then_some(Fault::WallClockJump));
         Nemesis {
             enabled: muted.fold(plan.kinds, FaultSet::without),
             plan,
@@ -84,6 +85,18 @@ impl World {
                 Ok(())
             }
         }
+    }
+
+    /// Injects a fault of any kind that the run has, outside of the plan.
+    pub(super) fn inject_any(&mut self, number: u32) -> Result<(), Violation> {
+        let mut rng = self.prng.stream(Stream::Fault, number.into(), 0);
+        let kinds: Vec<Fault> = self.nemesis.plan.kinds.iter().collect();
+        let drawn = rng.choice(kinds).filter(|kind| self.nemesis.enabled.has(*kind));
+        let Some(kind) = drawn.filter(|_| self.liveness_phase.is_none()) else {
+            return Ok(());
+        };
+        self.shared.transcript.fault_injected(number);
+        self.inject(kind, &mut rng)
     }
 
     fn inject(&mut self, kind: Fault, rng: &mut Rng) -> Result<(), Violation> {

@@ -92,6 +92,8 @@ pub(super) struct SimNode {
     pub is_full: bool,
     /// Its present or last start.
     pub start: Start,
+    /// The number of nodes in the `--cluster` of that start.
+    pub started_with: usize,
     /// An old copy of its directory.
     pub copy: Option<DirectoryCopy>,
     /// A flipped bit in one of its files.
@@ -191,6 +193,7 @@ impl SimNode {
             has_power: true,
             is_full: false,
             start: Start::default(),
+            started_with: 0,
             copy: None,
             flipped_bit: None,
             has_foreign_data: false,
@@ -250,6 +253,12 @@ impl SimNode {
         self.build()
     }
 
+    /// Sets `--cluster` for the next starts, to the first `count` nodes.
+    pub(super) fn set_list(&mut self, count: usize) {
+        self.settings.nodes = (1..=count as u16).map(NodeId).collect();
+        self.settings.addresses = self.settings.nodes.iter().map(|id| (*id, id.to_string())).collect();
+    }
+
     /// Sets the memory quota for the next starts.
     pub(crate) fn set_quota(&mut self, quota: Quota) {
         self.settings.quota = quota;
@@ -297,6 +306,8 @@ impl SimNode {
         let turn = match opened {
             Ok((turn, identity)) => {
                 self.start = identity.start();
+                self.started_with = self.settings.nodes.len();
+                shared.checks.borrow_mut().on_directory(self.id, identity.incarnation);
                 self.check_new_log(&records, shared)?;
                 self.forget_repaired_bit();
                 if let Some(flipped_bit) = &mut self.flipped_bit {
@@ -396,7 +407,7 @@ impl SimNode {
     pub(crate) fn next_turn(&self) -> Option<Time> {
         let process = self.process.as_ref()?;
         let end = self.busy_until;
-        if process.env.has_arrivals() {
+        if process.env.has_arrivals() || process.env.must_follow(process.turn.machine()) {
             return Some(end);
         }
         let local = self.clock.at(end);

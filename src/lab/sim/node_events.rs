@@ -124,7 +124,8 @@ impl World {
         let since = self.now - LEADS_UNHEARD;
         let leads = matches!(process.turn.machine().replica().role(), Role::Leader(_));
         // A paused node has not had time to step down.
-        if !leads || sim_node.paused_until >= since || process.env.heard_since(since) + 1 > self.nodes.len() / 2 {
+        let voters = process.turn.machine().replica().membership().voters().len();
+        if !leads || sim_node.paused_until >= since || process.env.heard_since(since) + 1 > voters / 2 {
             return Ok(());
         }
         let (id, silence) = (sim_node.id, LEADS_UNHEARD);

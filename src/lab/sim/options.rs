@@ -35,6 +35,8 @@ pub struct Options {
     pub redis_clients: Option<usize>,
     /// Whether clients are users whose rights change; `None`: drawn.
     pub users: Option<bool>,
+    /// Whether an operator changes the members; `None`: drawn. Some nodes are spare machines then.
+    pub members: Option<bool>,
     /// Kinds that stay in the plan but are not injected. Unlike kinds that are missing from `faults`, they do not
     /// change the rest of the plan.
     pub mute: FaultSet,
@@ -77,6 +79,7 @@ impl Options {
             lockers: None,
             redis_clients: None,
             users: None,
+            members: None,
             mute: FaultSet::NONE,
             keep_faults: None,
             keep_ops: None,
@@ -92,6 +95,12 @@ impl Options {
         let mut rng = Prng::new(self.seed).stream(Stream::Shape, 0, 0);
         let drawn = [1, 3, 3, 3, 3, 5, 5, 7][rng.usize(0..8)];
         self.nodes.unwrap_or(drawn)
+    }
+
+    /// Whether an operator changes the members. By default, only some of the runs with all kinds of faults have one.
+    pub fn changes_members(&self) -> bool {
+        let drawn = Prng::new(self.seed).stream(Stream::Operator, 0, 0).u8(0..4) == 0;
+        self.members.unwrap_or(drawn && self.faults == FaultSet::ALL) && self.size() > 1
     }
 
     /// Whether a fault of the plan is injected.
@@ -134,6 +143,7 @@ impl Options {
             flags.extend(bound.map(|bound| format!("{flag} {bound}")));
         }
         flags.extend(self.users.map(|users| format!("--users {users}")));
+        flags.extend(self.members.map(|members| format!("--members {members}")));
         flags.extend(
             self.read_lease
                 .map(|lease| format!("--read-lease {}", format_duration(lease))),

@@ -37,6 +37,8 @@ pub enum Stream {
     Fault,
     /// The liveness phase.
     LivenessPhase,
+    /// The changes of members.
+    Operator,
 }
 
 impl Prng {

@@ -60,6 +60,10 @@ pub enum Event {
     },
     /// A temporary fault ends.
     FaultEnds(FaultEnd),
+    /// The operator asks for other members, or another leader.
+    Operator,
+    /// A fault follows the proposal of a configuration, by its number among all faults.
+    FaultInChange(u32),
     /// The users file changes.
     UsersChange,
     /// A node takes the changed users file.

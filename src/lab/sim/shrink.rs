@@ -242,6 +242,13 @@ impl Search<'_, '_> {
             self.report();
         }
         let candidate = Options {
+            members: Some(false),
+            ..self.best.clone()
+        };
+        if self.best.changes_members() && self.takes(&candidate, MANY) {
+            self.report();
+        }
+        let candidate = Options {
             users: Some(false),
             ..self.best.clone()
         };

@@ -63,8 +63,8 @@ pub(super) fn certificate(who: Who) -> Name {
 
 impl Sockets {
     /// A node that starts at `now`, by its own clock.
-    pub(super) fn new(peers: &[NodeId], now: Time, seed: u64, last: Rc<Cell<u64>>) -> Sockets {
-        let mut connections = Connections::new(peers.iter().copied(), usize::MAX, now, seed);
+    pub(super) fn new(now: Time, seed: u64, last: Rc<Cell<u64>>) -> Sockets {
+        let mut connections = Connections::new([], usize::MAX, now, seed);
         connections.demand(Security::Require { takes_secrets: false });
         Sockets {
             connections,
@@ -129,9 +129,19 @@ impl Sockets {
         self.connections.closed(now, id, socket.state, failure)
     }
 
+    /// Whether the next [`Sockets::dial`] finds other peers.
+    pub(super) fn must_follow(&self, identity: &Identity) -> bool {
+        !self.connections.follows(identity)
+    }
+
     /// Dials every peer that is due.
-    pub(super) fn dial(&mut self, now: Time) {
+    pub(super) fn dial(&mut self, now: Time, identity: &Identity) {
+        self.connections.follow(identity, now);
         for peer in self.connections.due_dials(now) {
+            if identity.dial_list().get(&peer).is_none_or(Vec::is_empty) {
+                self.connections.dial_failed(now, peer, DialFailure::Other);
+                continue;
+            }
             let id = self.last.get() + 1;
             self.last.set(id);
             let state = self.connections.dialled(now, id, peer);

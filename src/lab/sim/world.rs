@@ -16,6 +16,7 @@ use super::lockers::{self, Lockers};
 use super::nemesis::Nemesis;
 use super::network::{Host, Network};
 use super::node::SimNode;
+use super::operator::{self, Operator};
 use super::options::Options;
 use super::prng::{Prng, Stream};
 use super::queue::{Event, Queue};
@@ -70,6 +71,8 @@ pub struct World {
     pub(super) redis: RedisClients,
     /// `None`: nodes have no users file, and every client may do everything.
     pub(super) users: Option<ChangingUsers>,
+    /// `None`: the members never change.
+    pub(super) operator: Option<Operator>,
     digest: Digest,
 }
 
@@ -89,6 +92,7 @@ impl World {
         world.begin_locks(first_locker..first_redis_client);
         world.begin_redis_clients(first_redis_client..world.clients.len());
         world.begin_users();
+        world.begin_operator();
         world
     }
 
@@ -97,9 +101,10 @@ impl World {
         let prng = Prng::new(options.seed);
         let size = options.size();
         let nemesis = Nemesis::new(options, prng);
-        let mut nodes = nodes(size, options, pace(&nemesis, prng), prng);
+        let (mut nodes, alpha) = nodes(size, options, pace(&nemesis, prng), prng);
         let errors = set_clock_errors(&mut nodes, &nemesis, prng);
         let checks = Checks::new(size)
+            .with_members(operator::founders(options), alpha)
             .with_clock_errors(errors)
             .with_events(transcript.is_on())
             .ignoring(&options.overlook);
@@ -126,6 +131,7 @@ impl World {
             lockers: Lockers::default(),
             redis: RedisClients::new(prng),
             users: None,
+            operator: None,
             digest: Digest::default(),
             options: options.clone(),
             prng,
@@ -171,14 +177,24 @@ impl World {
     }
 
     fn run_to_the_end(&mut self) -> Result<Report, Violation> {
+        match self.run_until_all_are_served() {
+            // Only `synod salvage` helps then. What clients were told must still be right.
+            Err(violation) if violation.rule == "liveness" && self.has_lost_majority() => {
+                self.shared.counts.borrow_mut().mark("loses its majority");
+                self.finish(false)
+            }
+            served => served.and_then(|()| self.finish(true)),
+        }
+    }
+
+    fn run_until_all_are_served(&mut self) -> Result<(), Violation> {
         while !self.is_over()? {
             self.step()?;
         }
         self.finish_watches()?;
         self.lockers = Lockers::default(); // nobody writes any more
         let checked = self.check_quiet_expiry();
-        self.shared.checks.borrow().unless_ignored(checked)?;
-        self.finish()
+        self.shared.checks.borrow().unless_ignored(checked)
     }
 
     /// Runs the next event.
@@ -189,6 +205,7 @@ impl World {
         })?;
         self.now = self.now.max(at);
         let happened = self.happen(event);
+        self.follow_proposal_with_faults();
         // An environment finds its violations during the turn, before the node is looked at after it.
         if let Some(violation) = self.shared.checks.borrow_mut().take_violation() {
             return Err(violation);
@@ -205,11 +222,13 @@ impl World {
         Ok(())
     }
 
-    fn finish(&mut self) -> Result<Report, Violation> {
+    fn finish(&mut self, is_served: bool) -> Result<Report, Violation> {
         let recorder = std::mem::replace(&mut self.recorder, Recorder::new(None, false).expect("without a file"));
         self.check_history(recorder)?;
-        self.finish_redis_clients()?;
-        self.check_logs()?;
+        if is_served {
+            self.finish_redis_clients()?;
+            self.check_logs()?;
+        }
         let mut counts = self.shared.counts.borrow().clone();
         let short_writes = self.nodes.iter().map(SimNode::short_writes).sum();
         counts.faults(Fault::ShortWrite, short_writes);
@@ -302,6 +321,8 @@ impl World {
                 Ok(())
             }
             Event::FaultEnds(ended) => self.end_fault(ended),
+            Event::Operator => self.operate(),
+            Event::FaultInChange(number) => self.inject_any(number),
             Event::UsersChange => {
                 self.change_users();
                 Ok(())
@@ -355,8 +376,8 @@ fn pace(nemesis: &Nemesis, prng: Prng) -> Pace {
     }
 }
 
-/// The nodes of a new cluster, with small limits that are often reached.
-fn nodes(size: usize, options: &Options, pace: Pace, prng: Prng) -> Vec<SimNode> {
+/// The nodes of a new cluster, with small limits that are often reached, and its α.
+fn nodes(size: usize, options: &Options, pace: Pace, prng: Prng) -> (Vec<SimNode>, u64) {
     let mut rng = prng.stream(Stream::Settings, 0, 0);
     let ids: Vec<NodeId> = (1..=size as u16).map(NodeId).collect();
     let batch_bytes = 1 << rng.u32(8..14);
@@ -374,9 +395,11 @@ fn nodes(size: usize, options: &Options, pace: Pace, prng: Prng) -> Vec<SimNode>
     let page_bytes = 1 << rng.u32(6..=20);
     // At the real interval, the reports between all pairs of nodes would take most of a run's time.
     let progress_every = Duration::from_millis(if rng.u8(0..16) == 0 { 50 } else { rng.u64(500..2_000) });
-    ids.iter()
+    let (founders, mut alpha) = (operator::founders(options), 0);
+    let nodes = ids
+        .iter()
         .map(|id| {
-            let settings = Settings {
+            let mut settings = Settings {
                 advertise: id.to_string(),
                 batch_bytes,
                 window_slots,
@@ -392,13 +415,20 @@ fn nodes(size: usize, options: &Options, pace: Pace, prng: Prng) -> Vec<SimNode>
                 rules: options.rules,
                 ..Settings::new(*id, ids.clone())
             };
+            if options.changes_members() {
+                operator::adjust(&mut settings, prng);
+            }
+            alpha = settings.alpha;
             let mut rng = prng.stream(Stream::Node, id.0.into(), 0);
             let clock = Clock::new(Time::ZERO, Time(rng.u64(0..1 << 40)), 0);
             let disk = SimDisk::new(rng.u64(..)).named(&id.to_string());
             let clocks = (clock, Clock::new(Time::ZERO, Time(rng.u64(0..1 << 40)), 0));
-            SimNode::new(settings, (segment_bytes, snapshot_bytes, pace), clocks, disk)
+            let mut node = SimNode::new(settings, (segment_bytes, snapshot_bytes, pace), clocks, disk);
+            node.set_list(if usize::from(id.0) <= founders { founders } else { size });
+            node
         })
-        .collect()
+        .collect();
+    (nodes, alpha)
 }
 
 /// A clock error within the bound that leases allow, in millionths.
@@ -434,6 +464,8 @@ fn text_of(event: &Event) -> (u64, u64) {
         Event::FaultsEnd => (17, 0),
         Event::LosesDirectory { node, .. } => (18, *node as u64),
         Event::FaultEnds(_) => (15, 0),
+        Event::Operator => (22, 0),
+        Event::FaultInChange(number) => (23, (*number).into()),
         Event::UsersChange => (19, 0),
         Event::TakeUsers(node) => (20, *node as u64),
         Event::RedisTimer(client) => (21, *client as u64),

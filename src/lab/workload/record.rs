@@ -201,6 +201,7 @@ fn open_of(op: &RequestOp) -> Option<Open> {
         | RequestOp::QueryStale { .. }
         | RequestOp::Status
         | RequestOp::FinishUpgrade
+        | RequestOp::Members(_)
         | RequestOp::Nodes
         | RequestOp::Unwatch { .. } => return None,
     };

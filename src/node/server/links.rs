@@ -1,17 +1,18 @@
 //! Links with peers: queueing frames, closing, and dialling.
 
-use super::Server;
 use super::handshake::dial_failure;
+use super::{RESOLVER, Server};
 use crate::connection::Connection;
 use crate::link::Link;
+use crate::peer_addresses::PeerAddresses;
 use crate::resolver::Resolver;
 use crate::socket;
 use mio::net::TcpStream;
-use mio::{Interest, Token};
+use mio::{Interest, Token, Waker};
 use std::io;
 use std::net::SocketAddr;
 use synod_engine::connections::{DialFailure, Role};
-use synod_engine::machine::Input;
+use synod_engine::machine::{Input, Machine};
 use synod_gateway::buffers::Output;
 use synod_gateway::{Handover, Held, Port};
 use synod_paxos::NodeId;
@@ -102,6 +103,18 @@ impl Server {
         })
     }
 
+    /// Takes the peers to dial, and their addresses, from the machine.
+    pub(super) fn follow_peers(&mut self, machine: &Machine) {
+        if !self.connections.follow(machine.identity(), self.clock) {
+            return;
+        }
+        let list = machine.identity().dial_list();
+        self.addresses.retain(|peer, _| list.contains_key(peer));
+        for (peer, texts) in list.iter() {
+            self.addresses.entry(*peer).or_default().set(texts);
+        }
+    }
+
     /// Dials every peer that is due.
     pub(super) fn dial_all(&mut self, now: Time) {
         for peer in self.connections.due_dials(now) {
@@ -135,8 +148,13 @@ impl Server {
     fn address_of(&mut self, peer: NodeId, now: Time) -> io::Result<SocketAddr> {
         let state = self.connections.peers().get(&peer);
         let has_failed = state.is_some_and(|peer| peer.failed_dials() > 0);
-        let address = self.addresses.get_mut(&peer).ok_or(io::ErrorKind::NotFound)?;
+        let address = self.addresses.get_mut(&peer).and_then(PeerAddresses::current);
+        let address = address.ok_or_else(|| io::Error::other("its address is not known"))?;
         if address.must_look_up(now, has_failed) {
+            if self.resolver.is_none() {
+                let waker = Waker::new(self.poll.registry(), RESOLVER);
+                self.resolver = waker.and_then(Resolver::start).ok();
+            }
             let resolver = self.resolver.as_ref();
             if !resolver.is_some_and(|resolver| resolver.ask(peer, &address.text)) {
                 address.found(now, Err(io::Error::other("host names cannot be looked up")));
@@ -148,7 +166,7 @@ impl Server {
     /// A refused dial shows that the process of the peer has ended only if the peer was reached at this address before.
     fn failure_at_address(&mut self, peer: NodeId, failure: DialFailure) -> DialFailure {
         let address = self.addresses.get_mut(&peer);
-        if address.is_some_and(|address| address.failed()) {
+        if address.is_some_and(PeerAddresses::failed) {
             failure
         } else {
             DialFailure::Other
@@ -161,17 +179,21 @@ impl Server {
         }
         let failed_dials = self.connections.peers().get(&peer).map(|peer| peer.failed_dials());
         if failed_dials >= Some(DIALS_BEFORE_A_LINE)
-            && let Some(address) = self.addresses.get(&peer)
+            && let Some(addresses) = self
+                .addresses
+                .get(&peer)
+                .filter(|addresses| !addresses.all().is_empty())
             && self.gateway.monitor().log_limiter.allow_repeat("dial", peer, now)
         {
-            log::warn!("{peer} at {} is unreachable: {why}; retrying", address.text);
+            let texts = Vec::from_iter(addresses.all().iter().map(|address| address.text.as_str()));
+            log::warn!("{peer} at {} is unreachable: {why}; retrying", texts.join(" and "));
         }
     }
 
     /// Takes the results of the resolver.
     pub(super) fn take_resolved(&mut self, now: Time) {
-        while let Some((peer, found)) = self.resolver.as_ref().and_then(Resolver::take) {
-            let address = self.addresses.get_mut(&peer);
+        while let Some((peer, name, found)) = self.resolver.as_ref().and_then(Resolver::take) {
+            let address = self.addresses.get_mut(&peer).and_then(|all| all.named(&name));
             if address.is_some_and(|address| address.found(now, found)) {
                 self.connections.hurry_dial(now, peer);
             }

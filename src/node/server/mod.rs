@@ -24,13 +24,13 @@ mod read;
 mod tests;
 mod tls;
 
-use super::address::Address;
 use super::certificates::Certificates;
 use super::limits::{
     BUSY_POLL_TIME, EVENTS_PER_POLL, POLLS_PER_GATHER, POSTPONED_CLIENTS_MIN, READ_CHUNK_BYTES, TURN_CLOSES_MAX,
     TURN_INPUTS_MAX, TURN_READ_BYTES,
 };
 use super::link::{Link, Overdue};
+use super::peer_addresses::PeerAddresses;
 use super::pending_ids::PendingIds;
 use super::resolver::Resolver;
 use super::signals::{self, Signals};
@@ -39,7 +39,7 @@ use super::users_file::UsersFile;
 use accept::Listeners;
 use bytes::Bytes;
 use environment::{Delayed, unix_us};
-use mio::{Events, Poll, Token, Waker};
+use mio::{Events, Poll, Token};
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -101,8 +101,8 @@ pub struct Server {
     /// The connection protocol: roles, handshakes and dialling.
     connections: Connections,
     /// Addresses of the peers.
-    addresses: BTreeMap<NodeId, Address>,
-    /// None if all peers have numeric addresses.
+    addresses: BTreeMap<NodeId, PeerAddresses>,
+    /// Started for the first host name.
     resolver: Option<Resolver>,
     /// Inputs from peers, until the turn fetches them.
     inputs: Vec<TurnInput>,
@@ -161,19 +161,8 @@ impl Server {
         listeners
             .addresses()
             .for_each(|(port, address)| gateway.listening(port, address));
-        let others = config.members.iter().filter(|member| member.node != config.node);
-        let addresses: BTreeMap<NodeId, Address> = others
-            .map(|member| (member.node, Address::new(&member.address)))
-            .collect();
-        let peers = addresses.keys().copied();
-        let mut connections = Connections::new(peers, config.max_connections, Time::ZERO, fastrand::u64(..));
+        let mut connections = Connections::new([], config.max_connections, Time::ZERO, fastrand::u64(..));
         connections.demand(config.security());
-        let resolver = if addresses.values().any(Address::is_name) {
-            let waker = Waker::new(poll.registry(), RESOLVER);
-            Some(waker.and_then(Resolver::start).map_err(ServerError::System)?)
-        } else {
-            None
-        };
         Ok(Server {
             poll,
             events: Events::with_capacity(EVENTS_PER_POLL),
@@ -195,8 +184,8 @@ impl Server {
             taken: Vec::new(),
             timers: Timers::default(),
             connections,
-            addresses,
-            resolver,
+            addresses: BTreeMap::new(),
+            resolver: None,
             inputs: Vec::new(),
             tls: Tls::new(certificates, config.security()),
             delayed: Delayed::default(),
@@ -273,6 +262,7 @@ impl Server {
         self.tls.begin_turn();
         self.pause();
         self.reload_users(machine);
+        self.follow_peers(machine);
         self.poll_and_read_peers(machine, wait)?;
         if !self.should_answer_first(machine) {
             self.read_clients(machine);

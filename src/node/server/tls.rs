@@ -13,6 +13,7 @@ use crate::certificates::Certificates;
 use crate::connection::Fill;
 use crate::limits::{HANDSHAKE_TIME_PER_TURN, HANDSHAKES_MAX};
 use crate::link::Link;
+use crate::peer_addresses::PeerAddresses;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -272,7 +273,7 @@ impl Server {
         };
         let mut members = self.addresses.iter();
         let member = members
-            .find(|(_, address)| address.is_at(remote.ip()))
+            .find(|(_, addresses)| addresses.is_at(remote.ip()))
             .map(|(node, _)| *node);
         let why = error.to_string();
         if member.is_none_or(|member| self.gateway.monitor().log_limiter.allow_reason(kind, member, &why, now)) {
@@ -291,7 +292,8 @@ impl Server {
             self.tls.plain_next.insert(peer);
         }
         if self.gateway.monitor().log_limiter.allow_repeat("tls", peer, now) {
-            let address = self.addresses.get(&peer).map_or("", |address| &address.text);
+            let address = self.addresses.get_mut(&peer).and_then(PeerAddresses::current);
+            let address = address.map_or("", |address| &address.text);
             let then = if falls_back { "; dialling without TLS" } else { "" };
             log::warn!("no TLS connection to {peer} at {address}: {why}{then}");
         }

@@ -12,22 +12,19 @@ impl Replica {
     /// No leader is heard, or a backoff has ended. A pre-vote comes first, so that a node which returns from a
     /// partition deposes no leader.
     pub(super) fn start_pre_vote(&mut self, now: Time, out: &mut Outbox) {
-        if !self.may_vote || self.recovery.is_some() || self.digests.is_diverged() {
-            // It neither votes nor proposes: it is not founded, has lost its state, or has a wrong state.
+        if !self.may_lead() {
+            // It is no voter, is not founded, has lost its state, or has a wrong state.
+            self.lose_silent_leader(out);
             return self.election.wait_for_leader(now);
         }
         if self.is_installing() {
             // Other nodes can serve sooner. If there are none, this node cannot serve either.
             return self.election.wait_for_leader(now);
         }
-        let mut reason = "no leader is heard";
-        if let Some(leader) = self.election.lose_leader() {
-            reason = "the leader is silent";
-            out.note(Note::LeaderLost {
-                leader: leader.node,
-                reason: "no sign of life within the election timeout",
-            });
-        }
+        let reason = match self.lose_silent_leader(out) {
+            true => "the leader is silent",
+            false => "no leader is heard",
+        };
         if let Some(left) = self.own_lease_left() {
             // The leader that was heard last may still read by its lease, and a quorum is probably bound by it, too.
             return self.election.campaign_after(now, left);
@@ -41,14 +38,20 @@ impl Replica {
             reason,
         });
         self.election.begin_attempt(now);
-        if self
-            .config
-            .membership
-            .is_quorum(self.learner.chosen_upto(), ask.granted)
-        {
+        if self.config.membership.is_quorum(ask.granted) {
             return self.campaign(now, false, out); // a cluster of one
         }
         self.proposer = Proposer::PreCandidate(ask);
+    }
+
+    /// A learner must notice that its leader is gone, too, or it would forward requests there for ever.
+    fn lose_silent_leader(&mut self, out: &mut Outbox) -> bool {
+        let leader = self.election.lose_leader();
+        if let Some(Ballot { node: leader, .. }) = leader {
+            let reason = "no sign of life within the election timeout";
+            out.note(Note::LeaderLost { leader, reason });
+        }
+        leader.is_some()
     }
 
     /// Asks all nodes for a pre-vote.

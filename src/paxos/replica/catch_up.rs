@@ -7,6 +7,7 @@ use crate::message::{Heartbeat, HeartbeatAck};
 use crate::outbox::{Note, Outbox, Output};
 use crate::time::Time;
 use crate::{Ballot, Entry, Message, NodeId, Slot};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The fetch of missing entries. One request is open at a time.
@@ -15,6 +16,8 @@ pub(super) struct CatchUp {
     request: Option<FetchRequest>,
     /// The peer to ask next, because it has reported the missing slots as chosen.
     preferred: Option<NodeId>,
+    /// Peers in later configurations, with their numbers. They need not be members of this one.
+    ahead: BTreeMap<NodeId, u64>,
     /// Empty answers since the last entry arrived.
     empty_answers: usize,
     is_logged: bool,
@@ -40,6 +43,19 @@ impl CatchUp {
     /// Prefers `node` for the next request.
     pub(super) fn prefer(&mut self, node: NodeId) {
         self.preferred = Some(node);
+    }
+
+    /// `node` is in a later configuration. It is asked instead of a member of this one, which may be gone for good.
+    pub(super) fn add_source(&mut self, node: NodeId, config: u64) {
+        self.ahead.insert(node, config);
+        if self.request.is_none_or(|asked| !self.ahead.contains_key(&asked.peer)) {
+            (self.request, self.preferred) = (None, Some(node));
+        }
+    }
+
+    /// This node has reached configuration `config`.
+    pub(super) fn forget_sources_upto(&mut self, config: u64) {
+        self.ahead.retain(|_, ahead| *ahead > config);
     }
 
     /// Sends the next request without waiting. The answer may have been lost with its link.
@@ -84,7 +100,7 @@ impl Replica {
                 ballot,
                 round,
                 chosen_upto: self.learner.chosen_upto(),
-                clock_ms: clock.0 / 1_000_000,
+                clock_ms: self.clock_ms(now),
                 free_bytes: self.free_bytes.min(self.room), // without the bytes written since it was measured
                 applied,
                 digest,
@@ -131,6 +147,7 @@ impl Replica {
     /// The chosen prefix may have grown. The acceptor drops its votes there, and missing entries are fetched.
     pub(super) fn after_learning(&mut self, now: Time, out: &mut Outbox) {
         self.forget_chosen();
+        self.push_to_learners(out);
         self.tick_catch_up(now, out);
     }
 
@@ -213,7 +230,7 @@ impl Replica {
     fn on_empty_answer(&mut self, now: Time) {
         self.catch_up.empty_answers += 1;
         let mut pause = Duration::ZERO;
-        if self.catch_up.empty_answers >= self.others().count() {
+        if self.catch_up.empty_answers >= self.sources().len() {
             (self.catch_up.empty_answers, pause) = (0, self.config.timing.heartbeat);
         }
         if let Some(asked) = &mut self.catch_up.request {
@@ -221,9 +238,18 @@ impl Replica {
         }
     }
 
+    /// The peers that may have missing entries, in ascending order.
+    fn sources(&self) -> Vec<NodeId> {
+        let mut sources = self.other_members();
+        sources.extend(self.catch_up.ahead.keys());
+        sources.sort_unstable();
+        sources.dedup();
+        sources
+    }
+
     /// The peer to ask: one that has reported the entries as chosen, or the next one after a peer that did not answer.
     fn catch_up_peer(&mut self, silent: Option<NodeId>) -> Option<NodeId> {
-        let others: Vec<NodeId> = self.others().collect();
+        let others = self.sources();
         let Some(silent) = silent else {
             let leader = self.election.following().map(|ballot| ballot.node);
             let is_other = |node: &NodeId| others.contains(node);
@@ -247,6 +273,11 @@ impl Replica {
         if self.learner.entry(first).is_none() {
             return out.push(Output::ReadChosen { to: from, first, last });
         }
+        self.send_chosen(from, first, self.entries_in_memory(first, last), out);
+    }
+
+    /// The chosen entries from `first` on, as many as fit one message.
+    pub(super) fn entries_in_memory(&self, first: Slot, last: Slot) -> Vec<Entry> {
         let (mut entries, mut bytes, mut slot) = (Vec::new(), 0, first);
         while slot <= last
             && let Some(entry) = self.learner.entry(slot)
@@ -256,11 +287,11 @@ impl Replica {
             entries.push(entry.clone());
             slot = slot.next();
         }
-        self.send_chosen(from, first, entries, out);
+        entries
     }
 
     /// Sends chosen entries from slot `first` on, without a gap. Empty: this node does not have them.
-    pub fn send_chosen(&mut self, to: NodeId, first: Slot, entries: Vec<Entry>, out: &mut Outbox) {
+    pub fn send_chosen(&self, to: NodeId, first: Slot, entries: Vec<Entry>, out: &mut Outbox) {
         let chosen_upto = self.learner.chosen_upto();
         out.send(
             to,
@@ -289,6 +320,12 @@ impl Replica {
                 self.on_empty_answer(now);
             }
             return;
+        }
+        if self.named.is_none() && first > self.learner.chosen_upto().next() {
+            // A learner that is behind would otherwise hold everything that the leader sends meanwhile in memory.
+            self.learner.observe(chosen_upto);
+            self.catch_up.prefer(from);
+            return self.tick_catch_up(now, out);
         }
         let mut slot = first;
         for entry in &entries {

@@ -38,6 +38,10 @@ pub(super) struct Leader {
     /// The deadline for fetching the entries that phase 1 reported as chosen.
     fetch_due: Option<Time>,
     peers: BTreeMap<NodeId, PeerProgress>,
+    /// The newest clock reading of each member, which heartbeats echo.
+    clocks_ms: BTreeMap<NodeId, u64>,
+    /// The learners were sent all chosen entries up to here.
+    pushed_upto: Slot,
 }
 
 /// The last report of a follower.
@@ -49,7 +53,6 @@ pub struct PeerProgress {
     pub free_bytes: u64,
     /// When its last answer arrived.
     pub heard_at: Time,
-    clock_ms: u64,
     /// Bytes of proposed entries that `free_bytes` already accounts for.
     counted_bytes: u64,
 }
@@ -174,6 +177,8 @@ impl Replica {
             read_round_at: None,
             proposed: Proposed::default(),
             peers: BTreeMap::new(),
+            clocks_ms: BTreeMap::new(),
+            pushed_upto: self.learner.chosen_upto().max(report.chosen_upto),
         }));
         self.election.lead(ballot, now);
         let recovered = self.propose_recovered(now, &report, recovery_upto, out);
@@ -199,11 +204,12 @@ impl Replica {
             if !self.learner.knows(slot) {
                 let noop = self.config.noop;
                 let entry = report.accepted.get(&slot).map_or_else(noop, |(_, entry)| entry.clone());
-                self.propose_at(now, slot, entry, out);
+                self.open(now, slot, entry);
                 recovered += 1;
             }
             slot = slot.next();
         }
+        self.use_window(now, out);
         recovered
     }
 
@@ -214,21 +220,27 @@ impl Replica {
             return None;
         };
         let slot = leader.phase2.next_slot;
-        self.propose_at(now, slot, entry, out);
+        self.open(now, slot, entry);
+        self.use_window(now, out);
         Some(slot)
     }
 
-    /// Phase 2a. ACCEPT is sent before the sync, so that all disks work at the same time.
-    fn propose_at(&mut self, now: Time, slot: Slot, entry: Entry, out: &mut Outbox) {
+    fn open(&mut self, now: Time, slot: Slot, entry: Entry) {
         assert!(
             !self.learner.knows(slot),
             "never-propose-over-chosen: slot {slot} proposed, and known as chosen"
         );
+        if let Proposer::Leader(leader) = &mut self.proposer {
+            leader.phase2.open(slot, entry, now);
+        }
+    }
+
+    /// Phase 2a. ACCEPT is sent before the sync, so that all disks work at the same time.
+    pub(super) fn send_accept(&mut self, now: Time, slot: Slot, entry: Entry, out: &mut Outbox) {
         let Proposer::Leader(leader) = &mut self.proposer else {
             return;
         };
         let ballot = leader.phase2.ballot;
-        leader.phase2.open(slot, entry.clone(), now);
         leader.last_entry_at = now;
         leader.rounds.propose(slot);
         leader.proposed.bytes += entry.body.len() as u64 + super::RECORD_BYTES;
@@ -311,8 +323,25 @@ impl Replica {
         self.after_learning(now, out);
     }
 
+    /// Learners get no ACCEPT, so the leader sends them each entry once it is chosen.
+    pub(super) fn push_to_learners(&mut self, out: &mut Outbox) {
+        let Proposer::Leader(leader) = &mut self.proposer else {
+            return;
+        };
+        let last = self.learner.chosen_upto();
+        let mut first = leader.pushed_upto.next();
+        leader.pushed_upto = leader.pushed_upto.max(last);
+        while first <= last && !self.config.membership.learners().is_empty() {
+            let entries = self.entries_in_memory(first, last);
+            for node in self.config.membership.learners() {
+                self.send_chosen(*node, first, entries.clone(), out);
+            }
+            first.0 += entries.len().max(1) as u64;
+        }
+    }
+
     /// Begins a round of confirmation with a heartbeat to all peers. Returns its number, or `None` if this node does
-    /// not lead.
+    /// not lead, or may confirm no read.
     pub fn begin_round(&mut self, now: Time, out: &mut Outbox) -> Option<u64> {
         self.begin_round_with(now, None, out)
     }
@@ -320,7 +349,7 @@ impl Replica {
     /// As [`Replica::begin_round`], for reads. Their rounds may follow each other closely, and then most of them ask only
     /// a quorum. To the other peers this is the same as a lost heartbeat.
     pub fn begin_read_round(&mut self, now: Time, out: &mut Outbox) -> Option<u64> {
-        let Proposer::Leader(leader) = &mut self.proposer else {
+        let (true, Proposer::Leader(leader)) = (self.may_confirm_reads(), &mut self.proposer) else {
             return None;
         };
         let asked = leader.quorum_for_reads(now);
@@ -330,11 +359,13 @@ impl Replica {
 
     /// `asked`: the members that get a heartbeat; `None`: all.
     fn begin_round_with(&mut self, now: Time, asked: Option<VoterSet>, out: &mut Outbox) -> Option<u64> {
-        let (votes, clock) = (self.votes(), self.grants.clock());
+        let (votes, clock, may_confirm) = (self.votes(), self.grants.clock(), self.may_confirm_reads());
         let Proposer::Leader(leader) = &mut self.proposer else {
             return None;
         };
-        let (round, ballot) = (leader.rounds.begin(now, clock), leader.phase2.ballot);
+        // Heartbeats that repeat the last round keep the followers, and confirm nothing new.
+        let begun = may_confirm.then(|| leader.rounds.begin(now, clock));
+        let (round, ballot) = (leader.rounds.last(), leader.phase2.ballot);
         if asked.is_none() {
             leader.full_round = (round, now);
             leader.proposed.mark(now, self.config.timing.heartbeat);
@@ -346,10 +377,10 @@ impl Replica {
             self.renew_lease(); // a cluster of one
         }
         let is_asked = |node: &NodeId| asked.is_none_or(|asked| self.config.membership.has(asked, *node));
-        for node in self.others().filter(is_asked) {
+        for node in self.other_members().into_iter().filter(is_asked) {
             self.send_heartbeat_to(now, node, out);
         }
-        Some(round)
+        begun
     }
 
     pub(super) fn send_heartbeat_to(&self, now: Time, node: NodeId, out: &mut Outbox) {
@@ -368,7 +399,7 @@ impl Replica {
             chosen_upto: self.learner.chosen_upto(),
             // Round up, so that state never looks younger than it is.
             confirmed_ms: confirmed.map_or(u32::MAX, |ms| u32::try_from(ms + 1).unwrap_or(u32::MAX)),
-            echo_ms: leader.peers.get(&node).map_or(0, |peer| peer.clock_ms),
+            echo_ms: leader.clocks_ms.get(&node).copied().unwrap_or(0),
             applied,
             digest,
             agreed,
@@ -393,9 +424,9 @@ impl Replica {
             chosen_upto: peer.chosen_upto.max(ack.chosen_upto),
             free_bytes: ack.free_bytes,
             heard_at: now,
-            clock_ms: peer.clock_ms.max(ack.clock_ms),
             counted_bytes: leader.proposed.counted_bytes(),
         };
+        self.note_clock_of(from, ack.clock_ms);
         self.renew_lease();
         self.digests.on_peer_digest(from, ack.applied, ack.digest);
         // A follower may know slots as chosen that this leader misses.
@@ -517,10 +548,16 @@ impl Replica {
     /// A new link to `peer` may lead to a new process with another clock. Its clock is echoed again after its next
     /// answer.
     pub(super) fn forget_clock_of(&mut self, peer: NodeId) {
-        if let Proposer::Leader(leader) = &mut self.proposer
-            && let Some(progress) = leader.peers.get_mut(&peer)
-        {
-            progress.clock_ms = 0;
+        if let Proposer::Leader(leader) = &mut self.proposer {
+            leader.clocks_ms.remove(&peer);
+        }
+    }
+
+    /// Takes a reading of a member's [`Replica::clock_ms`]. Learners answer no heartbeats, so they report it separately.
+    pub fn note_clock_of(&mut self, peer: NodeId, clock_ms: u64) {
+        if let Proposer::Leader(leader) = &mut self.proposer {
+            let newest = leader.clocks_ms.entry(peer).or_default();
+            *newest = clock_ms.max(*newest);
         }
     }
 
@@ -545,17 +582,17 @@ impl Replica {
         if let Proposer::Leader(leader) = &self.proposer
             && now >= leader.since + self.config.timing.election_timeout
         {
-            self.hand_over_to(now, bytes, out);
+            self.hand_over_with_space(now, bytes, out);
         }
     }
 
     /// Hands leadership to the follower that knows most and answered lately, and steps down. `None` if there is none,
     /// or if this node does not lead.
     pub fn hand_over(&mut self, now: Time, out: &mut Outbox) -> Option<NodeId> {
-        self.hand_over_to(now, 0, out)
+        self.hand_over_with_space(now, 0, out)
     }
 
-    fn hand_over_to(&mut self, now: Time, free_bytes_min: u64, out: &mut Outbox) -> Option<NodeId> {
+    fn hand_over_with_space(&mut self, now: Time, free_bytes_min: u64, out: &mut Outbox) -> Option<NodeId> {
         let Proposer::Leader(leader) = &self.proposer else {
             return None;
         };
@@ -565,14 +602,20 @@ impl Replica {
             .iter()
             .filter(|(_, peer)| peer.heard_at >= since && peer.free_bytes >= free_bytes_min);
         let (to, _) = fresh.max_by_key(|(node, peer)| (peer.chosen_upto, std::cmp::Reverse(**node)))?;
-        let (to, ballot) = (*to, leader.phase2.ballot);
+        let to = *to;
+        self.hand_over_to(now, to, out);
+        Some(to)
+    }
+
+    /// Asks the voter `to` to campaign at once, and steps down.
+    pub fn hand_over_to(&mut self, now: Time, to: NodeId, out: &mut Outbox) {
+        let Role::Leader(ballot) = self.role() else { return };
         // With the last watermark, the successor need not fetch entries that it has accepted.
         self.send_heartbeat_to(now, to, out);
         self.release_lease(out); // otherwise the lease would keep others from promising the successor's ballot
         out.send(to, Message::HandOver { ballot });
         out.note(Note::HandsOver { to });
         self.step_down(now, format!("hands over to {to}"), out);
-        Some(to)
     }
 
     /// The number of open slots, and the bytes of their entries.
@@ -630,7 +673,7 @@ impl Replica {
         };
         let membership = &self.config.membership;
         let with_room = membership.voters().iter().filter(|node| has_room(node)).count();
-        membership.suffice(leader.phase2.next_slot, with_room)
+        membership.suffice(with_room)
     }
 
     /// The last report of each follower.
@@ -649,7 +692,7 @@ impl Replica {
         let heard = leader
             .heard
             .after(&self.config.membership, now - self.config.timing.election_timeout);
-        self.config.membership.is_quorum(leader.phase2.next_slot, heard)
+        self.config.membership.is_quorum(heard)
     }
 
     /// Whether a chosen entry shows that this leader's ballot has lost: another entry than the one that it proposed for

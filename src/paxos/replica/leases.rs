@@ -64,7 +64,7 @@ impl Replica {
         let clock = self
             .grants
             .clock()
-            .filter(|clock| *clock < held.until && !held.is_released)?;
+            .filter(|clock| *clock < held.until && !held.is_released && self.may_confirm_reads())?;
         Some(held.until.since(clock))
     }
 

@@ -5,19 +5,20 @@
 //! until all records written before them are synced. Invariants:
 //! * `sync-before-promise`: PREPARE, PROMISE, ACCEPTED and this node's own promise and votes wait for the sync of what
 //!   they claim.
-//! * `nonvoter-stays-silent`: A node that may not vote (not founded, state lost, acceptor failed) sends no promise, no
+//! * `nonvoter-stays-silent`: A node that may not vote (a learner, not founded, state lost, acceptor failed) sends no promise, no
 //!   vote, no pre-vote answer and no confirmation. It does not count itself as heard either.
 //!
 //! Modules:
 //! * [`mod@self`]: routing, durability, deadlines.
 //! * `votes`: the answers of the acceptor. `campaign`: pre-vote and phase 1. `leader`: phase 2, heartbeats, step-down.
 //! * `leases`: leases, granted and held. `catch_up`: watermarks and missing entries. `state_recovery`: lost durable
-//!   state.
+//!   state. `reconfiguration`: the α window, and the switch to other members.
 
 mod campaign;
 mod catch_up;
 mod leader;
 mod leases;
+mod reconfiguration;
 mod state_recovery;
 #[cfg(test)]
 mod tests;
@@ -35,7 +36,7 @@ use super::outbox::{Note, Outbox, Output, PeerFault, Write};
 use super::proposer::Phase1;
 use super::recovery::Recovery;
 use super::rounds::Freshness;
-use super::{Ballot, Entry, Incarnation, LogTime, Membership, Message, NodeId, Slot, Voter};
+use super::{Ballot, Entry, EntryKind, Incarnation, LogTime, Membership, Message, NodeId, Slot, Voter};
 use crate::rules::Rules;
 use crate::time::{SuspendDetector, Time};
 use catch_up::CatchUp;
@@ -59,9 +60,11 @@ pub(crate) const RESEND_BYTES: usize = 4 << 20;
 pub struct Config {
     /// This node.
     pub node: NodeId,
-    /// The voting members.
+    /// The members of configuration 1.
     pub membership: Membership,
-    /// The incarnation that its votes carry.
+    /// [`ALPHA`](crate::configuration::ALPHA). Tests use less, but always the same on all nodes.
+    pub alpha: u64,
+    /// The incarnation with which its data directory was created.
     pub incarnation: Incarnation,
     /// The log begins after this slot.
     pub base: Slot,
@@ -167,8 +170,12 @@ pub struct Replica {
     highest_seen: Ballot,
     after_sync: VecDeque<(u64, AfterSync)>,
     may_vote: bool,
-    /// The present incarnation has not yet recovered what an earlier one may have promised.
-    must_recover: bool,
+    /// The incarnation of this node that the configuration names; `None`: this node is no voter.
+    named: Option<Incarnation>,
+    /// The configuration in which the present incarnation has recovered what earlier ones may have promised.
+    recovered_in: Option<u64>,
+    /// The last slot of this configuration, once the next one is chosen and applied.
+    last_slot: Option<Slot>,
     recovery: Option<Recovery>,
     /// Bytes of entries that still fit on the disk: the last measurement, less what was written since.
     room: u64,
@@ -178,8 +185,6 @@ pub struct Replica {
     digests: Digests,
     /// The last result of comparing digests.
     health: Health,
-    /// The last message of another configuration, to report each once.
-    other_config: Option<(NodeId, u64)>,
     /// The next campaign of a duel, which is an injected fault.
     duel_at: Option<Time>,
 }
@@ -187,6 +192,8 @@ pub struct Replica {
 impl Replica {
     /// A replica that has promised, accepted and learned nothing. It does not vote before `set_may_vote`.
     pub fn new(config: Config) -> Replica {
+        let mut incarnations = Incarnations::new(config.node, config.incarnation);
+        incarnations.set_voters(config.membership.voters());
         Replica {
             acceptor: AcceptorState::Up(Acceptor::default()),
             grants: Grants::under(config.rules),
@@ -195,14 +202,16 @@ impl Replica {
             learner: Learner::new(config.base, config.cache_bytes, config.rules),
             proposer: Proposer::Follower,
             election: Election::new(config.timing.clone(), config.rules, config.seed),
-            incarnations: Incarnations::new(config.node, config.incarnation),
+            incarnations,
             catch_up: CatchUp::default(),
             freshness: Freshness::default(),
             used: Ballot::ZERO,
             highest_seen: Ballot::ZERO,
             after_sync: VecDeque::new(),
             may_vote: false,
-            must_recover: false,
+            named: Some(config.incarnation).filter(|_| config.membership.contains(config.node)),
+            recovered_in: None,
+            last_slot: None,
             recovery: None,
             room: u64::MAX,
             wrote_acceptance: false,
@@ -210,7 +219,6 @@ impl Replica {
             free_bytes: u64::MAX,
             digests: Digests::default(),
             health: Health::Sound,
-            other_config: None,
             duel_at: None,
             config,
         }
@@ -269,7 +277,7 @@ impl Replica {
                 self.recovering_acceptor().copy(slot, ballot, &entry);
             }
             Write::Copied { .. } => {}
-            Write::Recovered => self.must_recover = false,
+            Write::Recovered { config } => self.recovered_in = Some(config),
         }
         if self.config.rules.use_ballots_once {
             self.highest_seen = self.highest_seen.max(self.used).max(self.promised());
@@ -331,8 +339,8 @@ impl Replica {
         bodies.map(|body| body as u64 + RECORD_BYTES).sum::<u64>() <= self.room
     }
 
-    /// Reserves disk space for an entry. False if it does not fit. A barrier may use the reserve for promises, because no
-    /// read is served without it.
+    /// Reserves disk space for an entry. False if it does not fit. Some entries may use the reserve for promises: no read is
+    /// served without a barrier, and a full disk can only be replaced by a change of version and members.
     fn take_room(&mut self, entry: &Entry) -> bool {
         if self.room == u64::MAX {
             return true; // no disk was measured
@@ -340,7 +348,7 @@ impl Replica {
         let bytes = entry.body.len() as u64 + RECORD_BYTES;
         let left = self.room.checked_sub(bytes);
         self.room = left.unwrap_or(self.room);
-        left.is_some() || entry.is_unstamped()
+        left.is_some() || entry.is_unstamped() || entry.kind == EntryKind::Version
     }
 
     /// The digest of the state as of `applied`.
@@ -370,15 +378,10 @@ impl Replica {
 
     /// Handles a message of a peer.
     pub fn on_message(&mut self, now: Time, from: NodeId, message: Message, out: &mut Outbox) {
-        if !self.config.membership.contains(from) || from == self.config.node {
+        if !self.accepts_message(from, &message) {
             return;
         }
         match message {
-            Message::Prepare { config, .. } | Message::Accept { config, .. }
-                if config != self.config.membership.number =>
-            {
-                self.refuse_other_config(from, config, out);
-            }
             Message::Prepare {
                 ballot,
                 attempt,
@@ -438,15 +441,6 @@ impl Replica {
         }
     }
 
-    /// Drops a PREPARE or ACCEPT of another configuration, because its sender counts other quorums. Reported once for
-    /// each configuration.
-    fn refuse_other_config(&mut self, from: NodeId, config: u64, out: &mut Outbox) {
-        if self.other_config.replace((from, config)) != Some((from, config)) {
-            let own = self.config.membership.number;
-            out.note(Note::OtherConfig { from, config, own });
-        }
-    }
-
     /// Compares the digests of peers with this node's own (`diverged-node-stops`). Called at the end of each step.
     pub fn check_digests(&mut self, now: Time, out: &mut Outbox) {
         if !self.digests.take_news() {
@@ -478,6 +472,7 @@ impl Replica {
     /// record runs at once.
     pub fn release(&mut self, now: Time, out: &mut Outbox) {
         self.finish_recovery(out);
+        self.use_window(now, out);
         let up_to = out.synced();
         while self.after_sync.front().is_some_and(|(record, _)| *record <= up_to) {
             let Some((_, claim)) = self.after_sync.pop_front() else {
@@ -555,19 +550,24 @@ impl Replica {
     /// soon.
     pub fn on_link_up(&mut self, now: Time, peer: NodeId, out: &mut Outbox) {
         self.forget_clock_of(peer);
-        self.send_recover(peer, out);
-        match &self.proposer {
-            Proposer::Leader(_) => {
-                self.resend_open_to(peer, out);
-                self.send_heartbeat_to(now, peer, out);
-            }
-            // The campaign keeps its deadline. The peer may have missed its first message.
-            Proposer::PreCandidate(_) | Proposer::Candidate { .. } => self.resend_campaign(peer, out),
-            Proposer::Follower if self.election.following().is_none() => self.election.campaign_soon(now),
-            Proposer::Follower => {}
+        self.resend_to(now, peer, out);
+        if matches!(self.proposer, Proposer::Follower) && self.election.following().is_none() {
+            self.election.campaign_soon(now);
         }
         self.catch_up.retry_now();
         self.tick_catch_up(now, out);
+    }
+
+    /// Repeats what a peer may have missed. A campaign keeps its deadline.
+    fn resend_to(&mut self, now: Time, peer: NodeId, out: &mut Outbox) {
+        if self.config.membership.contains(peer) {
+            self.send_recover(peer, out);
+            self.resend_open_to(peer, out);
+            self.resend_campaign(peer, out);
+        }
+        if self.config.membership.is_member(peer) {
+            self.send_heartbeat_to(now, peer, out);
+        }
     }
 
     /// The process of `peer` has ended. If it led, this node campaigns without waiting for the election timeout.
@@ -656,7 +656,7 @@ impl Replica {
         timers
     }
 
-    /// The voting members.
+    /// The members of the current configuration.
     pub fn membership(&self) -> &Membership {
         &self.config.membership
     }
@@ -672,7 +672,17 @@ impl Replica {
     /// Whether this node votes (`nonvoter-stays-silent`). A node whose state is wrong does not vote, because its votes
     /// may be wrong, too.
     pub fn votes(&self) -> bool {
-        self.may_vote && self.recovery.is_none() && self.acceptor().is_some() && !self.digests.is_diverged()
+        self.may_lead() && self.acceptor().is_some()
+    }
+
+    /// As [`Replica::votes`], except that the proposer works without its own acceptor.
+    fn may_lead(&self) -> bool {
+        self.may_vote && self.recovery.is_none() && self.is_entitled() && !self.digests.is_diverged()
+    }
+
+    /// The clock that heartbeats echo, in milliseconds. It includes suspensions.
+    pub fn clock_ms(&self, now: Time) -> u64 {
+        self.suspends.with_suspends(now).0 / 1_000_000
     }
 
     /// This node's digests, and the result of comparing them.
@@ -761,7 +771,9 @@ impl Replica {
     }
 
     fn observe(&mut self, ballot: Ballot) {
-        self.highest_seen = self.highest_seen.max(ballot);
+        if ballot.config() <= self.config.membership.number {
+            self.highest_seen = self.highest_seen.max(ballot);
+        }
     }
 
     /// Runs `claim` once all records written so far are durable (`sync-before-promise`).
@@ -769,6 +781,7 @@ impl Replica {
         self.after_sync.push_back((out.written(), claim));
     }
 
+    /// The voters, without this node.
     fn others(&self) -> impl Iterator<Item = NodeId> + use<> {
         let own = self.config.node;
         self.config
@@ -777,6 +790,13 @@ impl Replica {
             .to_vec()
             .into_iter()
             .filter(move |node| *node != own)
+    }
+
+    /// The voters and the learners, without this node.
+    fn other_members(&self) -> Vec<NodeId> {
+        let learners = self.config.membership.learners().iter().copied();
+        let learners = learners.filter(|node| *node != self.config.node);
+        self.others().chain(learners).collect()
     }
 
     /// Drops votes that the learner has as chosen.

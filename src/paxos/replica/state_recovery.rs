@@ -1,6 +1,6 @@
 //! Recovery from lost durable state: requests to peers, and the answers to a peer that recovers
 //! ([`crate::recovery`]). Invariant:
-//! * `recover-from-the-whole`: Only a node that has its own state and may vote answers.
+//! * `recover-from-the-whole`: Only a node that votes in the same configuration answers.
 
 use super::{AcceptorState, AfterSync, Proposer, RECORD_BYTES, Replica};
 use crate::message::RecoverAnswer;
@@ -11,22 +11,25 @@ use crate::time::Time;
 use crate::{Incarnation, Message, NodeId, PeerIdentity, Slot};
 
 impl Replica {
-    /// Another incarnation than that of the configuration is durable. This node votes under no other, and only after it
-    /// has recovered ([`Write::Recovered`]).
+    /// A new incarnation is durable. This node votes under no other, and only after it has recovered
+    /// ([`Write::Recovered`]), or in a later configuration that names it.
     pub fn begin_incarnation(&mut self, incarnation: Incarnation) {
         self.incarnations.begin(self.config.node, incarnation);
-        self.must_recover = true;
+        self.recovered_in = None;
     }
 
     /// Whether the present incarnation must recover, and has not begun to.
     pub fn must_recover(&self) -> bool {
-        self.must_recover && self.recovery.is_none()
+        self.lacks_recovery() && self.recovery.is_none()
     }
 
-    /// Whether the record that ends the recovery is written, durable or not yet.
-    pub fn has_recovered(&self) -> bool {
-        let closes = |recovery: &Recovery| recovery.stage == Stage::Closing;
-        !self.must_recover || self.recovery.as_ref().is_some_and(closes)
+    /// The configuration in which the present incarnation has recovered. The record may not be durable yet.
+    pub fn recovered_in(&self) -> Option<u64> {
+        let closing = self
+            .recovery
+            .as_ref()
+            .filter(|recovery| recovery.stage == Stage::Closing);
+        closing.map(|_| self.config.membership.number).or(self.recovered_in)
     }
 
     /// The progress of the recovery, for status output.
@@ -72,6 +75,7 @@ impl Replica {
             nonce: recovery.nonce,
             attempt: recovery.attempt,
             from_slot: recovery.from_slot,
+            config: self.config.membership.number,
         };
         out.send(node, message);
     }
@@ -108,8 +112,9 @@ impl Replica {
         lives: &[(NodeId, PeerIdentity)],
         out: &mut Outbox,
     ) {
-        let is_whole = self.recovery.is_none() || !self.config.rules.recover_from_the_whole;
-        if !is_whole || !self.may_vote || self.acceptor().is_none() || self.digests.is_diverged() {
+        let is_recovering = self.may_vote && self.recovery.is_some() && self.acceptor().is_some();
+        let answers_anyway = is_recovering && !self.config.rules.recover_from_the_whole;
+        if !self.votes() && !answers_anyway {
             return; // `recover-from-the-whole`
         }
         for promise in self.promise_parts(self.promised(), attempt, from_slot) {
@@ -215,14 +220,15 @@ impl Replica {
     fn close_recovery(&mut self, out: &mut Outbox) {
         if let Some(recovery) = &mut self.recovery {
             recovery.stage = Stage::Closing;
-            out.write(Write::Recovered);
+            let config = self.config.membership.number;
+            out.write(Write::Recovered { config });
             self.run_after_sync(AfterSync::Recovered, out);
         }
     }
 
     /// The end of the recovery is durable. This node votes again.
     pub(super) fn on_recovered(&mut self, out: &mut Outbox) {
-        (self.recovery, self.must_recover) = (None, false);
+        (self.recovery, self.recovered_in) = (None, Some(self.config.membership.number));
         self.grants.restart(); // an earlier incarnation may have granted leases
         out.note(Note::Recovered {
             incarnation: self.incarnations.own(),

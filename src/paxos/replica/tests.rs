@@ -13,6 +13,7 @@ fn replica(node: u16) -> Replica {
     let mut replica = Replica::new(Config {
         node: NodeId(node),
         membership: Membership::founding([1, 2, 3].map(NodeId)),
+        alpha: crate::configuration::ALPHA,
         incarnation,
         base: Slot::ZERO,
         timing: Timing {
@@ -98,6 +99,40 @@ fn heartbeat(n1: &mut Replica, now: Time, out: &mut Outbox) -> Heartbeat {
         _ => None,
     });
     sent.expect("a leader's round is a heartbeat to all")
+}
+
+/// Otherwise a change in that slot would be unknown to the proposer, which could run past the configuration's last slot.
+#[test]
+fn a_chosen_slot_opens_the_window_only_once_it_is_applied() {
+    let mut out = Outbox::default();
+    let mut n1 = leader(&mut out);
+    n1.config.alpha = 1;
+    let last_sent = |n1: &mut Replica, out: &mut Outbox| {
+        sync(n1, MS(1000), out);
+        let accepts = out.drain().filter_map(|output| match output {
+            Output::Send {
+                message: Message::Accept { slot, .. },
+                ..
+            } => Some(slot),
+            _ => None,
+        });
+        accepts.max()
+    };
+    n1.propose(MS(1000), entry(b"b"), &mut out);
+    assert_eq!(last_sent(&mut n1, &mut out), Some(Slot(1)));
+    let accepted = Message::Accepted {
+        ballot: ballot(1, 1),
+        first: Slot(1),
+        last: Slot(1),
+        voter: n1.voter(),
+    };
+    n1.on_message(MS(1000), NodeId(2), accepted, &mut out);
+    assert_eq!(
+        (n1.learner().chosen_upto(), last_sent(&mut n1, &mut out)),
+        (Slot(1), None)
+    );
+    n1.next_to_apply().expect("slot 1 is chosen");
+    assert_eq!(last_sent(&mut n1, &mut out), Some(Slot(2)));
 }
 
 /// A slow sync or a suspended process keeps a leader from its heartbeats. That nobody answered them says nothing about
@@ -198,38 +233,28 @@ fn a_node_that_misses_a_slot_heaps_up_a_bounded_part_of_what_follows() {
 }
 
 #[test]
-fn what_a_proposer_of_another_configuration_sends_is_as_if_lost_and_said_once() {
+fn messages_of_another_configuration_change_nothing() {
     let mut out = Outbox::default();
     let mut n2 = replica(2);
-    let prepare = |config, ballot| Message::Prepare {
+    let accept = |ballot: Ballot| Message::Accept {
         ballot,
-        attempt: 1,
-        config,
-        from_slot: Slot(1),
-    };
-    let accept = |config, ballot| Message::Accept {
-        ballot,
-        config,
+        config: ballot.config(),
         slot: Slot(1),
         chosen_upto: Slot::ZERO,
         entry: entry(b"a"),
     };
-    for message in [
-        prepare(2, ballot(1, 1)),
-        accept(2, ballot(1, 1)),
-        prepare(2, ballot(2, 1)),
-    ] {
+    let later = ballot(Ballot::floor(2).round + 1, 1);
+    let prepare = Message::Prepare {
+        ballot: later,
+        attempt: 1,
+        config: 2,
+        from_slot: Slot(1),
+    };
+    for message in [prepare, accept(later)] {
         n2.on_message(MS(100), NodeId(1), message, &mut out);
     }
-    let said: Vec<Output> = out.drain().collect();
-    let note = Note::OtherConfig {
-        from: NodeId(1),
-        config: 2,
-        own: 1,
-    };
-    assert_eq!(said, [Output::Note(note)]);
-    assert_eq!(n2.promised(), Ballot::ZERO);
-    n2.on_message(MS(100), NodeId(1), accept(1, ballot(1, 1)), &mut out);
+    assert_eq!((out.drain().count(), n2.promised()), (0, Ballot::ZERO));
+    n2.on_message(MS(100), NodeId(1), accept(ballot(1, 1)), &mut out);
     assert_eq!(n2.promised(), ballot(1, 1));
 }
 

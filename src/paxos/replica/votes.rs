@@ -291,7 +291,7 @@ impl Replica {
                 | Write::Learned { .. }
                 | Write::Copied { .. }
                 | Write::ChosenUpto(_)
-                | Write::Recovered => {}
+                | Write::Recovered { .. } => {}
             }
         }
         if more {

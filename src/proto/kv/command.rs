@@ -3,7 +3,9 @@
 use super::query::Page;
 use super::txn::{Action, Txn, TxnAnswer};
 use bytes::Bytes;
+use std::sync::Arc;
 use synod_paxos::Ballot;
+use synod_paxos::Configuration;
 use synod_paxos::ids::{LogTime, Slot};
 
 /// Longest key, bytes. The shortest is one byte.
@@ -88,6 +90,8 @@ pub enum EntryContent<B = Bytes> {
     },
     /// The version of the protocol that is in force from here on.
     Version(u16),
+    /// The next configuration of members.
+    Config(Arc<Configuration>),
 }
 
 impl<B> Default for EntryContent<B> {
@@ -105,7 +109,7 @@ impl<B> EntryContent<B> {
     pub fn commands(&self) -> &[Command<B>] {
         match self {
             EntryContent::Commands { commands, .. } => commands,
-            EntryContent::Version(_) => &[],
+            EntryContent::Version(_) | EntryContent::Config(_) => &[],
         }
     }
 }

@@ -4,6 +4,7 @@
 //! checks whether a message is valid in its current state.
 
 use super::bytes::{DecodeError, Field, Reader, Writer, take_generation};
+use super::configuration::{put_optional_number, take_optional_number};
 use super::frame::{ACCEPTED_SLOTS_MAX, FrameType};
 use super::hello::take_member_count;
 use synod_paxos::message::{
@@ -111,11 +112,13 @@ pub(super) fn put_message(message: &Message, out: &mut Writer<'_>) {
             nonce,
             attempt,
             from_slot,
+            config,
         } => {
             incarnation.put(out);
             out.u64(*nonce);
             out.u32(*attempt);
             from_slot.put(out);
+            put_optional_number(*config, out);
         }
         Message::RecoverAnswer(answer) => put_recover_answer(answer, out),
         Message::Forgotten {
@@ -189,6 +192,7 @@ pub(super) fn take_message(frame_type: FrameType, from: &mut Reader<'_>) -> Resu
             nonce: from.u64("nonce")?,
             attempt: from.u32("attempt")?,
             from_slot: take_open_slot(from, "from_slot")?,
+            config: take_optional_number(from)?,
         },
         FrameType::RecoverAnswer => Message::RecoverAnswer(take_recover_answer(from)?),
         FrameType::Forgotten => Message::Forgotten {

@@ -28,6 +28,7 @@ const SERVED_NODES: u8 = 5;
 const SERVED_CHANGES: u8 = 6;
 const SERVED_COMPACTED: u8 = 7;
 const SERVED_UNWATCHED: u8 = 8;
+const SERVED_MEMBERS: u8 = 9;
 
 const ANSWER_OPENED: u8 = 1;
 const ANSWER_CLOSED: u8 = 2;
@@ -170,6 +171,10 @@ fn put_served(served: &Served, out: &mut Writer<'_>) {
             out.u64(*after);
         }
         Served::Unwatched => out.u8(SERVED_UNWATCHED),
+        Served::Members(view) => {
+            out.u8(SERVED_MEMBERS);
+            view.put(out);
+        }
     }
 }
 
@@ -196,6 +201,7 @@ fn take_served(from: &mut Reader<'_>) -> Result<Served, DecodeError> {
             after: from.count("after")?,
         },
         SERVED_UNWATCHED => Served::Unwatched,
+        SERVED_MEMBERS => Served::Members(Box::new(Field::take(from, "members")?)),
         byte => return Err(DecodeError::Unknown { field: "served", byte }),
     })
 }

@@ -2,7 +2,8 @@
 //!
 //! `kind u8 | format u8 | stamp u64`, followed in a batch by `count u32 | commands`, and in a change of the version in
 //! force by `version u16`. A batch of format 2 has the leader's Unix time, `u64`, before the count. A batch or no-op of
-//! format 3 has `ballot | earliest u64 | latest u64` there: its leader's ballot, and two bounds of the Unix time. All
+//! format 3 has `ballot | earliest u64 | latest u64` there: its leader's ballot, and two bounds of the Unix time. A
+//! configuration has those fields too, followed by its members (`configuration`). All
 //! kinds, also future ones, begin with the same ten bytes, so a node can store, forward and order an entry of an unknown kind. It cannot
 //! apply one. The CRC-32 of a body is computed once, with the body, and is sent and stored beside it.
 //!
@@ -14,7 +15,8 @@ use super::command;
 use crate::kv::{Command, EntryContent, Stamp, command::KEY_BYTES_MAX, command::VALUE_BYTES_MAX, txn::TXN_BYTES_MAX};
 use byteorder::{BigEndian, ByteOrder};
 use bytes::Bytes;
-use synod_paxos::{Ballot, Entry, EntryKind, LogTime};
+use std::sync::Arc;
+use synod_paxos::{Ballot, Configuration, Entry, EntryKind, LogTime};
 
 /// Bytes at the start of every body: kind, format and stamp.
 pub const BODY_HEAD_BYTES: usize = 1 + 1 + 8;
@@ -142,6 +144,18 @@ pub fn version(stamp: LogTime, version: u16) -> Entry {
     seal(EntryKind::Version, stamp, body)
 }
 
+/// The entry by which the leader of `ballot` proposes the next configuration. It has no stamp.
+pub fn config(ballot: Ballot, next: &Configuration) -> Entry {
+    let stamp = Stamp {
+        ballot,
+        ..Stamp::default()
+    };
+    let mut body = Vec::new();
+    put_head_with_ballot(&mut body, KIND_CONFIG, stamp, 0);
+    next.put(&mut Writer::new(&mut body));
+    seal(EntryKind::Config, stamp.time, body)
+}
+
 /// The entry with this encoded body. The kind may be unknown.
 ///
 /// # Errors
@@ -156,7 +170,7 @@ pub fn parse(body: Bytes, crc: u32) -> Result<Entry, DecodeError> {
     Ok(Entry { kind, stamp, body, crc })
 }
 
-/// The commands of an entry, in order; empty for a no-op and for a change of the version. Keys and values share the
+/// The commands of an entry, in order; empty for all kinds but a batch. Keys and values share the
 /// memory of the body, so keeping one of them keeps the whole body alive.
 ///
 /// # Errors
@@ -164,7 +178,7 @@ pub fn parse(body: Bytes, crc: u32) -> Result<Entry, DecodeError> {
 pub fn commands(entry: &Entry) -> Result<Vec<Command>, DecodeError> {
     match content(entry)? {
         EntryContent::Commands { commands, .. } => Ok(commands),
-        EntryContent::Version(_) => Ok(Vec::new()),
+        EntryContent::Version(_) | EntryContent::Config(_) => Ok(Vec::new()),
     }
 }
 
@@ -202,7 +216,9 @@ pub fn decode<'a, B: ByteString<'a>>(entry: &'a Entry) -> Result<(Stamp, EntryCo
     let mut stamp = Stamp::from(time);
     let unix_ms = match (kind, format) {
         (EntryKind::Batch, FORMAT_WITH_TIME) => Some(reader.count("unix time")?),
-        (EntryKind::Batch | EntryKind::Noop, FORMAT_WITH_BALLOT) => Some(take_origin(&mut reader, &mut stamp)?),
+        (EntryKind::Batch | EntryKind::Noop | EntryKind::Config, FORMAT_WITH_BALLOT) => {
+            Some(take_origin(&mut reader, &mut stamp)?)
+        }
         _ => None,
     };
     let found = match (kind, format) {
@@ -215,9 +231,11 @@ pub fn decode<'a, B: ByteString<'a>>(entry: &'a Entry) -> Result<(Stamp, EntryCo
             commands: Vec::new(),
         },
         (EntryKind::Version, FORMAT) => EntryContent::Version(reader.u16("version")?),
-        (EntryKind::Config, _) => return Err(unknown_kind(KIND_CONFIG)),
+        (EntryKind::Config, FORMAT_WITH_BALLOT) => {
+            EntryContent::Config(Arc::new(Configuration::take(&mut reader, "configuration")?))
+        }
         (EntryKind::Unknown(byte), _) => return Err(unknown_kind(byte)),
-        (EntryKind::Batch | EntryKind::Noop | EntryKind::Version, byte) => {
+        (EntryKind::Batch | EntryKind::Noop | EntryKind::Config | EntryKind::Version, byte) => {
             let field = "entry format";
             return Err(DecodeError::Unknown { field, byte });
         }

@@ -35,6 +35,7 @@ const OP_FINISH_UPGRADE: u8 = 21;
 const OP_NODES: u8 = 22;
 const OP_WATCH: u8 = 23;
 const OP_UNWATCH: u8 = 24;
+const OP_MEMBERS: u8 = 25;
 
 const QUERY_KEYS: u8 = 1;
 const QUERY_RANGE: u8 = 2;
@@ -327,6 +328,10 @@ pub(super) fn put_request(request: &Request, out: &mut Writer<'_>) {
         }
         RequestOp::FinishUpgrade => out.u8(OP_FINISH_UPGRADE),
         RequestOp::Nodes => out.u8(OP_NODES),
+        RequestOp::Members(request) => {
+            out.u8(OP_MEMBERS);
+            request.put(out);
+        }
         RequestOp::Watch { range, after } => {
             out.u8(OP_WATCH);
             put_range(range, out);
@@ -357,6 +362,7 @@ pub(super) fn take_request(from: &mut Reader<'_>) -> Result<Request, DecodeError
         },
         OP_FINISH_UPGRADE => RequestOp::FinishUpgrade,
         OP_NODES => RequestOp::Nodes,
+        OP_MEMBERS => RequestOp::Members(Box::new(Field::take(from, "members op")?)),
         OP_WATCH => RequestOp::Watch {
             range: take_range(from)?,
             after: from.count("after")?,

@@ -4,7 +4,7 @@ use super::bytes::{DecodeError, Field, Reader, Writer};
 use super::message::ErrorCode;
 use super::secret::{SECRET_BYTES, Secret};
 use synod_paxos::membership::MEMBERS_MAX;
-use synod_paxos::{Incarnation, LogTime, NodeId, Slot, Start};
+use synod_paxos::{Announcement, Incarnation, LogTime, NodeId, Slot, Start};
 
 /// The first bytes of HELLO in every version. The line break in it reveals a transport that changes text.
 pub const MAGIC: [u8; 8] = *b"SYNOD\0\r\n";
@@ -19,6 +19,8 @@ pub const PROTOCOL_VERSION_MIN: u16 = 1;
 pub const PROTOCOL_VERSION_MAX: u16 = 3;
 /// From this version on, HELLO may have further fields at the end.
 const VERSION_WITH_MORE: u16 = 2;
+/// From this version on, the members can change.
+pub const VERSION_WITH_CONFIG: u16 = 3;
 /// Feature bit: the node knows RECOVER, RECOVER_ANSWER and FORGOTTEN.
 pub const FEATURE_RECOVERY: u64 = 1;
 /// Feature bit: the node can fetch a snapshot. Others are offered none.
@@ -100,7 +102,7 @@ pub struct NodeHello {
     pub advertise: String,
     /// The address of its debug port; empty if off.
     pub debug: String,
-    /// The node ids of its `--cluster` list, ascending; used before there is a roster.
+    /// The node ids of its `--cluster` list, ascending: the cluster that it would found with an empty directory.
     pub listed: Vec<NodeId>,
     /// The start of the sender's log; slot and digest are zero unless it was restored from a backup.
     pub base: Base,
@@ -115,6 +117,8 @@ pub struct NodeHello {
     pub log_time: LogTime,
     /// Where the sender serves clients of Redis. Part of HELLO from version 2 on.
     pub redis: RedisAddresses,
+    /// The sender's configuration; `None`: the roster.
+    pub config: Option<Announcement>,
 }
 
 /// The addresses of a node for clients of Redis, `host:port` each. Empty: the node does not serve them.
@@ -306,8 +310,7 @@ fn put_node_hello(hello: &NodeHello, of: &Hello, out: &mut Writer<'_>) {
     out.flag(hello.founded);
     out.text8(&hello.advertise);
     out.text8(&hello.debug);
-    out.length8(hello.listed.len());
-    hello.listed.iter().for_each(|node| node.put(out));
+    put_nodes(&hello.listed, out);
     hello.base.put(out);
     put_roster(&hello.roster, out);
     if of.features & FEATURE_LEASES != 0 {
@@ -318,6 +321,10 @@ fn put_node_hello(hello: &NodeHello, of: &Hello, out: &mut Writer<'_>) {
         hello.log_time.put(out);
         out.text8(&hello.redis.store);
         out.text8(&hello.redis.sentinel);
+    }
+    if of.version_max >= VERSION_WITH_CONFIG {
+        out.flag(hello.config.is_some());
+        hello.config.iter().for_each(|config| config.put(out));
     }
 }
 
@@ -360,6 +367,10 @@ fn take_node_hello(features: u64, version_max: u16, from: &mut Reader<'_>) -> Re
             },
             false => RedisAddresses::default(),
         },
+        config: match version_max >= VERSION_WITH_CONFIG && from.flag("has configuration")? {
+            true => Some(Announcement::take(from, "configuration")?),
+            false => None,
+        },
     })
 }
 
@@ -374,6 +385,12 @@ fn take_lease_ms(features: u64, from: &mut Reader<'_>) -> Result<u32, DecodeErro
             value: ms.into(),
         }),
     }
+}
+
+/// Node ids after their count.
+pub(super) fn put_nodes(nodes: &[NodeId], out: &mut Writer<'_>) {
+    out.length8(nodes.len());
+    nodes.iter().for_each(|node| node.put(out));
 }
 
 /// Node ids in ascending order, after their count.

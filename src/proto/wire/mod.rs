@@ -4,7 +4,8 @@
 //! bounded reader, check every length before they allocate, and refuse trailing bytes. They never panic on any input.
 //!
 //! * Types: [`message`] (contents of frames), [`hello`] (handshake), [`request`] (requests and replies of clients),
-//!   [`record`] (contents of the write-ahead log), [`nodes`] (the members, for clients), [`secret`] (of a user).
+//!   [`record`] (contents of the write-ahead log), [`nodes`] (the members, for clients), [`members`] (changing
+//!   them), [`secret`] (of a user).
 //! * Bytes: [`bytes`](mod@bytes) (fields), [`frame`] (framing), [`body`] (entries), and the layouts of messages:
 //!   `agreement` (between nodes), `command`, `txn` and `answer` (from and to clients), [`transfer`]
 //!   (sending snapshots to a node that is behind).
@@ -14,8 +15,10 @@ pub mod answer;
 pub mod body;
 pub mod bytes;
 mod command;
+mod configuration;
 pub mod frame;
 pub mod hello;
+pub mod members;
 pub mod message;
 pub mod nodes;
 mod progress;
@@ -28,6 +31,7 @@ mod txn;
 pub use bytes::DecodeError;
 pub use frame::{FrameError, FrameType};
 pub use hello::{Hello, HelloKind, RosterEntry};
+pub use members::{MembersOp, MembersRequest, MembersView};
 pub use message::Frame;
 pub use progress::Progress;
 pub use record::Record;

@@ -38,7 +38,7 @@ pub struct NodeRecord {
     pub node: NodeId,
     /// What it does at present.
     pub role: NodeRole,
-    /// The address that it advertises, `host:port`. Empty: the replying node has not met it.
+    /// The address that it advertises, `host:port`. Empty: the replying node does not know it.
     pub advertise: String,
     /// The address of its debug port. Empty: off, or not known.
     pub debug: String,
@@ -53,12 +53,19 @@ pub enum NodeRole {
     Unknown,
     /// The leader that the replying node follows, or the replying node itself.
     Leader,
-    /// Any other member.
+    /// Any other voter.
     Follower,
+    /// A member that does not vote: a read replica, or a future voter that is catching up.
+    Learner,
 }
 
 impl NodeRole {
-    const ALL: [NodeRole; 3] = [NodeRole::Unknown, NodeRole::Leader, NodeRole::Follower];
+    const ALL: [NodeRole; 4] = [
+        NodeRole::Unknown,
+        NodeRole::Leader,
+        NodeRole::Follower,
+        NodeRole::Learner,
+    ];
 
     /// The role's name in output.
     pub fn name(self) -> &'static str {
@@ -66,6 +73,7 @@ impl NodeRole {
             NodeRole::Unknown => "unknown",
             NodeRole::Leader => "leader",
             NodeRole::Follower => "follower",
+            NodeRole::Learner => "learner",
         }
     }
 }

@@ -2,9 +2,10 @@
 //!
 //! It answers no message, so it can never be counted as a vote or as the confirmation of a leader.
 
+use super::agreement::take_optional;
 use super::bytes::{DecodeError, Field, Reader, Writer};
-use super::hello::take_nodes;
-use synod_paxos::{NodeId, Slot};
+use super::hello::{put_nodes, take_nodes};
+use synod_paxos::{Announcement, NodeId, Slot};
 
 const RECOVERING: u8 = 1;
 const DIVERGED: u8 = 2;
@@ -17,7 +18,7 @@ pub struct Progress {
     pub applied: Slot,
     /// Free bytes on its disk.
     pub free_bytes: u64,
-    /// It has lost durable state, and does not vote yet.
+    /// It has lost durable state, or is a voter that does not vote.
     pub is_recovering: bool,
     /// Its state differs from another node's.
     pub is_diverged: bool,
@@ -29,8 +30,10 @@ pub struct Progress {
     pub quota_bytes: u64,
     /// Median time of its recent log syncs, microseconds; 0: none yet.
     pub sync_median_us: u32,
-    /// The peers to which it can send, ascending.
+    /// The members to which it can send, ascending.
     pub connected: Vec<NodeId>,
+    /// Its configuration; `None`: the roster.
+    pub config: Option<Announcement>,
 }
 
 pub(super) fn put_progress(progress: &Progress, out: &mut Writer<'_>) {
@@ -43,8 +46,8 @@ pub(super) fn put_progress(progress: &Progress, out: &mut Writer<'_>) {
     out.u64(progress.clock_ms);
     out.u64(progress.quota_bytes);
     out.u32(progress.sync_median_us);
-    out.length8(progress.connected.len());
-    progress.connected.iter().for_each(|node| node.put(out));
+    put_nodes(&progress.connected, out);
+    progress.config.iter().for_each(|config| config.put(out));
 }
 
 pub(super) fn take_progress(from: &mut Reader<'_>) -> Result<Progress, DecodeError> {
@@ -63,5 +66,6 @@ pub(super) fn take_progress(from: &mut Reader<'_>) -> Result<Progress, DecodeErr
         quota_bytes: from.u64("quota_bytes")?,
         sync_median_us: from.u32("sync_median_us")?,
         connected: take_nodes(from, "connected count", "connected")?,
+        config: take_optional(from, |from| Announcement::take(from, "configuration"))?,
     })
 }

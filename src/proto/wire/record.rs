@@ -6,6 +6,7 @@
 //! Not here: units, segments, positions and the checksums of heads (`synod_engine::storage`).
 
 use super::bytes::{DecodeError, Field, Reader, Writer};
+use super::configuration::{put_optional_number, take_optional_number};
 use super::hello::{ROSTER_BYTES_MAX, put_roster, take_roster};
 use super::{RosterEntry, body};
 use bytes::Bytes;
@@ -50,8 +51,8 @@ pub enum Record {
         ballot: Ballot,
         entry: Entry,
     },
-    /// The recovery of the current incarnation is complete: this node votes again.
-    Recovered,
+    /// The recovery of the current incarnation is complete: this node votes in this configuration.
+    Recovered { config: u64 },
     /// Segments before `segment` may be deleted. A snapshot of `slot` is durable, and these segments have no entries of
     /// later slots. This record and those before it in the same unit (LIFE, RECOVERED, ROSTER, FOUNDED, PEER) repeat
     /// everything else that agreement needs.
@@ -86,7 +87,7 @@ impl Record {
             Record::Peer { .. } => "PEER",
             Record::Life(_) => "LIFE",
             Record::Copied { .. } => "COPIED",
-            Record::Recovered => "RECOVERED",
+            Record::Recovered { .. } => "RECOVERED",
             Record::Checkpoint { .. } => "CHECKPOINT",
             Record::Installed { .. } => "INSTALLED",
         }
@@ -180,7 +181,7 @@ impl Record {
             Record::Peer { .. } => RecordKind::Peer,
             Record::Life(_) => RecordKind::Life,
             Record::Copied { .. } => RecordKind::Copied,
-            Record::Recovered => RecordKind::Recovered,
+            Record::Recovered { .. } => RecordKind::Recovered,
             Record::Checkpoint { .. } => RecordKind::Checkpoint,
             Record::Installed { .. } => RecordKind::Installed,
         }
@@ -212,7 +213,8 @@ impl Record {
             }
             Record::ChosenUpto(slot) => slot.put(&mut out),
             Record::Roster(roster) => put_roster(roster, &mut out),
-            Record::Founded | Record::Recovered => {}
+            Record::Founded => {}
+            Record::Recovered { config } => put_optional_number(*config, &mut out),
             Record::Life(incarnation) => incarnation.put(&mut out),
             Record::Peer {
                 node,
@@ -274,7 +276,9 @@ impl Record {
                 ballot: Ballot::take(&mut from, "ballot")?,
                 entry: take_entry(&mut from, body.take())?,
             },
-            RecordKind::Recovered => Record::Recovered,
+            RecordKind::Recovered => Record::Recovered {
+                config: take_optional_number(&mut from)?,
+            },
             RecordKind::Checkpoint => Record::Checkpoint {
                 segment: from.u32("segment")?,
                 slot: Slot::take(&mut from, "slot")?,
@@ -409,7 +413,7 @@ mod tests {
                 ballot: ballot(),
                 entry: body::noop(LogTime(3)),
             },
-            Record::Recovered,
+            Record::Recovered { config: 1 },
             Record::Checkpoint {
                 segment: 3,
                 slot: Slot(5),

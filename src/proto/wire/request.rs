@@ -1,6 +1,7 @@
 //! Requests of clients, their replies, and the classes of outcomes.
 
 use super::bytes::{COUNT_MAX, DecodeError};
+use super::members::{MembersRequest, MembersView};
 use super::nodes::NodeList;
 use super::txn::txn_bytes;
 use crate::kv::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
@@ -97,6 +98,8 @@ pub enum RequestOp {
     },
     /// Version 2: ends the watch with this request id on the same connection. No reply to it follows.
     Unwatch { request_id: u64 },
+    /// Version 3: lists or changes the members.
+    Members(Box<MembersRequest>),
 }
 
 /// The outcome of a request, and the location of the leader.
@@ -162,6 +165,8 @@ pub enum Served {
     },
     /// The watch has ended, as its client wished.
     Unwatched,
+    /// The members after a [`RequestOp::Members`].
+    Members(Box<MembersView>),
 }
 
 /// Why a request was not done, or why its outcome is unknown. Each code belongs to one class, in all versions.
@@ -210,6 +215,8 @@ pub enum Code {
     TooEarly,
     /// The user of the connection may not do this, or there is none. Clients of version 1 get [`Code::BadRequest`].
     Forbidden,
+    /// A change of members or leader is not possible now. The detail says why, and what to do.
+    Refused,
     /// A refusal that only a later version knows. Never sent.
     Other,
 }
@@ -229,6 +236,7 @@ impl RequestOp {
             RequestOp::Nodes => "nodes",
             RequestOp::Watch { .. } => "watch",
             RequestOp::Unwatch { .. } => "unwatch",
+            RequestOp::Members(_) => "members",
         }
     }
 
@@ -257,13 +265,22 @@ impl RequestOp {
             | RequestOp::Nodes
             | RequestOp::Watch { .. }
             | RequestOp::Unwatch { .. } => 2,
+            RequestOp::Members(_) => 3,
+        }
+    }
+
+    /// Whether it may have an effect, so that its outcome is unknown if the reply is lost.
+    pub fn has_effect(&self) -> bool {
+        match self {
+            RequestOp::Members(request) => request.op != super::MembersOp::List,
+            other => other.write().is_some() || *other == RequestOp::FinishUpgrade,
         }
     }
 }
 
 impl Code {
     /// Every code, ordered by byte.
-    pub const ALL: [Code; 21] = [
+    pub const ALL: [Code; 22] = [
         Code::NotLeader,
         Code::NoLeader,
         Code::NoQuorum,
@@ -285,6 +302,7 @@ impl Code {
         Code::NumberReused,
         Code::TooEarly,
         Code::Forbidden,
+        Code::Refused,
     ];
 
     /// The byte of the code: its position in [`Code::ALL`], from 1.
@@ -325,6 +343,7 @@ impl Code {
             Code::NumberReused => "number_reused",
             Code::TooEarly => "too_early",
             Code::Forbidden => "forbidden",
+            Code::Refused => "refused",
             Code::Other => "other",
         }
     }
@@ -346,6 +365,7 @@ impl Code {
                 | Code::TooLate
                 | Code::NumberReused
                 | Code::Forbidden
+                | Code::Refused
         )
     }
 }
@@ -435,6 +455,7 @@ impl RequestOp {
     pub fn check(&self) -> Result<(), (Code, String)> {
         match self {
             RequestOp::Status | RequestOp::FinishUpgrade | RequestOp::Nodes | RequestOp::Unwatch { .. } => Ok(()),
+            RequestOp::Members(request) => request.check().map_err(|detail| (Code::BadRequest, detail)),
             RequestOp::Get { key } => check_key(key),
             RequestOp::GetStale { key, at_least } => check_key(key).and_then(|()| check_counter("slot", at_least.0)),
             RequestOp::Write(op) | RequestOp::WriteOnce { op, .. } => check_op(op),

@@ -1,5 +1,6 @@
 //! Properties of all codecs: every value round-trips, and invalid bytes cause errors, never panics.
 
+mod members;
 mod requests;
 mod values;
 
@@ -272,7 +273,7 @@ fn largest_hello() -> Hello {
     };
     Hello {
         version_min: 1,
-        version_max: 2,
+        version_max: 3,
         features: u64::MAX,
         kind: HelloKind::Node(Box::new(NodeHello {
             node: NodeId(1),
@@ -284,6 +285,10 @@ fn largest_hello() -> Hello {
             debug: "d".repeat(hello::ADDRESS_BYTES_MAX),
             listed: nodes.clone().map(NodeId).collect(),
             base: Base::default(),
+            config: Some(synod_paxos::Announcement {
+                number: 2,
+                ..synod_paxos::Announcement::founding(nodes.clone().map(NodeId).collect())
+            }),
             roster: nodes.map(entry).collect(),
             lease_ms: hello::LEASE_MS_MAX,
             version: 1,

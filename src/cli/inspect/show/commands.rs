@@ -6,7 +6,7 @@ use crate::kv::{
     Action, Answer, Command, Condition, Done, EntryContent, Expect, Op, Previous, Query, Range, RangeContent, Test,
     Ttl, Writer,
 };
-use crate::paxos::{Ballot, Entry, EntryKind};
+use crate::paxos::{Ballot, Configuration, Entry, EntryKind, Member, MemberRole};
 use crate::wire::{Outcome, Reply, Request, RequestOp, body};
 use serde_json::{Map, Value, json};
 
@@ -38,11 +38,30 @@ pub(in crate::cli::inspect) fn entry(of: &Entry) -> Value {
         Ok((_, EntryContent::Version(version))) => {
             fields.insert("protocol".into(), version.into());
         }
+        Ok((stamp, EntryContent::Config(next))) => {
+            fields.insert("created_at".into(), stamp.ballot.to_string().into());
+            fields.insert("configuration".into(), configuration(&next));
+        }
         Err(error) => {
             fields.insert("not_applicable".into(), error.to_string().into());
         }
     }
     Value::Object(fields)
+}
+
+pub(super) fn configuration(of: &Configuration) -> Value {
+    let member = |member: &Member| {
+        json!({
+            "id": member.node.0,
+            "address": member.address,
+            "role": member.role.name(),
+            "target": member.target.map(MemberRole::name),
+            "incarnation": member.incarnation.map(|named| named.to_string()),
+            "new": member.is_new,
+            "preferred": member.is_preferred,
+        })
+    };
+    json!({ "number": of.number, "first_slot": of.first.0, "members": Vec::from_iter(of.members.iter().map(member)) })
 }
 
 fn command(of: &Command<&[u8]>) -> Value {
@@ -214,6 +233,9 @@ pub(super) fn request(of: &Request) -> Value {
         }
         RequestOp::FinishUpgrade => as_object(json!({ "op": "finish_upgrade" })),
         RequestOp::Nodes => as_object(json!({ "op": "nodes" })),
+        RequestOp::Members(request) => {
+            as_object(json!({ "op": "members", "config": request.config, "request": request.op.to_string() }))
+        }
         RequestOp::Watch { range, after } => {
             let mut fields = as_object(json!({ "op": "watch", "after": after }));
             put_range(&mut fields, range);

@@ -1,6 +1,6 @@
 //! The parts of files: `IDENTITY`, segments with their units and records, and snapshots with their items.
 
-use super::commands::{done_fields, entry};
+use super::commands::{configuration, done_fields, entry};
 use super::{as_object, hex, id, ids, roster, session, versioned};
 use crate::command::render::put_bytes;
 use crate::kv::TIMELINE_VERSION;
@@ -74,6 +74,7 @@ pub(super) fn snapshot(header: &Header, format: u32) -> Value {
 
 pub(super) fn item(of: &Item) -> (&'static str, Value) {
     match of {
+        Item::Configuration(of) => ("CONFIGURATION", configuration(of)),
         Item::Session(head) => ("SESSION", session_head(head)),
         Item::Client(head) => ("CLIENT", {
             json!({
@@ -139,7 +140,8 @@ pub(in crate::cli::inspect) fn record(of: &Record) -> (&'static str, Value) {
         Record::ChosenUpto(slot) | Record::Installed { slot } => json!({ "slot": slot.0 }),
         Record::Roster(of) => json!({ "roster": roster(of) }),
         Record::Lease(ms) => json!({ "lease_ms": ms }),
-        Record::Founded | Record::Recovered => json!({}),
+        Record::Founded => json!({}),
+        Record::Recovered { config } => json!({ "config": config }),
         Record::Peer {
             node,
             incarnation,

@@ -72,6 +72,7 @@ fn node_hello(of: &NodeHello) -> Value {
         "base_digest": hex(of.base.digest),
         "roster": roster(&of.roster),
         "lease_ms": of.lease_ms,
+        "config": of.config.as_ref().map(ToString::to_string),
     })
 }
 
@@ -158,7 +159,9 @@ pub(super) fn message(of: &Message) -> Value {
             nonce,
             attempt,
             from_slot,
+            config,
         } => json!({
+            "config": config,
             "incarnation": incarnation.to_string(),
             "nonce": hex(*nonce),
             "attempt": attempt,

@@ -64,6 +64,7 @@ pub(super) fn frame(header: frame::Header, of: &Frame) -> Value {
             "quota_bytes": of.quota_bytes,
             "sync_median_us": of.sync_median_us,
             "connected": of.connected.iter().map(|node| node.0).collect::<Vec<_>>(),
+            "config": of.config.as_ref().map(ToString::to_string),
         }),
         Frame::Transfer(of) => transfer(of),
         Frame::Forward {

@@ -23,7 +23,9 @@ mod writes;
 pub use read_index::ReadIndexCounts;
 pub(super) use reads::Reads;
 pub use reply::{QUEUE_WAIT_MAX, busy_for};
-pub(super) use reply::{Requester, check, delayed_forward, not_done, not_founded, not_supported, reply};
+pub(super) use reply::{
+    Requester, check, delayed_forward, not_done, not_founded, not_member, not_supported, refuse, reply,
+};
 
 use super::agreement::Agreement;
 use super::io::{Effect, Input, RESERVE_FOR_VOTES, Settings};
@@ -32,7 +34,7 @@ use read_queue::{Lookup, Read};
 use relays::{Relay, Relays};
 use std::time::Duration;
 use synod_paxos::time::Time;
-use synod_paxos::{Entry, NodeId, Outbox, Role, Slot};
+use synod_paxos::{Entry, EntryKind, NodeId, Outbox, Role, Slot};
 use synod_proto::wire::hello::{FEATURE_CLOCKS, FEATURE_READ_POSITIONS};
 use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp};
 use write_queue::{QueuedWrite, request_bytes};
@@ -116,9 +118,9 @@ impl Clients {
         }
     }
 
-    /// The requester waits for the change of the version that is proposed. Returns false if there is none.
-    pub(super) fn await_version(&mut self, now: Time, requester: Requester, deadline: Time) -> bool {
-        let is_proposed = self.writes.push_for_version(requester, deadline);
+    /// The requester waits for the proposed change of version or members. Returns false if there is none.
+    pub(super) fn await_change(&mut self, now: Time, kind: EntryKind, requester: Requester, deadline: Time) -> bool {
+        let is_proposed = self.writes.push_for_change(kind, requester, deadline);
         if is_proposed {
             self.sweep_soon(now);
         }
@@ -204,6 +206,7 @@ impl Clients {
             // Replied to before.
             RequestOp::Status
             | RequestOp::FinishUpgrade
+            | RequestOp::Members(_)
             | RequestOp::Nodes
             | RequestOp::Watch { .. }
             | RequestOp::Unwatch { .. } => {}

@@ -6,7 +6,7 @@ use crate::machine::io::RequestId;
 use std::collections::BTreeMap;
 use synod_paxos::time::Time;
 use synod_paxos::{NodeId, Start};
-use synod_proto::wire::{Code, Outcome, Request, RequestOp};
+use synod_proto::wire::{Code, Outcome, Request};
 
 /// A request that this node forwarded.
 #[derive(Debug)]
@@ -53,7 +53,7 @@ impl Relays {
             id,
             to,
             deadline,
-            is_write: request.op.write().is_some() || request.op == RequestOp::FinishUpgrade,
+            is_write: request.op.has_effect(),
             bytes: request_bytes(request),
         };
         self.bytes += relay.bytes;
@@ -104,6 +104,7 @@ mod tests {
     use super::*;
     use crate::kv::{Op, SessionRef};
     use bytes::Bytes;
+    use synod_proto::wire::RequestOp;
 
     fn request(op: RequestOp) -> Request {
         Request {

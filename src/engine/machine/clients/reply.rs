@@ -81,6 +81,11 @@ pub(in crate::machine) fn not_founded(waits_for: &[NodeId]) -> Outcome {
     refuse(Code::NotFounded, format!("waiting for {}", nodes.join(" ")))
 }
 
+/// Refuses at a node that was removed. Clients of every version then try another node.
+pub(in crate::machine) fn not_member() -> Outcome {
+    refuse(Code::ShuttingDown, "this node is not a member of the cluster".into())
+}
+
 /// A refusal by the state machine, as an outcome.
 pub(super) fn refused<B>(refusal: Refusal, command: &Command<B>, state: &State) -> Outcome {
     match command.writer {
@@ -182,7 +187,7 @@ pub(in crate::machine) fn delayed_forward() -> Outcome {
     refuse(Code::Busy, "the write was delayed on its way to the leader".into())
 }
 
-pub(super) fn refuse(code: Code, detail: String) -> Outcome {
+pub(in crate::machine) fn refuse(code: Code, detail: String) -> Outcome {
     Outcome::NotDone {
         code,
         retry_after_ms: retry_after_ms(code),

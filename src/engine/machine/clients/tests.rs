@@ -8,7 +8,7 @@ use crate::machine::identity::Identity;
 use crate::machine::quota::QuotaCheck;
 use bytes::Bytes;
 use synod_paxos::message::ReadPositionId;
-use synod_paxos::{Ballot, LogTime, Membership, Message, Output};
+use synod_paxos::{Ballot, LogTime, Message, Output};
 use synod_proto::wire::{Served, body};
 
 const OWN: NodeId = NodeId(1);
@@ -33,13 +33,12 @@ impl Node {
     /// Connected to node 2, which sends read indexes if `has_read_index`.
     fn new(role: Role, leader: NodeId, has_read_index: bool) -> Node {
         let settings = |node| Settings::new(node, vec![OWN, PEER, NodeId(3)]);
-        let members = Membership::founding([OWN, PEER, NodeId(3)]);
-        let mut identity = Identity::new(&settings(OWN), &members);
+        let mut identity = Identity::new(&settings(OWN));
         let mut peer = settings(PEER);
         if !has_read_index {
             peer.features &= !FEATURE_READ_POSITIONS;
         }
-        let hello = Identity::new(&peer, &members).hello_to(Some(OWN));
+        let hello = Identity::new(&peer).hello_to(Some(OWN));
         identity.on_hello(PEER, &hello, true, 0);
         identity.on_link_up(PEER);
         Node {

@@ -92,6 +92,7 @@ pub(super) fn request_bytes(request: &Request) -> usize {
         RequestOp::Write(op) | RequestOp::WriteOnce { op, .. } => op_bytes(op),
         RequestOp::Get { key } | RequestOp::GetStale { key, .. } => key.len(),
         RequestOp::Query(query) | RequestOp::QueryStale { query, .. } => query_bytes(query),
+        RequestOp::Members(_) => synod_proto::wire::members::VIEW_BYTES_MAX,
         RequestOp::Status
         | RequestOp::FinishUpgrade
         | RequestOp::Nodes

@@ -18,8 +18,8 @@ use synod_paxos::{Entry, EntryKind, Role, Slot};
 use synod_proto::wire::body::Batch;
 use synod_proto::wire::{Code, DecodeError, Outcome, Served};
 
-/// Most requesters that wait for a change of the version.
-const VERSION_WAITERS_MAX: usize = 1_000;
+/// Most requesters that wait for one change of version or members.
+const CHANGE_WAITERS_MAX: usize = 1_000;
 
 /// All writes that clients wait for at this leader.
 #[derive(Debug)]
@@ -168,22 +168,23 @@ impl Writes {
         })
     }
 
-    /// Whether a change of the version is proposed and not applied.
-    pub(in crate::machine) fn await_version(&self) -> bool {
-        self.proposed.values().any(ProposedBatch::is_version)
+    /// Whether a change of version or members is proposed and not applied.
+    pub(in crate::machine) fn awaits(&self, kind: EntryKind) -> bool {
+        self.proposed.values().any(|batch| batch.entry.kind == kind)
     }
 
-    /// A change of the version was proposed in `slot`.
-    pub(in crate::machine) fn on_version_proposed(&mut self, slot: Slot, entry: Entry) {
+    /// A change of version or members was proposed in `slot`.
+    pub(in crate::machine) fn on_change_proposed(&mut self, slot: Slot, entry: Entry) {
         let (waiters, growth) = (Vec::new(), 0);
         self.proposed.insert(slot, ProposedBatch { entry, waiters, growth });
     }
 
-    /// Adds a requester that waits for the proposed change of the version. Returns false if there is none, or if too many
+    /// Adds a requester that waits for the proposed change of this kind. Returns false if there is none, or if too many
     /// wait (`queues-are-bounded`).
-    pub(super) fn push_for_version(&mut self, requester: Requester, deadline: Time) -> bool {
+    pub(super) fn push_for_change(&mut self, kind: EntryKind, requester: Requester, deadline: Time) -> bool {
         let mut batches = self.proposed.values_mut();
-        let Some(batch) = batches.find(|batch| batch.is_version() && batch.waiters.len() < VERSION_WAITERS_MAX) else {
+        let Some(batch) = batches.find(|batch| batch.entry.kind == kind && batch.waiters.len() < CHANGE_WAITERS_MAX)
+        else {
             return false;
         };
         batch.waiters.push(Waiter {
@@ -266,8 +267,8 @@ impl ProposedBatch {
         if self.entry != *chosen {
             return self.give_up(agreement, effects);
         }
-        if self.is_version() {
-            return self.on_version_applied(applied, agreement, effects);
+        if let (EntryKind::Version, Some(Applied::Done(done))) = (chosen.kind, applied.first()) {
+            return self.answer_all(&Outcome::Done(Served::Done(done.clone())), agreement, effects);
         }
         assert_eq!(
             self.waiters.len(),
@@ -289,30 +290,21 @@ impl ProposedBatch {
         self.waiters.len()
     }
 
-    fn is_version(&self) -> bool {
-        self.entry.kind == EntryKind::Version
-    }
-
-    /// All that wait for a change of the version get the same answer.
-    fn on_version_applied(self, applied: Vec<Applied>, agreement: &Agreement<'_>, effects: &mut Vec<Effect>) {
+    /// Gives all its requesters the same answer.
+    pub(in crate::machine) fn answer_all(
+        self,
+        outcome: &Outcome,
+        agreement: &Agreement<'_>,
+        effects: &mut Vec<Effect>,
+    ) {
         for requester in self.waiters.into_iter().filter_map(|waiter| waiter.requester) {
-            if let Some(Applied::Done(done)) = applied.first() {
-                let outcome = Outcome::Done(Served::Done(done.clone()));
-                reply(requester, outcome, agreement, effects);
-            }
+            reply(requester, outcome.clone(), agreement, effects);
         }
     }
 
     /// The leader lost its ballot before the batch was seen to take effect. Its clients retry.
     pub(in crate::machine) fn give_up(self, agreement: &Agreement<'_>, effects: &mut Vec<Effect>) {
-        for requester in self.waiters.into_iter().filter_map(|waiter| waiter.requester) {
-            reply(
-                requester,
-                Outcome::Unknown { code: Code::LeaderLost },
-                agreement,
-                effects,
-            );
-        }
+        self.answer_all(&Outcome::Unknown { code: Code::LeaderLost }, agreement, effects);
     }
 
     /// Takes the requesters whose deadline has passed. Their writes stay proposed.

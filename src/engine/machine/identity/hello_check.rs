@@ -2,6 +2,7 @@
 //!
 //! Reads the identity, and changes nothing.
 
+use super::members::config_of;
 use super::{Identity, NodeInfo, Origin, ids};
 use std::collections::BTreeSet;
 use synod_paxos::NodeId;
@@ -27,11 +28,9 @@ pub(super) fn check(identity: &Identity, hello: &Hello) -> Result<(), (ErrorCode
     if node == identity.info.node {
         return refuse(ErrorCode::OwnId, format!("node id {} is this node's own", node.0));
     }
-    if !identity.founding.listed().contains(&node) {
-        return refuse(
-            ErrorCode::UnknownNode,
-            format!("node id {} is not of this cluster", node.0),
-        );
+    if !identity.is_stranger(hello, peer) {
+        let admitted = identity.members.admit(node, &config_of(peer));
+        admitted.map_err(|words| (ErrorCode::UnknownNode, words))?;
     }
     let is_founded = identity.founding.has_founded();
     if let Err(words) = identity.info.lease.check(peer.lease_ms, peer.founded, is_founded) {
@@ -41,7 +40,7 @@ pub(super) fn check(identity: &Identity, hello: &Hello) -> Result<(), (ErrorCode
         check_founded(identity, hello, peer)?;
         version(&identity.info, node, hello.version_max)
     } else {
-        check_unfounded(identity, hello, peer)
+        check_unfounded(identity, peer)
     }
 }
 
@@ -80,13 +79,7 @@ fn check_founded(identity: &Identity, hello: &Hello, peer: &NodeHello) -> Result
         let fits = origin.check(&identity.info.cluster_name, identity.founding.roster(), entry.node);
         fits.map_err(|words| (ErrorCode::WrongRoster, words))?;
     }
-    let in_roster = in_roster.map(|entry| entry.incarnation);
-    let known = identity
-        .peers
-        .of(peer.node)
-        .map(|known| known.incarnation)
-        .max(in_roster);
-    match known {
+    match identity.incarnation_of(peer.node) {
         // A newer generation is a node that lost its memory and says so; the same one with another token is not.
         Some(known) if peer.incarnation != known && peer.incarnation.generation <= known.generation => {
             let words = format!(
@@ -100,21 +93,9 @@ fn check_founded(identity: &Identity, hello: &Hello, peer: &NodeHello) -> Result
     }
 }
 
-fn check_unfounded(identity: &Identity, hello: &Hello, peer: &NodeHello) -> Result<(), (ErrorCode, String)> {
+fn check_unfounded(identity: &Identity, peer: &NodeHello) -> Result<(), (ErrorCode, String)> {
     let refuse = |words| Err((ErrorCode::WrongRoster, words));
     if peer.founded {
-        let mine = peer.roster.iter().find(|entry| entry.node == identity.info.node);
-        if mine.is_none() {
-            let words = format!("founded cluster {:016x} without this node", hello.cluster_id);
-            return refuse(words);
-        }
-        let founders: Vec<NodeId> = peer.roster.iter().map(|entry| entry.node).collect();
-        if !founders.iter().eq(identity.founding.listed()) {
-            let (theirs, own) = (ids(&founders), ids(identity.founding.listed()));
-            return refuse(format!(
-                "its cluster was founded with {theirs:?}, this node's --cluster lists {own:?}"
-            ));
-        }
         // Then the roster is adopted, or shows that this node lost its memory.
         return identity.check_origin(&peer.roster).or_else(refuse);
     }

@@ -1,7 +1,8 @@
 //! The identity of this node, and what it knows of the identities of its peers.
 //!
 //! A cluster is founded once, while all listed nodes are up (`founding`). A founded node also founds each peer that the
-//! roster lists with the peer's present incarnation. After the founding, a majority of the nodes is enough to serve.
+//! roster lists with the peer's present incarnation, and each later member (`members`). After the founding, a majority of
+//! the voters is enough to serve.
 //! HELLO carries the identity of its sender: its incarnation, its start, its roster, and the identity of the receiver
 //! that it remembers. Invariants:
 //! * `hello-before-messages`: A connection carries messages only after a HELLO of this cluster, from the expected node.
@@ -12,23 +13,29 @@
 mod founding;
 mod hello_check;
 mod lease_length;
+mod members;
 mod origin;
 mod peer_identities;
 mod state_loss;
 
 pub use lease_length::LeaseView;
+pub use members::DialList;
 pub use origin::Origin;
 
 use super::io::Settings;
 use founding::Founding;
 use lease_length::LeaseLength;
+use members::Members;
 use origin::base_of;
 use peer_identities::PeerIdentities;
 use state_loss::{StateLoss, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use synod_paxos::{Ballot, Incarnation, LogTime, Membership, Message, NodeId, PeerIdentity, Slot, Start};
+use synod_paxos::time::Time;
+use synod_paxos::{
+    Announcement, Ballot, Configuration, Incarnation, LogTime, Message, NodeId, PeerIdentity, Slot, Start,
+};
 use synod_proto::wire::frame::FrameType;
 use synod_proto::wire::hello::{Base, HelloKind, NodeHello, RedisAddresses};
 use synod_proto::wire::message::ErrorCode;
@@ -44,7 +51,7 @@ struct NodeInfo {
     past_starts: BTreeSet<Start>,
     /// The start of the log. It comes from the roster or, before there is one, from the restored backup.
     base: Base,
-    advertise: String,
+    advertise: Arc<str>,
     debug: String,
     redis: RedisAddresses,
     /// Feature bits, without leases.
@@ -62,6 +69,7 @@ struct NodeInfo {
 pub struct Identity {
     info: NodeInfo,
     founding: Founding,
+    members: Members,
     peers: PeerIdentities,
     state_loss: StateLoss,
     /// Where the state on the disk comes from.
@@ -77,9 +85,9 @@ pub struct Identity {
     features: BTreeMap<NodeId, u64>,
     /// The highest version of the protocol that each connected peer knows.
     versions: BTreeMap<NodeId, u16>,
-    /// The advertised addresses of this node and of all peers that it met. Replies share them.
-    addresses: BTreeMap<NodeId, Arc<str>>,
-    /// The addresses of their debug ports; empty if off.
+    /// A founded peer that has refused this unfounded node, because it is no member.
+    excluded_by: Option<NodeId>,
+    /// The addresses of the debug ports of this node and of all peers that it met; empty if off.
     debug_addresses: BTreeMap<NodeId, String>,
     /// The addresses of their ports for clients of Redis.
     redis_addresses: BTreeMap<NodeId, RedisAddresses>,
@@ -97,7 +105,7 @@ pub(super) type Records = Vec<Record>;
 
 impl Identity {
     /// An identity before any record is recovered.
-    pub(super) fn new(settings: &Settings, members: &Membership) -> Identity {
+    pub(super) fn new(settings: &Settings) -> Identity {
         let info = NodeInfo {
             node: settings.node,
             cluster_name: settings.cluster_name.clone(),
@@ -105,7 +113,7 @@ impl Identity {
             start: settings.start,
             past_starts: settings.past_starts.iter().copied().collect(),
             base: settings.base,
-            advertise: settings.advertise.clone(),
+            advertise: settings.advertise.as_str().into(),
             debug: settings.debug.clone(),
             redis: settings.redis.clone(),
             features: settings.features,
@@ -114,13 +122,15 @@ impl Identity {
             version: 1,
             log_time: LogTime(0),
         };
-        let listed = members.voters().iter().copied().collect();
+        let listed = settings.nodes.iter().copied().collect();
+        let members = Members::new(info.node, &listed, &settings.addresses);
         let founding = Founding::new(info.node, info.cluster_name.clone(), listed);
         // A node may start twice with one seed, but each start has another token.
-        let state_loss = StateLoss::new(members.witnesses(), settings.seed ^ info.start.token.rotate_left(32));
+        let state_loss = StateLoss::new(settings.seed ^ info.start.token.rotate_left(32));
         Identity {
             info,
             founding,
+            members,
             peers: PeerIdentities::default(),
             state_loss,
             origin: Origin::Empty,
@@ -129,7 +139,7 @@ impl Identity {
             strangers: BTreeSet::new(),
             features: BTreeMap::new(),
             versions: BTreeMap::new(),
-            addresses: [(settings.node, settings.advertise.as_str().into())].into(),
+            excluded_by: None,
             debug_addresses: [(settings.node, settings.debug.clone())].into(),
             redis_addresses: [(settings.node, settings.redis.clone())].into(),
             connected: BTreeSet::new(),
@@ -192,13 +202,13 @@ impl Identity {
         self.origin.check(cluster_name, roster, *node)
     }
 
-    /// The records that a checkpoint repeats, because the log before it is deleted. `has_recovered`: whether the
-    /// present incarnation has recovered.
-    pub(super) fn carried(&self, has_recovered: bool) -> Records {
+    /// The records that a checkpoint repeats, because the log before it is deleted. `recovered_in`: the
+    /// configuration in which the present incarnation has recovered.
+    pub(super) fn carried(&self, recovered_in: Option<u64>) -> Records {
         let mut records = Records::new();
         records.extend(self.life.map(Record::Life));
-        if has_recovered && self.life == Some(self.info.incarnation) {
-            records.push(Record::Recovered);
+        if self.life.is_none_or(|life| life == self.info.incarnation) {
+            records.extend(recovered_in.map(|config| Record::Recovered { config }));
         }
         // A node that lost its state may have no roster yet. The length must come before the roster that it writes
         // next.
@@ -223,6 +233,98 @@ impl Identity {
     /// Returns the first records after recovery. A cluster of one founds itself.
     pub(super) fn start(&mut self, written: u64) -> Records {
         self.propose_roster(written)
+    }
+
+    /// The voters of configuration 1, once: when this node first has the roster of a founded cluster.
+    pub(super) fn take_founders(&mut self) -> Option<Vec<NodeId>> {
+        if !self.members.are_listed_only() || !self.founding.has_founded() {
+            return None;
+        }
+        let founders: Vec<NodeId> = self.founding.roster().iter().map(|entry| entry.node).collect();
+        self.members.found(founders.clone());
+        Some(founders)
+    }
+
+    /// This node has switched to `next`. Returns the peers whose incarnation it knows only from there
+    /// (`named-incarnation-is-known`). They need no record: every start finds them in the configuration again.
+    pub(super) fn switch(&mut self, next: &Configuration) -> Vec<(NodeId, Incarnation)> {
+        if self.unconfirmed_by() == 0 && self.members.own().voters.contains(&self.info.node) {
+            self.state_loss.confirm(); // the next voters may never have met an earlier start
+        }
+        self.members.switch(next);
+        let others = next.members.iter().filter(|member| member.node != self.info.node);
+        let named = others.filter_map(|member| Some((member.node, member.incarnation?)));
+        named.filter(|(node, named)| self.peers.name(*node, *named)).collect()
+    }
+
+    /// Whether a peer has connected with an incarnation that `named` supersedes. Only a new HELLO tells it so.
+    pub(super) fn has_greeted_before(&self, peer: NodeId, named: Incarnation) -> bool {
+        let is_older = |greeted: Incarnation| greeted != named && greeted.generation <= named.generation;
+        self.peers.last_greeted(peer).is_some_and(is_older)
+    }
+
+    /// A connected peer is in `config`. Returns whether it was in an earlier one.
+    pub(super) fn on_announcement(&mut self, from: NodeId, config: &Announcement) -> bool {
+        self.members.on_announcement(from, config)
+    }
+
+    /// The configuration that a peer announced last.
+    pub(super) fn config_at(&self, peer: NodeId) -> Option<&Announcement> {
+        self.members.config_at(peer)
+    }
+
+    /// What this node tells its peers; `None` in configuration 1.
+    pub(super) fn announcement(&self) -> Option<Announcement> {
+        self.members.announcement().filter(|_| self.is_founded())
+    }
+
+    /// The newest configuration that this node has heard of.
+    pub(super) fn newest_config(&self) -> &Announcement {
+        self.members.newest()
+    }
+
+    /// Whether that configuration lists this node.
+    pub(super) fn is_member(&self) -> bool {
+        self.members.is_member()
+    }
+
+    /// The ids in the `--cluster` of this node, or of a peer that it has met.
+    pub(super) fn listed_by(&self, node: NodeId) -> Option<Vec<NodeId>> {
+        match node == self.info.node {
+            true => Some(self.founding.listed().iter().copied().collect()),
+            false => self.members.listed_by(node).map(<[NodeId]>::to_vec),
+        }
+    }
+
+    /// The newest incarnation of any node, as far as this one knows.
+    pub(super) fn incarnation_of(&self, node: NodeId) -> Option<Incarnation> {
+        if node == self.info.node {
+            return Some(self.info.incarnation);
+        }
+        let founder = self.founding.roster().iter().find(|entry| entry.node == node);
+        let met = self.peers.of(node).map(|known| known.incarnation);
+        met.max(founder.map(|entry| entry.incarnation))
+    }
+
+    /// The peers that this node dials. The same `Arc` is returned until the list changes.
+    pub fn dial_list(&self) -> &Arc<DialList> {
+        self.members.dial_list()
+    }
+
+    /// When [`Identity::take_unwanted_peers`] has the next one.
+    pub(super) fn deadline(&self) -> Option<Time> {
+        self.members.deadline()
+    }
+
+    /// Takes the peers whose connections must close because of a switch, with the reason.
+    pub(super) fn take_unwanted_peers(&mut self, now: Time) -> Vec<(NodeId, String)> {
+        self.members.update(now)
+    }
+
+    /// The number of voters that this node can send to, itself included.
+    pub(super) fn reachable_voters(&self) -> usize {
+        let is_reachable = |node: &&NodeId| **node == self.info.node || self.connected.contains(node);
+        self.members.own().voters.iter().filter(is_reachable).count()
     }
 
     /// Whether the record FOUNDED is durable.
@@ -250,7 +352,7 @@ impl Identity {
     pub(super) fn witnesses(&self) -> Option<(Vec<NodeId>, usize)> {
         self.state_loss
             .may_take_incarnation()
-            .then(|| self.state_loss.witnesses())
+            .then(|| self.state_loss.witnesses(self.members.newest(), self.info.node))
     }
 
     /// Notes that peers know the present incarnation of this node.
@@ -260,7 +362,11 @@ impl Identity {
 
     /// How many more peers must confirm the durable state of this node before the status shows it as a voter.
     pub(super) fn unconfirmed_by(&self) -> usize {
-        self.state_loss.unconfirmed_by(self.founding.listed().len())
+        let voters = &self.members.own().voters;
+        match voters.contains(&self.info.node) {
+            true => self.state_loss.unconfirmed_by(voters),
+            false => 0,
+        }
     }
 
     /// The present incarnation of this node.
@@ -317,12 +423,17 @@ impl Identity {
     }
 
     /// What prevents a version of the protocol from being used: the members that are not connected, and those that do
-    /// not know it.
-    pub(super) fn version_obstacles(&self, version: u16) -> (Vec<NodeId>, Vec<NodeId>) {
+    /// not know it. An absent member that `is_optional` does not count.
+    pub(super) fn version_obstacles(
+        &self,
+        version: u16,
+        is_optional: impl Fn(NodeId) -> bool,
+    ) -> (Vec<NodeId>, Vec<NodeId>) {
         let (mut absent, mut older) = (Vec::new(), Vec::new());
-        let members = self.founding.listed().iter().copied();
+        let members = self.members.own().members();
         for member in members.filter(|member| *member != self.info.node) {
             match self.version_of(member) {
+                None if is_optional(member) => {}
                 None => absent.push(member),
                 Some(known) if known < version => older.push(member),
                 Some(_) => {}
@@ -357,9 +468,12 @@ impl Identity {
         &self.connected
     }
 
-    /// The address that a node advertises; empty if this node never met it.
+    /// The address that a node advertises, or else the one that this node has for it; empty if there is none.
     pub(super) fn address_of(&self, node: NodeId) -> Arc<str> {
-        self.addresses.get(&node).cloned().unwrap_or_default()
+        match node == self.info.node {
+            true => Arc::clone(&self.info.advertise),
+            false => self.members.address_of(node),
+        }
     }
 
     /// The address of a node's debug port; empty if it is off, or if this node never met it.
@@ -404,6 +518,8 @@ impl Identity {
     pub(crate) fn check_belongs(&self) -> Result<(), Code> {
         if !self.is_founded() {
             Err(Code::NotFounded)
+        } else if !self.is_member() {
+            Err(Code::ShuttingDown)
         } else if self.surrounded_by().is_some() {
             Err(Code::NoQuorum)
         } else {
@@ -419,23 +535,22 @@ impl Identity {
         self.info.lease.check_asked()
     }
 
-    /// Checks that `--cluster` lists the members of the data directory's cluster. These are in the roster or, if the
-    /// log was lost, in the snapshot. Called once, after all records are recovered.
+    /// Checks that `--cluster` founds no second cluster from this directory. Peers may have founded the cluster of a
+    /// roster that this node has confirmed, so a later roster must include all of them. Once the node is founded, the
+    /// list only supplies addresses. Called once, after all records are recovered.
     ///
     /// # Errors
     /// A message for the operator that names both lists.
-    pub(crate) fn check_members(&self, of_snapshot: &[NodeId]) -> Result<(), String> {
-        let of_roster: Vec<NodeId> = self.founding.roster().iter().map(|entry| entry.node).collect();
-        let founders = if of_roster.is_empty() { of_snapshot } else { &of_roster };
-        if founders.is_empty() || founders.iter().eq(self.founding.listed()) {
+    pub(crate) fn check_members(&self) -> Result<(), String> {
+        let founders: Vec<NodeId> = self.founding.roster().iter().map(|entry| entry.node).collect();
+        if self.founding.has_founded() || founders.iter().all(|node| self.founding.listed().contains(node)) {
             return Ok(());
         }
         let names = |nodes: &[u16]| nodes.iter().map(u16::to_string).collect::<Vec<_>>().join(", ");
         Err(format!(
-            "the data directory was founded with members {}, and --cluster lists {}: members cannot be changed. Start the node \
-             with the same ids (their addresses may be new); for a cluster of other members, restore a backup into new \
-             directories",
-            names(&ids(founders)),
+            "this data directory has begun to found a cluster of nodes {}, and --cluster lists {}: start the node with the \
+             first list, or with an empty data directory",
+            names(&ids(&founders)),
             names(&ids(self.founding.listed()))
         ))
     }
@@ -448,7 +563,10 @@ impl Identity {
                  nodes that were restored from the same one; to join a living cluster, start with an empty directory",
                 base.slot
             ),
-            Origin::Empty | Origin::Cluster(_) => "the cluster is not founded yet".into(),
+            Origin::Empty | Origin::Cluster(_) => match self.excluded_by {
+                Some(peer) => format!("it is not a member of the cluster of {peer}: `synod members add` adds it"),
+                None => "the cluster is not founded yet".into(),
+            },
         }
     }
 
@@ -471,9 +589,16 @@ impl Identity {
         self.peers.newly_durable(up_to)
     }
 
-    /// The identities of all peers that this node remembers.
+    /// The identities of all peers that this node remembers, removed ones included.
     pub(super) fn known_peers(&self) -> Vec<(NodeId, PeerIdentity)> {
         self.peers.known_peers()
+    }
+
+    /// Those of the members.
+    pub(super) fn known_members(&self) -> Vec<(NodeId, PeerIdentity)> {
+        let mut known = self.peers.known_peers();
+        known.retain(|(node, _)| self.members.own().lists(*node));
+        known
     }
 
     /// Takes the new incarnation, once its record is durable.
@@ -502,7 +627,7 @@ impl Identity {
                 start: self.info.start,
                 remembered,
                 founded,
-                advertise: self.info.advertise.clone(),
+                advertise: self.info.advertise.to_string(),
                 debug: self.info.debug.clone(),
                 listed: self.founding.listed().iter().copied().collect(),
                 base: self.info.base,
@@ -511,6 +636,7 @@ impl Identity {
                 version: self.info.version,
                 log_time: self.info.log_time,
                 redis: self.info.redis.clone(),
+                config: self.announcement(),
             })),
         }
     }
@@ -532,8 +658,9 @@ impl Identity {
     /// The peers that belong to another cluster, if this node can have no quorum without them. In that case, the data
     /// directory of this node is probably the wrong one.
     pub(super) fn surrounded_by(&self) -> Option<Vec<NodeId>> {
-        let own = self.founding.listed().len() - self.strangers.len();
-        let is_quorum = own > self.founding.listed().len() / 2;
+        let voters = &self.members.own().voters;
+        let own = voters.iter().filter(|node| !self.strangers.contains(node));
+        let is_quorum = self.strangers.is_empty() || own.count() > voters.len() / 2;
         (!is_quorum).then(|| self.strangers.iter().copied().collect())
     }
 
@@ -548,7 +675,7 @@ impl Identity {
             self.strangers.insert(from);
             return Records::new();
         }
-        self.addresses.insert(from, peer.advertise.as_str().into());
+        self.members.on_hello(peer);
         self.debug_addresses.insert(from, peer.debug.clone());
         self.redis_addresses.insert(from, peer.redis.clone());
         self.strangers.remove(&from);
@@ -557,9 +684,9 @@ impl Identity {
         let mut records: Records = self.check_own_memory(from, peer, written).into_iter().collect();
         let (incarnation, start) = (peer.incarnation, peer.start);
         self.peers.greet(from, dialled, PeerIdentity { incarnation, start });
-        self.founding.meet(from, (peer.incarnation, peer.base));
-        if peer.founded {
-            records.extend(self.info.lease.fix(peer.lease_ms));
+        match peer.founded {
+            true => records.extend(self.info.lease.fix(peer.lease_ms)),
+            false => self.founding.meet(from, (peer.incarnation, peer.base)),
         }
         if !peer.founded && !self.founding.has_founded() {
             records.extend(self.propose_roster(written + records.len() as u64));
@@ -569,6 +696,19 @@ impl Identity {
         }
         records.extend(self.take_incarnation(written + records.len() as u64));
         records
+    }
+
+    /// A peer that this node has dialled answers with a configuration in which the two do not connect. This is how a node
+    /// that was down learns that it was removed.
+    pub(super) fn on_excluded(&mut self, hello: &Hello) {
+        let HelloKind::Node(peer) = &hello.kind else { return };
+        if !peer.founded || self.is_stranger(hello, peer) {
+            return;
+        }
+        match self.founding.has_founded() {
+            true => self.members.hear_of(&members::config_of(peer)),
+            false => self.excluded_by = Some(peer.node),
+        }
     }
 
     /// A peer sent a frame after its HELLO on the same connection. From now on, this node remembers the identity in the
@@ -605,7 +745,12 @@ impl Identity {
         let own = info.incarnation;
         let in_roster = peer.roster.iter().find(|entry| entry.node == info.node);
         let in_roster = in_roster.map(|entry| (entry.incarnation, None));
-        let remembered = peer.remembered.map(|(incarnation, start)| (incarnation, Some(start)));
+        // A peer that knows the incarnation only from a configuration has met no start.
+        let met = |start: Start| Some(start).filter(|start| start.counter > 0);
+        let remembered = peer.remembered.map(|(incarnation, start)| (incarnation, met(start)));
+        if peer.founded || self.founding.has_founded() && remembered.is_some() {
+            self.state_loss.note_report(from);
+        }
         // Before the cluster is founded, no node has promised anything. A new directory then only causes a new roster.
         let (told, start) = remembered
             .or(in_roster.filter(|_| peer.founded))
@@ -614,7 +759,10 @@ impl Identity {
             self.foreign_roster.clone_from(&peer.roster);
         }
         let is_own_start = start.is_none_or(|start| start == info.start || info.past_starts.contains(&start));
-        match self.state_loss.hear(from, told, is_own_start, own) {
+        match self
+            .state_loss
+            .hear(from, told, is_own_start, own, self.members.newest())
+        {
             Verdict::Fine => None,
             Verdict::Superseded => {
                 self.state_loss.supersede(format!(
@@ -682,7 +830,7 @@ impl Identity {
             "votes of others name generation {generation} of this node, its own is {}",
             own.generation
         );
-        match self.state_loss.hear_generation(generation, own) {
+        match self.state_loss.hear_generation(generation, own, self.members.newest()) {
             Verdict::Fine => return Records::new(),
             Verdict::Lost => self.state_loss.lose(reason, 0),
             Verdict::Superseded => {
@@ -703,7 +851,10 @@ impl Identity {
         } else {
             &self.foreign_roster
         };
-        let Some(life) = self.state_loss.next_incarnation(incarnation, roster, node) else {
+        let Some(life) = self
+            .state_loss
+            .next_incarnation(incarnation, roster, node, self.members.newest())
+        else {
             return Records::new();
         };
         let mut records = Records::new();
@@ -728,13 +879,15 @@ impl Identity {
         self.found_if_confirmed(written)
     }
 
-    /// Takes the roster of a founded peer, if it lists the present incarnation of this node. If it lists another one,
-    /// this node has lost its state.
+    /// Takes the roster of a founded peer, if it lists the present incarnation of this node, or if this node is a later
+    /// member. If it lists another incarnation, this node has lost its state.
     fn adopt(&mut self, from: NodeId, roster: &[RosterEntry], written: u64) -> Records {
-        let Some(named) = roster.iter().find(|entry| entry.node == self.info.node) else {
-            return Records::new();
+        let own = self.info.incarnation;
+        let named = match roster.iter().find(|entry| entry.node == self.info.node) {
+            Some(founder) => founder.incarnation,
+            None if self.members.newest().number > 1 && self.is_member() => own,
+            None => return Records::new(),
         };
-        let (named, own) = (named.incarnation, self.info.incarnation);
         if self.check_origin(roster).is_err() {
             return Records::new(); // the next HELLO says why
         }
@@ -822,7 +975,7 @@ mod tests {
     fn identity_of(node: NodeId) -> Identity {
         let mut settings = Settings::new(node, ALL.to_vec());
         settings.read_lease = LENGTH;
-        Identity::new(&settings, &Membership::founding(ALL))
+        Identity::new(&settings)
     }
 
     /// The HELLO of a peer that knows the cluster as founded with an older incarnation of this node.
@@ -861,7 +1014,7 @@ mod tests {
             "{records:?}"
         );
 
-        let carried = identity.carried(false);
+        let carried = identity.carried(None);
         let behind_it = [Record::Roster(peer.roster.clone()), Record::Founded];
         let again = recovered(carried.into_iter().chain(behind_it));
         assert_eq!(again.check_options(), Ok(()));

@@ -6,9 +6,11 @@
 //!   handshake fails destroys no evidence, and neither does an earlier process on another connection.
 //! * `starts-only-count-up`: The starts of one data directory are counted. A start with a lower or equal count changes
 //!   nothing.
+//! * `named-incarnation-is-known`: A node knows each incarnation that its configuration names, or a higher generation. As
+//!   a witness, it then answers no incarnation whose recovery would leave the votes of the named one valid.
 
 use std::collections::BTreeMap;
-use synod_paxos::{Incarnation, NodeId, PeerIdentity};
+use synod_paxos::{Incarnation, NodeId, PeerIdentity, Start};
 use synod_proto::wire::Record;
 
 /// The peers that this node met, in this process or before.
@@ -18,6 +20,7 @@ pub(super) struct PeerIdentities {
     /// `remember-after-first-frame`: identities from a HELLO without a further frame yet. `true` in the key: the peer
     /// dialled that connection.
     greeted: BTreeMap<(NodeId, bool), PeerIdentity>,
+    last_greeted: BTreeMap<NodeId, Incarnation>,
 }
 
 /// An identity and the number of its record; 0 once the record is known to be durable.
@@ -40,6 +43,7 @@ impl PeerIdentities {
 
     /// An accepted HELLO of `node`, on a connection that the peer dialled (`dialled`) or this node did.
     pub(super) fn greet(&mut self, node: NodeId, dialled: bool, life: PeerIdentity) {
+        self.last_greeted.insert(node, life.incarnation);
         if self.is_news(node, life) {
             self.greeted.insert((node, dialled), life);
         } else {
@@ -66,6 +70,26 @@ impl PeerIdentities {
             incarnation: life.incarnation,
             start: life.start,
         })
+    }
+
+    /// `named-incarnation-is-known`. Returns whether `named` replaces what was known.
+    pub(super) fn name(&mut self, node: NodeId, named: Incarnation) -> bool {
+        let is_known =
+            |known: PeerIdentity| known.incarnation == named || known.incarnation.generation > named.generation;
+        if self.of(node).is_some_and(is_known) {
+            return false;
+        }
+        let life = PeerIdentity {
+            incarnation: named,
+            start: Start::default(),
+        };
+        self.recover(node, life);
+        true
+    }
+
+    /// The incarnation in the last accepted HELLO of `node`.
+    pub(super) fn last_greeted(&self, node: NodeId) -> Option<Incarnation> {
+        self.last_greeted.get(&node).copied()
     }
 
     /// `starts-only-count-up`. If one generation has two tokens, the first one stays.

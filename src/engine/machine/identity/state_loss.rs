@@ -12,7 +12,7 @@
 
 use fastrand::Rng;
 use std::collections::{BTreeMap, BTreeSet};
-use synod_paxos::{Incarnation, NodeId};
+use synod_paxos::{Announcement, Incarnation, NodeId};
 use synod_proto::wire::RosterEntry;
 
 /// Separates tokens and nonces from other random numbers that come from the same seed.
@@ -30,8 +30,8 @@ pub(super) struct StateLoss {
     is_known: bool,
     /// The newest generation of this node in votes of other nodes.
     heard: u32,
-    /// How many peers must report what they remember before this node takes a new incarnation.
-    needed: usize,
+    /// Peers that have reported what they remember, which may be nothing.
+    reported: BTreeSet<NodeId>,
     rng: Rng,
     /// Whether the state was lost at the last call of [`StateLoss::take_new_loss`].
     was_lost: bool,
@@ -65,15 +65,20 @@ pub(super) enum Verdict {
     Superseded,
 }
 
+/// See [`synod_paxos::Membership::witnesses`].
+fn witnesses_needed(config: &Announcement) -> usize {
+    config.voters.len().div_ceil(2)
+}
+
 impl StateLoss {
-    pub(super) fn new(needed: usize, seed: u64) -> StateLoss {
+    pub(super) fn new(seed: u64) -> StateLoss {
         StateLoss {
             state: State::Whole,
             told: BTreeMap::new(),
             confirmed: BTreeSet::new(),
             is_known: false,
             heard: 0,
-            needed,
+            reported: BTreeSet::new(),
             rng: Rng::with_seed(seed ^ STREAM),
             was_lost: false,
         }
@@ -109,21 +114,41 @@ impl StateLoss {
         }
     }
 
-    /// The peers that have reported what they remember of this node, and how many are needed.
-    pub(super) fn witnesses(&self) -> (Vec<NodeId>, usize) {
-        (self.told.keys().copied().collect(), self.needed)
+    /// A founded peer has reported what it remembers of this node.
+    pub(super) fn note_report(&mut self, from: NodeId) {
+        self.reported.insert(from);
+    }
+
+    /// The peers whose reports count towards a new incarnation of `node`, and how many are needed. A learner has no votes
+    /// to recover, so any peer will do.
+    pub(super) fn witnesses(&self, config: &Announcement, node: NodeId) -> (Vec<NodeId>, usize) {
+        let reported = self.reported.iter().copied();
+        match config.voters.contains(&node) {
+            true => (
+                reported.filter(|peer| config.voters.contains(peer)).collect(),
+                witnesses_needed(config),
+            ),
+            false => (reported.collect(), 1),
+        }
     }
 
     /// A founded peer remembers the incarnation `told`. `own`: the present incarnation. `is_own_start`: whether the
-    /// data directory contains the start that the peer remembers.
-    pub(super) fn hear(&mut self, from: NodeId, told: Incarnation, is_own_start: bool, own: Incarnation) -> Verdict {
+    /// data directory contains the start that the peer remembers. `config`: the newest that this node has heard of.
+    pub(super) fn hear(
+        &mut self,
+        from: NodeId,
+        told: Incarnation,
+        is_own_start: bool,
+        own: Incarnation,
+        config: &Announcement,
+    ) -> Verdict {
         let highest = self.told.entry(from).or_insert(told);
         *highest = (*highest).max(told);
         let is_own = told == own && is_own_start;
         if is_own {
             self.confirmed.insert(from);
         }
-        match self.judge(own) {
+        match self.judge(own, config) {
             Verdict::Fine if told == own && !is_own => self.if_whole(Verdict::Lost),
             verdict => verdict,
         }
@@ -134,25 +159,26 @@ impl StateLoss {
         self.is_known = true;
     }
 
-    /// How many more peers must confirm the state until a majority of `members` has, this node included. Until then,
+    /// How many more peers must confirm the state until a majority of `voters` has, this node included. Until then,
     /// the data directory may be an old copy.
-    pub(super) fn unconfirmed_by(&self, members: usize) -> usize {
+    pub(super) fn unconfirmed_by(&self, voters: &[NodeId]) -> usize {
         if self.is_known {
             return 0;
         }
-        (members / 2).saturating_sub(self.confirmed.len())
+        let confirmed = voters.iter().filter(|node| self.confirmed.contains(node));
+        (voters.len() / 2).saturating_sub(confirmed.count())
     }
 
     /// A vote of another node names this `generation` of this node.
-    pub(super) fn hear_generation(&mut self, generation: u32, own: Incarnation) -> Verdict {
+    pub(super) fn hear_generation(&mut self, generation: u32, own: Incarnation, config: &Announcement) -> Verdict {
         self.heard = self.heard.max(generation);
-        self.judge(own)
+        self.judge(own, config)
     }
 
     /// Compares the present incarnation with those that other nodes remember. Another incarnation of the same
     /// generation is a conflict: this node takes the next generation. For a newer one, see
     /// `confirmed-node-keeps-incarnation`.
-    fn judge(&self, own: Incarnation) -> Verdict {
+    fn judge(&self, own: Incarnation, config: &Announcement) -> Verdict {
         let others = self.told.values().filter(|told| **told != own);
         let highest = others.map(|told| told.generation).max().unwrap_or_default();
         let highest = if self.heard > own.generation {
@@ -160,7 +186,11 @@ impl StateLoss {
         } else {
             highest
         };
-        if highest > own.generation && self.confirmed.len() >= self.needed {
+        // An id may have been used before it was added again, and only some peers remember that. The newer generation is
+        // then certainly of a running process only if it has replaced this one at a peer.
+        let is_replaced_at = |peer| self.told.get(peer).is_some_and(|told| told.generation > own.generation);
+        let is_replaced = config.number <= 1 || self.confirmed.iter().any(is_replaced_at);
+        if highest > own.generation && self.confirmed.len() >= witnesses_needed(config) && is_replaced {
             self.if_whole(Verdict::Superseded)
         } else if highest >= own.generation {
             self.if_whole(Verdict::Lost)
@@ -197,8 +227,10 @@ impl StateLoss {
         own: Incarnation,
         roster: &[RosterEntry],
         node: NodeId,
+        config: &Announcement,
     ) -> Option<Incarnation> {
-        if !self.may_take_incarnation() || self.told.len() < self.needed {
+        let (reported, needed) = self.witnesses(config, node);
+        if !self.may_take_incarnation() || reported.len() < needed {
             return None;
         }
         let founded = roster.iter().find(|entry| entry.node == node);
@@ -255,20 +287,28 @@ mod tests {
     const N2: NodeId = NodeId(2);
     const N3: NodeId = NodeId(3);
 
+    fn voters(count: u16) -> Vec<NodeId> {
+        (1..=count).map(NodeId).collect()
+    }
+
+    fn three() -> Announcement {
+        Announcement::founding(voters(3))
+    }
+
     fn life(generation: u32, token: u64) -> Incarnation {
         Incarnation { generation, token }
     }
 
     #[test]
     fn a_lost_memory_takes_the_next_generation_once_enough_peers_were_heard() {
-        let mut memory = StateLoss::new(2, 1);
+        let mut memory = StateLoss::new(1);
         let own = life(1, 10);
-        assert_eq!(memory.hear(N1, life(4, 44), false, own), Verdict::Lost);
+        assert_eq!(memory.hear(N1, life(4, 44), false, own, &three()), Verdict::Lost);
         memory.lose("n1 remembers another".into(), 7);
         assert!(memory.is_silent(6) && !memory.is_silent(7));
-        assert_eq!(memory.next_incarnation(own, &[], N3), None, "one of two");
-        assert_eq!(memory.hear(N2, life(2, 22), false, own), Verdict::Fine);
-        let next = memory.next_incarnation(own, &[], N3).expect("two of two");
+        assert_eq!(memory.next_incarnation(own, &[], N3, &three()), None, "one of two");
+        assert_eq!(memory.hear(N2, life(2, 22), false, own, &three()), Verdict::Fine);
+        let next = memory.next_incarnation(own, &[], N3, &three()).expect("two of two");
         assert_eq!(next.generation, 5);
         memory.take(next, 9);
         assert!(memory.lost().is_some() && memory.begun(8).is_none());
@@ -279,34 +319,48 @@ mod tests {
     #[test]
     fn a_memory_counts_as_confirmed_once_a_majority_knows_it() {
         let own = life(1, 10);
-        let mut memory = StateLoss::new(2, 1);
-        assert_eq!(memory.unconfirmed_by(1), 0, "a cluster of one has nobody to ask");
-        assert_eq!((memory.unconfirmed_by(3), memory.unconfirmed_by(5)), (1, 2));
-        memory.hear(N1, own, false, own);
-        assert_eq!(memory.unconfirmed_by(3), 1, "the start is not its own");
-        memory.hear(N2, own, true, own);
-        assert_eq!((memory.unconfirmed_by(3), memory.unconfirmed_by(5)), (0, 1));
+        let mut memory = StateLoss::new(1);
+        assert_eq!(
+            memory.unconfirmed_by(&voters(1)),
+            0,
+            "a cluster of one has nobody to ask"
+        );
+        assert_eq!(
+            (memory.unconfirmed_by(&voters(3)), memory.unconfirmed_by(&voters(5))),
+            (1, 2)
+        );
+        memory.hear(N1, own, false, own, &three());
+        assert_eq!(memory.unconfirmed_by(&voters(3)), 1, "the start is not its own");
+        memory.hear(N2, own, true, own, &three());
+        assert_eq!(
+            (memory.unconfirmed_by(&voters(3)), memory.unconfirmed_by(&voters(5))),
+            (0, 1)
+        );
         memory.confirm();
-        assert_eq!(memory.unconfirmed_by(5), 0);
+        assert_eq!(memory.unconfirmed_by(&voters(5)), 0);
     }
 
     #[test]
     fn one_generation_with_two_tokens_is_a_conflict_and_the_next_is_taken() {
-        let mut memory = StateLoss::new(2, 1);
+        let mut memory = StateLoss::new(1);
         let own = life(2, 20);
-        memory.hear(N1, own, true, own);
-        memory.hear(N2, own, true, own);
-        assert_eq!(memory.hear(N3, life(2, 21), false, own), Verdict::Lost);
+        memory.hear(N1, own, true, own, &three());
+        memory.hear(N2, own, true, own, &three());
+        assert_eq!(memory.hear(N3, life(2, 21), false, own, &three()), Verdict::Lost);
     }
 
     #[test]
     fn a_confirmed_memory_that_hears_of_a_newer_life_takes_none_itself() {
         let own = life(1, 10);
-        let mut memory = StateLoss::new(2, 1);
-        memory.hear(N1, own, true, own);
-        memory.hear(N2, own, true, own);
-        assert_eq!(memory.hear(N3, life(2, 21), false, own), Verdict::Superseded);
-        let mut stranger = StateLoss::new(2, 1);
-        assert_eq!(stranger.hear_generation(2, own), Verdict::Lost, "nobody confirmed it");
+        let mut memory = StateLoss::new(1);
+        memory.hear(N1, own, true, own, &three());
+        memory.hear(N2, own, true, own, &three());
+        assert_eq!(memory.hear(N3, life(2, 21), false, own, &three()), Verdict::Superseded);
+        let mut stranger = StateLoss::new(1);
+        assert_eq!(
+            stranger.hear_generation(2, own, &three()),
+            Verdict::Lost,
+            "nobody confirmed it"
+        );
     }
 }

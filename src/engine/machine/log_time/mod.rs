@@ -325,7 +325,7 @@ impl Timekeeper {
             .expect("this node leads");
         let term = self.term.get_or_insert_with(|| Term {
             ballot,
-            quorum: replica.membership().quorum(slot),
+            quorum: replica.membership().quorum(),
             first: slot,
             barrier: slot,
             has_timeline,

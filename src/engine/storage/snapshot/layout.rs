@@ -41,7 +41,7 @@ pub struct Header {
     pub summary: Summary,
     /// Number of the configuration in force after the slot.
     pub config: u64,
-    /// The members of that configuration, ascending.
+    /// The voters of that configuration, ascending.
     pub members: Vec<NodeId>,
     /// Unix time at which a backup was taken, in milliseconds. 0 in a node's own files, and before format 3.
     pub taken_unix_ms: u64,

@@ -108,7 +108,7 @@ fn units() -> [Vec<Record>; 2] {
             ballot: ballot(3),
             entry: entry(7, 30),
         },
-        Record::Recovered,
+        Record::Recovered { config: 1 },
         Record::Checkpoint {
             segment: 1,
             slot: Slot(5),

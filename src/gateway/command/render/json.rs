@@ -80,6 +80,9 @@ pub fn json(served: &Served) -> Value {
             object.insert("config".into(), list.config.into());
             object.insert("nodes".into(), list.nodes.iter().map(node_json).collect());
         }
+        Served::Members(view) => {
+            object.insert("config".into(), view.config.into());
+        }
         Served::Changes(changes) => {
             object.insert("revision".into(), changes.revision.into());
             object.insert("changes".into(), changes.changes.iter().map(change_json).collect());

@@ -68,6 +68,7 @@ pub fn lines(served: &Served) -> Vec<String> {
         }
         Served::Status(text) => vec![text.clone()],
         Served::Nodes(list) => node_lines(list),
+        Served::Members(view) => vec![format!("config {}", view.config)],
         Served::Changes(changes) => changes.changes.iter().map(change_line).collect(),
         Served::Compacted { after } => vec![format!("after {after}")],
         Served::Unwatched => Vec::new(),

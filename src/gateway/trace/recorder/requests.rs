@@ -252,6 +252,7 @@ fn keys_of(op: &RequestOp) -> Option<(&[u8], usize)> {
         },
         RequestOp::Status
         | RequestOp::FinishUpgrade
+        | RequestOp::Members(_)
         | RequestOp::Nodes
         | RequestOp::Watch { .. }
         | RequestOp::Unwatch { .. } => None,

@@ -12,9 +12,10 @@
 //! Not here: whether ballots are used once, and which entries are chosen ([`super`]).
 
 use super::CheckResult;
+use super::configurations::Configurations;
 use crate::sim::report::Violation;
 use std::collections::BTreeMap;
-use std::ops::Bound::{Excluded, Unbounded};
+use std::ops::Bound::Excluded;
 use std::time::Duration;
 use synod_paxos::message::Promise;
 use synod_paxos::time::Time;
@@ -37,7 +38,6 @@ const CHOSEN: Ballot = Ballot {
 /// The checker's records of elections.
 #[derive(Debug)]
 pub(super) struct Elections {
-    quorum: usize,
     /// By index of the node.
     nodes: Vec<Candidacy>,
     /// Each prepared ballot, and whether its proposer was allowed to campaign.
@@ -75,7 +75,6 @@ struct ReportedVotes {
 impl Elections {
     pub(super) fn new(nodes: usize) -> Elections {
         Elections {
-            quorum: nodes / 2 + 1,
             nodes: vec![Candidacy::default(); nodes],
             prepared: BTreeMap::new(),
             told: BTreeMap::new(),
@@ -97,23 +96,24 @@ impl Elections {
     }
 
     /// A node sends a message to a peer.
-    pub(super) fn on_send(&mut self, node: NodeId, to: NodeId, message: &Message, now: Time) {
+    pub(super) fn on_send(&mut self, node: NodeId, to: NodeId, message: &Message, now: Time, members: &Configurations) {
         match message {
             Message::PreVoteAnswer {
                 attempt, granted: true, ..
             } => *self.candidacy(to).granted_by.entry(*attempt).or_default() |= 1 << node.0,
             Message::HandOver { .. } => self.candidacy(to).is_handed_over = true,
-            Message::Prepare { ballot, .. } if !self.prepared.contains_key(ballot) => self.prepares(node, *ballot),
+            Message::Prepare { ballot, .. } if !self.prepared.contains_key(ballot) => {
+                self.prepares(node, *ballot, members.quorum(*ballot))
+            }
             Message::HeartbeatAck(ack) => self.candidacy(node).followed = (ack.ballot, now),
             _ => {}
         }
     }
 
-    fn prepares(&mut self, node: NodeId, ballot: Ballot) {
-        let quorum = self.quorum as u32;
+    fn prepares(&mut self, node: NodeId, ballot: Ballot, quorum: usize) {
         let candidate = self.candidacy(node);
         // Its own vote is not sent as a message.
-        let is_granted = |by: &u64| (by | 1 << node.0).count_ones() >= quorum;
+        let is_granted = |by: &u64| (by | 1 << node.0).count_ones() as usize >= quorum;
         // A leader may move to a higher ballot without a pre-vote.
         let is_granted = candidate.granted_by.values().any(is_granted) || candidate.is_handed_over || candidate.leads;
         candidate.granted_by.clear();
@@ -142,7 +142,7 @@ impl Elections {
     pub(super) fn check_proposal(
         &self,
         slot: Slot,
-        ballot: Ballot,
+        (ballot, quorum): (Ballot, usize),
         entry: &Entry,
         own: Option<(Ballot, u32)>,
     ) -> CheckResult {
@@ -157,12 +157,12 @@ impl Elections {
         let allow = shown
             .iter()
             .filter(|shown| shown.is_none_or(|(ballot, _)| ballot <= accepted_at));
-        if allow.count() >= self.quorum {
+        if allow.count() >= quorum {
             return Ok(());
         }
         let highest = shown.iter().flatten().map(|(ballot, _)| *ballot).max();
         let why = match highest {
-            Some(highest) if shown.len() >= self.quorum => format!("promises show another one accepted at {highest}"),
+            Some(highest) if shown.len() >= quorum => format!("promises show another one accepted at {highest}"),
             _ => format!("at most {} of its quorum have promised", shown.len()),
         };
         let text = format!(
@@ -177,17 +177,23 @@ impl Elections {
     ///
     /// # Errors
     /// A leader was deposed by a node without a pre-vote quorum, or a node does not wait between elections.
-    pub(super) fn on_note(&mut self, node: NodeId, note: &Note, now: Time, local: Time) -> CheckResult {
+    pub(super) fn on_note(
+        &mut self,
+        node: NodeId,
+        note: &Note,
+        (now, local): (Time, Time),
+        members: &Configurations,
+    ) -> CheckResult {
         match note {
             Note::Leads { .. } => self.candidacy(node).leads = true,
             Note::Duels { is_on } => self.candidacy(node).duels = *is_on,
             Note::StartsPhase1 { ballot, .. } if self.candidacy(node).duels => {
                 self.candidacy(node).is_handed_over = true; // it need not ask, either
-                self.prepares(node, *ballot);
+                self.prepares(node, *ballot, members.quorum(*ballot));
             }
             Note::StepsDown { ballot, .. } => {
                 self.candidacy(node).leads = false;
-                return self.check_deposed(*ballot, now);
+                return self.check_deposed(*ballot, members.quorum(*ballot), now);
             }
             Note::LostElection { .. } if self.candidacy(node).duels => self.candidacy(node).leads = false,
             Note::LostElection { tries, .. } => return self.check_backoff(node, *tries, local),
@@ -196,16 +202,18 @@ impl Elections {
         Ok(())
     }
 
-    fn check_deposed(&self, ballot: Ballot, now: Time) -> CheckResult {
+    fn check_deposed(&self, ballot: Ballot, quorum: usize, now: Time) -> CheckResult {
         let follows = |candidacy: &&Candidacy| {
             candidacy.followed.0 == ballot && now.since(candidacy.followed.1) <= FOLLOWED_WITHIN
         };
         let followers = self.nodes.iter().filter(follows).count();
-        let mut above = self.prepared.range((Excluded(ballot), Unbounded));
+        let mut above = self
+            .prepared
+            .range((Excluded(ballot), Excluded(Ballot::floor(ballot.config() + 1))));
         let Some((highest, _)) = above.clone().next_back() else {
             return Ok(());
         };
-        if followers + 1 < self.quorum || above.any(|(_, is_granted)| *is_granted) {
+        if followers + 1 < quorum || above.any(|(_, is_granted)| *is_granted) {
             return Ok(());
         }
         Err(Violation {
@@ -284,7 +292,8 @@ mod tests {
         };
         elections.on_receive(NodeId(1), NodeId(2), &promise(ballot(3, 1), vec![accepted]));
         let own = Some((ballot(1, 1), old.crc));
-        let judge = |elections: &Elections, entry| elections.check_proposal(Slot(1), ballot(3, 1), entry, own).is_ok();
+        let judge =
+            |elections: &Elections, entry| elections.check_proposal(Slot(1), (ballot(3, 1), 2), entry, own).is_ok();
         assert!(judge(&elections, &new));
         assert!(!judge(&elections, &old), "2.2 is above 1.1");
         assert!(!judge(&elections, &mine), "the slot is not free");

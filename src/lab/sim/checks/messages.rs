@@ -18,7 +18,7 @@ impl Checks {
         now: Time,
         is_synced: bool,
     ) -> CheckResult {
-        self.elections.on_send(node, to, message, now);
+        self.elections.on_send(node, to, message, now, &self.configurations);
         self.followed.on_send(node, message, now);
         if !is_synced {
             self.report(
@@ -35,12 +35,15 @@ impl Checks {
                 | Message::PreVoteAnswer { .. }
                 | Message::RecoverAnswer(_)
         );
-        if counts && disk.recovers {
-            let rule = match message {
-                Message::RecoverAnswer(_) => "recover-from-the-whole",
-                _ => "recover-before-votes",
-            };
-            return fail(rule, format!("{node} says {message}, and has not recovered"));
+        if let Some(config) = message.config().filter(|_| counts) {
+            self.check_voter(node, config, || format!("says {message}"))?;
+            if !(self.configurations.numbered(config)).is_some_and(|config| self.is_entitled(node, config)) {
+                let rule = match message {
+                    Message::RecoverAnswer(_) => "recover-from-the-whole",
+                    _ => "recover-before-votes",
+                };
+                return fail(rule, format!("{node} says {message}, and has not recovered"));
+            }
         }
         let proves = match message {
             Message::Prepare { ballot, .. } => disk.used.contains(ballot),
@@ -161,6 +164,8 @@ impl Checks {
 
     /// Checks an ACCEPT: one entry for a slot and a ballot, and no other entry for a chosen slot.
     fn check_proposal(&mut self, node: NodeId, slot: Slot, ballot: Ballot, entry: &Entry) -> CheckResult {
+        self.check_voter(node, ballot.config(), || format!("proposes slot {slot}"))?;
+        self.check_slot(node, slot, ballot)?;
         let first = *self.proposed.entry((slot, ballot)).or_insert(entry.crc);
         if first != entry.crc {
             return fail(
@@ -170,7 +175,8 @@ impl Checks {
         }
         let own = self.disks[usize::from(node.0) - 1].held.get(&slot).copied();
         if own.is_none_or(|(accepted_at, _)| accepted_at < ballot) {
-            self.unless_ignored(self.elections.check_proposal(slot, ballot, entry, own))?;
+            let quorum = self.configurations.quorum(ballot);
+            self.unless_ignored(self.elections.check_proposal(slot, (ballot, quorum), entry, own))?;
         }
         match self.chosen(slot) {
             Some((earlier, chosen)) if chosen.crc != entry.crc && ballot > *earlier => {
@@ -200,7 +206,7 @@ impl Checks {
     /// The note accuses a peer without a reason, or reports an election that should not have happened.
     pub(crate) fn on_note(&mut self, node: NodeId, note: &Note, now: Time, local: Time) -> CheckResult {
         if let Note::Paxos(note) = note {
-            self.elections.on_note(node, note, now, local)?;
+            self.elections.on_note(node, note, (now, local), &self.configurations)?;
         }
         let accuses = matches!(
             note,

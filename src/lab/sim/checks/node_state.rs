@@ -81,12 +81,12 @@ impl Checks {
             return Ok(());
         };
         let round = replica.confirmed_round();
-        if std::mem::replace(&mut self.disk_mut(node).confirmed, (ballot, round)) == (ballot, round) {
+        if std::mem::replace(&mut self.disk_mut(node).confirmed, (ballot, round)) == (ballot, round) || round == 0 {
             return Ok(());
         }
         match self.followed.since(ballot, round) {
             // By the node's own quorum size. Other rules check whether that is a majority.
-            Some(others) if others + 1 < replica.membership().quorum(Slot::ZERO) => {
+            Some(others) if others + 1 < replica.membership().quorum() => {
                 let text = format!(
                     "{node} takes round {round} of {ballot} as confirmed, and {others} others have followed it since it was begun"
                 );

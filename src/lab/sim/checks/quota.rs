@@ -4,13 +4,15 @@ use super::{CheckResult, fail};
 use std::collections::BTreeMap;
 use synod_engine::kv::State;
 use synod_engine::machine::Quota;
-use synod_paxos::{Entry, NodeId, Slot};
+use synod_paxos::{Entry, Membership, NodeId, Slot};
 
 /// The quotas that one process was started with or was sent.
 #[derive(Debug)]
 pub(in crate::sim) struct KnownQuotas {
     own: Quota,
     reported: BTreeMap<NodeId, u64>,
+    /// The members when the process last read its input.
+    members: Membership,
     /// The version of the protocol in force when the process last read its input.
     version: u16,
     /// The limit before that: the process may propose before it has looked at all of the new input.
@@ -29,19 +31,26 @@ impl KnownQuotas {
         KnownQuotas {
             own,
             reported: BTreeMap::new(),
+            members: Membership::founding([NodeId(1)]),
             version: 1,
             limit_before: u64::MAX,
         }
     }
 
     /// The process begins to read input.
-    pub(in crate::sim) fn on_gather(&mut self, version: u16) {
+    pub(in crate::sim) fn on_gather(&mut self, version: u16, members: &Membership) {
+        if self.members != *members {
+            self.members = members.clone();
+            self.reported.retain(|node, _| members.is_member(*node));
+        }
         self.version = version;
         self.limit_before = self.lowest();
     }
 
     pub(in crate::sim) fn on_report(&mut self, from: NodeId, quota_bytes: u64) {
-        self.reported.insert(from, quota_bytes);
+        if self.members.is_member(from) {
+            self.reported.insert(from, quota_bytes);
+        }
     }
 
     /// The most data that an entry may leave which the process proposes now, bytes.
@@ -51,7 +60,10 @@ impl KnownQuotas {
 
     fn lowest(&self) -> u64 {
         match self.version {
-            3.. => self.reported.values().copied().fold(self.own.bytes, u64::min),
+            3.. => {
+                let of_voters = self.reported.iter().filter(|(node, _)| self.members.contains(**node));
+                of_voters.map(|(_, bytes)| *bytes).fold(self.own.bytes, u64::min)
+            }
             _ if self.own.is_explicit => self.own.bytes,
             _ => u64::MAX,
         }

@@ -30,7 +30,7 @@ fn lost_state_is_back_once_a_new_incarnation_has_recovered() {
         );
         let restarted = checks.on_restart(NODE, Slot::ZERO, &[life(generation)]);
         restarted.expect("all is there");
-        syncs(&mut checks, &[Record::Recovered]);
+        syncs(&mut checks, &[Record::Recovered { config: 1 }]);
         assert!(!checks.has_lost_state(NODE), "life {generation} has recovered");
     }
 }
@@ -40,7 +40,7 @@ fn lost_state_is_back_once_a_new_incarnation_has_recovered() {
 #[test]
 fn the_recovery_of_an_earlier_incarnation_in_an_old_copy_does_not_count() {
     let mut checks = Checks::new(3);
-    let second = [life(2), Record::Recovered];
+    let second = [life(2), Record::Recovered { config: 1 }];
     checks.on_disk_loss(NODE);
     syncs(&mut checks, &second);
     syncs(&mut checks, &second); // carried along
@@ -55,7 +55,7 @@ fn the_recovery_of_an_earlier_incarnation_in_an_old_copy_does_not_count() {
 
     syncs(&mut checks, &[life(3)]);
     assert!(checks.has_lost_state(NODE));
-    syncs(&mut checks, &[Record::Recovered]);
+    syncs(&mut checks, &[Record::Recovered { config: 1 }]);
     assert!(!checks.has_lost_state(NODE));
 }
 

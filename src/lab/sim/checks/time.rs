@@ -43,7 +43,8 @@ pub(in crate::sim) struct ClockErrors {
 #[derive(Debug)]
 pub(super) struct TimeCheck {
     pub(super) errors: ClockErrors,
-    is_single_voter: bool,
+    /// Whether the cluster has, or has had, a single voter.
+    pub(super) is_single_voter: bool,
     /// When each write first reached a node, and when its last attempt did.
     writes: BTreeMap<(u128, u64, u64), (Time, Time)>,
     /// When each entry was first sent or written, by slot and checksum.

@@ -72,6 +72,7 @@ impl Checks {
             .builds
             .0
             .iter()
+            .take(self.founders().len())
             .position(|running| !running.has_known(version, now))
         else {
             return Ok(());

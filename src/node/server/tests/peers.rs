@@ -309,11 +309,12 @@ fn a_peer_that_does_not_read_misses_bulk_and_keeps_its_link_and_its_heartbeats()
 #[test]
 fn a_host_name_that_no_server_answers_for_hinders_nobody() {
     let (node, listener) = node_with_a_played_peer();
+    let link = take_dialled(&node, &listener);
     let (questions, asked) = mpsc::channel();
     let (answers, answer) = mpsc::channel::<io::Result<Vec<SocketAddr>>>();
     node.ask(move |node| {
         let server = node.server_mut();
-        let waker = Waker::new(server.poll.registry(), RESOLVER).unwrap();
+        let waker = mio::Waker::new(server.poll.registry(), RESOLVER).unwrap();
         let look_up = move |name: &str| {
             questions.send(name.to_owned()).unwrap();
             answer
@@ -321,11 +322,16 @@ fn a_host_name_that_no_server_answers_for_hinders_nobody() {
                 .unwrap_or_else(|_| Err(io::Error::other("the test is over")))
         };
         server.resolver = Some(Resolver::with(waker, look_up).unwrap());
-        server.addresses.insert(NodeId(3), Address::new("three.test:7003"));
-        server.connections.add_peer(NodeId(3), server.clock);
+        server
+            .addresses
+            .entry(NodeId(3))
+            .or_default()
+            .set(&["three.test:7003".into()]);
+        server.connections.hurry_dial(server.clock, NodeId(3));
     });
     assert_eq!(asked.recv_timeout(Duration::from_secs(10)).unwrap(), "three.test:7003");
     // The lookup blocks from now on. Other peers can still connect.
+    drop(link);
     let _link = take_dialled(&node, &listener);
     let three = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     answers.send(Ok(vec![three.local_addr().unwrap()])).unwrap();

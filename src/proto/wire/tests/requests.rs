@@ -1,5 +1,6 @@
 //! Random requests and replies of both versions of the protocol.
 
+use super::members;
 use super::values::{count, node, slot};
 use crate::kv::query::Entry;
 use crate::kv::{
@@ -160,6 +161,7 @@ pub(super) fn request() -> BoxedStrategy<Request> {
         1 => query().prop_map(RequestOp::Query),
         1 => (query(), slot()).prop_map(|(query, at_least)| RequestOp::QueryStale { query, at_least }),
         1 => select(vec![RequestOp::Status, RequestOp::FinishUpgrade, RequestOp::Nodes]),
+        1 => members::request().prop_map(|request| RequestOp::Members(Box::new(request))),
         1 => (range(), count()).prop_map(|(range, after)| RequestOp::Watch { range, after }),
         1 => any::<u64>().prop_map(|request_id| RequestOp::Unwatch { request_id }),
     ];
@@ -298,6 +300,7 @@ fn served() -> BoxedStrategy<Served> {
         1 => stale,
         1 => ".{0,50}".prop_map(Served::Status),
         1 => node_list().prop_map(Served::Nodes),
+        1 => members::view().prop_map(|view| Served::Members(Box::new(view))),
         1 => key_changes().prop_map(Served::Changes),
         1 => count().prop_map(|after| Served::Compacted { after }),
         1 => Just(Served::Unwatched),

@@ -1,5 +1,6 @@
 //! Random frames between nodes, and random records.
 
+use super::members::{announcement, configuration};
 use super::requests::{bytes, command, command_of_client, reply, request};
 use crate::kv::Stamp;
 use crate::wire::bytes::COUNT_MAX;
@@ -89,7 +90,8 @@ pub(super) fn entry() -> BoxedStrategy<Entry> {
     });
     let noop = count().prop_map(|stamp| body::noop(LogTime(stamp)));
     let noop_with_ballot = (stamp(), count()).prop_map(|(stamp, unix_ms)| body::stamped_noop(stamp, unix_ms));
-    prop_oneof![batch, batch_with_time, version, noop, noop_with_ballot, unknown].boxed()
+    let config = (stamp(), configuration()).prop_map(|(stamp, next)| body::config(stamp.ballot, &next));
+    prop_oneof![config, batch, batch_with_time, version, noop, noop_with_ballot, unknown].boxed()
 }
 
 pub(super) fn promise() -> impl Strategy<Value = Promise> {
@@ -253,8 +255,9 @@ fn message() -> BoxedStrategy<Message> {
         chosen_upto,
     });
     let hand_over = ballot().prop_map(|ballot| Message::HandOver { ballot });
-    let recover = (incarnation(), any::<u64>(), any::<u32>(), open_slot()).prop_map(
-        |(incarnation, nonce, attempt, from_slot)| Message::Recover {
+    let recover = (incarnation(), any::<u64>(), any::<u32>(), open_slot(), 1..4_u64).prop_map(
+        |(incarnation, nonce, attempt, from_slot, config)| Message::Recover {
+            config,
             incarnation,
             nonce,
             attempt,
@@ -296,9 +299,17 @@ fn node_hello() -> impl Strategy<Value = NodeHello> {
     let identity = (node(), incarnation(), start(), option::of((incarnation(), start())));
     let listed = btree_set(node(), 0..8);
     let addresses = (".{0,20}", ".{0,20}", ".{0,20}", ".{0,20}");
-    let log = (any::<u16>(), count());
+    let log = (any::<u16>(), count(), announcement());
     (identity, any::<bool>(), addresses, listed, base(), roster(), log).prop_map(
-        |(identity, founded, (advertise, debug, store, sentinel), listed, base, roster, (version, log_time))| {
+        |(
+            identity,
+            founded,
+            (advertise, debug, store, sentinel),
+            listed,
+            base,
+            roster,
+            (version, log_time, config),
+        )| {
             NodeHello {
                 node: identity.0,
                 incarnation: identity.1,
@@ -314,6 +325,7 @@ fn node_hello() -> impl Strategy<Value = NodeHello> {
                 version,
                 log_time: LogTime(log_time),
                 redis: RedisAddresses { store, sentinel },
+                config,
             }
         },
     )
@@ -329,6 +341,9 @@ fn with_its_fields(version_max: u16, features: u64, mut kind: HelloKind) -> Hell
     if let HelloKind::Node(node) = &mut kind {
         if features & hello::FEATURE_LEASES != 0 {
             node.lease_ms = 500;
+        }
+        if version_max < 3 {
+            node.config = None;
         }
         if version_max < 2 {
             (node.version, node.log_time) = (1, LogTime(0));
@@ -380,7 +395,7 @@ fn transfer() -> impl Strategy<Value = Transfer> {
 fn progress() -> impl Strategy<Value = Progress> {
     let numbers = (count(), any::<u64>(), count(), any::<u64>(), any::<u32>());
     let connected = btree_set(1..=u16::MAX, 0..7);
-    (numbers, any::<[bool; 3]>(), connected).prop_map(|(numbers, health, connected)| {
+    (numbers, any::<[bool; 3]>(), connected, announcement()).prop_map(|(numbers, health, connected, config)| {
         let (applied, free_bytes, clock_ms, quota_bytes, sync_median_us) = numbers;
         let [is_recovering, is_diverged, is_stopping] = health;
         Progress {
@@ -393,6 +408,7 @@ fn progress() -> impl Strategy<Value = Progress> {
             quota_bytes,
             sync_median_us,
             connected: connected.into_iter().map(NodeId).collect(),
+            config,
         }
     })
 }

@@ -1,0 +1,297 @@
+//! What this node knows about the members: its own configuration, those that peers announce, and whom it connects with.
+//!
+//! Invariant:
+//! * `newer-configuration-decides-links`: Two nodes of a cluster connect if the newer configuration lists the node that is
+//!   behind, or if the same one lists both. So a returning member accepts peers that it never knew, and a removed node
+//!   serves the log but receives none.
+//!
+//! Not here: who votes (`paxos::replica::reconfiguration`), and which changes a leader proposes (`machine::members`).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use synod_paxos::time::Time;
+use synod_paxos::{Announcement, Configuration, NodeId};
+use synod_proto::wire::hello::NodeHello;
+
+/// A connection that a switch has made unwanted stays open this long. Its requests finish meanwhile, and a removed node
+/// learns of its removal.
+const LINGER: Duration = Duration::from_secs(1);
+/// The number that stands for `--cluster`, before a node has a roster.
+const UNFOUNDED: u64 = 0;
+
+/// The peers that a node dials, each with the addresses to try in turn.
+pub type DialList = BTreeMap<NodeId, Vec<Arc<str>>>;
+
+#[derive(Debug)]
+pub(super) struct Members {
+    node: NodeId,
+    /// The configuration that this node has applied.
+    own: Announcement,
+    /// The newest configuration that it has heard of, its own included.
+    newest: Announcement,
+    /// The nodes in `--cluster`, with their addresses.
+    listed: BTreeMap<NodeId, Arc<str>>,
+    /// The addresses in its own configuration.
+    configured: BTreeMap<NodeId, Arc<str>>,
+    /// The addresses that peers advertise in HELLO.
+    advertised: BTreeMap<NodeId, Arc<str>>,
+    peers: BTreeMap<NodeId, Peer>,
+    /// When the connections with these peers are closed.
+    closing: BTreeMap<NodeId, Time>,
+    dial_list: Arc<DialList>,
+    /// Whether `closing` and `dial_list` must be computed again.
+    has_changed: bool,
+}
+
+/// What a peer said last.
+#[derive(Debug)]
+struct Peer {
+    config: Announcement,
+    listed: Vec<NodeId>,
+}
+
+/// The configuration of the sender of a HELLO.
+pub(super) fn config_of(hello: &NodeHello) -> Announcement {
+    match &hello.config {
+        _ if !hello.founded => Announcement::default(),
+        Some(config) => config.clone(),
+        None => Announcement::founding(hello.roster.iter().map(|entry| entry.node).collect()),
+    }
+}
+
+impl Members {
+    /// `listed`: the nodes in `--cluster`. `addresses`: theirs, as far as there are any.
+    pub(super) fn new(node: NodeId, listed: &BTreeSet<NodeId>, addresses: &BTreeMap<NodeId, String>) -> Members {
+        let own = Announcement {
+            number: UNFOUNDED,
+            ..Announcement::founding(listed.iter().copied().collect())
+        };
+        let address_of = |node: &NodeId| {
+            addresses
+                .get(node)
+                .map_or_else(Arc::default, |text| text.as_str().into())
+        };
+        let mut members = Members {
+            node,
+            newest: own.clone(),
+            own,
+            listed: listed.iter().map(|node| (*node, address_of(node))).collect(),
+            configured: BTreeMap::new(),
+            advertised: BTreeMap::new(),
+            peers: BTreeMap::new(),
+            closing: BTreeMap::new(),
+            dial_list: Arc::default(),
+            has_changed: false,
+        };
+        members.update_dial_list();
+        members
+    }
+
+    pub(super) fn own(&self) -> &Announcement {
+        &self.own
+    }
+
+    pub(super) fn newest(&self) -> &Announcement {
+        &self.newest
+    }
+
+    /// Whether the members are still those of `--cluster`.
+    pub(super) fn are_listed_only(&self) -> bool {
+        self.own.number == UNFOUNDED
+    }
+
+    /// What this node tells its peers; `None` in configuration 1, which the roster describes.
+    pub(super) fn announcement(&self) -> Option<Announcement> {
+        (self.own.number > 1).then(|| self.own.clone())
+    }
+
+    /// Whether this node is a member, as far as it has heard.
+    pub(super) fn is_member(&self) -> bool {
+        self.newest.lists(self.node)
+    }
+
+    /// This node has the roster of a founded cluster.
+    pub(super) fn found(&mut self, founders: Vec<NodeId>) {
+        self.set_own(Announcement::founding(founders));
+    }
+
+    /// This node has switched to `next`.
+    pub(super) fn switch(&mut self, next: &Configuration) {
+        let members = next.members.iter();
+        self.configured = members
+            .map(|member| (member.node, member.address.as_str().into()))
+            .collect();
+        self.set_own(next.announcement());
+    }
+
+    fn set_own(&mut self, own: Announcement) {
+        self.hear_of(&own);
+        (self.own, self.has_changed) = (own, true);
+    }
+
+    /// Some node of this cluster is in `config`.
+    pub(super) fn hear_of(&mut self, config: &Announcement) {
+        if config.number > self.newest.number {
+            (self.newest, self.has_changed) = (config.clone(), true);
+        }
+    }
+
+    /// An accepted HELLO.
+    pub(super) fn on_hello(&mut self, hello: &NodeHello) {
+        let (config, listed) = (config_of(hello), hello.listed.clone());
+        self.hear_of(&config);
+        self.peers.insert(hello.node, Peer { config, listed });
+        self.advertised.insert(hello.node, hello.advertise.as_str().into());
+        self.has_changed = true;
+    }
+
+    /// A connected peer is in `config`. Returns whether it was in an earlier one.
+    pub(super) fn on_announcement(&mut self, from: NodeId, config: &Announcement) -> bool {
+        self.hear_of(config);
+        let behind = self
+            .peers
+            .get_mut(&from)
+            .filter(|peer| peer.config.number < config.number);
+        let Some(peer) = behind else { return false };
+        (peer.config, self.has_changed) = (config.clone(), true);
+        true
+    }
+
+    /// The configuration that a peer announced last.
+    pub(super) fn config_at(&self, peer: NodeId) -> Option<&Announcement> {
+        self.peers.get(&peer).map(|peer| &peer.config)
+    }
+
+    /// The ids in the `--cluster` of a peer, by its last HELLO.
+    pub(super) fn listed_by(&self, peer: NodeId) -> Option<&[NodeId]> {
+        self.peers.get(&peer).map(|peer| &peer.listed[..])
+    }
+
+    /// `newer-configuration-decides-links`, for a peer in `config`.
+    ///
+    /// # Errors
+    /// Which of the two nodes is no member.
+    pub(super) fn admit(&self, peer: NodeId, config: &Announcement) -> Result<(), String> {
+        if config.number <= self.own.number && !self.own.lists(peer) {
+            return Err(not_a_member(peer, self.own.number));
+        }
+        if config.number >= self.own.number && !config.lists(self.node) && config.number != UNFOUNDED {
+            return Err(not_a_member(self.node, config.number));
+        }
+        Ok(())
+    }
+
+    /// Where clients reach a node; empty if unknown.
+    pub(super) fn address_of(&self, node: NodeId) -> Arc<str> {
+        let known = [&self.advertised, &self.configured, &self.listed];
+        let mut addresses = known.into_iter().filter_map(|known| known.get(&node));
+        addresses.next().cloned().unwrap_or_default()
+    }
+
+    /// The same `Arc` is returned until the list changes.
+    pub(super) fn dial_list(&self) -> &Arc<DialList> {
+        &self.dial_list
+    }
+
+    /// When [`Members::update`] closes the next connection.
+    pub(super) fn deadline(&self) -> Option<Time> {
+        self.closing.values().copied().min()
+    }
+
+    /// Draws the consequences of everything heard. Returns the peers whose connections must close now, with the reason.
+    pub(super) fn update(&mut self, now: Time) -> Vec<(NodeId, String)> {
+        if !std::mem::take(&mut self.has_changed) && self.deadline().is_none_or(|due| now < due) {
+            return Vec::new();
+        }
+        let (before, mut closed) = (std::mem::take(&mut self.closing), Vec::new());
+        for (node, peer) in &self.peers {
+            let Err(reason) = self.admit(*node, &peer.config) else {
+                continue;
+            };
+            match before.get(node).copied().unwrap_or(now + LINGER) {
+                due if due <= now => closed.push((*node, reason)),
+                due => drop(self.closing.insert(*node, due)),
+            }
+        }
+        for (node, _) in &closed {
+            self.peers.remove(node);
+        }
+        self.update_dial_list();
+        closed
+    }
+
+    /// A node that is behind also dials peers that are ahead. One that is no member also dials all of `--cluster`: the
+    /// members that it knows may be gone.
+    fn update_dial_list(&mut self) {
+        let is_ahead = |peer: &Peer| peer.config.number > self.own.number && peer.config.lists(self.node);
+        let ahead = self.peers.iter().filter(|(_, peer)| is_ahead(peer));
+        let listed = self.listed.keys().filter(|_| !self.is_member());
+        let nodes = (self.own.members().chain(self.newest.members()))
+            .chain(ahead.map(|(node, _)| *node))
+            .chain(listed.copied());
+        let others = nodes.filter(|node| *node != self.node);
+        let list: DialList = others.map(|node| (node, self.addresses_of(node))).collect();
+        if list != *self.dial_list {
+            self.dial_list = Arc::new(list);
+        }
+    }
+
+    fn addresses_of(&self, node: NodeId) -> Vec<Arc<str>> {
+        let mut addresses = Vec::new();
+        for known in [&self.listed, &self.configured, &self.advertised] {
+            let new = known
+                .get(&node)
+                .filter(|new| !new.is_empty() && !addresses.contains(*new));
+            addresses.extend(new.cloned());
+        }
+        addresses
+    }
+}
+
+fn not_a_member(node: NodeId, config: u64) -> String {
+    match config {
+        UNFOUNDED => format!("node id {} is not of this cluster", node.0),
+        _ => format!("{node} is not a member in configuration {config}: `synod members add` adds it"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn config(number: u64, voters: &[u16]) -> Announcement {
+        let voters = voters.iter().copied().map(NodeId).collect();
+        Announcement {
+            number,
+            ..Announcement::founding(voters)
+        }
+    }
+
+    fn node_in(node: u16, own: &Announcement) -> Members {
+        let mut members = Members::new(NodeId(node), &[NodeId(node)].into(), &BTreeMap::new());
+        members.set_own(own.clone());
+        members
+    }
+
+    #[test]
+    fn both_ends_of_a_link_agree_whether_it_is_wanted() {
+        let (old, new) = (config(2, &[1, 2, 3]), config(3, &[3, 4, 5]));
+        let cases = [
+            (
+                (3, &old),
+                (4, &new),
+                true,
+                "a returning member and a peer that it never knew",
+            ),
+            ((3, &old), (1, &new), true, "a removed node serves the log"),
+            ((1, &old), (3, &new), false, "a removed node receives no log"),
+            ((1, &new), (3, &new), false, "a removed node that knows it"),
+            ((1, &old), (2, &old), true, "old voters that must finish the change"),
+        ];
+        for ((a, at_a), (b, at_b), is_wanted, case) in cases {
+            assert_eq!(node_in(a, at_a).admit(NodeId(b), at_b).is_ok(), is_wanted, "{case}");
+            assert_eq!(node_in(b, at_b).admit(NodeId(a), at_a).is_ok(), is_wanted, "{case}");
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! Whether nodes are fit to vote or to lead, by their PROGRESS reports. Safety does not depend on these checks, except for
+//! the last one. They keep a change from stopping the cluster. Invariants:
+//! * `change-needs-current-majority`: A configuration is proposed only while a majority of its voters is current.
+//! * `list-has-majority`: The voters change only if the `--cluster` of each connected future voter lists a majority of
+//!   them. Otherwise the nodes of that list could lose their disks and found a second, empty store, although the first
+//!   one still has its majority.
+
+use super::plan::{self, names};
+use crate::machine::machine::Machine;
+use std::time::Duration;
+use synod_paxos::time::Time;
+use synod_paxos::{Member, NodeId};
+use synod_proto::wire::Progress;
+
+/// The problem of a node that does not report.
+const NOT_CONNECTED: &str = "is not connected";
+
+/// The nodes as one machine sees them now.
+#[derive(Clone, Copy)]
+pub(super) struct Fitness<'a> {
+    pub(super) machine: &'a Machine,
+    pub(super) now: Time,
+}
+
+impl Fitness<'_> {
+    fn report(self, node: NodeId) -> Option<Progress> {
+        let Fitness { machine, now } = self;
+        if node == machine.settings.node {
+            return Some(machine.own_progress(now));
+        }
+        let report = machine.reports.recent(node, now, machine.report_age_max());
+        report.filter(|_| machine.identity.connected().contains(&node)).cloned()
+    }
+
+    /// Chosen slots that `node` had not applied at its last report.
+    pub(super) fn lag(self, node: NodeId) -> Option<u64> {
+        let chosen = self.machine.replica.learner().chosen_upto();
+        self.report(node)
+            .map(|report| chosen.0.saturating_sub(report.applied.0))
+    }
+
+    /// For how long `node` has been current.
+    ///
+    /// # Errors
+    /// Why it is not current among these `voters`, as the rest of a sentence that begins with its name.
+    pub(super) fn current_for(self, node: NodeId, voters: &[NodeId]) -> Result<Duration, String> {
+        let report = self.report(node).ok_or(NOT_CONNECTED)?;
+        let since = match node == self.machine.settings.node {
+            true => Some(self.machine.started),
+            false => self.machine.reports.keeps_up_since(node),
+        };
+        let reached = voters
+            .iter()
+            .filter(|voter| **voter == node || report.connected.contains(voter));
+        match since {
+            _ if report.is_stopping => Err("is shutting down".into()),
+            _ if report.is_diverged => Err("has diverged".into()),
+            _ if report.is_recovering => Err("is recovering".into()),
+            None => Err(format!("is {} slots behind", self.lag(node).unwrap_or(0))),
+            Some(_) if reached.count() <= voters.len() / 2 => Err("reaches no majority of the voters".into()),
+            Some(since) => Ok(self.now.since(since)),
+        }
+    }
+
+    /// Checks that `node` can take on more work: it has space, and has been current for `span`. A node that has started
+    /// within the last lease would not answer PREPARE yet (`wait-for-leases`).
+    pub(super) fn check_ready(self, node: NodeId, voters: &[NodeId], span: Duration) -> Result<(), String> {
+        let current_for = self
+            .current_for(node, voters)
+            .map_err(|problem| format!("{node} {problem}"))?;
+        let Machine { settings, state, .. } = self.machine;
+        match self.report(node) {
+            Some(report) if report.free_bytes < settings.disk_reserve => Err(format!("{node} is out of disk space")),
+            Some(report) if report.quota_bytes < state.usage().min(self.machine.quota().lowest.0) => {
+                Err(format!("the data exceeds the --quota of {node}"))
+            }
+            _ if current_for < span.max(self.machine.identity.lease_length()) => {
+                Err(format!("{node} has only just caught up"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// What prevents the leader from giving all `members` their target roles; empty if nothing does.
+    pub(super) fn obstacles_to_targets(self, members: &[Member]) -> Vec<String> {
+        let next = plan::finish(members);
+        let (voters, span) = (plan::voters(&next), self.machine.settings.promote_after);
+        let joining = members.iter().filter(|member| plan::is_joining(member));
+        let unready = joining.filter_map(|member| self.check_ready(member.node, &voters, span).err());
+        let mut obstacles: Vec<String> = unready.collect();
+        if obstacles.is_empty() {
+            obstacles.extend(self.check_majority(&voters).err());
+        }
+        obstacles.extend(self.check_lists(&next).err());
+        obstacles
+    }
+
+    /// Checks that `next` may follow `members` now.
+    pub(super) fn check_change(self, members: &[Member], next: &[Member]) -> Result<(), String> {
+        let voters = plan::voters(next);
+        self.check_majority(&voters)?;
+        match voters == plan::voters(members) {
+            true => Ok(()),
+            false => self.check_lists(next),
+        }
+    }
+
+    /// `change-needs-current-majority`. A voter that lags cannot vote before it has applied the old configuration's slots.
+    fn check_majority(self, voters: &[NodeId]) -> Result<(), String> {
+        let problem = |node: &NodeId| Some((*node, self.current_for(*node, voters).err()?));
+        let problems: Vec<(NodeId, String)> = voters.iter().filter_map(problem).collect();
+        let (current, needed) = (voters.len() - problems.len(), voters.len() / 2 + 1);
+        if current >= needed {
+            return Ok(());
+        }
+        let absent = problems.iter().filter(|(_, problem)| problem == NOT_CONNECTED);
+        let advice = match names(&Vec::from_iter(absent.map(|(node, _)| *node))) {
+            absent if !absent.is_empty() => format!("start {absent}, or remove {absent} instead"),
+            _ => format!("{} {}; try again later", problems[0].0, problems[0].1),
+        };
+        let verb = |count| if count == 1 { "is" } else { "are" };
+        Err(format!(
+            "only {current} of the future voters {} {} current, and {needed} {} needed: {advice}",
+            names(voters),
+            verb(current),
+            verb(needed),
+        ))
+    }
+
+    /// `list-has-majority`.
+    fn check_lists(self, next: &[Member]) -> Result<(), String> {
+        let voters = plan::voters(next);
+        let is_short = |node: &NodeId| {
+            let listed = self.report(*node).and(self.machine.identity.listed_by(*node));
+            listed
+                .is_some_and(|listed| voters.iter().filter(|voter| listed.contains(voter)).count() <= voters.len() / 2)
+        };
+        let short: Vec<NodeId> = voters.iter().copied().filter(is_short).collect();
+        if short.is_empty() {
+            return Ok(());
+        }
+        let list = next
+            .iter()
+            .map(|member| format!("{}={}", member.node.0, member.address));
+        Err(format!(
+            "{} could found a second cluster after a disk loss: restart {} with --cluster {}",
+            names(&short),
+            if short.len() == 1 { "it" } else { "each" },
+            Vec::from_iter(list).join(",")
+        ))
+    }
+}

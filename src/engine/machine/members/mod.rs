@@ -1,0 +1,304 @@
+//! A leader's decisions about members: it answers requests, promotes learners that have caught up, and hands leadership
+//! over.
+//!
+//! Everything that a change still has to do is in the configuration, as target roles. So any leader continues it, and
+//! nothing depends on the client that asked for it.
+//!
+//! * `plan`: the members after a request. `fitness`: whether the nodes are ready for it. `leadership`: transfers.
+//!
+//! Not here: what every node does when the configuration changes (`reconfiguration`).
+
+mod fitness;
+mod leadership;
+mod plan;
+
+pub(super) use leadership::Leadership;
+
+use super::agreement::Agreement;
+use super::clients::{Requester, not_done, not_supported, refuse, reply};
+use super::io::Effect;
+use super::machine::Machine;
+use fitness::Fitness;
+use leadership::Transfer;
+use plan::Refusal;
+use std::time::Duration;
+use synod_paxos::ballot::CONFIG_MAX;
+use synod_paxos::time::Time;
+use synod_paxos::{Configuration, EntryKind, Member, MemberRole, NodeId, Role};
+use synod_proto::wire::hello::VERSION_WITH_CONFIG;
+use synod_proto::wire::members::MemberView;
+use synod_proto::wire::request::UPGRADE_DETAIL;
+use synod_proto::wire::{Code, MembersOp, MembersRequest, MembersView, Outcome, Served, body};
+
+impl Machine {
+    /// The newest chosen configuration, and the state of its members as far as this node knows.
+    pub fn members_view(&self, now: Time) -> MembersView {
+        let (config, members) = self.newest_members();
+        let (fitness, voters) = (self.fitness(now), plan::voters(&members));
+        let lacks_voter = |listed: Vec<NodeId>| !voters.iter().all(|voter| listed.contains(voter));
+        let view = |member: &Member| MemberView {
+            node: member.node,
+            address: member.address.clone(),
+            role: member.role,
+            target: member.target,
+            is_preferred: member.is_preferred,
+            has_outdated_list: self.identity.listed_by(member.node).is_some_and(lacks_voter),
+            lag: fitness.lag(member.node),
+            problem: fitness.current_for(member.node, &voters).err().unwrap_or_default(),
+        };
+        let is_changing = members.iter().any(Member::is_changing);
+        // The first entry of a configuration is the barrier of its first leader.
+        let has_begun = self.state.timeline().ballot.config() == config;
+        MembersView {
+            config,
+            is_complete: has_begun && !is_changing,
+            leader: self.replica.role().keeps_clients().then_some(self.settings.node),
+            waits_for: match is_changing {
+                true => fitness.obstacles_to_targets(&members).join("; "),
+                false => String::new(),
+            },
+            members: members.iter().map(view).collect(),
+        }
+    }
+
+    /// The reply to a request that has succeeded.
+    pub(super) fn members_outcome(&self, now: Time) -> Outcome {
+        Outcome::Done(Served::Members(Box::new(self.members_view(now))))
+    }
+
+    /// The number and the members of the pending configuration, or else of the current one.
+    fn newest_members(&self) -> (u64, Vec<Member>) {
+        if let Some(newest) = self.state.configurations().iter().next_back() {
+            return (newest.number, newest.members.clone());
+        }
+        let founder =
+            |node: &NodeId| Member::new(*node, self.identity.address_of(*node).to_string(), MemberRole::Voter);
+        (1, self.replica.membership().voters().iter().map(founder).collect())
+    }
+
+    fn fitness(&self, now: Time) -> Fitness<'_> {
+        Fitness { machine: self, now }
+    }
+
+    /// Whether this node answers the request itself. It lists the members without a leader too: that is when an operator
+    /// needs them most. A leader of an older build does not know the request.
+    pub(super) fn answers_members(&self, request: &MembersRequest, agreement: &Agreement<'_>) -> bool {
+        let leader_version = agreement
+            .reachable_leader()
+            .and_then(|leader| self.identity.version_of(leader));
+        agreement.role.keeps_clients()
+            || request.op == MembersOp::List && leader_version.is_none_or(|version| version < VERSION_WITH_CONFIG)
+    }
+
+    /// Answers a request at once, or when its entry is applied, or when leadership is handed over.
+    pub(super) fn on_members(
+        &mut self,
+        now: Time,
+        requester: Requester,
+        request: &MembersRequest,
+        deadline: Time,
+        effects: &mut Vec<Effect>,
+    ) {
+        let begun = match request.op {
+            MembersOp::List => Err(self.members_outcome(now)),
+            MembersOp::Leader(to) => self.begin_transfer(now, to, requester),
+            _ => self.begin_change(now, request).map(|()| {
+                self.clients.await_change(now, EntryKind::Config, requester, deadline);
+            }),
+        };
+        if let Err(outcome) = begun {
+            reply(
+                requester,
+                outcome,
+                &Agreement::of(&self.replica, &self.identity),
+                effects,
+            );
+        }
+    }
+
+    /// Whether this node leads, knows the newest configuration, and has neither a switch nor a transfer under way.
+    fn is_settled(&self) -> bool {
+        let is_switching =
+            self.state.configurations().pending().is_some() || self.clients.writes.awaits(EntryKind::Config);
+        self.is_sure_of_version() && !is_switching && !self.leadership.holds_writes() && self.shutdown.is_none()
+    }
+
+    fn check_settled(&self) -> Result<(), Outcome> {
+        if !self.is_settled() {
+            return Err(not_done(Code::Busy));
+        }
+        if self.state.version() < VERSION_WITH_CONFIG {
+            let detail = format!("this needs protocol version {VERSION_WITH_CONFIG}: run `{UPGRADE_DETAIL}`");
+            return Err(not_supported(detail));
+        }
+        Ok(())
+    }
+
+    /// Proposes the configuration that `request` asks for. `Err`: the outcome is known at once.
+    fn begin_change(&mut self, now: Time, request: &MembersRequest) -> Result<(), Outcome> {
+        self.check_settled()?;
+        let (number, members) = self.newest_members();
+        let planned = match &request.op {
+            MembersOp::Change { add, remove } => plan::change(&members, add, remove),
+            MembersOp::Prefer(nodes) => plan::prefer(&members, nodes),
+            MembersOp::Cancel => Ok(plan::cancel(&members)),
+            MembersOp::List | MembersOp::Leader(_) => Ok(members.clone()),
+        };
+        let is_done = planned.as_ref() == Ok(&members);
+        // A change that was completed meanwhile also leaves nothing to cancel.
+        if request.config != number && (!is_done || request.op == MembersOp::Cancel) {
+            return Err(refused(
+                "the members have changed meanwhile: check `synod members`".into(),
+            ));
+        }
+        let next = match planned {
+            Ok(_) if is_done => return Err(self.members_outcome(now)),
+            Ok(next) => next,
+            Err(Refusal::Invalid(reason)) => return Err(refused(reason)),
+            Err(Refusal::InProgress) => {
+                let obstacles = self.fitness(now).obstacles_to_targets(&members);
+                let state = obstacles.first().map_or("it is about to finish", String::as_str);
+                return Err(refused(format!(
+                    "a change is in progress ({state}): wait, or run `synod members cancel`"
+                )));
+            }
+        };
+        self.fitness(now).check_change(&members, &next).map_err(refused)?;
+        self.propose_members(now, number, next)
+    }
+
+    /// Proposes the configuration after `number`, with the newest incarnation of each voter.
+    fn propose_members(&mut self, now: Time, number: u64, mut members: Vec<Member>) -> Result<(), Outcome> {
+        if number == CONFIG_MAX {
+            return Err(refused(format!(
+                "all {CONFIG_MAX} configuration numbers are used: restore a backup into a new cluster"
+            )));
+        }
+        for member in &mut members {
+            member.incarnation = self.identity.incarnation_of(member.node).filter(|_| member.is_voter());
+        }
+        let are_named = members
+            .iter()
+            .all(|member| member.incarnation.is_some() == member.is_voter());
+        let (Role::Leader(ballot), true) = (self.replica.role(), are_named && self.replica.has_window()) else {
+            return Err(not_done(Code::Busy));
+        };
+        let next = Configuration {
+            number: number + 1,
+            first: self.replica.first_slot_of_next(),
+            members,
+        };
+        let entry = body::config(ballot, &next);
+        let slot = self.replica.propose(now, entry.clone(), &mut self.out);
+        self.clients
+            .writes
+            .on_change_proposed(slot.expect("this node leads"), entry);
+        Ok(())
+    }
+
+    /// A leader completes the change in progress, and hands over to a preferred voter, once the nodes are ready for it.
+    pub(super) fn pursue_targets(&mut self, now: Time) {
+        let Some(current) = self
+            .state
+            .configurations()
+            .current()
+            .filter(|_| self.is_settled())
+            .cloned()
+        else {
+            return;
+        };
+        let members = &current.members;
+        if members.iter().any(Member::is_changing) && self.fitness(now).obstacles_to_targets(members).is_empty() {
+            // If the window is full, the next report brings another try.
+            self.propose_members(now, current.number, plan::finish(members))
+                .unwrap_or_default();
+            return;
+        }
+        let is_preferred = current.member(self.settings.node).is_some_and(|own| own.is_preferred);
+        let Some(wait) = self.leadership.preference_wait(now).filter(|_| !is_preferred) else {
+            return;
+        };
+        let voters = self.replica.membership().voters();
+        let mut preferred = members.iter().filter(|member| member.is_preferred);
+        if let Some(to) = preferred.find(|member| self.fitness(now).check_ready(member.node, voters, wait).is_ok()) {
+            self.leadership.on_attempt(now, wait);
+            self.hold_writes_for(now, to.node, None);
+        }
+    }
+
+    /// `Err`: the outcome is known at once.
+    fn begin_transfer(&mut self, now: Time, to: NodeId, requester: Requester) -> Result<(), Outcome> {
+        self.check_settled()?;
+        if to == self.settings.node {
+            return Err(self.members_outcome(now));
+        }
+        let (_, members) = self.newest_members();
+        plan::check_voter(&members, to).map_err(refused)?;
+        let mut preferred = members.iter().filter(|member| member.is_preferred).peekable();
+        if preferred.peek().is_some() && !preferred.any(|member| member.node == to) {
+            return Err(refused(format!(
+                "{to} is not preferred: run `synod members prefer` first"
+            )));
+        }
+        let ready = self
+            .fitness(now)
+            .check_ready(to, &plan::voters(&members), Duration::ZERO);
+        ready.map_err(|problem| refused(format!("{problem}, so it cannot lead now: check `synod members`")))?;
+        self.hold_writes_for(now, to, Some(requester));
+        Ok(())
+    }
+
+    fn hold_writes_for(&mut self, now: Time, to: NodeId, requester: Option<Requester>) {
+        self.leadership.transfer = Some(Transfer {
+            to,
+            until: now + self.settings.election_timeout,
+            announced: None,
+            requester,
+        });
+    }
+
+    /// Hands over once everything proposed is applied, and the successor knows that it is chosen.
+    pub(super) fn continue_transfer(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        let Some(transfer) = &mut self.leadership.transfer else {
+            return;
+        };
+        let Transfer {
+            to, until, requester, ..
+        } = *transfer;
+        let applied = self.state.applied();
+        let is_drained = self.replica.first_open() == applied.next();
+        let peers = self.replica.peer_progress();
+        let has_all = peers
+            .iter()
+            .any(|(node, peer)| *node == to && peer.chosen_upto >= applied);
+        let outcome = if !matches!(self.replica.role(), Role::Leader(_)) {
+            not_done(Code::NotLeader)
+        } else if is_drained && has_all {
+            let outcome = self.members_outcome(now);
+            self.replica.hand_over_to(now, to, &mut self.out);
+            outcome
+        } else if now >= until {
+            refused(format!(
+                "{to} did not catch up within the election timeout: try again under less load"
+            ))
+        } else {
+            if is_drained && transfer.announced.replace(applied) != Some(applied) {
+                self.replica.begin_round(now, &mut self.out);
+            }
+            return;
+        };
+        self.leadership.transfer = None;
+        if let Some(requester) = requester {
+            reply(
+                requester,
+                outcome,
+                &Agreement::of(&self.replica, &self.identity),
+                effects,
+            );
+        }
+    }
+}
+
+fn refused(reason: String) -> Outcome {
+    refuse(Code::Refused, reason)
+}

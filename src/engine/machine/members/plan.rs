@@ -1,0 +1,204 @@
+//! The members after a request, as a function of the members before it.
+//!
+//! A change with new voters takes two configurations. The first adds them as learners and records every member's target
+//! role. The second, which the leader proposes by itself, applies all targets at once. So the voters never pass through a
+//! set that nobody asked for.
+//!
+//! Not here: whether the nodes are fit for the change (`fitness`).
+
+use synod_paxos::membership::MEMBERS_MAX;
+use synod_paxos::{Member, MemberRole, NodeId};
+use synod_proto::wire::members::NewMember;
+
+/// Why the members cannot become what a request asks for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Refusal {
+    /// Another change waits for its new voters.
+    InProgress,
+    /// The request makes no sense for these members, for this reason.
+    Invalid(String),
+}
+
+/// Adds and removes members.
+pub(super) fn change(before: &[Member], add: &[NewMember], remove: &[NodeId]) -> Result<Vec<Member>, Refusal> {
+    let mut members = before.to_vec();
+    for member in members.iter_mut().filter(|member| remove.contains(&member.node)) {
+        member.target = None;
+    }
+    for NewMember { node, address, role } in add {
+        let place = members.binary_search_by_key(node, |member| member.node);
+        let place = place.unwrap_or_else(|place| {
+            members.insert(place, Member::new(*node, String::new(), MemberRole::Learner));
+            members[place].is_new = true;
+            place
+        });
+        members[place].address.clone_from(address);
+        members[place].target = Some(*role);
+    }
+    check(&members, add).map_err(Refusal::Invalid)?;
+    // The address of a new voter may be corrected while the change waits for it.
+    let targets = |members: &[Member]| Vec::from_iter(members.iter().map(|member| (member.node, member.target)));
+    if before.iter().any(Member::is_changing) && targets(before) != targets(&members) {
+        return Err(Refusal::InProgress);
+    }
+    Ok(match members.iter().any(is_joining) {
+        true => members,
+        false => finish(&members),
+    })
+}
+
+fn check(members: &[Member], add: &[NewMember]) -> Result<(), String> {
+    if members.len() > MEMBERS_MAX {
+        return Err(format!("a cluster has at most {MEMBERS_MAX} members"));
+    }
+    for NewMember { node, address, .. } in add {
+        let mut others = members.iter().filter(|member| member.node != *node);
+        if let Some(owner) = others.find(|member| member.address.eq_ignore_ascii_case(address)) {
+            return Err(format!("{address} is the address of {}", owner.node));
+        }
+    }
+    if members.iter().any(|member| member.target == Some(MemberRole::Voter)) {
+        return Ok(());
+    }
+    Err(match &voters(members)[..] {
+        [last] => format!("{last} is the last voter"),
+        all => format!("{} are the last voters", names(all)),
+    })
+}
+
+/// Gives every member its target role.
+pub(super) fn finish(before: &[Member]) -> Vec<Member> {
+    let members = before.iter();
+    members
+        .filter_map(|member| Some(settled(member, member.target?)))
+        .collect()
+}
+
+/// Removes the members that the change in progress has added, and resets the targets of the others.
+pub(super) fn cancel(before: &[Member]) -> Vec<Member> {
+    let members = before.iter().filter(|member| !member.is_new);
+    members.map(|member| settled(member, member.role)).collect()
+}
+
+/// Sets the preferred leaders.
+pub(super) fn prefer(before: &[Member], preferred: &[NodeId]) -> Result<Vec<Member>, Refusal> {
+    for node in preferred {
+        check_voter(before, *node).map_err(Refusal::Invalid)?;
+    }
+    let mut members = before.to_vec();
+    for member in &mut members {
+        member.is_preferred = preferred.contains(&member.node);
+    }
+    Ok(members)
+}
+
+/// Checks that `node` could lead.
+pub(super) fn check_voter(members: &[Member], node: NodeId) -> Result<(), String> {
+    match members.iter().find(|member| member.node == node) {
+        Some(member) if member.is_voter() => Ok(()),
+        Some(_) => Err(format!("{node} cannot lead: it is a learner")),
+        None => Err(format!("{node} is not a member: check `synod members`")),
+    }
+}
+
+fn settled(member: &Member, role: MemberRole) -> Member {
+    Member {
+        is_preferred: member.is_preferred && role == MemberRole::Voter,
+        incarnation: member.incarnation,
+        ..Member::new(member.node, member.address.clone(), role)
+    }
+}
+
+/// Whether it is a learner that waits to become a voter.
+pub(super) fn is_joining(member: &Member) -> bool {
+    !member.is_voter() && member.target == Some(MemberRole::Voter)
+}
+
+/// The ids of the voters.
+pub(super) fn voters(members: &[Member]) -> Vec<NodeId> {
+    let voters = members.iter().filter(|member| member.is_voter());
+    voters.map(|member| member.node).collect()
+}
+
+/// `n1 n2 n3`.
+pub(super) fn names(nodes: &[NodeId]) -> String {
+    Vec::from_iter(nodes.iter().map(NodeId::to_string)).join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use MemberRole::{Learner, Voter};
+
+    fn new(node: u16, role: MemberRole) -> NewMember {
+        let (node, address) = (NodeId(node), format!("db{node}:7001"));
+        NewMember { node, address, role }
+    }
+
+    /// Three voters, and the read replica n7.
+    fn cluster() -> Vec<Member> {
+        let members = [new(1, Voter), new(2, Voter), new(3, Voter), new(7, Learner)];
+        members.map(|new| Member::new(new.node, new.address, new.role)).to_vec()
+    }
+
+    fn invalid(words: &str) -> Result<Vec<Member>, Refusal> {
+        Err(Refusal::Invalid(words.into()))
+    }
+
+    #[test]
+    fn a_replacement_keeps_the_old_voters_until_all_targets_apply() {
+        let staged = change(&cluster(), &[new(4, Voter), new(7, Voter)], &[NodeId(3)]).expect("it is valid");
+        assert_eq!(names(&voters(&staged)), "n1 n2 n3");
+        assert_eq!(names(&voters(&finish(&staged))), "n1 n2 n4 n7");
+        assert_eq!(cancel(&staged), cluster(), "the read replica stays");
+    }
+
+    #[test]
+    fn a_change_without_new_voters_takes_one_configuration() {
+        let members = change(&cluster(), &[new(2, Learner), new(8, Learner)], &[NodeId(3)]).expect("it is valid");
+        assert_eq!(names(&voters(&members)), "n1");
+        assert!(!members.iter().any(|member| member.is_changing() || member.is_new));
+    }
+
+    #[test]
+    fn a_repeated_request_changes_nothing_and_another_one_waits() {
+        let add = |members: &[Member], new| change(members, &[new], &[NodeId(3)]);
+        let staged = add(&cluster(), new(4, Voter)).expect("it is valid");
+        assert_eq!(add(&staged, new(4, Voter)).as_ref(), Ok(&staged));
+        assert_eq!(add(&finish(&staged), new(4, Voter)), Ok(finish(&staged)));
+        assert_eq!(add(&staged, new(5, Voter)), Err(Refusal::InProgress));
+        let address = "db4.example:7001".to_owned();
+        let corrected = add(
+            &staged,
+            NewMember {
+                address,
+                ..new(4, Voter)
+            },
+        )
+        .expect("a typo can be corrected");
+        assert_eq!(cancel(&corrected), cluster());
+    }
+
+    #[test]
+    fn impossible_requests_are_refused_with_the_reason() {
+        let node = NodeId(4);
+        let taken = NewMember { node, ..new(2, Voter) };
+        assert_eq!(
+            change(&cluster(), &[taken], &[]),
+            invalid("db2:7001 is the address of n2")
+        );
+        assert_eq!(
+            change(&cluster()[..1], &[], &[NodeId(1)]),
+            invalid("n1 is the last voter")
+        );
+        assert_eq!(
+            prefer(&cluster(), &[NodeId(7)]),
+            invalid("n7 cannot lead: it is a learner")
+        );
+        let many: Vec<NewMember> = (10..71).map(|node| new(node, Learner)).collect();
+        assert_eq!(
+            change(&cluster(), &many, &[]),
+            invalid("a cluster has at most 64 members")
+        );
+    }
+}

@@ -1,0 +1,88 @@
+//! The machine follows the configuration: it passes each switch on to the replica, the identity and the peers, and it
+//! takes the announcements of peers that are ahead.
+//!
+//! Not here: which changes a leader proposes (`members`).
+
+use super::io::Effect;
+use super::machine::Machine;
+use synod_paxos::time::Time;
+use synod_paxos::{Announcement, NodeId};
+use synod_proto::wire::message::ErrorCode;
+
+impl Machine {
+    /// Takes the configuration of the applied state: at startup, after each entry, and after a snapshot was installed.
+    pub(super) fn follow_configuration(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        let configurations = self.state.configurations();
+        if !self.replica.follow(now, configurations, &mut self.out) {
+            return;
+        }
+        let current = configurations.current().expect("configuration 1 needs no switch");
+        for (peer, named) in self.identity.switch(current) {
+            self.replica.know(peer, named);
+            if self.identity.has_greeted_before(peer, named) {
+                let detail = format!("configuration {} names incarnation {named} of {peer}", current.number);
+                let code = ErrorCode::WrongIncarnation;
+                effects.push(Effect::Refuse { peer, code, detail });
+            }
+        }
+        self.reports.keep_only(|node| current.member(node).is_some());
+        self.recover_if_needed(now);
+        // The last watermark of the old configuration must reach the peers before the announcement.
+        self.drain(effects);
+        self.send_progress(now, effects);
+    }
+
+    /// Takes the voters of configuration 1 from the roster, and closes the connections that are no longer wanted.
+    pub(super) fn update_peers(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        if let Some(founders) = self.identity.take_founders() {
+            self.replica.set_founders(founders);
+        }
+        for (peer, detail) in self.identity.take_unwanted_peers(now) {
+            let code = ErrorCode::UnknownNode;
+            effects.push(Effect::Refuse { peer, code, detail });
+        }
+    }
+
+    /// A voter whose incarnation the configuration does not name asks its peers what an earlier one may have promised.
+    pub(super) fn recover_if_needed(&mut self, now: Time) {
+        if self.replica.must_recover() && self.identity.lost_state().is_none() {
+            self.replica.begin_recovery(now, self.identity.nonce(), &mut self.out);
+        }
+    }
+
+    /// A peer reports its configuration.
+    pub(super) fn on_announcement(&mut self, now: Time, from: NodeId, config: &Announcement) {
+        let is_new = self.identity.on_announcement(from, config);
+        self.fetch_from(now, from, is_new);
+    }
+
+    /// Lets the replica fetch from a peer if that is ahead. `is_new`: the peer has just switched.
+    pub(super) fn fetch_from(&mut self, now: Time, peer: NodeId, is_new: bool) {
+        let is_usable = self.identity.is_founded() && self.identity.connected().contains(&peer);
+        if let Some(config) = self.identity.config_at(peer).filter(|_| is_usable) {
+            self.replica.on_announcement(now, peer, config, is_new, &mut self.out);
+        }
+    }
+
+    /// Whether the newest configuration that this node has heard of lists it.
+    pub fn is_member(&self) -> bool {
+        self.identity.is_member()
+    }
+
+    /// Notes when this node has first applied everything that a leader has reported as chosen.
+    pub(super) fn note_caught_up(&mut self) {
+        if !self.has_caught_up && self.replica.leader().is_some() {
+            let is_newest = self.replica.membership().number == self.identity.newest_config().number;
+            self.has_caught_up = is_newest && self.state.applied() >= self.replica.learner().observed_upto();
+        }
+    }
+
+    /// Why a rolling restart must not stop the next node yet, even if this one can serve clients.
+    pub fn join_obstacle(&self) -> Option<String> {
+        let is_voter = self.identity.newest_config().voters.contains(&self.settings.node);
+        if !self.is_founded() || !self.is_member() || is_voter && !self.is_confirmed_voter() {
+            return Some(self.voter_reason());
+        }
+        (!self.has_caught_up).then(|| "it has not caught up since it started".into())
+    }
+}

@@ -1,0 +1,158 @@
+//! The replica's part in changing the members ([`crate::configuration`]). `docs/safety.md` has the proofs. Invariants:
+//! * `alpha-window`: A leader sends ACCEPT for a slot, and votes there, only if the slot is at most α above the last
+//!   applied one, and not above the last slot of its configuration. It then knows the voters of the slot.
+//! * `ballot-has-one-configuration`: A node drops messages of other configurations. If its own ballots are ahead of its
+//!   configuration, it only catches up.
+//! * `no-reads-after-last-slot`: A leader confirms no read once it may have opened the last slot of its configuration.
+//!   The old voters could go on confirming it while the new ones write.
+//! * `vote-if-named-or-recovered`: A voter votes only if the configuration names its incarnation, or it has recovered in
+//!   this configuration.
+//! * `learner-never-counts`: A learner counts in no quorum, grants no lease, is no witness and never leads.
+
+use super::{AfterSync, Proposer, Replica};
+use crate::configuration::{Announcement, Configuration, Configurations};
+use crate::outbox::{Note, Outbox};
+use crate::time::Time;
+use crate::{Ballot, Membership, Message, NodeId, Slot};
+
+impl Replica {
+    /// Sets the voters of configuration 1. They differ from those in [`Config`](super::Config) at a node that was not
+    /// started with the founders' list. Called before this node may vote.
+    pub fn set_founders(&mut self, founders: Vec<NodeId>) {
+        if self.config.membership.number == 1 {
+            self.config.membership = Membership::founding(founders).under(self.config.rules);
+            let is_voter = self.config.membership.contains(self.config.node);
+            self.named = is_voter.then_some(self.config.incarnation);
+            self.incarnations.set_voters(self.config.membership.voters());
+        }
+    }
+
+    /// Takes the configurations of the applied state: at startup, after each entry, and after a snapshot was installed.
+    /// Returns whether this node has switched to another one.
+    pub fn follow(&mut self, now: Time, configurations: &Configurations, out: &mut Outbox) -> bool {
+        let current = configurations.current();
+        let next = current.filter(|current| current.number != self.config.membership.number);
+        if let Some(next) = next {
+            self.switch(now, next, out);
+        }
+        self.last_slot = configurations.pending().map(|pending| pending.first.prev());
+        next.is_some()
+    }
+
+    /// Drops everything that belongs to the old voters. A leader that remains a voter runs phase 1 at once, and its
+    /// followers keep forwarding to it. Otherwise the voters campaign as if it had died.
+    fn switch(&mut self, now: Time, next: &Configuration, out: &mut Outbox) {
+        // Any vote in the next configuration then implies a durable log up to here.
+        self.record_chosen_upto(out);
+        // Without this last watermark, the followers would have to fetch entries that they have accepted.
+        for node in self.other_members() {
+            self.send_heartbeat_to(now, node, out);
+        }
+        let keeps_clients = self.role().keeps_clients();
+        let membership = Membership::of(next).under(self.config.rules);
+        self.named = next.member(self.config.node).and_then(|member| member.incarnation);
+        self.incarnations.set_voters(membership.voters());
+        self.config.membership = membership;
+        self.observe(Ballot::floor(next.number));
+        self.recovery = None;
+        self.after_sync
+            .retain(|(_, claim)| !matches!(claim, AfterSync::Recovered));
+        self.digests.forget_peers();
+        self.grants.release_all();
+        self.catch_up.forget_sources_upto(next.number);
+        out.note(Note::Switches(next.announcement()));
+
+        if keeps_clients && self.may_lead() {
+            return self.campaign(now, true, out);
+        }
+        self.step_down(now, "it does not vote in the next configuration".into(), out);
+        self.proposer = Proposer::Follower;
+        self.election.wait_for_leader(now);
+        let remains = |leader: Ballot| self.config.membership.contains(leader.node);
+        if !self.election.following().is_some_and(remains) {
+            self.election.lose_leader();
+            self.election.campaign_soon(now);
+        }
+    }
+
+    /// A connected peer is in this configuration. `is_new`: it was in another one before.
+    pub fn on_announcement(&mut self, now: Time, from: NodeId, peer: &Announcement, is_new: bool, out: &mut Outbox) {
+        let own = self.config.membership.number;
+        if peer.number == own && is_new {
+            // It has dropped what it was sent before its switch.
+            self.resend_to(now, from, out);
+        }
+        let last = peer.first.prev();
+        if peer.number <= own || self.learner.chosen_upto() >= last {
+            return;
+        }
+        // A leader fetches nothing that it has proposed itself.
+        self.step_down(now, format!("{from} is in configuration {}", peer.number), out);
+        self.learner.observe(last);
+        self.catch_up.add_source(from, peer.number);
+        self.tick_catch_up(now, out);
+    }
+
+    /// `ballot-has-one-configuration`, `learner-never-counts`: whether a message concerns this replica. Chosen entries
+    /// are the same in every configuration, so any peer may request or send them.
+    pub fn accepts_message(&self, from: NodeId, message: &Message) -> bool {
+        let members = &self.config.membership;
+        let is_own = |config| config == members.number && members.contains(from);
+        from != self.config.node && message.config().is_none_or(is_own)
+    }
+
+    /// Whether this node is a voter that has not recovered in this configuration, and must.
+    pub(super) fn lacks_recovery(&self) -> bool {
+        let has_recovered = self.recovered_in == Some(self.config.membership.number);
+        self.named.is_some_and(|named| named != self.incarnations.own()) && !has_recovered
+    }
+
+    /// `vote-if-named-or-recovered`, `ballot-has-one-configuration`. A node's ballots are ahead if it had to start from
+    /// an older snapshot.
+    pub(super) fn is_entitled(&self) -> bool {
+        let is_ahead = self.highest_seen.max(self.promised()).config() > self.config.membership.number;
+        self.named.is_some() && !self.lacks_recovery() && !is_ahead
+    }
+
+    /// `alpha-window`: the last slot whose voters are known to be those of this configuration.
+    fn window_end(&self) -> Slot {
+        let ahead = match self.config.rules.alpha_window {
+            true => self.learner.applied().0 + self.config.alpha,
+            false => u64::MAX,
+        };
+        self.last_slot.unwrap_or(Slot(ahead))
+    }
+
+    /// Whether an entry that this leader proposes now is sent at once. Otherwise it waits for the window, and is dropped
+    /// if its slot turns out to belong to the next configuration.
+    pub fn has_window(&self) -> bool {
+        self.first_open() <= self.window_end()
+    }
+
+    /// The first slot of a configuration that this leader proposes now.
+    pub fn first_slot_of_next(&self) -> Slot {
+        Slot(self.first_open().0 + self.config.alpha + 1)
+    }
+
+    /// `no-reads-after-last-slot`. A last slot that is not known yet lies beyond the window.
+    pub(super) fn may_confirm_reads(&self) -> bool {
+        let opened = self.first_open().prev();
+        opened <= self.window_end() && Some(opened) != self.last_slot
+    }
+
+    /// A leader fills the rest of a configuration that ends with no-ops, and sends the open slots that the window has
+    /// reached.
+    pub(super) fn use_window(&mut self, now: Time, out: &mut Outbox) {
+        let limit = self.window_end();
+        while let Proposer::Leader(leader) = &mut self.proposer {
+            if let Some((slot, entry)) = leader.phase2.next_to_send(limit, now) {
+                self.send_accept(now, slot, entry, out);
+            } else if self.last_slot.is_some_and(|last| leader.phase2.next_slot <= last) {
+                let slot = leader.phase2.next_slot;
+                leader.phase2.open(slot, (self.config.noop)(), now);
+            } else {
+                return;
+            }
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! Changes of members in scripts: the operator's requests, and the connections that follow from a configuration.
+
+use super::Stage;
+use super::commands::node;
+use std::time::Duration;
+use synod::machine::Input;
+use synod::node::input::TurnInput;
+use synod::paxos::{EntryKind, MemberRole, Message, NodeId};
+use synod::wire::members::NewMember;
+use synod::wire::{MembersOp, MembersRequest, RequestOp};
+
+/// Time passes in steps of this length while a script waits for a proposal.
+const STEP: Duration = Duration::from_millis(10);
+const STEPS_MAX: usize = 500;
+
+impl Stage {
+    /// Sends the request of a `members` command.
+    pub(super) fn members(&mut self, id: NodeId, words: &[&str]) {
+        let op = match words {
+            [] => MembersOp::List,
+            ["cancel"] => MembersOp::Cancel,
+            ["leader", to] => MembersOp::Leader(node(to)),
+            ["prefer", nodes @ ..] => MembersOp::Prefer(nodes.iter().copied().map(node).collect()),
+            _ => change(words),
+        };
+        let at = &self.nodes[&id];
+        let config = at
+            .machine
+            .as_ref()
+            .expect("a node that runs")
+            .members_view(at.now)
+            .config;
+        self.send_request(id, RequestOp::Members(Box::new(MembersRequest { config, op })));
+    }
+
+    /// Connects each pair of nodes of which one has the other in its dial list.
+    pub(super) fn dial_wanted_peers(&mut self) {
+        for (a, b) in self
+            .ids()
+            .into_iter()
+            .flat_map(|a| self.ids().into_iter().map(move |b| (a, b)))
+            .collect::<Vec<_>>()
+        {
+            let machine = self.nodes[&a].machine.as_ref();
+            if self.nodes.contains_key(&b)
+                && machine.is_some_and(|machine| machine.identity().dial_list().contains_key(&b))
+            {
+                self.meet_again(a, b);
+            }
+        }
+    }
+
+    /// Lets time pass and delivers messages, until `leader` sends ACCEPT for a configuration.
+    pub(super) fn run_until_configuration(&mut self, leader: NodeId) {
+        for _ in 0..STEPS_MAX {
+            self.advance_time(&self.ids(), STEP, false);
+            while !self.network.is_empty() {
+                let is_proposal = |input: &TurnInput| {
+                    matches!(input, TurnInput::Machine(Input::Paxos { from, message: Message::Accept { entry, .. } })
+                        if *from == leader && entry.kind == EntryKind::Config)
+                };
+                if self.network.iter().any(|message| is_proposal(&message.input)) {
+                    return;
+                }
+                let messages = std::mem::take(&mut self.network);
+                self.deliver(messages);
+            }
+        }
+        panic!("{leader} proposed no configuration");
+    }
+}
+
+/// `add n4 n5 replica n6 remove n1`.
+fn change(words: &[&str]) -> MembersOp {
+    let (mut add, mut remove, mut role) = (Vec::new(), Vec::new(), None);
+    for word in words {
+        match (*word, role) {
+            ("add", _) => role = Some(MemberRole::Voter),
+            ("replica", _) => role = Some(MemberRole::Learner),
+            ("remove", _) => role = None,
+            (id, None) => remove.push(node(id)),
+            (id, Some(role)) => {
+                let (node, address) = (node(id), format!("{id}:7001"));
+                add.push(NewMember { node, address, role });
+            }
+        }
+    }
+    MembersOp::Change { add, remove }
+}
