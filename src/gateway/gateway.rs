@@ -224,9 +224,7 @@ impl Gateway {
         let may_read = self.step(id, now, |driver| {
             driver.process(node) && !driver.context.client.has_input_ended
         });
-        for (question, line) in std::mem::take(&mut self.shared.queries.own_commands) {
-            self.run_command(Requester::Own(question), &line, node, now);
-        }
+        self.run_own_commands(node, now);
         self.evict(id, now);
         may_read == Some(true)
     }
@@ -440,6 +438,7 @@ impl Gateway {
     /// A peer asks this node to run a command, in a DEBUG frame with this request id.
     pub fn on_peer_command(&mut self, (connection, request): (u64, u64), line: &[u8], node: &Node<'_>, now: Time) {
         self.run_command(Requester::Peer { connection, request }, line, node, now);
+        self.run_own_commands(node, now);
     }
 
     /// A peer has answered a question of this node.
@@ -450,6 +449,13 @@ impl Gateway {
     /// The connection to a peer has closed, so its answers will not come.
     pub fn on_peer_lost(&mut self, peer: NodeId) {
         self.shared.queries.collector.lose(peer);
+    }
+
+    /// Answers this node's part of the questions that a step has asked. A `trace` among them asks one more.
+    fn run_own_commands(&mut self, node: &Node<'_>, now: Time) {
+        while let Some((question, line)) = self.shared.queries.own_commands.pop() {
+            self.run_command(Requester::Own(question), &line, node, now);
+        }
     }
 
     /// Runs a command in a session without a socket.

@@ -50,6 +50,8 @@ pub const HTTP_CONNECTIONS_MAX: usize = 64;
 pub const HTTP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time for nodes to report what happened, for a trace.
 pub const TRACE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time for a node to answer a relayed command. A data command gets `--request-timeout` in addition.
+pub const RELAY_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time for a node to carry out a command of the web UI.
 pub const PAGE_COMMAND_TIMEOUT: Duration = Duration::from_secs(8);
 /// Maximum number of questions to other nodes that are open, each with a reply of up to 1 MiB from each node.

@@ -238,7 +238,7 @@ fn commands_of_other_nodes_run_in_sessions_of_their_own_within_a_limit() {
         };
         bench.gateway.actions().drain(..).map(answer).collect()
     };
-    bench.command(1, "config");
+    bench.command(1, "tail -f");
     assert!(answers(&mut bench)[0].1.starts_with("ERR forbidden"));
     for question in 2..=NODE_COMMANDS_PER_TURN as u64 + 1 {
         bench.command(question, "get k");

@@ -93,7 +93,7 @@ impl Role {
         let always = matches!(frame, FrameType::Ping | FrameType::Pong | FrameType::Error);
         match self {
             Role::Fresh => frame == FrameType::Hello,
-            Role::Client => always || matches!(frame, FrameType::Request | FrameType::SnapshotAsk),
+            Role::Client => always || matches!(frame, FrameType::Request | FrameType::SnapshotAsk | FrameType::Debug),
             // The dialler asks, the acceptor answers; the HELLO was first.
             Role::From(_) => frame.allowed_from_node() && !matches!(frame, FrameType::Hello | FrameType::DebugReply),
             Role::Greeting(_) => matches!(frame, FrameType::Hello | FrameType::Error),
@@ -227,6 +227,7 @@ mod tests {
                 &[
                     FrameType::Request,
                     FrameType::SnapshotAsk,
+                    FrameType::Debug,
                     FrameType::Ping,
                     FrameType::Error,
                 ],
@@ -235,7 +236,7 @@ mod tests {
                     FrameType::Accept,
                     FrameType::Forward,
                     FrameType::Reply,
-                    FrameType::Debug,
+                    FrameType::DebugReply,
                     FrameType::Roster,
                     FrameType::SnapshotChunk,
                 ],

@@ -18,6 +18,9 @@ use synod_proto::units::format_duration;
 /// The reply of a node's debug port to the command of a question, or the reason why there is none.
 pub(crate) type Answer = Result<Bytes, String>;
 
+/// The reason if the link with a node closed while a question was open.
+pub(crate) const CONNECTION_LOST: &str = "the connection closed before it answered";
+
 /// A question that some nodes have not answered yet.
 #[derive(Debug)]
 struct Question {
@@ -80,7 +83,7 @@ impl Collector {
     pub(crate) fn lose(&mut self, node: NodeId) {
         for question in self.questions.values_mut() {
             if let Some(place @ None) = question.answers.get_mut(&node) {
-                *place = Some(Err("the connection closed before it answered".into()));
+                *place = Some(Err(CONNECTION_LOST.into()));
             }
         }
     }

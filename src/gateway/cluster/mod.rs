@@ -1,4 +1,4 @@
-//! Questions to other nodes, for traces and for the web UI.
+//! Questions to other nodes, for traces, relayed commands and the web UI.
 //!
 //! A question is a command of the debug port. It goes to each other node as a DEBUG frame, on the connection that this
 //! node has dialled, and the reply returns there. This node answers its own part by the same code. All limits are small,

@@ -31,6 +31,8 @@ impl Class {
             Some(code) if code.is_unknown() => Class::Unknown,
             Some(_) => Class::NotDone,
             None if code == ParseError::UNKNOWN_COMMAND => Class::Invalid,
+            // A relayed command has left this node.
+            None if matches!(code, "no_answer" | "peer_lost") => Class::Unknown,
             None => match AnswerKind::parse(code).map(AnswerKind::class) {
                 Some(Class::No) => Class::No,
                 _ => Class::NotDone,

@@ -1,5 +1,8 @@
 //! Clients of the binary protocol, after their handshake. Requests are pipelined, and replies may overtake each other.
+//!
+//! A DEBUG frame turns the connection into a debug session, which is how tools on other machines run debug commands.
 
+use super::debug::DebugSession;
 use crate::access::{Identity, Right, SecretHash};
 use crate::audit;
 use crate::budget::Pressure;
@@ -10,6 +13,7 @@ use crate::limits::{
     ANSWER_BYTES_MAX, ANSWER_HEAD_BYTES, CLIENT_ANSWERS_CROWDED_BYTES, CLIENT_ANSWERS_MAX_BYTES, CLIENT_IN_FLIGHT_MAX,
     CLIENT_OUTPUT_HIGH_BYTES,
 };
+use crate::port::Port;
 use crate::reply_size::{AnswerSize, answer_bytes, answer_size};
 use crate::session::{Session, Step};
 use bytes::Bytes;
@@ -28,6 +32,8 @@ struct BinarySession {
     /// Replies that wait for room in the output, with their request ids. Unencoded, they share their values with the store.
     backlog: VecDeque<(u64, Reply)>,
     backlog_bytes: usize,
+    /// The client has asked for a snapshot, whose frames may come at any time.
+    has_transfer: bool,
 }
 
 /// The session of a client that has sent this HELLO.
@@ -40,6 +46,7 @@ pub(crate) fn open(client: &mut Client, hello: &Hello) -> Box<dyn Session> {
         is_version_1: hello.version_max == 1,
         backlog: VecDeque::new(),
         backlog_bytes: 0,
+        has_transfer: false,
     })
 }
 
@@ -65,6 +72,7 @@ impl Session for BinarySession {
         match frame {
             Frame::Request(request) => return self.on_request(context, node, header.request_id, request),
             Frame::Ping { nonce } => send(context, 0, &Frame::Pong { nonce }),
+            Frame::Debug { line } => return self.open_debug_session(context, header.request_id, &line),
             // A snapshot has all keys.
             Frame::Transfer(transfer) => match context.authorize(Right::Admin) {
                 Ok(()) => {
@@ -76,6 +84,7 @@ impl Session for BinarySession {
                     {
                         audit::backup_stored(context, slot);
                     }
+                    self.has_transfer = true;
                     let from = Remote::Client(context.client.id);
                     context.shared.inputs.push(TurnInput::Transfer { from, transfer });
                 }
@@ -163,6 +172,23 @@ impl Session for BinarySession {
 }
 
 impl BinarySession {
+    /// The connection keeps its user, and its place among the clients: remote tools cannot fill up the debug port.
+    fn open_debug_session(&self, context: &mut Context<'_>, request_id: u64, line: &[u8]) -> Step {
+        if !line.is_empty() || self.is_waiting(context.client) || context.client.has_watched || self.has_transfer {
+            let detail = "a client's DEBUG must be empty, and cannot follow a watch, a transfer or an open request";
+            return Step::Refuse(ErrorCode::NotAllowed, detail.into());
+        }
+        let reply = |text: String| Frame::DebugReply { text: text.into() };
+        // As with `auth`, a wrong secret is reported even to commands that need no user.
+        if let (Identity::Secret(_), Err(denied)) = (&context.client.identity, context.authorize(Right::User)) {
+            context.log_denial(&format!("debug session: {denied}"));
+            send(context, request_id, &reply(format!("ERR forbidden {denied}\n")));
+            return Step::Taken;
+        }
+        send(context, request_id, &reply("OK\n".into()));
+        Step::Become(Port::Binary, Box::<DebugSession>::default())
+    }
+
     fn on_request(&self, context: &mut Context<'_>, node: &Node<'_>, id: u64, request: Request) -> Step {
         if context.client.in_flight.contains(id) {
             return Step::Refuse(ErrorCode::NotAllowed, format!("request id {id} is in flight already"));
@@ -207,4 +233,79 @@ fn await_rest(context: &mut Context<'_>) -> Step {
     let missing = frame::bytes_missing(&client.buffers.input);
     client.buffers.settle(*now, missing);
     Step::NeedsInput
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::Port;
+    use crate::testing::{Bench, frames};
+    use std::time::Duration;
+    use synod_proto::wire::{Frame, frame};
+
+    const USERS: &str = "alice no-secret read\nroot no-secret admin\n";
+
+    fn debug(line: &'static str) -> Vec<u8> {
+        frame::encode_to_bytes(&Frame::Debug { line: line.into() }, 5).into()
+    }
+
+    fn debug_session(bench: &mut Bench, user: &str) -> u64 {
+        let id = bench.connect(Port::Binary, user);
+        bench.send(id, &debug(""));
+        let text = "OK\n".into();
+        assert_eq!(frames(bench.output(id)), [(5, Frame::DebugReply { text })]);
+        id
+    }
+
+    #[test]
+    fn a_debug_session_keeps_its_user_and_its_place_among_the_clients() {
+        let mut bench = Bench::new(Some(USERS));
+        for (user, line, end) in [
+            ("alice", "status", "OK"),
+            ("alice", "config", "ERR forbidden"),
+            ("alice", "on 1 status", "ERR forbidden"),
+            ("root", "config", "OK"),
+            ("root", "fault crash", "ERR faults_off"),
+            ("root", "on 1 ping", "OK pong"),
+            ("root", "on 1 json trace 0", "OK"),
+            ("root", "on 1 fault crash", "ERR faults_off"),
+            ("root", "on 1 on 1 ping", "ERR forbidden"),
+            ("root", "on 2 ping", "ERR unreachable"),
+        ] {
+            let id = debug_session(&mut bench, user);
+            bench.send(id, format!("{line}\n").as_bytes());
+            bench.pass(Duration::ZERO);
+            let text = bench.text(id);
+            assert!(
+                text.lines().last().is_some_and(|last| last.starts_with(end)),
+                "{line}: {text}"
+            );
+        }
+        let clients = [Port::Binary, Port::Debug].map(|port| bench.gateway.clients(port));
+        assert_eq!(clients, [10, 0]);
+    }
+
+    #[test]
+    fn a_debug_session_cannot_begin_while_frames_may_follow() {
+        let cases: [fn(&mut Bench, u64); 3] = [
+            |bench, id| bench.get(id, Port::Binary),
+            |bench, id| bench.watch(id, Port::Binary),
+            |bench, id| bench.send(id, &debug("status")),
+        ];
+        for before in cases {
+            let mut bench = Bench::new(None);
+            let id = bench.connect(Port::Binary, "root");
+            before(&mut bench, id);
+            bench.send(id, &debug(""));
+            assert!(matches!(frames(bench.output(id))[..], [(_, Frame::Error { .. })]));
+        }
+    }
+
+    #[test]
+    fn a_feed_ends_when_its_user_is_no_admin_any_more() {
+        let mut bench = Bench::new(Some(USERS));
+        let id = debug_session(&mut bench, "root");
+        bench.send(id, b"tail -f\n");
+        bench.set_users("root no-secret read\n");
+        assert!(!bench.is_open(id));
+    }
 }

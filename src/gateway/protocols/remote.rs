@@ -4,12 +4,15 @@
 use super::debug::Interpreter;
 use crate::budget::Pressure;
 use crate::client::Client;
+use crate::cluster::collector::Answer;
 use crate::context::Context;
 use crate::host::{Action, Node};
 use crate::limits::{NODE_COMMANDS_MAX, NODE_COMMANDS_PER_TURN};
 use crate::session::{Session, Step};
 use crate::shared::Shared;
 use bytes::Bytes;
+use std::collections::BTreeMap;
+use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::wire::frame::DEBUG_REPLY_BYTES_MAX;
 use synod_proto::wire::message::ErrorCode;
@@ -94,6 +97,16 @@ impl Session for RemoteCommand {
 
     fn on_reply(&mut self, context: &mut Context<'_>, request: u64, reply: Reply) {
         self.interpreter.on_reply(context, request, reply);
+        self.answer_if_done(context);
+    }
+
+    fn on_answers(&mut self, context: &mut Context<'_>, _: &Node<'_>, answers: BTreeMap<NodeId, Answer>) {
+        self.interpreter.on_answers(context, answers);
+        self.answer_if_done(context);
+    }
+
+    fn on_trace(&mut self, context: &mut Context<'_>, trace: String) {
+        self.interpreter.show_trace(Ok(&trace));
         self.answer_if_done(context);
     }
 

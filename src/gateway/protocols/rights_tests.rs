@@ -296,7 +296,12 @@ fn next_command(last: Option<&Command>) -> Option<Command> {
         Some(Command::Snapshot) => Command::Scrub { now: true },
         Some(Command::Scrub { .. }) => Command::Tail { count: 1 },
         Some(Command::Tail { .. }) => Command::Follow,
-        Some(Command::Follow) => Command::Report {
+        Some(Command::Follow) => Command::TailAfter { seen: 0 },
+        Some(Command::TailAfter { .. }) => Command::On {
+            node: synod_paxos::NodeId(2),
+            line: b"ping".into(),
+        },
+        Some(Command::On { .. }) => Command::Report {
             events: 1,
             rows: (1, 1),
         },

@@ -260,6 +260,7 @@ impl FrameType {
                 | FrameType::Error
                 | FrameType::Request
                 | FrameType::SnapshotAsk
+                | FrameType::Debug
         )
     }
 

@@ -9,6 +9,7 @@ use crate::command::{self, DataCommand, FaultCommand, ParseError, Verb, split_li
 use crate::limits::{ROWS_MAX, TRACE_EVENTS_DEFAULT};
 use crate::monitor::event_log::EVENTS_MAX;
 use std::ffi::OsString;
+use synod_paxos::NodeId;
 use synod_proto::wire::Secret;
 
 /// Default number of rows of `slots`, `digests` and `tail`.
@@ -59,6 +60,11 @@ pub(crate) enum Command {
         count: usize,
     },
     Follow,
+    /// One step of `tail -f`, for a client that polls.
+    TailAfter {
+        /// Number of events since the start that the client has seen.
+        seen: u64,
+    },
     Report {
         /// Number of events.
         events: usize,
@@ -68,6 +74,11 @@ pub(crate) enum Command {
     Trace {
         /// Number of events of each node.
         events: usize,
+    },
+    /// Has another node run a command.
+    On {
+        node: NodeId,
+        line: Vec<u8>,
     },
     Data(DataCommand),
     Fault(FaultCommand),
@@ -94,18 +105,25 @@ impl Command {
             | Command::Scrub { .. }
             | Command::Tail { .. }
             | Command::Follow
+            | Command::TailAfter { .. }
             | Command::Report { .. }
             | Command::Trace { .. }
+            | Command::On { .. }
             | Command::Fault(_) => Right::Admin,
         }
     }
 
-    /// Whether a node runs the command for another node, which has authorized its user.
+    /// Whether a node runs the command for another node, which has authorized its user. It has one reply, no session,
+    /// and is not relayed again.
     pub(super) fn is_for_nodes(&self) -> bool {
-        match self {
-            Command::Status | Command::Peers | Command::Slots { .. } | Command::Report { .. } => true,
-            _ => self.is_for_page(),
-        }
+        !matches!(
+            self,
+            Command::Auth { .. }
+                | Command::Quit
+                | Command::Follow
+                | Command::On { .. }
+                | Command::Data(DataCommand::Watch { .. })
+        )
     }
 
     /// Whether the page may have a node run the command.
@@ -119,7 +137,7 @@ impl Command {
 }
 
 /// The form and description of the node's own commands. `command` has those of data commands and faults.
-const HELP: [(&str, &str); 19] = [
+const HELP: [(&str, &str); 20] = [
     ("help", "this list"),
     ("ping", "replies OK pong"),
     ("auth SECRET", "names your user, on a node with --users"),
@@ -156,6 +174,10 @@ const HELP: [(&str, &str); 19] = [
     ),
     ("tail -f", "events as they happen, until another line arrives"),
     (
+        "tail --after N",
+        "the events after the first N since the start, and the N for the next call",
+    ),
+    (
         "report [N]",
         "status, and the last N events, requests and slots with their times (1000; at most 4096)",
     ),
@@ -165,8 +187,11 @@ const HELP: [(&str, &str); 19] = [
     ),
 ];
 
+const ON_FORM: &str = "on ID COMMAND";
+
 /// The commands that `help` lists after the data commands.
-const HELP_END: [(&str, &str); 2] = [
+const HELP_END: [(&str, &str); 3] = [
+    (ON_FORM, "the reply of node ID to COMMAND"),
     ("json COMMAND", "the reply of COMMAND as one line of JSON"),
     ("quit", "close this connection"),
 ];
@@ -188,8 +213,28 @@ pub(super) fn parse(line: &[u8]) -> Result<Option<Line>, ParseError> {
         ),
         false => (&words[..], line),
     };
-    let command = parse_words(words, line)?;
+    let command = match words.first() {
+        Some(verb) if verb == "on" => parse_on(line, json)?,
+        _ => parse_words(words, line)?,
+    };
     Ok(Some(Line { json, command }))
+}
+
+/// Parses `on ID COMMAND`. The command keeps its quotes, because the other node splits it into words.
+fn parse_on(line: &[u8], json: bool) -> Result<Command, ParseError> {
+    let parts = line.trim_ascii_start().strip_prefix(b"on").and_then(|rest| {
+        let rest = rest.trim_ascii_start();
+        let (id, command) = rest.split_at(rest.iter().position(u8::is_ascii_whitespace)?);
+        Some((std::str::from_utf8(id).ok()?.parse().ok()?, command.trim_ascii_start()))
+    });
+    let Some((id @ 1.., command @ [_, ..])) = parts else {
+        return Err(usage(ON_FORM));
+    };
+    let prefix: &[u8] = if json { b"json " } else { b"" };
+    Ok(Command::On {
+        node: NodeId(id),
+        line: [prefix, command].concat(),
+    })
 }
 
 /// Checks that `line` is one command that the page may have a node run: a data command or a fault.
@@ -252,6 +297,7 @@ fn parse_words(words: &[OsString], line: &[u8]) -> Result<Command, ParseError> {
         ("sessions", [count]) => Ok(Command::Sessions { count: rows(count)? }),
         ("tail", []) => Ok(Command::Tail { count: ROWS_DEFAULT }),
         ("tail", ["-f"]) => Ok(Command::Follow),
+        ("tail", ["--after", seen]) => Ok(Command::TailAfter { seen: number(seen)? }),
         ("report", []) => Ok(Command::Report {
             events: ROWS_MAX,
             rows: (ROWS_MAX, ROWS_MAX),
@@ -342,6 +388,7 @@ mod tests {
                 .replace("COMMAND", "status")
                 .replace("(--old VALUE|--version N)", "--version 1")
                 .replace("(KEY|--prefix PREFIX)", "--prefix p")
+                .replace("on ID", "on 2")
                 .replace("REV", "1")
                 .replace(['[', ']'], "")
                 .replace("FROM", "1")
@@ -387,6 +434,11 @@ mod tests {
         };
         assert_eq!(key, Bytes::from_static(b"my key"));
         assert!(matches!(command("fault clear"), Command::Fault(FaultCommand::Clear)));
+        let relayed = Command::On {
+            node: NodeId(2),
+            line: b"json get 'my  key'".into(),
+        };
+        assert_eq!(command(" json on  2 get 'my  key'"), relayed);
         assert_eq!(parse(b"  # a comment").unwrap(), None);
         let line = b" json  txn if a absent; put a 'b;c'; get a";
         let txn = parse(line).unwrap().unwrap();
@@ -411,6 +463,10 @@ mod tests {
             ("fault", "bad_request"),
             ("status 'x", "bad_request"),
             ("auth password", "bad_request"),
+            ("on 2", "bad_request"),
+            ("on 2 ", "bad_request"),
+            ("on 0 status", "bad_request"),
+            ("on 65536 status", "bad_request"),
         ] {
             let error = parse(line.as_bytes()).expect_err(line);
             assert_eq!(error.code(), code, "{line}: {error}");

@@ -3,7 +3,7 @@
 use super::command::{self, Command, Line};
 use super::feed::{self, Follower};
 use super::report::report;
-use super::{reply, views};
+use super::{relay, reply, views};
 use crate::access::{Identity, Right, SecretHash};
 use crate::cluster::TOO_MANY_QUESTIONS;
 use crate::cluster::collector::Answer;
@@ -13,6 +13,7 @@ use crate::context::{Context, Cost};
 use crate::host::Node;
 use crate::limits::ANSWER_HEAD_BYTES;
 use crate::local_client::{ClusterView, LocalClient, Next, Task};
+use crate::monitor::event_log::Position;
 use crate::reply_size::answer_size;
 use crate::text::escape::push_line;
 use serde_json::{Value, json};
@@ -53,12 +54,14 @@ pub(crate) struct Interpreter {
     watches: u64,
     /// A `trace` waits for the reports of the nodes.
     is_tracing: bool,
+    /// An `on` waits for the other node's reply.
+    is_relaying: bool,
 }
 
 impl Interpreter {
     /// Whether the next line must wait.
     pub(crate) fn is_waiting(&self) -> bool {
-        self.data.is_busy() || self.is_tracing
+        self.data.is_busy() || self.is_tracing || self.is_relaying
     }
 
     pub(super) fn follows_events(&self) -> bool {
@@ -106,7 +109,7 @@ impl Interpreter {
             return reply::err(
                 &mut self.out,
                 Code::Forbidden.name(),
-                "nodes do not run this for each other",
+                "this command cannot be relayed: it needs a direct connection to the node",
             );
         }
         self.json = json;
@@ -156,6 +159,15 @@ impl Interpreter {
                 feed::write_since(event_log, Follower { position, json }, &mut self.out);
                 reply::ok(&mut self.out, "");
             }
+            Command::TailAfter { seen } => {
+                let position = Position::default().plus(seen);
+                feed::write_since(event_log, Follower { position, json }, &mut self.out);
+                return Some(json!({ "next": event_log.count() }));
+            }
+            Command::On { node: to, line } => match relay::begin(context, node, to, &line) {
+                Ok(()) => self.is_relaying = true,
+                Err((code, message)) => reply::err(&mut self.out, code, &message),
+            },
             Command::Report { events, rows } if json => {
                 push_line(
                     &mut self.out,
@@ -349,9 +361,11 @@ impl Interpreter {
         }
     }
 
-    /// Ends `json trace` with the reports of the nodes, or has them joined for `trace`.
-    pub(super) fn on_reports(&mut self, context: &mut Context<'_>, answers: BTreeMap<NodeId, Answer>) {
-        if self.json {
+    /// Ends `on` with the node's reply and `json trace` with the reports of the nodes, or has them joined for `trace`.
+    pub(crate) fn on_answers(&mut self, context: &mut Context<'_>, answers: BTreeMap<NodeId, Answer>) {
+        if std::mem::take(&mut self.is_relaying) {
+            answers.values().for_each(|answer| relay::show(&mut self.out, answer));
+        } else if self.json {
             push_line(&mut self.out, &trace::reports_json(&answers));
             self.show_trace(Ok(""));
         } else if !context
@@ -365,7 +379,7 @@ impl Interpreter {
     }
 
     /// Ends `trace` with the joined trace, or with the reason why there is none.
-    pub(super) fn show_trace(&mut self, trace: Result<&str, &str>) {
+    pub(crate) fn show_trace(&mut self, trace: Result<&str, &str>) {
         self.is_tracing = false;
         match trace {
             Ok(text) => {

@@ -1,13 +1,16 @@
-//! The debug port: a text protocol for people, usable with `nc`. `docs/debug-port.md` describes it.
+//! The text protocol of the debug port, usable with `nc`, and of debug sessions on the binary port.
+//! `docs/debug-port.md` describes it.
 //!
 //! Each line is a command. The last line of a reply begins with `OK` or `ERR <code>`, and no other line does. One command
 //! runs at a time. `tail -f` and `watch` continue until the next line arrives. All output is bounded.
 //!
 //! * `command`: parses a line. `interpreter`: runs it. `views`, `report`, `feed`: the results. `reply`: their text.
+//!   `relay`: commands for other nodes.
 
 mod command;
 mod feed;
 mod interpreter;
+mod relay;
 mod reply;
 mod report;
 mod views;
@@ -148,7 +151,7 @@ impl Session for DebugSession {
     }
 
     fn on_answers(&mut self, context: &mut Context<'_>, _: &Node<'_>, answers: BTreeMap<NodeId, Answer>) {
-        self.interpreter.on_reports(context, answers);
+        self.interpreter.on_answers(context, answers);
         self.flush(context);
     }
 
