@@ -716,14 +716,17 @@ fn a_lesson_prints_its_rule_run_and_diagram_without_a_cluster() {
     assert_eq!(code(&synod("127.0.0.1:1", &["lesson", "minority"])), 2);
 }
 
-/// Starts a node that answers HELLO and opens sessions, but never replies to anything else. Its debug port reads one
-/// line and closes the connection.
+/// Starts a node that answers HELLO and opens sessions, but never replies to anything else. Its debug port shows its
+/// id, reads one more line and closes the connection.
 fn start_silent_node() -> String {
     let debug_port = TcpListener::bind("127.0.0.1:0").expect("a port");
     let debug = debug_port.local_addr().expect("bound").to_string();
     thread::spawn(move || {
         for stream in debug_port.incoming() {
-            let _ = stream.expect("a connection").read(&mut [0; 4096]);
+            let mut stream = stream.expect("a connection");
+            let _ = stream.read(&mut [0; 4096]);
+            let _ = stream.write_all(b"{\"id\":1,\"cluster_id\":\"0000000000000001\"}\nOK\n");
+            let _ = stream.read(&mut [0; 4096]);
         }
     });
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");

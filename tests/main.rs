@@ -24,6 +24,7 @@ mod prometheus;
 mod protocol_md;
 mod quota;
 mod redis;
+mod remote;
 mod salvage;
 mod scripts;
 mod shell;

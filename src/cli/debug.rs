@@ -1,7 +1,7 @@
-//! `synod debug ID|leader COMMAND`: sends a command to that node's debug port, as `nc` would.
+//! `synod debug ID|leader COMMAND`: runs a command of the debug port on that node, from any machine.
 
 use super::{Global, Output, exit};
-use crate::client::probe::{DebugAddress, DebugError, DebugPort, ReplyEnd};
+use crate::client::probe::{DebugError, DebugPort, PROBE_TIMEOUT, ReplyEnd, Survey};
 use crate::command::Verb;
 use crate::console::{is_output_closed, print_all, print_error};
 use crate::paxos::NodeId;
@@ -17,10 +17,13 @@ use std::time::{Duration, Instant};
 const LEADER_LOOK: Duration = Duration::from_millis(50);
 /// While a live feed is silent, the command looks after this time whether anybody reads its output.
 const FEED_LOOK: Duration = Duration::from_millis(500);
-/// Longest wait for the handshake of one node while looking for the right one.
-pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Pause between two requests for events, when `tail -f` goes through another node.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Send a command to a node's debug port; `help` lists the commands
+/// Run a debug command on one node; `help` lists the commands
+///
+/// One endpoint is enough, from any machine. If the node itself cannot be reached, another node relays the command.
+/// In a cluster with users, relaying and most commands require the admin right.
 #[derive(Args, Clone, Debug)]
 pub struct DebugArgs {
     /// Node id, or `leader`
@@ -77,9 +80,10 @@ pub fn run(global: &Global, args: &DebugArgs) -> io::Result<u8> {
     };
     let security = global.security()?;
     let may_change = may_change(&line);
-    let reply = DebugAddress::find(&global.endpoints, node, PROBE_TIMEOUT.min(global.timeout), security)
-        .and_then(|address| DebugPort::open(&address, global.timeout, security))
-        .and_then(|port| exchange(port, &line));
+    let reply = Survey::find(&global.endpoints, node, global.timeout, security)?.and_then(|port| match port.via() {
+        Some(_) if is_tail(&line) => poll_events(port, line.starts_with(b"json ")),
+        _ => exchange(port, &line),
+    });
     match reply {
         Ok((end, printed)) => {
             match printed {
@@ -90,18 +94,15 @@ pub fn run(global: &Global, args: &DebugArgs) -> io::Result<u8> {
             }
             Ok(exit::of_debug_reply(&end))
         }
-        Err(DebugError::NoReply { .. }) if is_crash(&line) => {
+        Err(error) if error.has_node_ended() && is_crash(&line) => {
             print_error(&format!("node {} has crashed, as requested", node.0));
             Ok(exit::DONE)
         }
         Err(error) => {
             print_error(&error.to_string());
             Ok(match error {
-                DebugError::NoSuchNode {
-                    is_any_silent: false, ..
-                } => exit::USAGE,
-                DebugError::Off(_) | DebugError::LocalOnly(_) | DebugError::Refused { .. } => exit::NOT_DONE,
-                DebugError::NotSent { error, .. } if error.kind() == io::ErrorKind::PermissionDenied => exit::NOT_DONE,
+                DebugError::NoSuchNode { .. } => exit::USAGE,
+                _ if error.is_refusal() => exit::NOT_DONE,
                 DebugError::NoReply { .. } if may_change => exit::UNKNOWN,
                 _ => exit::UNREACHABLE,
             })
@@ -124,13 +125,17 @@ fn is_crash(line: &[u8]) -> bool {
 
 /// Whether the reply goes on until the connection closes.
 fn is_feed(line: &[u8]) -> bool {
-    words(line).next().and_then(Verb::parse) == Some(Verb::Watch) || words(line).eq([&b"tail"[..], b"-f"])
+    words(line).next().and_then(Verb::parse) == Some(Verb::Watch) || is_tail(line)
+}
+
+fn is_tail(line: &[u8]) -> bool {
+    words(line).eq([&b"tail"[..], b"-f"])
 }
 
 /// Whether a command changes data or the node.
 fn may_change(line: &[u8]) -> bool {
     let first = words(line).next().unwrap_or_default();
-    let is_for_node = matches!(first, b"fault" | b"snapshot" | b"scrub");
+    let is_for_node = matches!(first, b"fault" | b"snapshot" | b"scrub" | b"on");
     Verb::parse(first).map_or(is_for_node, Verb::is_write)
 }
 
@@ -140,19 +145,20 @@ fn leader(global: &Global) -> io::Result<Result<u16, (&'static str, u8)>> {
     let now = Instant::now;
     let until = now() + global.timeout;
     loop {
-        let answers = global.statuses(&global.endpoints, PROBE_TIMEOUT.min(global.timeout))?;
+        let answers = global.survey(PROBE_TIMEOUT)?.statuses()?;
         let leads = |status: &&Value| status["role"] == "leader" && status["has_quorum"] == true;
         let leader = answers
             .iter()
-            .flatten()
+            .filter(|node| node.stray.is_none())
+            .flat_map(|node| &node.answer)
             .find(leads)
             .and_then(|status| status["id"].as_u64());
         if let Some(id) = leader.and_then(|id| u16::try_from(id).ok()) {
             return Ok(Ok(id));
         }
         if now() >= until {
-            let (words, code) = match answers.iter().any(Result::is_ok) {
-                true => ("no endpoint is the leader: `synod status` shows them", exit::NOT_DONE),
+            let (words, code) = match answers.iter().any(|node| node.answer.is_ok()) {
+                true => ("no node that answers is the leader: see `synod status`", exit::NOT_DONE),
                 false => ("no endpoint answers", exit::UNREACHABLE),
             };
             return Ok(Err((words, code)));
@@ -189,7 +195,7 @@ fn exchange(mut port: DebugPort, line: &[u8]) -> Result<(ReplyEnd, io::Result<()
     loop {
         let mut reply = match port.next_line() {
             // A feed may be silent for any time, and has no last line: it ends when its output is closed.
-            Err(DebugError::NoReply { error, .. }) if is_feed && error.kind() == io::ErrorKind::WouldBlock => {
+            Err(DebugError::NoReply { error, .. }) if is_feed && error.kind == io::ErrorKind::WouldBlock => {
                 match is_output_closed() {
                     true => return Ok((ReplyEnd::Ok, printed)),
                     false => continue,
@@ -214,6 +220,40 @@ fn exchange(mut port: DebugPort, line: &[u8]) -> Result<(ReplyEnd, io::Result<()
             return Ok((end, printed));
         }
     }
+}
+
+/// `tail -f` through a relay, which passes on only complete replies. The next events are requested once the last ones
+/// are printed, so a slow reader makes no node hold anything: it is told how many events it has missed.
+fn poll_events(mut port: DebugPort, is_json: bool) -> Result<(ReplyEnd, io::Result<()>), DebugError> {
+    let mut seen = u64::MAX;
+    while !is_output_closed() {
+        port.send(format!("{}tail --after {seen}", if is_json { "json " } else { "" }).as_bytes())?;
+        let mut lines = Vec::new();
+        loop {
+            let line = port.next_line()?;
+            match ReplyEnd::parse(&line) {
+                None => lines.push(line),
+                Some(ReplyEnd::Ok) => break,
+                Some(end) => {
+                    let line = if is_json { end_as_json(&end) } else { line };
+                    return Ok((end, print_all(&line)));
+                }
+            }
+        }
+        // The last line is `next N`, or an object with that field.
+        let next = lines.pop().unwrap_or_default();
+        let next = String::from_utf8_lossy(&next);
+        seen = next
+            .trim_matches(|char: char| !char.is_ascii_digit())
+            .parse()
+            .unwrap_or(seen);
+        match print_all(&lines.concat()) {
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => break,
+            Err(error) => return Ok((ReplyEnd::Ok, Err(error))),
+            Ok(()) => std::thread::sleep(POLL_INTERVAL),
+        }
+    }
+    Ok((ReplyEnd::Ok, Ok(())))
 }
 
 fn end_as_json(end: &ReplyEnd) -> Vec<u8> {

@@ -2,7 +2,7 @@
 //!
 //! Not here: the sentences ([`trace::explain`](mod@crate::trace::explain)), and the messages as a picture ([`super::trace`]).
 
-use super::reports::ReportsFrom;
+use super::reports::{ReportsFrom, note_missing};
 use super::{Global, Output, exit};
 use crate::console::{print, print_error};
 use crate::text::escape;
@@ -37,6 +37,7 @@ pub fn run(global: &Global, args: &ExplainArgs) -> io::Result<u8> {
             return Ok(code);
         }
     };
+    note_missing(&trace);
     let key = args.key.as_ref().map(|key| key.as_bytes());
     let is_known = trace
         .requests

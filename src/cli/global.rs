@@ -3,7 +3,7 @@
 use super::tls::TlsFlags;
 use crate::client::blocking::Client;
 use crate::client::options::ENDPOINTS_DEFAULT;
-use crate::client::probe::NoStatus;
+use crate::client::probe::{NoStatus, Survey};
 use crate::client::{Options, Security};
 use crate::environment;
 use crate::units::parse_positive_duration;
@@ -79,6 +79,14 @@ impl Global {
     /// As [`Global::client`].
     pub fn statuses(&self, endpoints: &[String], timeout: Duration) -> io::Result<Vec<Result<Value, NoStatus>>> {
         self.security()?.node_statuses(endpoints, &self.options()?, timeout)
+    }
+
+    /// Begins to look for the nodes. Each step gets `timeout`, or `--timeout` if that is shorter.
+    ///
+    /// # Errors
+    /// As [`Global::security`], or the system refuses a thread.
+    pub fn survey(&self, timeout: Duration) -> io::Result<Survey> {
+        Survey::begin(&self.endpoints, timeout.min(self.timeout), self.security()?)
     }
 
     /// The variables that lead another `synod` to the same cluster.

@@ -1,25 +1,23 @@
 //! What all nodes of a cluster show at one moment.
 //!
-//! Any debug port that answers has the reports of all nodes. Without one, each endpoint is asked for its status, which has
-//! no rates and times.
+//! It is made of the nodes' reports. Where those cannot be had, as for a user who is no admin, each node is asked for its
+//! status, which has no rates and times.
 //!
 //! Not here: what commands make of it ([`super::top`], [`super::doctor`]).
 
 use super::Global;
 use super::reports::{Reports, collect};
+use crate::client::probe::PROBE_TIMEOUT;
 use serde_json::Value;
 use std::io;
 use std::time::Duration;
 
-/// An endpoint that does not answer within this time is shown as silent.
-const TIMEOUT: Duration = Duration::from_secs(1);
-
 /// A cluster at one moment.
 pub(super) struct Observation {
     pub(super) nodes: Vec<Node>,
-    /// The reports that it is made of, if a debug port has answered.
+    /// The reports that it is made of, if there are any.
     pub(super) reports: Option<Reports>,
-    /// Why no debug port has answered.
+    /// Why there are no reports.
     pub(super) problem: Option<String>,
 }
 
@@ -78,22 +76,27 @@ impl Observation {
 /// # Errors
 /// The operating system failed this process, or the flags for TLS are wrong.
 pub(super) fn observe(global: &Global, events: usize) -> io::Result<Observation> {
-    global.security()?;
-    match collect(global, events) {
+    let mut survey = global.survey(PROBE_TIMEOUT)?;
+    match collect(global, &mut survey, events) {
         Ok(reports) => Ok(Observation {
             nodes: reports.list.iter().map(node_of).collect(),
             reports: Some(reports),
             problem: None,
         }),
         Err((problem, _)) => {
-            let answers = global.statuses(&global.endpoints, TIMEOUT.min(global.timeout))?;
             let facts = |status| Facts {
                 status,
                 ..Facts::default()
             };
-            let nodes = global.endpoints.iter().zip(answers).map(|(endpoint, answer)| Node {
-                name: endpoint.clone(),
-                answer: answer.map(facts).map_err(|why| why.to_string()),
+            let nodes = survey.statuses()?.into_iter().map(|node| Node {
+                name: match node.id {
+                    Some(id) if node.stray.is_none() => format!("node {}", id.0),
+                    _ => node.address,
+                },
+                answer: match node.stray {
+                    Some(stray) => Err(stray),
+                    None => node.answer.map(facts).map_err(|why| why.to_string()),
+                },
             });
             Ok(Observation {
                 nodes: nodes.collect(),

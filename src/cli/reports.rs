@@ -1,11 +1,11 @@
-//! What all nodes did lately: from the first debug port that answers, because each has the reports of all nodes, or from
-//! a file of `synod bundle`.
+//! What all nodes did lately: from a file of `synod bundle`, or from the first node that answers, which collects the
+//! reports of its peers. Those that it cannot reach are asked separately.
 //!
-//! Not here: how nodes collect the reports (`node::collector`), and joining them ([`crate::trace`]).
+//! Not here: how nodes collect the reports (`cluster::collector` in the gateway), and joining them ([`crate::trace`]).
 
-use super::debug::PROBE_TIMEOUT;
 use super::{Global, exit};
-use crate::client::probe::{DebugAddress, DebugError, DebugPort};
+use crate::client::probe::{DebugError, PROBE_TIMEOUT, Survey};
+use crate::console::print_note;
 use crate::paxos::NodeId;
 use crate::text;
 use crate::trace::{Report, Trace};
@@ -48,7 +48,7 @@ impl ReportsFrom {
     pub(super) fn trace(&self, global: &Global) -> Result<Trace, Failure> {
         match &self.from {
             Some(file) => read(file).map_err(|words| (format!("{}: {words}", text::name(file)), exit::USAGE))?,
-            None => collect(global, EVENTS)?,
+            None => collect(global, &mut global.survey(PROBE_TIMEOUT).map_err(failure_of)?, EVENTS)?,
         }
         .join()
         .map_err(|words| (words, exit::PROTOCOL))
@@ -67,33 +67,59 @@ impl Reports {
     }
 }
 
-/// Asks the nodes one after the other, until one answers. Each report has at most `events` events.
-pub(super) fn collect(global: &Global, events: usize) -> Result<Reports, Failure> {
-    let failed = |error: io::Error| (error.to_string(), exit::of_error(&error));
-    let security = global.security().map_err(failed)?;
-    let (mut problems, mut is_any_up) = (Vec::new(), false);
-    for endpoint in &global.endpoints {
-        let ask = || {
-            let timeout = PROBE_TIMEOUT.min(global.timeout);
-            let address = DebugAddress::at(endpoint, timeout, security)?;
-            let mut port = DebugPort::open(&address, timeout, security)?;
-            port.set_timeout(ANSWER_TIME.max(global.timeout))?;
-            Ok((port.json(&format!("trace {events}"))?["reports"].take(), address.node()))
-        };
-        match ask() {
-            Ok((Value::Array(list), viewpoint)) => return Ok(Reports { list, viewpoint }),
-            Ok(_) => problems.push(format!("{endpoint}: its answer has no reports")),
-            Err(error) => {
-                is_any_up |= matches!(
-                    error,
-                    DebugError::Off(_) | DebugError::LocalOnly(_) | DebugError::Refused { .. }
-                );
-                problems.push(format!("{endpoint}: {error}"));
-            }
+/// Names the nodes that are missing from a trace, on standard error.
+pub(super) fn note_missing(trace: &Trace) {
+    for node in &trace.nodes {
+        if let Some(problem) = &node.problem {
+            print_note(format_args!("node {} gave no report: {problem}", node.id.0));
         }
     }
-    let words = format!("no debug port returned the nodes' reports: {}", problems.join("; "));
-    Err((words, if is_any_up { exit::NOT_DONE } else { exit::UNREACHABLE }))
+}
+
+fn failure_of(error: io::Error) -> Failure {
+    (error.to_string(), exit::of_error(&error))
+}
+
+/// The reports of all members. Each has at most `events` events.
+pub(super) fn collect(global: &Global, survey: &mut Survey, events: usize) -> Result<Reports, Failure> {
+    let ask = |survey: &Survey, node, command: &str| {
+        let mut port = survey.open(node)?;
+        port.set_timeout(ANSWER_TIME.max(global.timeout))?;
+        port.json(&format!("{command} {events}"))
+    };
+    let mut errors = Vec::new();
+    for viewpoint in survey.first_nodes() {
+        let mut list = match ask(survey, viewpoint, "trace").map(|mut trace| trace["reports"].take()) {
+            Ok(Value::Array(list)) => list,
+            Ok(_) => {
+                let (node, reason) = (viewpoint, "its answer has no reports".into());
+                errors.push(DebugError::Refused { node, reason });
+                continue;
+            }
+            Err(error) => {
+                errors.push(error);
+                continue;
+            }
+        };
+        for missing in list.iter_mut().filter(|report| report["problem"].is_string()) {
+            survey.complete().map_err(failure_of)?;
+            if let Some(Ok(report)) = node_of(missing).map(|node| ask(survey, node, "report")) {
+                *missing = report;
+            }
+        }
+        return Ok(Reports { list, viewpoint });
+    }
+    let code = match errors.iter().any(DebugError::is_refusal) {
+        true => exit::NOT_DONE,
+        false => exit::UNREACHABLE,
+    };
+    let mut problems: Vec<String> = errors.iter().map(DebugError::to_string).collect();
+    problems.extend(survey.silent_endpoints());
+    Err((format!("no node returned the reports: {}", problems.join("; ")), code))
+}
+
+fn node_of(report: &Value) -> Option<NodeId> {
+    report["node"].as_u64()?.try_into().ok().map(NodeId)
 }
 
 /// Reads a bundle, or what `json trace` at a debug port has printed.
@@ -109,8 +135,7 @@ fn read(file: &Path) -> Result<Reports, String> {
     }
     match bundle["reports"].take() {
         Value::Array(list) => {
-            let id = list.first().and_then(|report| report["node"].as_u64());
-            let viewpoint = NodeId(id.and_then(|id| u16::try_from(id).ok()).unwrap_or_default());
+            let viewpoint = list.first().and_then(node_of).unwrap_or(NodeId(0));
             Ok(Reports { list, viewpoint })
         }
         _ => Err("it is not a bundle: it has no reports".into()),

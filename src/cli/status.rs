@@ -1,7 +1,7 @@
-//! `synod status`: asks every endpoint for its status at the same time, and prints one row for each.
+//! `synod status`: one row for each endpoint, and one for each member that is not among them.
 
 use super::{Global, Output, exit};
-use crate::client::probe::NoStatus;
+use crate::client::probe::{NoStatus, NodeStatus};
 use crate::console::{counted, print};
 use crate::text::escape;
 use serde_json::{Value, json};
@@ -16,7 +16,7 @@ const COLUMNS: [&str; 9] = [
     "id", "address", "role", "leader", "ballot", "applied", "lag", "peers", "note",
 ];
 
-/// The reply of one endpoint.
+/// The reply of one node.
 pub(super) type Answer = Result<Value, NoStatus>;
 
 /// Runs the command and returns the exit code.
@@ -24,36 +24,59 @@ pub(super) type Answer = Result<Value, NoStatus>;
 /// # Errors
 /// The operating system failed this process, or standard output cannot be written.
 pub fn run(global: &Global) -> io::Result<u8> {
-    let timeout = STATUS_TIMEOUT.min(global.timeout);
-    let answers = global.statuses(&global.endpoints, timeout)?;
+    let nodes = global.survey(STATUS_TIMEOUT)?.statuses()?;
+    let own = nodes.iter().filter(|node| node.stray.is_none());
+    let answers: Vec<Answer> = own.map(|node| node.answer.clone()).collect();
     let text = match global.output {
-        Output::Json => escape::json_line(as_json(&global.endpoints, &answers)),
+        Output::Json => escape::json_line(as_json(&nodes)),
         Output::Text => {
-            let lines = [upgrade(&answers), tls(&answers), users(&answers)];
-            table(&rows(&global.endpoints, &answers)) + &lines.into_iter().flatten().collect::<String>()
+            let lines = [no_quorum(&answers), upgrade(&answers), tls(&answers), users(&answers)];
+            table(&rows(&nodes)) + &lines.into_iter().flatten().collect::<String>()
         }
     };
     print(text.as_bytes())?;
-    let is_any = answers.iter().any(Result::is_ok);
-    Ok(if is_any { exit::DONE } else { exit::UNREACHABLE })
+    Ok(if nodes.iter().all(|node| node.answer.is_err()) {
+        exit::UNREACHABLE
+    } else if has_quorum(&answers) {
+        exit::DONE
+    } else {
+        exit::NO
+    })
 }
 
-fn as_json(endpoints: &[String], answers: &[Answer]) -> Value {
-    let nodes = endpoints.iter().zip(answers).map(|(endpoint, answer)| match answer {
-        Ok(status) => json!({ "endpoint": endpoint, "status": status }),
-        Err(error) => json!({ "endpoint": endpoint, "error": error.to_string() }),
+fn as_json(nodes: &[NodeStatus]) -> Value {
+    let nodes = nodes.iter().map(|node| {
+        let mut object = json!({ "endpoint": node.address, "id": node.id.map(|id| id.0) });
+        match &node.answer {
+            Ok(status) => object["status"] = status.clone(),
+            Err(error) => object["error"] = error.to_string().into(),
+        }
+        if let Some((via, error)) = &node.via {
+            object["via"] = via.0.into();
+            object["error"] = error.to_string().into();
+        }
+        if let Some(stray) = &node.stray {
+            object["not_a_member"] = stray.as_str().into();
+        }
+        object
     });
     json!({ "nodes": nodes.collect::<Vec<_>>() })
 }
 
-fn rows(endpoints: &[String], answers: &[Answer]) -> Vec<Vec<String>> {
-    let applied = |answer: &Answer| answer.as_ref().ok().and_then(|status| status["applied"].as_u64());
-    let furthest = answers.iter().filter_map(applied).max().unwrap_or(0);
+fn rows(nodes: &[NodeStatus]) -> Vec<Vec<String>> {
+    let applied = |node: &NodeStatus| node.answer.as_ref().ok().filter(|_| node.stray.is_none())?["applied"].as_u64();
+    let furthest = nodes.iter().filter_map(applied).max().unwrap_or(0);
     let mut rows = vec![COLUMNS.map(String::from).to_vec()];
-    rows.extend(endpoints.iter().zip(answers).map(|(endpoint, answer)| match answer {
-        Ok(status) => row(endpoint, status, furthest),
-        Err(error) => vec!["-".into(), endpoint.clone(), failure_cell(error)],
-    }));
+    for node in nodes {
+        let id = node.id.map_or("-".into(), |id| id.0.to_string());
+        let address = if node.address.is_empty() { "-" } else { &node.address };
+        let mut row = vec![id, address.to_owned()];
+        match &node.answer {
+            Ok(status) => row.extend(cells(node, status, applied(node).map(|applied| furthest - applied))),
+            Err(error) => row.push(failure_cell(error)),
+        }
+        rows.push(row);
+    }
     rows
 }
 
@@ -64,29 +87,43 @@ fn failure_cell(why: &NoStatus) -> String {
     }
 }
 
-fn row(endpoint: &str, status: &Value, furthest: u64) -> Vec<String> {
-    let lag = status["applied"]
-        .as_u64()
-        .map(|applied| (furthest - applied).to_string());
-    vec![
-        cell(&status["id"]),
-        endpoint.to_string(),
+/// The cells after the address.
+fn cells(node: &NodeStatus, status: &Value, lag: Option<u64>) -> [String; 7] {
+    let mut all = notes(status);
+    all.extend(node.stray.clone());
+    all.extend(node.via.as_ref().map(|(via, why)| {
+        let (NoStatus::Down(why) | NoStatus::NoAnswer(why)) = why;
+        format!("asked through {via} ({why})")
+    }));
+    [
         cell(&status["role"]),
         cell(&status["leader"]),
         cell(&status["ballot"]),
         cell(&status["applied"]),
-        lag.unwrap_or_else(|| "-".into()),
+        cell(&lag.into()),
         cell(&status["peers_up"]),
-        match notes(status) {
-            notes if notes.is_empty() => "-".into(),
-            notes => notes.join("; "),
-        },
+        if all.is_empty() { "-".into() } else { all.join("; ") },
     ]
+}
+
+/// Whether a node leads a majority, or hears from such a leader.
+fn has_quorum(answers: &[Answer]) -> bool {
+    answers.iter().flatten().any(|status| status["has_quorum"] == true)
+}
+
+/// A line about a cluster that cannot serve.
+fn no_quorum(answers: &[Answer]) -> Option<String> {
+    let (up, all) = (answers.iter().flatten().count(), answers.len());
+    let line = format!("no quorum: no node that answers ({up} of {all}) can serve reads or writes\n");
+    (up > 0 && !has_quorum(answers)).then_some(line)
 }
 
 /// Everything unusual about a node.
 pub(super) fn notes(status: &Value) -> Vec<String> {
     let mut notes = Vec::new();
+    if status["has_quorum"] == false {
+        notes.push("no quorum".into());
+    }
     if status["voter"] == false {
         notes.push(format!("does not vote: {}", cell(&status["voter_reason"])));
     }
@@ -196,6 +233,17 @@ fn table(rows: &[Vec<String>]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::paxos::NodeId;
+
+    fn node(id: u16, address: &str, answer: Answer) -> NodeStatus {
+        NodeStatus {
+            id: Some(NodeId(id)),
+            address: address.into(),
+            answer,
+            via: None,
+            stray: None,
+        }
+    }
 
     #[test]
     fn nodes_are_listed_in_a_table_with_the_reason_of_a_silent_one() {
@@ -206,26 +254,33 @@ mod tests {
                 "faults": []
             })
         };
-        let endpoints = ["a:1", "b:22", "c:3"].map(String::from);
         let mut faulty = status(2, 10);
         (faulty["voter"], faulty["voter_reason"]) = (json!(false), json!("its acceptor is failed"));
         faulty["faults"] = json!(["acceptor down"]);
-        let answers = [
-            Ok(status(1, 12)),
-            Ok(faulty),
-            Err(NoStatus::Down("connection refused".into())),
+        let refused = || NoStatus::Down("connection refused".into());
+        let nodes = [
+            node(1, "a:1", Ok(status(1, 12))),
+            node(2, "b:22", Ok(faulty)),
+            node(3, "c:3", Err(refused())),
+            NodeStatus {
+                stray: Some("of another cluster".into()),
+                ..node(1, "d:1", Ok(status(1, 99)))
+            },
+            NodeStatus {
+                via: Some((NodeId(1), refused())),
+                ..node(7, "e:1", Ok(status(7, 12)))
+            },
         ];
         let expected = "\
 id  address  role      leader  ballot  applied  lag  peers  note
 1   a:1      follower  1       3.1     12       0    1,3    -
 2   b:22     follower  1       3.1     10       2    1,3    does not vote: its acceptor is failed; faults: acceptor down
--   c:3      down: connection refused
+3   c:3      down: connection refused
+1   d:1      follower  1       3.1     99       -    1,3    of another cluster
+7   e:1      follower  1       3.1     12       0    1,3    asked through n1 (connection refused)
 ";
-        assert_eq!(table(&rows(&endpoints, &answers)), expected);
-        assert_eq!(
-            as_json(&endpoints, &answers)["nodes"][2]["error"],
-            "no_endpoint: connection refused"
-        );
+        assert_eq!(table(&rows(&nodes)), expected);
+        assert_eq!(as_json(&nodes)["nodes"][2]["error"], "no_endpoint: connection refused");
     }
 
     #[test]
@@ -329,7 +384,7 @@ id  address  role      leader  ballot  applied  lag  peers  note
             "id": 5, "role": "candidate", "leader": 3, "ballot": "123.3", "applied": 12_345_678, "peers_up": [1, 2, 3, 4],
             "voter": true, "faults": [],
         });
-        let text = table(&rows(&["192.168.100.10:7001".into()], &[Ok(status)]));
+        let text = table(&rows(&[node(5, "192.168.100.10:7001", Ok(status))]));
         assert!(text.lines().all(|line| line.len() <= 80), "{text}");
     }
 }

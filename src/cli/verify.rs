@@ -1,4 +1,4 @@
-//! `synod verify`: compares the digests of all nodes' states at equal slots.
+//! `synod verify`: compares the digests of all members' states at equal slots.
 //!
 //! Nodes that differ at one slot differ at every later one. So a comparison at the newest slot that all have applied
 //! shows whether the states are equal, and a binary search finds the first slot that differs. Nodes keep the digests of
@@ -6,16 +6,14 @@
 //!
 //! Not here: what nodes do by themselves when they differ (`paxos::digests`).
 
-use super::{Global, Output, debug, exit};
-use crate::client::Security;
-use crate::client::probe::{DebugAddress, DebugError, DebugPort};
+use super::{Global, Output, exit, status};
+use crate::client::probe::{DebugError, DebugPort, PROBE_TIMEOUT};
 use crate::console::{print, print_error};
 use crate::text::escape;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
-use std::time::Duration;
 
 /// Nodes grouped by digest.
 type Groups = Vec<(String, Vec<u16>)>;
@@ -27,6 +25,8 @@ struct Node {
     /// First and last slot whose digest it has.
     first: u64,
     last: u64,
+    /// The slot at which it has found itself to differ from others.
+    diverged: Option<u64>,
 }
 
 /// Result of the comparison.
@@ -39,7 +39,7 @@ enum Finding {
     Differ {
         slot: u64,
         since_or_before: bool,
-        /// The nodes with each digest, the largest group first.
+        /// The nodes with each digest, the largest group first. Empty: only a node's own status shows the difference.
         groups: Groups,
     },
     /// There is no slot of which all nodes have the digest.
@@ -51,21 +51,38 @@ enum Finding {
 /// # Errors
 /// Standard output cannot be written.
 pub fn run(global: &Global) -> io::Result<u8> {
-    let timeout = debug::PROBE_TIMEOUT.min(global.timeout);
-    let security = global.security()?;
-    let (mut nodes, mut ports, mut code) = (Vec::new(), BTreeMap::new(), exit::DONE);
-    for endpoint in &global.endpoints {
-        match query(endpoint, timeout, security) {
-            Ok((node, port, damage)) => {
-                for found in &damage {
-                    print_error(&format!("node {} reports damage: {found}", node.id));
+    let mut survey = global.survey(PROBE_TIMEOUT)?;
+    survey.complete()?;
+    let mut code = exit::DONE;
+    for stray in survey.stray_endpoints() {
+        print_error(&format!("not compared: {stray}"));
+        code = exit::UNREACHABLE;
+    }
+    // A silent endpoint is no failure by itself: its node may be reached in another way, or have been removed.
+    for silent in survey.silent_endpoints() {
+        print_error(&silent);
+    }
+    // All sessions are opened first. That can take seconds, in which a busy cluster would forget the first digests.
+    let members = survey.members().into_iter();
+    let opened: Vec<_> = members.map(|node| (node.0, survey.open(node))).collect();
+    let (mut nodes, mut ports, mut missing) = (Vec::new(), BTreeMap::new(), Vec::new());
+    for (id, port) in opened {
+        match port.and_then(query) {
+            Ok((node, port, status)) => {
+                for found in damage(&status) {
+                    print_error(&format!("node {id} reports damage: {found}"));
                     code = exit::DAMAGED;
                 }
-                ports.insert(node.id, port);
+                if let Some(slot) = node.diverged {
+                    let reason = status::cell(&status["diverged_reason"]);
+                    print_error(&format!("node {id} reports that it diverged at slot {slot}: {reason}"));
+                }
+                ports.insert(id, port);
                 nodes.push(node);
             }
             Err(error) => {
-                print_error(&format!("{endpoint} cannot be compared: {error}"));
+                print_error(&format!("node {id} cannot be compared: {}", error.into_cause()));
+                missing.push(id);
                 code = code.max(exit::UNREACHABLE);
             }
         }
@@ -74,7 +91,7 @@ pub fn run(global: &Global) -> io::Result<u8> {
         digest(ports.get_mut(&node.id).expect("every node has a port"), slot)
     });
     let found = match found {
-        Ok(found) => found,
+        Ok(found) => or_reported(found, &nodes),
         Err(error) => {
             print_error(&format!("a node stopped replying during the comparison: {error}"));
             return Ok(exit::UNREACHABLE);
@@ -83,8 +100,12 @@ pub fn run(global: &Global) -> io::Result<u8> {
     let ids: Vec<u16> = nodes.iter().map(|node| node.id).collect();
     print(
         match global.output {
-            Output::Json => escape::json_line(as_json(&found, &ids)),
-            Output::Text => format!("{}\n", found.words(&ids)),
+            Output::Json => {
+                let mut object = as_json(&found, &ids);
+                object["missing"] = json!(missing);
+                escape::json_line(object)
+            }
+            Output::Text => format!("{}\n", found.words(&ids, &missing)),
         }
         .as_bytes(),
     )?;
@@ -95,23 +116,22 @@ pub fn run(global: &Global) -> io::Result<u8> {
     })
 }
 
-/// Asks a node for its id, the slots whose digests it has, and known damage.
-fn query(endpoint: &str, timeout: Duration, security: &Security) -> Result<(Node, DebugPort, Vec<String>), DebugError> {
-    let address = DebugAddress::at(endpoint, timeout, security)?;
-    let mut port = DebugPort::open(&address, timeout, security)?;
+/// Asks a node for its status, and for the slots whose digests it has.
+fn query(mut port: DebugPort) -> Result<(Node, DebugPort, Value), DebugError> {
     let (digests, status) = (port.json("digests")?, port.json("status")?);
     let number = |name: &str| {
         digests[name].as_u64().ok_or_else(|| DebugError::Refused {
-            command: "digests".into(),
-            reason: format!("the answer has no {name}"),
+            node: port.node(),
+            reason: format!("its digests have no {name}"),
         })
     };
     let node = Node {
-        id: address.node().0,
+        id: port.node().0,
         first: number("first")?,
         last: number("last")?,
+        diverged: status["diverged"].as_u64(),
     };
-    Ok((node, port, damage(&status)))
+    Ok((node, port, status))
 }
 
 /// The damage that a node's status reports, one line per finding.
@@ -131,6 +151,18 @@ fn digest(port: &mut DebugPort, slot: u64) -> Result<Option<String>, DebugError>
     let answer = port.json(&format!("digests {slot} 1"))?;
     let row = answer["digests"].get(0).filter(|row| row["slot"] == slot);
     Ok(row.and_then(|row| row["digest"].as_str()).map(str::to_owned))
+}
+
+/// A diverged node stops applying, so its peers soon forget the slots that it has. Its own finding then decides.
+fn or_reported(found: Finding, nodes: &[Node]) -> Finding {
+    match (found, nodes.iter().filter_map(|node| node.diverged).min()) {
+        (Finding::Equal { .. } | Finding::NoCommonSlot, Some(slot)) => Finding::Differ {
+            slot,
+            since_or_before: true,
+            groups: Vec::new(),
+        },
+        (found, _) => found,
+    }
 }
 
 /// Finds the first slot at which the nodes differ.
@@ -212,8 +244,9 @@ fn as_json(found: &Finding, ids: &[u16]) -> Value {
 }
 
 impl Finding {
-    fn words(&self, ids: &[u16]) -> String {
-        match self {
+    /// `missing`: the members that could not be compared.
+    fn words(&self, ids: &[u16], missing: &[u16]) -> String {
+        let words = match self {
             Finding::Equal { slot } if ids.len() == 1 => {
                 format!("equal: only {} was checked, up to slot {slot}", Names(ids))
             }
@@ -226,14 +259,19 @@ impl Finding {
                 groups,
             } => {
                 let or_before = if *since_or_before { " or before" } else { "" };
-                let mut words = format!("DIFFERENT from slot {slot}{or_before} on:");
+                let colon = if groups.is_empty() { "" } else { ":" };
+                let mut words = format!("DIFFERENT from slot {slot}{or_before} on{colon}");
                 for (digest, nodes) in groups {
-                    let is_majority = nodes.len() * 2 > ids.len();
+                    let is_majority = nodes.len() * 2 > ids.len() + missing.len();
                     let who = if is_majority { ", the majority" } else { "" };
                     words.push_str(&format!("\n  {digest}  {}{who}", Names(nodes)));
                 }
                 words
             }
+        };
+        match missing {
+            [] => words,
+            missing => format!("{words}\nNOT COMPARED: {}", Names(missing)),
         }
     }
 }
@@ -259,7 +297,12 @@ mod tests {
     use std::convert::Infallible;
 
     fn node(id: u16, first: u64, last: u64) -> Node {
-        Node { id, first, last }
+        Node {
+            id,
+            first,
+            last,
+            diverged: None,
+        }
     }
 
     /// Compares nodes of which node 3 has another digest from `bad` on.
@@ -317,11 +360,19 @@ mod tests {
     #[test]
     fn the_text_names_the_majority() {
         let nodes = [node(1, 1, 9), node(2, 1, 9), node(3, 1, 9)];
-        let words = compare_with_bad(&nodes, 4).words(&[1, 2, 3]);
+        let words = compare_with_bad(&nodes, 4).words(&[1, 2, 3], &[]);
         assert_eq!(words, "DIFFERENT from slot 4 on:\n  4  n1 n2, the majority\n  4x  n3");
         assert_eq!(
-            compare_with_bad(&nodes, 10).words(&[1, 2, 3]),
-            "equal: n1 n2 n3 agree up to slot 9"
+            compare_with_bad(&nodes, 10).words(&[1, 2, 3], &[4]),
+            "equal: n1 n2 n3 agree up to slot 9\nNOT COMPARED: n4"
         );
+    }
+
+    #[test]
+    fn a_node_that_diverged_long_ago_is_still_a_difference() {
+        let mut nodes = [node(1, 5_000, 9_000), node(3, 1, 40)];
+        nodes[1].diverged = Some(38);
+        let found = or_reported(compare_with_bad(&nodes, 38), &nodes);
+        assert_eq!(found.words(&[1, 3], &[]), "DIFFERENT from slot 38 or before on");
     }
 }

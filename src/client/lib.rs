@@ -65,8 +65,6 @@ mod channel;
 mod cluster_clock;
 mod connection;
 #[cfg(feature = "tools")]
-mod debug_port;
-#[cfg(feature = "tools")]
 mod dial;
 mod io;
 mod keepalive;

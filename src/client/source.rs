@@ -1,4 +1,4 @@
-//! A connection to a node, to fetch the pieces of a snapshot in order.
+//! A connection to a node, to fetch the pieces of a snapshot in order, or to ask it single questions.
 //!
 //! It blocks, and is meant for tools. Not here: the choice of pieces, and their use (`cli::backup`).
 
@@ -15,14 +15,19 @@ use synod_proto::wire::{Frame, Hello, HelloKind, Transfer};
 
 /// Bytes that are read at once.
 const READ_BYTES: usize = 64 << 10;
+/// Most bytes that an error quotes from a server that answers in text.
+const TEXT_BYTES_MAX: usize = 200;
 
 /// A connection to a node after the handshake.
 #[derive(Debug)]
 pub struct Source {
-    stream: Stream,
+    pub(super) stream: Stream,
     inbox: BytesMut,
     scratch: Vec<u8>,
-    node: NodeHello,
+    pub(super) node: NodeHello,
+    /// Name and id.
+    pub(super) cluster: (String, u64),
+    pub(super) version_max: u16,
 }
 
 impl Source {
@@ -43,13 +48,23 @@ impl Source {
         let hello = security.identify(Frame::Hello(Hello::of_client(String::new(), 0)));
         stream.write_all(&frame::encode_to_bytes(&hello, 0))?;
         let (mut inbox, mut scratch) = (BytesMut::new(), vec![0; READ_BYTES]);
-        let node = loop {
+        let (node, cluster, version_max) = loop {
+            if frame::looks_like_text(&inbox) {
+                let text = String::from_utf8_lossy(&inbox[..inbox.len().min(TEXT_BYTES_MAX)]);
+                return Err(garbled(&format!(
+                    "it said {:?}",
+                    text.lines().next().unwrap_or_default()
+                )));
+            }
             if let Some(frame) = next(&mut inbox, HELLO_BYTES_MAX)? {
                 match frame {
                     Frame::Hello(Hello {
                         kind: HelloKind::Node(node),
+                        cluster_name,
+                        cluster_id,
+                        version_max,
                         ..
-                    }) => break *node,
+                    }) => break (*node, (cluster_name, cluster_id), version_max),
                     frame => return Err(unexpected(&frame)),
                 }
             }
@@ -63,6 +78,8 @@ impl Source {
             inbox,
             scratch,
             node,
+            cluster,
+            version_max,
         })
     }
 
@@ -86,20 +103,34 @@ impl Source {
     /// The error of the socket, or invalid bytes (`InvalidData`). The connection must not be used after one.
     pub fn receive(&mut self, wait: Duration) -> io::Result<Option<Transfer>> {
         self.stream.set_read_timeout(wait)?;
+        match self.next_frame() {
+            Ok(Frame::Transfer(transfer)) => Ok(Some(transfer)),
+            Ok(frame) => Err(unexpected(&frame)),
+            Err(error) if is_timeout(&error) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Sends a frame, and returns the node's next one.
+    pub(super) fn call(&mut self, frame: &Frame) -> io::Result<Frame> {
+        self.stream.write_all(&frame::encode_to_bytes(frame, 1))?;
+        self.stream.flush()?;
+        self.next_frame()
+    }
+
+    /// The next frame other than PING and PONG.
+    fn next_frame(&mut self) -> io::Result<Frame> {
         loop {
             match next(&mut self.inbox, FRAME_BYTES_MAX)? {
-                Some(Frame::Transfer(transfer)) => return Ok(Some(transfer)),
                 Some(Frame::Ping { nonce }) => {
                     let pong = frame::encode_to_bytes(&Frame::Pong { nonce }, 0);
                     self.stream.write_all(&pong)?;
                 }
                 Some(Frame::Pong { .. }) => {}
-                Some(frame) => return Err(unexpected(&frame)),
-                None => match self.stream.read(&mut self.scratch) {
-                    Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-                    Ok(count) => self.inbox.extend_from_slice(&self.scratch[..count]),
-                    Err(error) if is_timeout(&error) => return Ok(None),
-                    Err(error) => return Err(error),
+                Some(frame) => return Ok(frame),
+                None => match self.stream.read(&mut self.scratch)? {
+                    0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+                    count => self.inbox.extend_from_slice(&self.scratch[..count]),
                 },
             }
         }

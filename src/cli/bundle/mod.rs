@@ -9,7 +9,7 @@ mod redact;
 use super::observe::observe;
 use super::reports::{BUNDLE_VERSION, EVENTS};
 use super::{Global, Output, doctor, exit};
-use crate::console::{counted, print_error, report};
+use crate::console::{counted, print_error, print_note, report};
 use crate::text::escape;
 use crate::version::VERSION;
 use clap::Args;
@@ -49,7 +49,13 @@ pub fn run(global: &Global, args: &BundleArgs) -> io::Result<u8> {
             exit::UNREACHABLE
         });
     };
-    let count = reports.list.len() as u64;
+    let mut count = 0;
+    for node in &now.nodes {
+        match &node.answer {
+            Ok(_) => count += 1,
+            Err(problem) => print_note(format_args!("{} gave no report: {problem}", node.name)),
+        }
+    }
     #[expect(
         clippy::disallowed_methods,
         reason = "the reader of a bug report wants to know its age"

@@ -43,11 +43,19 @@ pub(super) fn examine(now: &Observation) -> Vec<Finding> {
         findings.extend(differences(nodes, &facts));
         findings.extend(now.problem.as_ref().map(|problem| {
             let text = format!("sync times, round trips and clocks are missing: {problem}");
-            Finding::hint("debug_port", text, "run `synod doctor` on the machine of a node")
+            let advice = "run `synod doctor` as an admin; for nodes of an older version, on the machine of one";
+            Finding::hint("debug_port", text, advice)
         }));
         let is_fine = |subject: &str| findings.iter().all(|finding| finding.subject != subject);
-        let fine = FINE.iter().filter(|(subject, _)| is_fine(subject));
-        let fine: Vec<Finding> = fine.map(|(subject, text)| Finding::fine(subject, *text)).collect();
+        // Only admins are told of damage.
+        let is_known = |subject: &str| subject != "data" || facts.iter().all(|node| node.status["damage"].is_array());
+        let fine = FINE.iter().filter(|(subject, _)| is_fine(subject) && is_known(subject));
+        let scope = |subject: &str| match facts.len() < nodes.len() && subject != "leader" {
+            true => format!(" (only {} of {} checked)", facts.len(), nodes.len()),
+            false => String::new(),
+        };
+        let fine = fine.map(|(subject, text)| Finding::fine(subject, format!("{text}{}", scope(subject))));
+        let fine: Vec<Finding> = fine.collect();
         findings.splice(0..0, fine);
     }
     findings
@@ -65,7 +73,8 @@ fn silent(nodes: &[Node]) -> Vec<Finding> {
 }
 
 fn leader(facts: &[&Facts]) -> Option<Finding> {
-    let leads = |facts: &&Facts| facts.status["role"] == "leader" && facts.status["has_quorum"] == true;
+    // The leader itself may be out of this machine's reach.
+    let has_quorum = |facts: &&Facts| facts.status["has_quorum"] == true;
     let advice = "start the missing nodes, or repair the network between them";
     let none = || {
         Finding::change(
@@ -74,7 +83,7 @@ fn leader(facts: &[&Facts]) -> Option<Finding> {
             advice,
         )
     };
-    (!facts.iter().any(leads)).then(none)
+    (!facts.iter().any(has_quorum)).then(none)
 }
 
 /// What a node reports of itself.
@@ -299,7 +308,7 @@ mod tests {
             assert_eq!(findings(|all| change(&mut all[1])), [(level, subject, Some(2))]);
         }
         assert_eq!(
-            findings(|all| all[0].status["role"] = json!("follower")),
+            findings(|all| all.iter_mut().for_each(|node| node.status["has_quorum"] = json!(false))),
             [(Change, "leader", None)]
         );
         assert_eq!(

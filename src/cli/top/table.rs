@@ -121,12 +121,20 @@ impl<'a> Table<'a> {
         let facts = || self.nodes.iter().flat_map(|(node, _)| &node.answer);
         let leads = |facts: &&Facts| facts.status["role"] == "leader" && facts.status["has_quorum"] == true;
         let Some(leader) = facts().find(leads) else {
-            return "no leader: the cluster cannot serve writes".into();
+            return match facts().find(|facts| facts.status["has_quorum"] == true) {
+                Some(follower) => format!("node {} leads, but does not answer", follower.status["leader"]),
+                None if facts().next().is_none() => "no node answers".into(),
+                None => "no leader: the cluster cannot serve writes".into(),
+            };
         };
         let number = |name| leader.number(name).unwrap_or(0);
-        let total = sum(self.nodes.iter().filter_map(|(_, figures)| figures.requests_per_s));
+        let rates = self.nodes.iter().filter_map(|(_, figures)| figures.requests_per_s);
+        let total = rates.reduce(|sum, rate| sum + rate);
+        let total = total
+            .map(|total| format!("{total:.0} requests/s   "))
+            .unwrap_or_default();
         format!(
-            "node {} leads   {total:.0} requests/s   revision {}   {}, {}",
+            "node {} leads   {total}revision {}   {}, {}",
             number("id"),
             number("revision"),
             counted(number("keys"), "key"),
@@ -286,7 +294,16 @@ node 1: 20 requests/s end as busy";
 
     #[test]
     fn a_cluster_without_a_leader_says_so() {
-        let now = observation([node(2, 1, Value::Null)]);
+        let mut now = observation([node(2, 1, Value::Null)]);
+        assert!(Table::new(None, &now).lines()[0].contains("but does not answer"));
+        now.nodes[0].answer.as_mut().unwrap().status["has_quorum"] = json!(false);
         assert!(Table::new(None, &now).lines()[0].contains("no leader"));
+    }
+
+    #[test]
+    fn without_counters_there_is_no_total() {
+        let [before, now] = [1_000, 2_000].map(|uptime_ms| observation([node(1, uptime_ms, Value::Null)]));
+        let lines = Table::new(Some(&before), &now).lines();
+        assert_eq!(lines[0], "node 1 leads   revision 8   2 keys, 4 KiB");
     }
 }

@@ -13,7 +13,7 @@ mod svg;
 mod tests;
 mod text;
 
-use super::reports::ReportsFrom;
+use super::reports::{ReportsFrom, note_missing};
 use super::{Global, Output, exit};
 use crate::command::render::quote;
 use crate::console::{print, print_error, print_note};
@@ -82,6 +82,7 @@ pub fn run(global: &Global, args: &TraceArgs) -> io::Result<u8> {
         Some(key) => match select::of_key(&trace, key.as_bytes()) {
             Some(part) => (part, 0),
             None => {
+                note_missing(&trace);
                 let key = quote(key.as_bytes());
                 print_error(&format!(
                     "the nodes remember no request for {key}; `synod explain` says how far back"
@@ -96,6 +97,7 @@ pub fn run(global: &Global, args: &TraceArgs) -> io::Result<u8> {
     }
     let mut scene = Scene::of(&part);
     if args.svg.is_some() || args.mermaid {
+        note_missing(&trace);
         let spare = scene.events.len().saturating_sub(PICTURE_EVENTS_MAX);
         if spare > 0 {
             print_note(format_args!(

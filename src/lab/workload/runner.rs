@@ -252,13 +252,8 @@ impl Runner<'_, '_> {
         match action {
             Action::Submit(submission) => self.submit(submission, now)?,
             Action::Fault { worker, node, command } => {
-                let known = (0..self.pool.clients()).find_map(|client| {
-                    let nodes = self.pool.nodes(client);
-                    let debug = nodes.into_iter().find(|(id, debug)| *id == node && !debug.is_empty());
-                    debug.map(|(_, debug)| debug)
-                });
                 let endpoints = &self.settings.endpoints;
-                self.fault_requests.begin(worker, node, command, known, endpoints)?;
+                self.fault_requests.begin(worker, node, command, endpoints)?;
                 self.next_poll = now + REPLY_POLL_INTERVAL;
             }
             Action::Kill { worker, node } => {

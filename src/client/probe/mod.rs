@@ -1,7 +1,17 @@
-//! Questions to the node at an address: its handshake, its status, and its debug port.
+//! Questions to particular nodes, for administration tools: a node's handshake, its status, and debug commands.
+//!
+//! The functions of this file ask whoever answers at an address. A [`Survey`] finds all members from any endpoint, and
+//! opens a [`DebugPort`] to each.
 
-pub use super::debug_port::{DEBUG_PORT_OFFSET, DebugAddress, DebugError, DebugPort, ReplyEnd};
+mod contact;
+mod debug_port;
+mod route;
+mod survey;
+
 pub use super::dial::{Stream, dial};
+pub use contact::ContactError;
+pub use debug_port::{DEBUG_PORT_OFFSET, DebugError, DebugPort, ReplyEnd};
+pub use survey::{NodeStatus, PROBE_TIMEOUT, Survey};
 
 use super::Cause;
 use super::machine::ClientMachine;
@@ -123,7 +133,7 @@ impl Security {
     /// # Errors
     /// As there, and why one side does not accept the other.
     pub fn ask_debug(&self, address: &str, line: &str, timeout: Duration) -> io::Result<String> {
-        super::debug_port::ask(address, line, timeout, self)
+        debug_port::ask(address, line, timeout, self)
     }
 }
 

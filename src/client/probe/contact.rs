@@ -1,0 +1,185 @@
+//! A tool's connection to the client port of whichever node answers at an address.
+//!
+//! Not here: whether that is the right node (`survey`, `route`).
+
+use super::NoStatus;
+use super::debug_port::ReplyEnd;
+use crate::dial::Stream;
+use crate::security::Security;
+use crate::source::Source;
+use bytes::Bytes;
+use serde_json::Value;
+use std::fmt;
+use std::io::{self, ErrorKind};
+use std::time::Duration;
+use synod_proto::wire::hello::NodeHello;
+use synod_proto::wire::message::ErrorCode;
+use synod_proto::wire::nodes::NodeList;
+use synod_proto::wire::{Frame, Outcome, Request, RequestOp, Served};
+
+/// Nodes that support this protocol version answer `nodes`.
+const VERSION_WITH_NODES: u16 = 2;
+/// Nodes that support this protocol version open debug sessions on the client port, and relay commands.
+const VERSION_WITH_DEBUG_SESSIONS: u16 = 3;
+
+/// Why a node could not be asked.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ContactError {
+    /// As for a socket. `PermissionDenied`: the node is up, but this client may not use it.
+    pub kind: ErrorKind,
+    /// The cause in words.
+    pub reason: String,
+}
+
+impl ContactError {
+    pub(super) fn new(kind: ErrorKind, reason: impl Into<String>) -> ContactError {
+        let reason = reason.into();
+        ContactError { kind, reason }
+    }
+
+    /// Whether the node may only be paused or slow.
+    pub(super) fn is_timeout(&self) -> bool {
+        matches!(self.kind, ErrorKind::WouldBlock | ErrorKind::TimedOut)
+    }
+}
+
+impl From<io::Error> for ContactError {
+    fn from(error: io::Error) -> ContactError {
+        let reason = match error.kind() {
+            _ if Stream::is_refusal(&error) => error.to_string(),
+            ErrorKind::ConnectionRefused => "connection refused".into(),
+            ErrorKind::WouldBlock => "timed out".into(),
+            ErrorKind::UnexpectedEof => "the connection was closed".into(),
+            _ => error.to_string(),
+        };
+        ContactError::new(error.kind(), reason)
+    }
+}
+
+impl From<ContactError> for NoStatus {
+    fn from(error: ContactError) -> NoStatus {
+        match error.kind {
+            ErrorKind::WouldBlock
+            | ErrorKind::InvalidData
+            | ErrorKind::PermissionDenied
+            | ErrorKind::UnexpectedEof
+            | ErrorKind::ConnectionReset => NoStatus::NoAnswer(error.reason),
+            _ => NoStatus::Down(error.reason),
+        }
+    }
+}
+
+impl fmt::Display for ContactError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.reason)
+    }
+}
+
+/// The identity of a cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Cluster {
+    pub(super) name: String,
+    /// 0 until the node knows the founders.
+    pub(super) id: u64,
+}
+
+impl fmt::Display for Cluster {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?}, {:016x}", self.name, self.id)
+    }
+}
+
+/// A node that has sent its HELLO. It does so even if it then refuses the client.
+#[derive(Debug)]
+pub(super) struct Contact {
+    pub(super) hello: NodeHello,
+    pub(super) cluster: Cluster,
+    pub(super) version_max: u16,
+    /// The first failure ends the connection, so a late reply is never taken for that of the next request.
+    pub(super) source: Result<Source, ContactError>,
+}
+
+impl Contact {
+    /// `timeout` applies to each step, also of later requests.
+    pub(super) fn open(address: &str, timeout: Duration, security: &Security) -> Result<Contact, ContactError> {
+        let source = Source::connect_with(address, timeout, security)?;
+        let (name, id) = source.cluster.clone();
+        Ok(Contact {
+            hello: source.node.clone(),
+            cluster: Cluster { name, id },
+            version_max: source.version_max,
+            source: Ok(source),
+        })
+    }
+
+    pub(super) fn has_debug_sessions(&self) -> bool {
+        self.version_max >= VERSION_WITH_DEBUG_SESSIONS
+    }
+
+    pub(super) fn status(&mut self) -> Result<Value, ContactError> {
+        match self.request(RequestOp::Status)? {
+            Served::Status(text) => {
+                serde_json::from_str(&text).map_err(|error| invalid(format!("its status is not JSON: {error}")))
+            }
+            _ => Err(invalid("it did not answer with a status")),
+        }
+    }
+
+    /// `None`: the node is too old, refuses this client, or did not answer.
+    pub(super) fn node_list(&mut self) -> Option<NodeList> {
+        match (self.version_max >= VERSION_WITH_NODES).then(|| self.request(RequestOp::Nodes))? {
+            Ok(Served::Nodes(list)) => Some(list),
+            _ => None,
+        }
+    }
+
+    /// Switches the connection to the text protocol of the debug port.
+    pub(super) fn into_debug_session(mut self) -> Result<Stream, ContactError> {
+        if !self.has_debug_sessions() {
+            let reason = "it runs an older version, which takes commands only at its debug port";
+            return Err(ContactError::new(ErrorKind::Unsupported, reason));
+        }
+        let end = match self.call(&Frame::Debug { line: Bytes::new() })? {
+            Frame::DebugReply { text } => ReplyEnd::parse(&text),
+            _ => None,
+        };
+        match end {
+            Some(ReplyEnd::Ok) => Ok(self.source?.stream),
+            Some(ReplyEnd::Err { code, message }) => Err(denied(format!("{code}: {message}"))),
+            None => Err(invalid("it did not open a debug session")),
+        }
+    }
+
+    fn request(&mut self, op: RequestOp) -> Result<Served, ContactError> {
+        let Frame::Reply(reply) = self.call(&Frame::Request(Request::without_session(op)))? else {
+            return Err(invalid("it did not reply to a request"));
+        };
+        match reply.outcome {
+            Outcome::Done(served) => Ok(served),
+            Outcome::NotDone { code, detail, .. } => Err(denied(format!("{}: {detail}", code.name()))),
+            Outcome::Unknown { code } => Err(invalid(code.name())),
+        }
+    }
+
+    fn call(&mut self, frame: &Frame) -> Result<Frame, ContactError> {
+        let error = match self.source.as_mut().map_err(|error| error.clone())?.call(frame) {
+            Ok(Frame::Error {
+                code: ErrorCode::NotAllowed,
+                detail,
+            }) => denied(detail),
+            Ok(Frame::Error { code, detail }) => invalid(format!("{code}: {detail}")),
+            Ok(frame) => return Ok(frame),
+            Err(error) => error.into(),
+        };
+        self.source = Err(error.clone());
+        Err(error)
+    }
+}
+
+pub(super) fn denied(reason: impl Into<String>) -> ContactError {
+    ContactError::new(ErrorKind::PermissionDenied, reason)
+}
+
+fn invalid(reason: impl Into<String>) -> ContactError {
+    ContactError::new(ErrorKind::InvalidData, reason)
+}

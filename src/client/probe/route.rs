@@ -1,0 +1,163 @@
+//! Opens a debug session with one particular node. The ways are tried in this order:
+//!
+//! 1. Its client port.
+//! 2. The debug port that it announces, if the client port opens no session: the node is an older version, is full, or
+//!    wants TLS. That address is usually on loopback, where any node of this machine may answer.
+//! 3. Another node, which relays each command.
+//!
+//! On each, the node's id and cluster id are checked on the connection that then carries the commands.
+
+use super::contact::{Cluster, Contact, ContactError, denied};
+use super::debug_port::{DebugError, DebugPort};
+use crate::dial::Stream;
+use crate::security::Security;
+use std::io::ErrorKind;
+use std::net::IpAddr;
+use std::time::Duration;
+use synod_paxos::NodeId;
+
+/// An address, and the cluster of the node that has answered there.
+#[derive(Clone, Debug)]
+pub(super) struct Entry {
+    pub(super) address: String,
+    pub(super) cluster: Cluster,
+}
+
+/// The ways to one node.
+#[derive(Debug)]
+pub(super) struct Routes {
+    pub(super) node: NodeId,
+    /// Where the node itself has answered, or why it has not.
+    pub(super) direct: Result<Entry, ContactError>,
+    /// The nodes that can relay.
+    pub(super) relays: Vec<Entry>,
+    pub(super) timeout: Duration,
+    pub(super) security: Security,
+}
+
+impl Routes {
+    /// If all ways fail, the error is that of the direct one, with the reason of a relay added.
+    pub(super) fn open(&self) -> Result<DebugPort, ContactError> {
+        let mut error = match self.direct.clone().and_then(|entry| self.through(&entry)) {
+            Ok(port) => return Ok(port),
+            Err(error) => error,
+        };
+        let mut of_relay = None;
+        for relay in &self.relays {
+            match self.through(relay) {
+                Ok(port) => return Ok(port),
+                // The node is silent, and would be for the next relay, too.
+                Err(error) if of_relay.insert(error.clone()).is_timeout() => break,
+                Err(_) => {}
+            }
+        }
+        // A refused connection needs no confirmation.
+        let confirms =
+            |relay: &ContactError| relay.kind == ErrorKind::NotConnected && error.kind == ErrorKind::ConnectionRefused;
+        if let Some(relay) = of_relay.filter(|relay| !confirms(relay) && !relay.reason.contains(&error.reason)) {
+            error.reason += &format!("; through another node: {relay}");
+        }
+        Err(error)
+    }
+
+    /// Behind a load balancer, each connection to an address may reach another node. Any of the cluster will do.
+    fn through(&self, entry: &Entry) -> Result<DebugPort, ContactError> {
+        let contact = Contact::open(&entry.address, self.timeout, &self.security)?;
+        let cluster = contact.cluster.clone();
+        // The cluster may have been founded since the last contact.
+        if cluster.name != entry.cluster.name || ![0, cluster.id].contains(&entry.cluster.id) {
+            let reason = format!("{} now leads to another cluster ({cluster})", entry.address);
+            return Err(ContactError::new(ErrorKind::InvalidData, reason));
+        }
+        let mut port = self.session(contact, &entry.address)?;
+        if port.node() != self.node {
+            port.relay_to(self.node);
+            check_identity(&mut port, &cluster)?;
+        }
+        Ok(port)
+    }
+
+    /// A session with the node of `contact`, which was reached at `endpoint`.
+    fn session(&self, contact: Contact, endpoint: &str) -> Result<DebugPort, ContactError> {
+        let (hello, cluster) = (contact.hello.clone(), contact.cluster.clone());
+        let refusal = match contact.into_debug_session() {
+            Ok(stream) => return Ok(DebugPort::new(hello.node, stream)),
+            Err(refusal) => refusal,
+        };
+        if hello.debug.is_empty() {
+            return Err(denied(format!("{refusal}; its debug port is off")));
+        }
+        let address = debug_address(&hello.debug, endpoint);
+        let open = || {
+            let stream = Stream::dial_debug(&address, self.timeout, &self.security)?;
+            let mut port = DebugPort::new(hello.node, stream);
+            // Without a user there is no status to check. The node's own loopback address shows that it runs here.
+            let is_local = hello.advertise == endpoint && is_loopback(endpoint);
+            match check_identity(&mut port, &cluster) {
+                Err(error) if !(is_local && error.reason.starts_with("forbidden")) => Err(error),
+                _ => Ok(port),
+            }
+        };
+        open().map_err(|error: ContactError| match refusal.kind {
+            ErrorKind::Unsupported => ContactError::new(error.kind, format!("{refusal}; {address}: {error}")),
+            _ => refusal,
+        })
+    }
+}
+
+/// Checks by its status that the expected node runs the commands of a session.
+fn check_identity(port: &mut DebugPort, cluster: &Cluster) -> Result<(), ContactError> {
+    let status = port.json("status").map_err(DebugError::into_cause)?;
+    match status["id"] == port.node().0 && status["cluster_id"] == format!("{:016x}", cluster.id) {
+        true => Ok(()),
+        false => Err(denied("another node answers there")),
+    }
+}
+
+/// A debug port that listens on all interfaces is reached at the endpoint's host.
+fn debug_address(announced: &str, endpoint: &str) -> String {
+    match announced.rsplit_once(':') {
+        Some(("0.0.0.0" | "[::]", port)) => format!("{}:{port}", host(endpoint)),
+        _ => announced.to_owned(),
+    }
+}
+
+fn host(address: &str) -> &str {
+    address.rsplit_once(':').map_or(address, |(host, _)| host)
+}
+
+fn is_loopback(address: &str) -> bool {
+    let host = host(address).trim_matches(['[', ']']);
+    host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::Write;
+    use std::net::TcpListener;
+
+    #[test]
+    fn a_debug_port_on_all_interfaces_is_reached_at_the_endpoint() {
+        assert_eq!(debug_address("0.0.0.0:7101", "db:7001"), "db:7101");
+        assert_eq!(debug_address("[::]:7101", "[fd00::1]:7001"), "[fd00::1]:7101");
+        assert_eq!(debug_address("127.0.0.1:7101", "db:7001"), "127.0.0.1:7101");
+    }
+
+    #[test]
+    fn a_debug_port_must_have_the_id_and_the_cluster_of_the_node() {
+        let cluster = Cluster {
+            name: "synod".into(),
+            id: 7,
+        };
+        for (id, cluster_id, is_same) in [(1, 7, false), (2, 8, false), (2, 7, true)] {
+            let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+            let address = listener.local_addr().unwrap().to_string();
+            let stream = Stream::dial(&address, Duration::from_secs(30), &Security::default()).unwrap();
+            let (mut node, _) = listener.accept().unwrap();
+            write!(node, "{{\"id\":{id},\"cluster_id\":\"{cluster_id:016x}\"}}\nOK\n").unwrap();
+            let checked = check_identity(&mut DebugPort::new(NodeId(2), stream), &cluster);
+            assert_eq!(checked.is_ok(), is_same, "{id} {cluster_id}: {checked:?}");
+        }
+    }
+}

@@ -1,0 +1,433 @@
+//! Finds the members of a cluster from any of its endpoints, and the ways to each.
+//!
+//! An address proves nothing: tunnels, load balancers and loopback addresses lead to unexpected nodes. A node is what its
+//! HELLO says, and counts only if it belongs to the cluster of most endpoints.
+//!
+//! Not here: opening a session on one of these ways (`route`).
+
+use super::NoStatus;
+use super::contact::{Cluster, Contact, ContactError};
+use super::debug_port::{DebugError, DebugPort};
+use super::route::{Entry, Routes};
+use crate::security::Security;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
+use std::sync::mpsc::{self, Receiver, Sender};
+use std::thread;
+use std::time::{Duration, Instant};
+use synod_paxos::NodeId;
+
+/// Timeout for each step while a tool looks for nodes. A node that needs longer is shown as silent.
+pub const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Once the wanted node has answered, the other endpoints get this long to show that it is of the wrong cluster.
+const GRACE: Duration = Duration::from_millis(100);
+/// How often newly learned addresses are dialled. Their nodes may know a newer configuration.
+const ROUNDS_MAX: usize = 3;
+/// Relayed commands at a time. A node relays only a few at once, for all its clients.
+const RELAYS_MAX: usize = 3;
+
+/// An address that was dialled.
+#[derive(Debug)]
+struct Probe {
+    address: String,
+    /// The user has named it. Otherwise a node has.
+    is_endpoint: bool,
+    /// Whether its node was asked for the members.
+    is_asked: bool,
+    contact: Result<Contact, ContactError>,
+}
+
+/// The result of the probe with this index.
+type Arrival = (usize, Result<Contact, ContactError>);
+
+/// What is known of the nodes behind some endpoints.
+#[derive(Debug)]
+pub struct Survey {
+    timeout: Duration,
+    security: Security,
+    /// The endpoints in their order, then the addresses of further members.
+    probes: Vec<Probe>,
+    arrivals: (Sender<Arrival>, Receiver<Arrival>),
+    /// Number of probes without a result.
+    pending: usize,
+    /// The addresses of the members; empty where no node knows it.
+    members: BTreeMap<NodeId, String>,
+    /// The number of the configuration with these members. `None`: no node has answered `nodes`.
+    config: Option<u64>,
+}
+
+/// The status of an endpoint, or of a member that is none of the endpoints.
+#[derive(Clone, Debug)]
+pub struct NodeStatus {
+    /// `None`: nobody answers at this endpoint, and no member is known to have its address.
+    pub id: Option<NodeId>,
+    /// The endpoint, or the address that the member advertises. Empty: not known.
+    pub address: String,
+    /// The status, or why there is none.
+    pub answer: Result<Value, NoStatus>,
+    /// The node that relayed the status, and why the address did not work.
+    pub via: Option<(NodeId, NoStatus)>,
+    /// Why the node at this endpoint is no member of the cluster.
+    pub stray: Option<String>,
+}
+
+impl Survey {
+    /// Begins to dial all endpoints. `timeout` applies to each step.
+    ///
+    /// # Errors
+    /// The system refuses a thread.
+    pub fn begin(endpoints: &[String], timeout: Duration, security: &Security) -> io::Result<Survey> {
+        let mut survey = Survey::new(timeout, security);
+        for endpoint in endpoints {
+            survey.dial(endpoint, true)?;
+        }
+        Ok(survey)
+    }
+
+    fn new(timeout: Duration, security: &Security) -> Survey {
+        Survey {
+            timeout,
+            security: security.clone(),
+            probes: Vec::new(),
+            arrivals: mpsc::channel(),
+            pending: 0,
+            members: BTreeMap::new(),
+            config: None,
+        }
+    }
+
+    /// Opens a session with `node`. A node that is only silent gets until `timeout`, which also applies to its replies.
+    ///
+    /// # Errors
+    /// The outer one: the system refuses a thread.
+    pub fn find(
+        endpoints: &[String],
+        node: NodeId,
+        timeout: Duration,
+        security: &Security,
+    ) -> io::Result<Result<DebugPort, DebugError>> {
+        #[expect(clippy::disallowed_methods, reason = "a tool lives in real time")]
+        let began = Instant::now();
+        loop {
+            let mut survey = Survey::begin(endpoints, PROBE_TIMEOUT.min(timeout), security)?;
+            survey.wait(|survey| survey.probe_of(node).is_some());
+            let mut opened = survey.open(node);
+            if opened.is_err() {
+                survey.complete()?;
+                opened = survey.open(node);
+            }
+            let mut failures = survey.probes.iter().filter_map(|probe| probe.contact.as_ref().err());
+            let is_slow = match &opened {
+                Err(DebugError::NoEndpoint(_)) => failures.any(ContactError::is_timeout),
+                Err(DebugError::NotSent { error, .. }) => error.is_timeout(),
+                _ => false,
+            };
+            if !is_slow || began.elapsed() >= timeout {
+                return Ok(opened.and_then(|port| port.set_timeout(timeout).map(|()| port)));
+            }
+        }
+    }
+
+    /// The nodes at the endpoints. Silent endpoints are not waited for once a node has answered.
+    pub fn first_nodes(&mut self) -> Vec<NodeId> {
+        self.wait(|survey| survey.own().next().is_some());
+        self.own().map(|(_, contact)| contact.hello.node).collect()
+    }
+
+    /// Learns the members, and dials those that are not among the endpoints.
+    ///
+    /// # Errors
+    /// The system refuses a thread.
+    pub fn complete(&mut self) -> io::Result<()> {
+        self.wait(|_| false);
+        for _ in 0..ROUNDS_MAX {
+            self.ask_for_members()?;
+            for (node, address) in self.members.clone() {
+                if !address.is_empty() && self.probe_of(node).is_none() && self.probe_at(&address).is_none() {
+                    self.dial(&address, false)?;
+                }
+            }
+            self.wait(|_| false);
+        }
+        Ok(())
+    }
+
+    /// The members, after [`Survey::complete`].
+    pub fn members(&self) -> Vec<NodeId> {
+        self.members.keys().copied().collect()
+    }
+
+    /// The endpoints at which no node answers, each with the reason.
+    pub fn silent_endpoints(&self) -> Vec<String> {
+        let failure = |probe: &Probe| Some(format!("{}: {}", probe.address, probe.contact.as_ref().err()?));
+        self.endpoints().filter_map(failure).collect()
+    }
+
+    /// The endpoints whose nodes are no members, each with the reason.
+    pub fn stray_endpoints(&self) -> Vec<String> {
+        let stray = |probe: &Probe| Some(format!("{}: {}", probe.address, self.why_stray(probe)?));
+        self.endpoints().filter_map(stray).collect()
+    }
+
+    /// Opens a session with a node, on the ways that are known so far.
+    ///
+    /// # Errors
+    /// There is no such node, or it cannot be reached.
+    pub fn open(&self, node: NodeId) -> Result<DebugPort, DebugError> {
+        if self.own().next().is_none() {
+            return Err(DebugError::NoEndpoint(self.silent_endpoints().join("; ")));
+        }
+        if self.probe_of(node).is_none() && !self.members.contains_key(&node) {
+            let members = self.members();
+            return Err(DebugError::NoSuchNode { node, members });
+        }
+        let opened = self.routes(node).open();
+        opened.map_err(|error| DebugError::NotSent { node, error })
+    }
+
+    /// The status of each endpoint in their order, and then of the other members.
+    ///
+    /// # Errors
+    /// The system refuses a thread.
+    pub fn statuses(mut self) -> io::Result<Vec<NodeStatus>> {
+        self.complete()?;
+        let answers = in_parallel(&mut self.probes, |probe| {
+            probe.contact.as_mut().map_err(|error| error.clone())?.status()
+        })?;
+        let mut rows = self.rows(answers);
+        let unreached = rows.iter_mut().filter_map(|row| {
+            let node = row
+                .id
+                .filter(|node| row.stray.is_none() && self.probe_of(*node).is_none())?;
+            Some((self.routes(node), row))
+        });
+        for group in unreached.collect::<Vec<_>>().chunks_mut(RELAYS_MAX) {
+            in_parallel(group, |(routes, row)| row.relay(routes))?;
+        }
+        // A member whose address nobody knows is probably one of the silent endpoints, and is not listed twice.
+        let is_unplaced = |row: &NodeStatus| row.address.is_empty() && row.answer.is_err();
+        if rows.iter().filter(|row| is_unplaced(row)).count() <= rows.iter().filter(|row| row.id.is_none()).count() {
+            rows.retain(|row| !is_unplaced(row));
+        }
+        Ok(rows)
+    }
+
+    /// `answers`: one for each probe.
+    fn rows(&self, answers: Vec<Result<Value, ContactError>>) -> Vec<NodeStatus> {
+        let mut rows = Vec::new();
+        for (probe, answer) in self.probes.iter().zip(answers) {
+            let id = match &probe.contact {
+                Ok(contact) => Some(contact.hello.node),
+                Err(_) => self
+                    .members()
+                    .into_iter()
+                    .find(|node| self.members[node] == probe.address && self.probe_of(*node).is_none()),
+            };
+            let is_first_way = id
+                .and_then(|id| self.probe_of(id))
+                .is_some_and(|first| std::ptr::eq(first, probe));
+            let stray = self.why_stray(probe);
+            if probe.is_endpoint || (is_first_way && stray.is_none()) {
+                rows.push(NodeStatus {
+                    stray,
+                    ..NodeStatus::new(id, &probe.address, answer)
+                });
+            }
+        }
+        for (node, address) in &self.members {
+            if !rows.iter().any(|row| row.id == Some(*node) && row.stray.is_none()) {
+                rows.push(NodeStatus::new(Some(*node), address, Err(self.why_unreached(*node))));
+            }
+        }
+        rows[self.endpoints().count()..].sort_by_key(|row| row.id);
+        rows
+    }
+
+    fn dial(&mut self, address: &str, is_endpoint: bool) -> io::Result<()> {
+        let (index, to, sender) = (self.probes.len(), address.to_owned(), self.arrivals.0.clone());
+        let (timeout, security) = (self.timeout, self.security.clone());
+        thread::Builder::new().name("probe".into()).spawn(move || {
+            let _ = sender.send((index, Contact::open(&to, timeout, &security))); // fails if the survey has ended
+        })?;
+        self.pending += 1;
+        self.probes.push(Probe {
+            address: address.to_owned(),
+            is_endpoint,
+            is_asked: false,
+            contact: Err(ContactError::new(ErrorKind::WouldBlock, "no answer yet")),
+        });
+        Ok(())
+    }
+
+    /// Takes the results of the probes, until all have arrived or `is_enough` holds.
+    fn wait(&mut self, is_enough: impl Fn(&Survey) -> bool) {
+        while self.pending > 0 {
+            let arrival = match is_enough(self) {
+                true => self.arrivals.1.recv_timeout(GRACE).ok(),
+                false => self.arrivals.1.recv().ok(),
+            };
+            let Some((index, contact)) = arrival else { return };
+            self.probes[index].contact = contact;
+            self.pending -= 1;
+        }
+    }
+
+    /// Asks the nodes that were not asked yet. The newest configuration counts.
+    fn ask_for_members(&mut self) -> io::Result<()> {
+        let are_own: Vec<bool> = self.probes.iter().map(|probe| self.is_own(probe)).collect();
+        let unasked = self.probes.iter_mut().zip(are_own);
+        let mut unasked: Vec<_> = unasked.filter(|(probe, is_own)| *is_own && !probe.is_asked).collect();
+        let lists = in_parallel(&mut unasked, |(probe, _)| {
+            probe.is_asked = true;
+            probe.contact.as_mut().ok()?.node_list()
+        })?;
+        for list in lists.into_iter().flatten() {
+            let nodes = list.nodes.into_iter().map(|record| (record.node, record.advertise));
+            self.learn(Some(list.config), nodes);
+        }
+        if self.config.is_none() {
+            // The first release has no `nodes`, and others refuse it without a user. Their HELLO has the ids.
+            let listed: Vec<NodeId> = self
+                .own()
+                .flat_map(|(_, contact)| contact.hello.listed.clone())
+                .collect();
+            self.learn(None, listed.into_iter().map(|node| (node, String::new())));
+        }
+        Ok(())
+    }
+
+    fn learn(&mut self, config: Option<u64>, nodes: impl Iterator<Item = (NodeId, String)>) {
+        if config > self.config {
+            (self.config, self.members) = (config, BTreeMap::new());
+        }
+        for (node, address) in nodes.filter(|_| config == self.config) {
+            let known = self.members.entry(node).or_default();
+            if known.is_empty() {
+                *known = address;
+            }
+        }
+    }
+
+    fn endpoints(&self) -> impl DoubleEndedIterator<Item = &Probe> {
+        self.probes.iter().filter(|probe| probe.is_endpoint)
+    }
+
+    /// The founded cluster of most endpoints; in a tie, the first.
+    fn cluster(&self) -> Option<&Cluster> {
+        let clusters = || {
+            self.endpoints()
+                .flat_map(|probe| &probe.contact)
+                .map(|contact| &contact.cluster)
+        };
+        let weight = |cluster: &&Cluster| (cluster.id != 0, clusters().filter(|other| other == cluster).count());
+        clusters().rev().max_by_key(weight)
+    }
+
+    /// Whether a node of the cluster has answered. One without a cluster id could belong to any, so it counts only if
+    /// the user has named it.
+    fn is_own(&self, probe: &Probe) -> bool {
+        let (Ok(Contact { cluster, .. }), Some(own)) = (&probe.contact, self.cluster()) else {
+            return false;
+        };
+        cluster == own || (probe.is_endpoint && cluster.id == 0 && cluster.name == own.name)
+    }
+
+    fn own(&self) -> impl Iterator<Item = (&Probe, &Contact)> {
+        let own = self.probes.iter().filter(|probe| self.is_own(probe));
+        own.filter_map(|probe| Some((probe, probe.contact.as_ref().ok()?)))
+    }
+
+    fn probe_of(&self, node: NodeId) -> Option<&Probe> {
+        let found = self.own().find(|(_, contact)| contact.hello.node == node);
+        found.map(|(probe, _)| probe)
+    }
+
+    fn probe_at(&self, address: &str) -> Option<&Probe> {
+        self.probes.iter().find(|probe| probe.address == address)
+    }
+
+    fn why_stray(&self, probe: &Probe) -> Option<String> {
+        let Contact { hello, cluster, .. } = probe.contact.as_ref().ok()?;
+        let id = hello.node.0;
+        if !self.is_own(probe) {
+            return Some(format!("node {id} of another cluster ({cluster})"));
+        }
+        let first = self.probe_of(hello.node)?;
+        if first.contact.as_ref().ok()?.hello.start != hello.start {
+            return Some(format!(
+                "a second process with id {id}; the first is at {}",
+                first.address
+            ));
+        }
+        let is_removed = self.config.is_some() && !self.members.contains_key(&hello.node);
+        is_removed.then(|| format!("node {id} is not a member"))
+    }
+
+    /// Why no probe has reached a member.
+    fn why_unreached(&self, node: NodeId) -> ContactError {
+        let Some(probe) = self.members.get(&node).and_then(|address| self.probe_at(address)) else {
+            return ContactError::new(ErrorKind::NotFound, "its address is not known");
+        };
+        match &probe.contact {
+            Err(error) => error.clone(),
+            Ok(contact) => {
+                let other = self.why_stray(probe);
+                let other = other.unwrap_or_else(|| format!("node {}", contact.hello.node.0));
+                ContactError::new(ErrorKind::InvalidData, format!("{} leads to {other}", probe.address))
+            }
+        }
+    }
+
+    fn routes(&self, node: NodeId) -> Routes {
+        let entry = |(probe, contact): (&Probe, &Contact)| Entry {
+            address: probe.address.clone(),
+            cluster: contact.cluster.clone(),
+        };
+        let direct = self.own().find(|(_, contact)| contact.hello.node == node);
+        let can_relay = |(_, contact): &(_, &Contact)| contact.hello.node != node && contact.has_debug_sessions();
+        Routes {
+            node,
+            direct: direct.map(entry).ok_or_else(|| self.why_unreached(node)),
+            relays: self.own().filter(can_relay).map(entry).collect(),
+            timeout: self.timeout,
+            security: self.security.clone(),
+        }
+    }
+}
+
+impl NodeStatus {
+    fn new(id: Option<NodeId>, address: &str, answer: Result<Value, ContactError>) -> NodeStatus {
+        NodeStatus {
+            id,
+            address: address.to_owned(),
+            answer: answer.map_err(NoStatus::from),
+            via: None,
+            stray: None,
+        }
+    }
+
+    /// Asks through another node, because the address has failed.
+    fn relay(&mut self, routes: &Routes) {
+        let status = |mut port: DebugPort| Ok((port.json("status").map_err(DebugError::into_cause)?, port.via()));
+        match routes.open().and_then(status) {
+            Ok((status, via)) => self.via = via.zip(std::mem::replace(&mut self.answer, Ok(status)).err()),
+            Err(error) => self.answer = Err(error.into()),
+        }
+    }
+}
+
+/// Runs `work` on all items at once, and returns the results in their order.
+fn in_parallel<T: Send, R: Send>(items: &mut [T], work: impl Fn(&mut T) -> R + Sync) -> io::Result<Vec<R>> {
+    thread::scope(|scope| {
+        let work = &work;
+        let threads = items.iter_mut();
+        let threads = threads.map(|item| thread::Builder::new().spawn_scoped(scope, move || work(item)));
+        let threads = threads.collect::<io::Result<Vec<_>>>()?.into_iter();
+        let results = threads.map(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
+        Ok(results.collect())
+    })
+}
+
+#[cfg(test)]
+mod tests;

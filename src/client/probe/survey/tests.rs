@@ -1,0 +1,122 @@
+use super::*;
+use synod_paxos::{Incarnation, LogTime, Start};
+use synod_proto::wire::hello::{Base, NodeHello};
+
+/// The address, whether it is an endpoint, and the node and cluster id that answer there.
+type Answer = (&'static str, bool, Option<(u16, u64)>);
+
+/// A survey of the members 1 to 3 at the addresses `m1` to `m3`.
+fn survey(answers: &[Answer]) -> Survey {
+    let mut survey = Survey::new(PROBE_TIMEOUT, &Security::default());
+    survey.learn(Some(1), members(&[1, 2, 3]));
+    let refused = || ContactError::from(io::Error::from(ErrorKind::ConnectionRefused));
+    let contact = |(node, id)| Contact {
+        hello: NodeHello {
+            node: NodeId(node),
+            incarnation: Incarnation::default(),
+            start: Start::default(),
+            remembered: None,
+            founded: true,
+            advertise: String::new(),
+            debug: String::new(),
+            listed: Vec::new(),
+            base: Base::default(),
+            roster: Vec::new(),
+            lease_ms: 0,
+            version: 3,
+            log_time: LogTime(0),
+            redis: Default::default(),
+        },
+        cluster: Cluster {
+            name: "synod".into(),
+            id,
+        },
+        version_max: 3,
+        source: Err(refused()),
+    };
+    survey
+        .probes
+        .extend(answers.iter().map(|&(address, is_endpoint, answer)| Probe {
+            address: address.into(),
+            is_endpoint,
+            is_asked: true,
+            contact: answer.map(contact).ok_or_else(refused),
+        }));
+    survey
+}
+
+fn members(ids: &[u16]) -> impl Iterator<Item = (NodeId, String)> {
+    ids.iter().map(|id| (NodeId(*id), format!("m{id}")))
+}
+
+/// The direct way to a node or the reason against it, and the relays.
+fn ways(survey: &Survey, node: u16) -> (String, Vec<String>) {
+    let routes = survey.routes(NodeId(node));
+    let direct = routes.direct.map_or_else(|error| error.reason, |entry| entry.address);
+    (direct, routes.relays.into_iter().map(|entry| entry.address).collect())
+}
+
+#[test]
+fn a_members_address_counts_only_if_that_node_of_this_cluster_answers() {
+    for (answer, expected) in [
+        (Some((2, 7)), "m2"),
+        (Some((1, 7)), "m2 leads to node 1"),
+        (Some((2, 8)), "m2 leads to node 2 of another cluster"),
+        (Some((2, 0)), "m2 leads to node 2 of another cluster"),
+        (None, "connection refused"),
+    ] {
+        let (direct, relays) = ways(&survey(&[("tunnel", true, Some((1, 7))), ("m2", false, answer)]), 2);
+        assert_eq!(direct.split(" (").next(), Some(expected));
+        assert_eq!(relays[0], "tunnel");
+    }
+}
+
+#[test]
+fn the_cluster_is_that_of_most_endpoints() {
+    let mixed = survey(&[
+        ("m1", true, Some((1, 8))),
+        ("m2", true, Some((2, 7))),
+        ("m3", true, Some((3, 7))),
+    ]);
+    assert!(mixed.stray_endpoints()[0].starts_with("m1: node 1 of another cluster"));
+    assert_eq!(ways(&mixed, 2), ("m2".into(), vec!["m3".into()]));
+
+    // Nodes with empty directories have no cluster id yet.
+    let wiped = survey(&[
+        ("m1", true, Some((1, 0))),
+        ("m2", true, Some((2, 0))),
+        ("m3", true, Some((3, 7))),
+    ]);
+    assert_eq!(wiped.cluster().map(|cluster| cluster.id), Some(7));
+    assert!(wiped.stray_endpoints().is_empty());
+}
+
+#[test]
+fn the_newest_configuration_names_the_members() {
+    let mut survey = survey(&[("m1", true, Some((1, 7)))]);
+    survey.learn(
+        Some(3),
+        [(NodeId(2), String::new()), (NodeId(40), "m40".into())].into_iter(),
+    );
+    survey.learn(Some(2), members(&[1, 2, 9]));
+    survey.learn(Some(3), members(&[2, 40]));
+    assert_eq!(survey.members, members(&[2, 40]).collect());
+    assert_eq!(survey.stray_endpoints(), ["m1: node 1 is not a member"]);
+    assert!(matches!(survey.open(NodeId(3)), Err(DebugError::NoSuchNode { .. })));
+}
+
+#[test]
+fn endpoints_keep_their_order_and_each_other_member_has_one_row() {
+    let survey = survey(&[
+        ("nowhere", true, None),
+        ("m3", true, None),
+        ("tunnel", true, Some((2, 7))),
+        ("m1", false, Some((2, 7))),
+    ]);
+    let rows = survey.rows(vec![Ok(Value::Null); 4]);
+    let rows: Vec<_> = rows.iter().map(|row| (row.id.map(|id| id.0), &*row.address)).collect();
+    assert_eq!(
+        rows,
+        [(None, "nowhere"), (Some(3), "m3"), (Some(2), "tunnel"), (Some(1), "m1")]
+    );
+}
