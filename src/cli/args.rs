@@ -98,6 +98,9 @@ pub(super) enum Command {
     Lock(lock::LockArgs),
     Debug(debug::DebugArgs),
     /// Show the status of all nodes: role, ballot, slots, revision, lag and faults
+    ///
+    /// One endpoint is enough: the other members are listed after the endpoints. Exits with 1 if no node that answers
+    /// has a quorum, and with 5 if none answers.
     Status,
     Top(top::TopArgs),
     Trace(trace::TraceArgs),
@@ -105,6 +108,9 @@ pub(super) enum Command {
     Doctor(doctor::DoctorArgs),
     Bundle(bundle::BundleArgs),
     /// Check that all nodes hold the same data; if not, print the first slot that differs and exit with 1
+    ///
+    /// One endpoint is enough. Exits with 5 if a member could not be compared, and with 6 if one reports damage. In a
+    /// cluster with users, this requires the admin right.
     Verify,
     User(user::UserArgs),
     Inspect(inspect::InspectArgs),
