@@ -84,7 +84,7 @@ impl Records {
                 start,
             } => _ = self.peers.insert(node, (incarnation, start)),
             Record::Life(incarnation) => (self.incarnation, self.is_recovering) = (Some(incarnation), true),
-            Record::Recovered => self.is_recovering = false,
+            Record::Recovered { .. } => self.is_recovering = false,
             Record::Promised(_) | Record::Used(_) | Record::Lease(_) => {}
         }
     }
