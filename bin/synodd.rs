@@ -18,20 +18,21 @@ fn main() -> ExitCode {
         Err(asked) if !asked.use_stderr() => asked.exit(),
         Err(error) => return fail(EXIT_USAGE, &flags::one_line(&error)),
     };
+    let ignores_sighup = flags.ignore_sighup;
     let config = match flags.check() {
         Ok(config) => config,
         Err(error) => return fail(EXIT_USAGE, &error),
     };
-    let signals =
-        match Signals::install(config.has_files_to_reload()).and_then(|signals| logging::start().map(|()| signals)) {
-            Ok(signals) => signals,
-            Err(error) => {
-                return fail(
-                    EXIT_SYSTEM,
-                    &format!("the system gives no thread or descriptor: {error}"),
-                );
-            }
-        };
+    let reloads = ignores_sighup || config.has_files_to_reload();
+    let signals = match Signals::install(reloads).and_then(|signals| logging::start().map(|()| signals)) {
+        Ok(signals) => signals,
+        Err(error) => {
+            return fail(
+                EXIT_SYSTEM,
+                &format!("the system gives no thread or descriptor: {error}"),
+            );
+        }
+    };
     let mut node = match Node::start(config) {
         Ok(node) => node,
         Err(error) => return fail(error.exit_code(), &error),

@@ -3,6 +3,7 @@
 use super::secret;
 use crate::client::Security;
 use crate::console::print_note;
+use crate::node::own_id;
 use crate::tls::Who;
 use clap::Args;
 use std::ffi::OsString;
@@ -52,9 +53,16 @@ impl TlsFlags {
         match &self.tls_ca {
             Some(ca) => {
                 let load = |own| Security::tls(ca, own).map_err(|error| error.to_string());
-                let mut security = load(own)?;
+                let is_per_node = own
+                    .as_ref()
+                    .is_some_and(|(certificate, _)| own_id::is_per_node(certificate));
+                let mut security = load(own.filter(|_| !is_per_node))?;
                 let secret = secret::from_environment().map_err(|error| error.to_string())?;
-                if let Some(node @ Who::Node(_)) = security.holder() {
+                let node = security.holder().filter(|holder| matches!(holder, Who::Node(_)));
+                if let Some(node) = node
+                    .map(|node| node.to_string())
+                    .or(is_per_node.then(|| "a node".into()))
+                {
                     security = load(None)?;
                     if secret.is_none() {
                         self.explain(&node);
@@ -69,7 +77,7 @@ impl TlsFlags {
 
     /// In a container, the variables of `synodd` are also those of `synod`. Nodes refuse a client with the certificate of
     /// a node, so `synod` does without, and the user learns why.
-    fn explain(&self, node: &Who) {
+    fn explain(&self, node: &str) {
         let file = self.tls_cert.as_deref().unwrap_or(Path::new(""));
         print_note(format_args!(
             "{} is the certificate of {node}, which is not a user, so it is not sent: set SYNOD_SECRET, or give --tls-cert and \

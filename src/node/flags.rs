@@ -6,6 +6,7 @@
 
 use super::cluster_list::ClusterList;
 use super::memory::{self, BUFFER_BYTES_MIN, QUEUE_BYTES_MIN};
+use super::own_id::{self, IdError, OwnId};
 use crate::environment;
 use clap::Parser;
 use clap::builder::BoolishValueParser;
@@ -56,9 +57,10 @@ Every flag has an environment variable; the flag takes precedence. An empty vari
 #[derive(Parser, Debug, Clone)]
 #[command(name = "synodd", version = VERSION.as_str(), after_help = EXIT_CODES, max_term_width = 120, mut_args(environment::clean))]
 pub struct Flags {
-    /// This node's id (1 to 65535); must be listed in --cluster
-    #[arg(long, env = "SYNOD_ID", value_parser = clap::value_parser!(u16).range(1..))]
-    pub id: u16,
+    /// This node's id (1 to 65535); must be listed in --cluster. `auto` takes the entry whose host matches this machine's
+    /// host name, up to the first dot
+    #[arg(long, env = "SYNOD_ID", value_name = "ID|auto")]
+    pub id: OwnId,
 
     /// All founding nodes: ID=HOST:PORT,ID=HOST:PORT,... Host names are resolved for the first connection attempt and
     /// after failed ones
@@ -114,7 +116,7 @@ pub struct Flags {
     pub http_host: Vec<String>,
 
     /// This node's certificate (PEM). Enables TLS together with --tls-key and --tls-ca; changed files are reloaded
-    /// automatically
+    /// automatically. In all three paths, {id} stands for this node's id
     #[arg(long, env = "SYNOD_TLS_CERT", value_name = "FILE")]
     pub tls_cert: Option<PathBuf>,
 
@@ -207,6 +209,10 @@ pub struct Flags {
     #[arg(long, env = "SYNOD_CACHE_BYTES", value_name = "SIZE", value_parser = units::parse_size)]
     pub cache_bytes: Option<u64>,
 
+    /// Keep running after SIGHUP even without TLS. With TLS, SIGHUP always reloads the certificates and users
+    #[arg(long, env = "SYNOD_IGNORE_SIGHUP", value_parser = BoolishValueParser::new())]
+    pub ignore_sighup: bool,
+
     /// Enable the `fault` commands on the debug port
     #[arg(long, env = "SYNOD_ALLOW_FAULTS", value_parser = BoolishValueParser::new())]
     pub allow_faults: bool,
@@ -224,8 +230,8 @@ pub struct Flags {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum UsageError {
-    /// `--cluster` does not contain `--id`.
-    NotListed { id: u16, listed: Vec<NodeId> },
+    /// `--id` selects no entry of `--cluster`.
+    Id(IdError),
     /// Three heartbeats are longer than the election timeout.
     Heartbeat {
         heartbeat: Duration,
@@ -265,14 +271,9 @@ impl Flags {
     /// # Errors
     /// The first invalid flag or combination.
     pub fn check(self) -> Result<Config, UsageError> {
-        let own = self
-            .cluster
-            .member(NodeId(self.id))
-            .ok_or_else(|| UsageError::NotListed {
-                id: self.id,
-                listed: self.cluster.members().iter().map(|member| member.node).collect(),
-            })?;
-        let own_address = own.address.clone();
+        let own = self.id.find(&self.cluster, &own_id::host_name());
+        let own = own.map_err(UsageError::Id)?;
+        let (node, own_address) = (own.node, own.address.clone());
         if self.data_dir.to_string_lossy().contains(char::is_control) && !self.data_dir.exists() {
             return Err(UsageError::DataDirectory { given: self.data_dir });
         }
@@ -311,7 +312,7 @@ impl Flags {
         if let Some(given) = self.http_host.iter().find(|name| !is_host_name(name)) {
             return Err(UsageError::HttpHost { given: given.clone() });
         }
-        let tls = self.tls()?;
+        let tls = self.tls(node)?;
         if self.users.is_some() && tls.as_ref().is_none_or(|tls| tls.mode != TlsMode::Require) {
             return Err(UsageError::Users { has_tls: tls.is_some() });
         }
@@ -323,7 +324,7 @@ impl Flags {
         };
         let sizes = given.with_defaults(platform::memory_limit());
         Ok(Config {
-            node: NodeId(self.id),
+            node,
             members: self.cluster.into_members(),
             cluster_name: self.cluster_name,
             data_dir: self.data_dir,
@@ -410,7 +411,7 @@ impl Flags {
         Ok(())
     }
 
-    fn tls(&self) -> Result<Option<TlsConfig>, UsageError> {
+    fn tls(&self, node: NodeId) -> Result<Option<TlsConfig>, UsageError> {
         let given = [
             ("--tls-cert", self.tls_cert.is_some()),
             ("--tls-key", self.tls_key.is_some()),
@@ -418,10 +419,11 @@ impl Flags {
             ("--tls-mode", self.tls_mode.is_some()),
         ];
         if let (Some(certificate), Some(key), Some(ca)) = (&self.tls_cert, &self.tls_key, &self.tls_ca) {
+            let path = |given: &PathBuf| own_id::fill_in(given, node);
             return Ok(Some(TlsConfig {
                 files: Files {
-                    ca: ca.clone(),
-                    own: Some((certificate.clone(), key.clone())),
+                    ca: path(ca),
+                    own: Some((path(certificate), path(key))),
                 },
                 mode: self.tls_mode.unwrap_or(TlsMode::Require),
             }));
@@ -478,10 +480,7 @@ fn address(flag: &'static str, given: Option<String>, default: &str) -> Result<S
 impl fmt::Display for UsageError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            UsageError::NotListed { id, listed } => {
-                write!(f, "--id {id} is not in --cluster, which lists")?;
-                listed.iter().try_for_each(|node| write!(f, " {}", node.0))
-            }
+            UsageError::Id(error) => error.fmt(f),
             UsageError::Heartbeat {
                 heartbeat,
                 election_timeout,
@@ -586,6 +585,15 @@ mod tests {
     }
 
     #[test]
+    fn tls_paths_may_contain_the_id() {
+        let tls = "--tls-ca {id}/ca --tls-cert {id}/c --tls-key {id}/k".split(' ');
+        let words: Vec<&str> = ["--id", "2", "--cluster", THREE].into_iter().chain(tls).collect();
+        let files = config(&words).unwrap().tls.unwrap().files;
+        assert_eq!(files.ca, PathBuf::from("2/ca"));
+        assert_eq!(files.own, Some(("2/c".into(), "2/k".into())));
+    }
+
+    #[test]
     fn segments_are_at_most_a_quarter_of_what_lies_between_two_snapshots() {
         let sizes = |extra: &[&str]| {
             let words = [&["--id", "1", "--cluster", THREE], extra].concat();
@@ -602,6 +610,8 @@ mod tests {
         // additional flags, part of the message
         let wrong: &[(&[&str], &str)] = &[
             (&["--id", "4", "--cluster", THREE], "--id 4 is not in --cluster"),
+            (&["--id", "0", "--cluster", THREE], "1 to 65535, or `auto`"),
+            (&["--id", "auto", "--cluster", THREE], "matches no entry"),
             (&["--id", "1", "--cluster", "1=a:1,1=b:1"], "id 1 stands twice"),
             (&["--id", "1", "--cluster", "1=a:1,2=a:1"], "a:1 stands twice"),
             (&["--id", "1", "--cluster", "1=a"], "not HOST:PORT"),

@@ -35,7 +35,7 @@
 //! | `link`, `connection`, `transport`, `socket` | one socket: its owner, its readiness, its encryption, its options |
 //! | `slab`, `pending_ids`, `limits` | the table of sockets, which of them need attention, and the limits of a turn |
 //! | `address`, `resolver` | where peers are |
-//! | [`flags`], [`cluster_list`], `memory`, [`environment`] | the command line and its defaults |
+//! | [`flags`], [`cluster_list`], [`own_id`], `memory`, [`environment`] | the command line and its defaults |
 //! | `certificates`, [`users_file`], `file_watch` | files that may change while the node runs |
 //! | [`logging`], `log_queue`, [`signals`], [`rlimit`] | the process |
 //! | [`certs`], [`file_replace`], [`console`] | for the commands and tools: making certificates, replacing files, printing |
@@ -59,6 +59,7 @@ mod link;
 mod log_queue;
 pub mod logging;
 mod memory;
+pub mod own_id;
 mod peer_addresses;
 mod pending_ids;
 mod resolver;

@@ -15,7 +15,7 @@ use synod_engine::storage::scrub::Pace;
 use synod_engine::storage::{Disk, OpenError, Options};
 use synod_engine::turn::{Flow, Turn};
 use synod_gateway::Port;
-use synod_gateway::config::Config;
+use synod_gateway::config::{Config, TlsMode};
 use synod_paxos::rules::Rules;
 use synod_paxos::{NodeId, Slot};
 use synod_proto::units::round_size;
@@ -58,6 +58,25 @@ fn log_quota(machine: &Machine) {
     }
 }
 
+/// One line with the node's addresses, and whether TLS and users are on.
+fn describe_ports(config: &Config, server: &Server) -> String {
+    let ports = Port::enabled(config).filter_map(|(port, _)| Some(format!("{} ({port})", server.address(port)?)));
+    let tls = match config.tls.as_ref().map(|tls| tls.mode) {
+        None => "off",
+        Some(TlsMode::Allow) => "optional",
+        Some(TlsMode::Require) => "required",
+    };
+    let users = match &config.users {
+        None => "off".into(),
+        Some(file) => format!("from {file:?}"),
+    };
+    format!(
+        "listening on {}; advertised as {}; TLS {tls}; users {users}",
+        ports.collect::<Vec<_>>().join(", "),
+        config.advertise
+    )
+}
+
 impl Node {
     /// Opens the addresses and the directory, and recovers from the log. The first turn may follow.
     ///
@@ -78,6 +97,7 @@ impl Node {
         let seed = getrandom::u64().map_err(StartError::Randomness)?;
         let mut turn = open_directory(&config, seed)?;
         log_quota(turn.machine());
+        log::info!("{}", describe_ports(&config, &server));
         turn.start(&mut server).map_err(StartError::Fatal)?;
         Ok(Node { turn, server })
     }

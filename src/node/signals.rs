@@ -1,5 +1,6 @@
 //! Requests from outside: SIGTERM, SIGINT and the end of the launcher's pipe end the process; SIGHUP makes it read its
-//! files again, or ends it if it has none to read. Each is a source of the event loop's poll, so no thread is needed.
+//! files again. Without such files and without `--ignore-sighup`, it ends the process too. Each is a source of the event
+//! loop's poll, so no thread is needed.
 
 use mio::net::UnixStream;
 use mio::unix::SourceFd;

@@ -1,0 +1,153 @@
+//! The value of `--id`: which entry of `--cluster` is this node. With `auto` and `{id}`, all nodes of a cluster can have
+//! the same command line, as the pods of a StatefulSet must.
+
+use super::cluster_list::{ClusterList, Member, split_port};
+use std::fmt;
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+use std::str::FromStr;
+use synod_paxos::NodeId;
+
+const PLACEHOLDER: &str = "{id}";
+
+/// How a node finds its entry in `--cluster`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OwnId {
+    /// By its id.
+    Given(NodeId),
+    /// By the first label of its host name. This needs no DNS, which may not know a new container yet.
+    Auto,
+}
+
+/// Why `--id` selects no entry of `--cluster`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the names say it")]
+pub enum IdError {
+    NotListed { id: NodeId, listed: Vec<NodeId> },
+    NoMatch { host_name: String },
+    SeveralMatches { host_name: String, matches: Vec<NodeId> },
+}
+
+impl OwnId {
+    /// The entry of this node, on a machine with this name.
+    pub(crate) fn find<'a>(self, cluster: &'a ClusterList, host_name: &str) -> Result<&'a Member, IdError> {
+        let members = cluster.members().iter();
+        if let OwnId::Given(id) = self {
+            let listed = members.map(|member| member.node).collect();
+            return cluster.member(id).ok_or(IdError::NotListed { id, listed });
+        }
+        let matches: Vec<&Member> = members.filter(|member| is_on_host(member, host_name)).collect();
+        let host_name = host_name.to_owned();
+        match matches[..] {
+            [own] => Ok(own),
+            [] => Err(IdError::NoMatch { host_name }),
+            _ => Err(IdError::SeveralMatches {
+                host_name,
+                matches: matches.iter().map(|member| member.node).collect(),
+            }),
+        }
+    }
+}
+
+fn is_on_host(member: &Member, host_name: &str) -> bool {
+    split_port(&member.address).is_some_and(|(host, _)| {
+        host.parse::<Ipv4Addr>().is_err() && first_label(host).eq_ignore_ascii_case(first_label(host_name))
+    })
+}
+
+fn first_label(name: &str) -> &str {
+    name.split_once('.').map_or(name, |(first, _)| first)
+}
+
+/// The name of this machine or container.
+pub(crate) fn host_name() -> String {
+    rustix::system::uname().nodename().to_string_lossy().into_owned()
+}
+
+/// Whether `path` stands for a different file on each node. A file that really has `{id}` in its name is used as it is.
+pub fn is_per_node(path: &Path) -> bool {
+    path.to_str().is_some_and(|text| text.contains(PLACEHOLDER)) && !path.exists()
+}
+
+/// Replaces `{id}` in `path`.
+pub(crate) fn fill_in(path: &Path, node: NodeId) -> PathBuf {
+    match is_per_node(path) {
+        true => path.to_string_lossy().replace(PLACEHOLDER, &node.0.to_string()).into(),
+        false => path.to_owned(),
+    }
+}
+
+impl FromStr for OwnId {
+    type Err = &'static str;
+
+    fn from_str(word: &str) -> Result<OwnId, &'static str> {
+        match word.parse() {
+            Ok(id @ 1..) => Ok(OwnId::Given(NodeId(id))),
+            _ if word == "auto" => Ok(OwnId::Auto),
+            _ => Err("expected a node id from 1 to 65535, or `auto`"),
+        }
+    }
+}
+
+impl fmt::Display for IdError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ids = |nodes: &[NodeId]| nodes.iter().map(|node| format!(" {}", node.0)).collect::<String>();
+        match self {
+            IdError::NotListed { id, listed } => {
+                write!(f, "--id {} is not in --cluster, which lists{}", id.0, ids(listed))
+            }
+            IdError::NoMatch { host_name } => write!(
+                f,
+                "--id auto: the host name {host_name:?} matches no entry of --cluster; add an entry whose host is {:?} up \
+                 to its first dot, or give the id as a number",
+                first_label(host_name)
+            ),
+            IdError::SeveralMatches { host_name, matches } => write!(
+                f,
+                "--id auto: the host name {host_name:?} matches several entries of --cluster, those with the ids{}; give the \
+                 id as a number",
+                ids(matches)
+            ),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn auto(list: &str, host_name: &str) -> Result<u16, String> {
+        let cluster = list.parse().unwrap();
+        let found = OwnId::Auto.find(&cluster, host_name);
+        found.map(|own| own.node.0).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn auto_compares_whole_first_labels() {
+        let list = "1=synod-1.synod:7001,2=synod-10.synod:7001,3=DB3:7001,4=10.0.0.4:7001,5=[::1]:7001";
+        assert_eq!(auto(list, "synod-1"), Ok(1));
+        assert_eq!(auto(list, "synod-10.other.example"), Ok(2));
+        assert_eq!(auto(list, "db3.example"), Ok(3));
+        for host_name in ["synod", "synod-100", "10", ""] {
+            let error = auto(list, host_name).unwrap_err();
+            assert!(error.contains(&format!("{host_name:?} matches no entry")), "{error}");
+        }
+    }
+
+    #[test]
+    fn auto_refuses_to_choose_between_entries() {
+        for list in ["1=db.east:7001,2=db.west:7001", "1=db:7001,2=db:7002"] {
+            let error = auto(list, "db.east").unwrap_err();
+            assert!(error.contains("with the ids 1 2;"), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_file_with_the_placeholder_in_its_name_is_still_found() {
+        let directory = tempfile::tempdir().unwrap();
+        let given = directory.path().join("{id}-{id}.crt");
+        assert_eq!(fill_in(&given, NodeId(12)), directory.path().join("12-12.crt"));
+        std::fs::write(&given, "").unwrap();
+        assert_eq!(fill_in(&given, NodeId(12)), given);
+    }
+}
