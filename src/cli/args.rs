@@ -3,8 +3,8 @@
 
 use super::global::Global;
 use super::{
-    backup, bundle, certs, debug, doctor, exit, explain, export, import, inspect, lesson, load, lock, pages, restore,
-    salvage, sim, top, trace, user,
+    backup, bundle, certs, debug, doctor, exit, explain, export, import, inspect, lesson, load, lock, pages, ready,
+    restore, salvage, sim, top, trace, user,
 };
 use crate::cluster::run::ClusterArgs;
 use crate::command::{DataCommand, Verb};
@@ -29,7 +29,7 @@ fn command_groups() -> [(&'static str, Vec<&'static str>); 5] {
         ("Data", [data, names("lock export import")].concat()),
         (
             "Diagnostics",
-            names("status top trace explain doctor verify debug bundle"),
+            names("status ready top trace explain doctor verify debug bundle"),
         ),
         (
             "Administration",
@@ -102,6 +102,7 @@ pub(super) enum Command {
     /// One endpoint is enough: the other members are listed after the endpoints. Exits with 1 if no node that answers
     /// has a quorum, and with 5 if none answers.
     Status,
+    Ready(ready::ReadyArgs),
     Top(top::TopArgs),
     Trace(trace::TraceArgs),
     Explain(explain::ExplainArgs),
@@ -152,6 +153,7 @@ impl Command {
             | Command::Completions(_)
             | Command::Man(_)
             | Command::Lock(_)
+            | Command::Ready(_)
             | Command::Certs(_) => true,
             Command::Cluster(args) => args.run.is_none(),
             _ => false,

@@ -117,7 +117,7 @@ fn flags_beyond(global: &Global, variable: &dyn Fn(&str) -> Option<OsString>) ->
 }
 
 /// Checks the form `HOST:PORT`. The name is resolved only when a connection is opened.
-fn parse_endpoint(text: &str) -> Result<String, String> {
+pub(super) fn parse_endpoint(text: &str) -> Result<String, String> {
     let text = text.trim();
     let wrong = |what: &str| Err(format!("{what}; an endpoint is HOST:PORT, such as 127.0.0.1:7001"));
     if let Some((scheme, _)) = text.split_once("://") {

@@ -12,7 +12,7 @@
 //!   [`salvage`]: a backup from data directories. `data_file`, `backup_file`: their input and output, also through pipes.
 //! * [`export`] and [`import`]: keys and values as lines of JSON, and back.
 //! * [`load`]: `run` and `bench`; also a script under `synod cluster --run`, which may kill and start nodes.
-//! * [`certs`]: the certificates of a cluster.
+//! * [`certs`]: the certificates of a cluster. [`ready`]: the health check of one node.
 //! * `args`: the definition of the command line, and its parser. `global`: the flags that all subcommands share, with those of `tls`.
 //! * `observe`: what all nodes show at one moment. `quota`: how full they are.
 //! * [`sim`]: simulated clusters under faults. [`lesson`]: what goes wrong if a rule of the protocol is broken.
@@ -44,6 +44,7 @@ mod observe;
 pub mod pages;
 mod progress;
 mod quota;
+pub mod ready;
 pub mod reports;
 pub mod restore;
 pub mod salvage;
@@ -105,6 +106,7 @@ fn run(cli: &Cli) -> io::Result<u8> {
         Command::Export(args) => export::run(&cli.global, args),
         Command::Import(args) => import::run(&cli.global, args),
         Command::Status => status::run(&cli.global),
+        Command::Ready(args) => Ok(ready::run(&cli.global, args)),
         Command::Top(args) => top::run(&cli.global, args),
         Command::Trace(args) => trace::run(&cli.global, args),
         Command::Explain(args) => explain::run(&cli.global, args),
