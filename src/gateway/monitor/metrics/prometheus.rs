@@ -77,6 +77,10 @@ fn process(page: &mut Page, now: &Observation<'_>) {
     if let Some(bytes) = usage::resident_bytes() {
         page.gauge("process_resident_memory_bytes", "Resident memory.", bytes);
     }
+    if let Some(bytes) = synod_platform::memory_limit() {
+        let help = "Memory that the process may use: the lowest of RAM, cgroup limits and resource limits.";
+        page.gauge("synod_memory_limit_bytes", help, bytes);
+    }
 }
 
 fn agreement(page: &mut Page, now: &Observation<'_>) {
