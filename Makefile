@@ -2,7 +2,8 @@
 #
 #   make run-cluster [NODES=3] [PORT=7001] [TLS=1]     build and run a local cluster; Ctrl-C stops it
 #   make build                                         a quick build: target/release/synod and target/release/synodd
-#   make install [PREFIX=/usr/local] [DESTDIR=dir]     optimized programs, man pages, completions, a systemd unit
+#   make install [PREFIX=/usr/local] [DESTDIR=dir]     optimized programs, man pages, completions, systemd units
+#   make deb                                           the same as a Debian package in target/deb
 #   make test                                          every test that needs only Rust
 #   make test-all                                      also the long runs, and the tests that need other programs
 #   make lint                                          rustfmt, clippy and rustdoc, with warnings as errors
@@ -28,6 +29,7 @@
 ##   make test-clients [REDIS_SERVER=...] [REDIS_CLI=...]   compare replies with Redis, and run real Redis clients
 ##   make test-hosts                                    nodes and tools on separate hosts, in network namespaces (root)
 ##   make test-page [CHROMIUM=chromium]                 the web UI in a real browser
+##   make test-dist [BUILT=dir] [FILTER=word]           the package, image, Compose file and Helm chart; needs root
 ##   make test-promtool [PROMTOOL=promtool]             check /metrics and the documented alert rules
 ##   make test-prometheus [PROMETHEUS=prometheus]       evaluate the dashboard and alert queries
 ##
@@ -65,6 +67,9 @@ NODES ?= 3
 PORT ?= 7001
 PREFIX ?= /usr/local
 TO = $(DESTDIR)$(PREFIX)
+# Empty: install no settings, which would need root.
+SYSCONFDIR ?= $(if $(filter /usr /usr/local,$(PREFIX:/=)),/etc)
+DEB_DIR ?= target/deb
 DURATION ?=
 SEEDS ?= 2000
 WORKLOAD ?= workloads/smoke.workload
@@ -88,7 +93,7 @@ UNIT_TESTS = $(addprefix test-,paxos proto platform client engine gateway node l
 .DEFAULT_GOAL := help
 .PHONY: help help-all build build-lab build-external install install-files run-cluster run-workload bench bench-full bench-micro \
 	$(BENCHES) torture test test-all $(UNIT_TESTS) test-upgrade test-hosts test-reconnect test-promtool test-prometheus test-page test-clients \
-	soak soak-memory sim lessons lessons-page model fuzz lint check-package check-macos scripts clean-data clean
+	soak soak-memory sim lessons lessons-page model fuzz lint check-package check-macos scripts clean-data clean deb deb-file test-dist
 
 help:
 	@sed -n 's/^#   //p; s/^#$$//p' Makefile | tail -n +2
@@ -118,8 +123,23 @@ install-files:
 	$(BUILT)/synod completions zsh >$(TO)/share/zsh/site-functions/_synod
 	$(BUILT)/synod completions fish >$(TO)/share/fish/vendor_completions.d/synod.fish
 	$(BUILT)/synod man --dir $(TO)/share/man/man1
-	sed 's|/usr/local/bin/|$(PREFIX)/bin/|' dist/synodd@.service >$(TO)/lib/systemd/system/synodd@.service
-	install -m 644 dist/grafana-dashboard.json $(TO)/share/synod
+	for unit in synodd@.service synod-backup.service synod-backup.timer; do \
+		sed 's|/usr/local/|$(PREFIX)/|' dist/systemd/$$unit >$(TO)/lib/systemd/system/$$unit || exit; done
+	install -m 644 dist/grafana-dashboard.json dist/systemd/*.conf $(TO)/share/synod
+	install dist/scheduled-backup $(TO)/share/synod
+ifneq ($(SYSCONFDIR),)
+	mkdir -p $(DESTDIR)$(SYSCONFDIR)/synod
+	for file in synodd.env backup.env; do to=$(DESTDIR)$(SYSCONFDIR)/synod/$$file; \
+		[ -e $$to ] || install -m 644 dist/systemd/$$file $$to || exit; done
+endif
+
+deb:
+	$(CARGO) build --release --locked --bins
+	@$(MAKE) --no-print-directory deb-file BUILT=target/release
+
+# The package of the programs in BUILT.
+deb-file:
+	dist/deb/build $(BUILT) $(DEB_DIR)
 
 run-cluster: build
 	@$(SYNOD) cluster --nodes $(NODES) --base-port $(PORT) $(if $(TLS),--tls)
@@ -150,7 +170,7 @@ test:
 	@CARGO="$(CARGO)" tests/run
 
 test-all: test
-	$(MAKE) -j1 test-hosts test-promtool test-prometheus test-page test-clients
+	$(MAKE) -j1 test-hosts test-promtool test-prometheus test-page test-clients test-dist
 	$(MAKE) -j2 lessons model fuzz soak SEEDS=200
 	@if [ "$$(git rev-parse --is-shallow-repository)" = false ]; then $(MAKE) test-upgrade; \
 	else echo "skipped: make test-upgrade, which needs the history of the repository" >&2; fi
@@ -165,6 +185,10 @@ test-upgrade:
 
 test-hosts:
 	$(TEST) --test all hosts:: -- --ignored --nocapture
+
+# Needs buildah, docker-compose, helm, kubectl, kube-apiserver, kube-controller-manager, etcd, curl, dpkg-dev and systemd.
+test-dist:
+	BUILT=$(BUILT) $(TEST) --test dist -- $(FILTER)
 
 test-reconnect:
 	CONNECTIONS=$(CONNECTIONS) $(TEST) --release --test all tls::reconnect -- --ignored --nocapture --test-threads=1

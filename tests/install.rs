@@ -18,6 +18,9 @@ fn programs_pages_completions_and_the_unit_are_installed_below_the_prefix() {
         .arg(&install)
         .status();
     assert!(copied.expect("install runs").success());
+    let edited = directory.path().join("etc/synod/backup.env");
+    fs::create_dir_all(directory.path().join("etc/synod")).expect("a directory");
+    fs::write(&edited, "KEEP=3\n").expect("written");
     let make = Command::new("make")
         .env("PATH", format!("{}:{path}", directory.path().display()))
         .current_dir(env!("CARGO_MANIFEST_DIR"))
@@ -36,6 +39,15 @@ fn programs_pages_completions_and_the_unit_are_installed_below_the_prefix() {
         ("share/man/man1/synod.1", ".SH SYNOPSIS"),
         ("share/man/man1/synod-put.1", ".SH SYNOPSIS"),
         ("lib/systemd/system/synodd@.service", "\nExecStart=/usr/bin/synodd\n"),
+        (
+            "lib/systemd/system/synod-backup.service",
+            "\nExecStart=/usr/share/synod/scheduled-backup ",
+        ),
+        ("lib/systemd/system/synod-backup.timer", "\nOnCalendar="),
+        ("share/synod/scheduled-backup", "synod backup"),
+        ("share/synod/synodd-tls.conf", "\nLoadCredential="),
+        ("../etc/synod/synodd.env", "SYNOD_CLUSTER="),
+        ("../etc/synod/backup.env", "KEEP=3"),
         ("share/synod/grafana-dashboard.json", "\"title\": \"Synod\""),
     ] {
         assert!(read(path).contains(part), "{path}");
@@ -47,7 +59,13 @@ fn programs_pages_completions_and_the_unit_are_installed_below_the_prefix() {
     }
 
     let (unit, flags) = (
-        read("lib/systemd/system/synodd@.service"),
+        [
+            "lib/systemd/system/synodd@.service",
+            "share/synod/synodd-tls.conf",
+            "../etc/synod/synodd.env",
+        ]
+        .map(read)
+        .concat(),
         read("share/man/man1/synodd.1"),
     );
     let variables: Vec<&str> = unit

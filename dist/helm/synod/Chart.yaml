@@ -1,0 +1,6 @@
+apiVersion: v2
+name: synod
+description: A replicated key-value store on Multi-Paxos
+type: application
+version: 0.2.0
+kubeVersion: ">=1.25.0-0"

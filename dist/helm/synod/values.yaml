@@ -1,0 +1,64 @@
+# Required: an image built from dist/Dockerfile, such as registry.example/synod:TAG.
+image: ""
+imagePullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# The number of nodes. Pod N is node N + 1. After the first start, change it only together with `synod members`: see
+# "Growing and shrinking" in docs/deployment.md.
+replicas: 3
+
+# The --cluster-name of the nodes. It is part of every certificate, and cannot change.
+clusterName: synod
+clusterDomain: cluster.local
+# Use "[::]" if pods have IPv6 addresses.
+listenHost: 0.0.0.0
+
+# The memory limit and request of each node. Its memory quota follows from this: 1Gi leaves 352 MiB for data.
+memory: 1Gi
+# The CPU request. There is no limit, because a throttled leader misses heartbeats.
+cpu: 250m
+
+# The volume of each node. Kubernetes does not let an upgrade change these.
+storage:
+  size: 10Gi
+  className: "" # the default class
+
+# `required`: at most one node on each machine. `preferred` also works with fewer machines than nodes, but one failure
+# may then stop the cluster.
+antiAffinity: required
+topologyKey: kubernetes.io/hostname
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+podAnnotations: {}
+
+# The pause between the pods of a rolling update. Peers may have cached the old address of a pod for this long.
+minReadySeconds: 30
+
+tls:
+  # Enables TLS: the name of a Secret with ca.crt, admin.crt, admin.key, and node-ID.crt and node-ID.key for each node.
+  secret: ""
+  # `allow` also accepts plaintext, while a running cluster switches to TLS.
+  mode: require
+
+# The text of a users file, as in --set-file users=FILE. It needs TLS, and should give the user `admin` the admin right.
+users: ""
+
+redis:
+  # Accept Redis clients on port 7201, and Sentinel clients on port 7301.
+  enabled: false
+
+backup:
+  # A cron schedule, such as "0 3 * * *", enables backups.
+  schedule: ""
+  keep: 14
+  # The chart creates a volume claim, which `helm uninstall` does not delete, unless you name an existing one.
+  existingClaim: ""
+  size: 20Gi
+  className: ""
+
+# Further flags of synodd, as variables: {SYNOD_ELECTION_TIMEOUT: 1s}.
+env: {}
+
+# Run the pods without starting the nodes, for `synod restore` and `synod salvage`.
+maintenance: false

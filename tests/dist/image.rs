@@ -1,0 +1,168 @@
+//! `dist/Dockerfile`, built by buildah on two local images: a minimal base, and a builder whose `cargo` copies the
+//! programs that are already built.
+
+use crate::container::{Container, PATH, Spec, volume};
+use crate::hosts::Network;
+use crate::tools::{REPOSITORY, attempt, make_root, programs, run, strings, text, wait_until, write};
+use serde_json::Value;
+use std::fs;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use tempfile::TempDir;
+
+const CARGO: &str = r#"#!/bin/sh -e
+test "$*" = "build --release --locked --bins"
+test -f Cargo.lock -a -f bin/synodd.rs -a ! -e target -a ! -e .git
+install -d target/release
+ln /programs/synod /programs/synodd target/release
+"#;
+
+pub(crate) struct Image {
+    /// Its files.
+    pub(crate) root: PathBuf,
+    /// Its user, variables, command and health check.
+    pub(crate) config: Value,
+    directory: TempDir,
+}
+
+/// buildah without a network, and with all its files in `directory`. It keeps caches and locks in `/var/lib` and `/run`
+/// wherever its storage is, so it gets empty ones.
+fn buildah(directory: &Path, arguments: &str) -> Command {
+    let script = r#"mount -t tmpfs none /var/lib; mount -t tmpfs none /run; exec buildah "$@""#;
+    let mut command = Command::new("unshare");
+    command.args(["--mount", "--net", "sh", "-ec", script, "sh", "--storage-driver=vfs"]);
+    command.arg("--root").arg(directory.join("storage"));
+    command.arg("--runroot").arg(directory.join("run"));
+    command.args(arguments.split(' ')).current_dir(directory);
+    command.env("TMPDIR", directory).env("HOME", directory);
+    command
+}
+
+impl Image {
+    /// Tests that run at the same time share one build.
+    pub(crate) fn get() -> Arc<Image> {
+        static SHARED: Mutex<Weak<Image>> = Mutex::new(Weak::new());
+        let mut shared = SHARED.lock().unwrap_or_else(PoisonError::into_inner);
+        let image = shared.upgrade().unwrap_or_else(|| Arc::new(Image::build()));
+        *shared = Arc::downgrade(&image);
+        image
+    }
+
+    fn build() -> Image {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path();
+        let step = |arguments: &str| run(&mut buildah(path, arguments));
+        write(
+            &path.join("policy.json"),
+            r#"{"default": [{"type": "insecureAcceptAnything"}]}"#,
+        );
+        let policy = "--signature-policy policy.json";
+
+        make_root(&path.join("base"), "sh cat date ls mv rm sleep");
+        make_root(&path.join("builder"), "sh install ln");
+        write(&path.join("builder/bin/cargo"), CARGO);
+        fs::set_permissions(path.join("builder/bin/cargo"), fs::Permissions::from_mode(0o755)).unwrap();
+        fs::create_dir(path.join("builder/programs")).unwrap();
+        for name in ["synod", "synodd"] {
+            fs::copy(programs().join(name), path.join("builder/programs").join(name)).unwrap();
+        }
+        for name in ["base", "builder"] {
+            step(&format!("from {policy} --name {name} scratch"));
+            step(&format!("copy {name} {name} /"));
+            step(&format!("config --env PATH={PATH} {name}"));
+            step(&format!("commit {policy} --rm {name} localhost/{name}"));
+        }
+
+        let local = "--build-arg BASE=localhost/base --build-arg BUILDER=localhost/builder --pull-never";
+        // buildah's default limits may be above those of the machine.
+        let limits = "--ulimit nofile=1024 --ulimit nproc=1024";
+        let build = format!("build {policy} {local} {limits} --isolation chroot --format docker -t localhost/synod -f");
+        let dockerfile = Path::new(REPOSITORY).join("dist/Dockerfile");
+        run(buildah(path, &build).arg(dockerfile).arg(REPOSITORY));
+        step(&format!("from {policy} --pull-never --name synod localhost/synod"));
+        let inspected: Value = serde_json::from_str(&step("inspect --type image localhost/synod")).unwrap();
+        Image {
+            root: step("mount synod").into(),
+            config: inspected["Docker"]["config"].clone(),
+            directory,
+        }
+    }
+
+    /// What `docker run` would start without further options.
+    pub(crate) fn spec(&self, host_name: &str) -> Spec {
+        let variable = |line: &String| line.split_once('=').map(|(name, value)| (name.into(), value.into()));
+        let (user, group) = text(&self.config["User"]).split_once(':').unwrap();
+        assert_eq!(user, group);
+        Spec {
+            root: self.root.clone(),
+            host_name: host_name.into(),
+            user: user.parse().unwrap(),
+            command: [strings(&self.config["Entrypoint"]), strings(&self.config["Cmd"])].concat(),
+            env: strings(&self.config["Env"]).iter().filter_map(variable).collect(),
+            mounts: Vec::new(),
+        }
+    }
+
+    /// The exit code and output of the health check.
+    pub(crate) fn check_health(&self, container: &Container) -> (i32, String) {
+        let test = strings(&self.config["Healthcheck"]["Test"]);
+        assert_eq!(test[0], "CMD");
+        attempt(&mut container.exec(&test[1..]))
+    }
+
+    /// A new volume has the owner of its mount point in the image.
+    pub(crate) fn owner(&self, path: &str) -> u32 {
+        fs::metadata(self.root.join(&path[1..])).unwrap().uid()
+    }
+}
+
+#[test]
+fn the_image_runs_a_node_without_root_and_adds_little_to_its_base() {
+    let Some(network) = Network::create() else { return };
+    let (image, host, directory) = (Image::get(), network.add_host(1), tempfile::tempdir().unwrap());
+    let files = |root: &Path| {
+        run(Command::new("find")
+            .arg(root)
+            .args(["-type", "f", "-size", "+0", "-printf", "%P\n"]))
+    };
+    let (base, all) = (files(&image.directory.path().join("base")), files(&image.root));
+    let mut added: Vec<&str> = all
+        .lines()
+        .filter(|file| !base.lines().any(|other| other == *file))
+        .collect();
+    added.sort_unstable();
+    let expected = [
+        "bin/synod",
+        "bin/synodd",
+        "share/doc/synod/LICENSE",
+        "share/synod/scheduled-backup",
+    ];
+    assert_eq!(added, expected.map(|file| format!("usr/local/{file}")));
+
+    let mut spec = image.spec("db1");
+    assert_ne!(spec.user, 0);
+    assert_eq!(
+        ["/var/lib", "/usr/local/bin/synodd"].map(|path| image.owner(path)),
+        [0, 0]
+    );
+    for path in image.config["Volumes"].as_object().unwrap().keys() {
+        let source = volume(directory.path().join("volume"), image.owner(path));
+        spec.mounts.push((source, path.clone(), "rw"));
+    }
+    spec.env.insert("SYNOD_ID".into(), "auto".into());
+    spec.env.insert("SYNOD_CLUSTER".into(), "7=db1.example:7001".into());
+    let mut node = Container::start(&host, spec.clone());
+    wait_until("the node is healthy", || image.check_health(&node).0 == 0);
+    run(&mut node.synod("put color blue"));
+    node.stop();
+    let ports = "listening on 0.0.0.0:7001 (binary), 127.0.0.1:7101 (debug), 0.0.0.0:7401 (HTTP); advertised as \
+                 db1.example:7001; TLS off; users off";
+    assert!(node.log().contains(ports) && node.log().contains(" node 7 "));
+
+    spec.host_name = "db2".into();
+    let mut stranger = Container::start(&host, spec);
+    assert_eq!(stranger.wait(), 2);
+    assert!(stranger.log().contains("\"db2\" matches no entry"));
+}
