@@ -18,8 +18,6 @@ use synod_paxos::{Entry, NodeId, Slot};
 
 /// Longest time between two stops, in microseconds.
 const PAUSE_US_MAX: u64 = 2_000_000;
-/// Interval at which the run looks for disks with different votes. These last only until the next leader has recovered.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 /// The result of one salvage, with the entry's checksum and the state's digest for each slot that it applied.
 pub(super) struct Replay {
@@ -34,26 +32,27 @@ pub(super) struct Replay {
 pub fn run(options: &Options) -> Result<Counts, Violation> {
     let mut world = World::new(options, Transcript::default());
     let (mut rng, mut counts) = (Rng::with_seed(options.seed), Counts::default());
-    let (mut next_stop, mut last_disputed) = (Time::ZERO, None);
+    let (mut next_stop, mut chosen_upto) = (Time::ZERO, Slot::ZERO);
     while world.now < Time::ZERO + options.fault_duration {
-        world.run_to(world.now + Duration::from_micros(rng.u64(..2 * LOOK_EVERY.as_micros() as u64)))?;
-        let disputed = world.shared.checks.borrow().disputed_slot();
-        let is_new_dispute = disputed.is_some() && disputed != last_disputed;
-        if world.now >= next_stop || is_new_dispute {
-            counts.marks("stops with different votes", u64::from(is_new_dispute));
-            stop(&world, &mut rng, &mut counts).map_err(|text| Violation {
+        world.step()?;
+        // Right after a slot is chosen against another vote, only the ballots tell which of the two entries is right.
+        let checks = world.shared.checks.borrow();
+        let outvoted = checks.outvoted_after(std::mem::replace(&mut chosen_upto, checks.chosen_upto()));
+        if world.now >= next_stop || outvoted.is_some() {
+            counts.marks("stops with different votes", u64::from(outvoted.is_some()));
+            stop(&world, outvoted, &mut rng, &mut counts).map_err(|text| Violation {
                 rule: "salvage-keeps-acknowledged",
                 text: format!("at {:?}: {text}", world.now.since(Time::ZERO)),
             })?;
-            last_disputed = disputed;
             next_stop = world.now + Duration::from_micros(rng.u64(..PAUSE_US_MAX));
         }
     }
     Ok(counts)
 }
 
-/// Salvages each directory alone, and then more and more of them until the result claims to be complete.
-fn stop(world: &World, rng: &mut Rng, counts: &mut Counts) -> Result<(), String> {
+/// Salvages each directory alone, and then more and more of them until the result claims to be complete. These
+/// include that of `outvoted`.
+fn stop(world: &World, outvoted: Option<NodeId>, rng: &mut Rng, counts: &mut Counts) -> Result<(), String> {
     let checks = world.shared.checks.borrow();
     if checks.last_acknowledged() == Slot::ZERO {
         return Ok(());
@@ -68,6 +67,7 @@ fn stop(world: &World, rng: &mut Rng, counts: &mut Counts) -> Result<(), String>
     let mut copies: Vec<(NodeId, SimDisk)> = intact.map(|node| (node.id, node.disk.fork())).collect();
     copies.iter().filter(|_| rng.bool()).for_each(|(_, disk)| disk.crash());
     rng.shuffle(&mut copies);
+    copies.sort_by_key(|(node, _)| Some(*node) != outvoted);
     for copy in &copies {
         if let Some(mut replay) = replay(std::slice::from_ref(copy), AfterGap::Keep)? {
             if !replay.salvaged.gaps.is_empty() {

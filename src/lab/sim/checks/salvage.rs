@@ -11,23 +11,35 @@ impl Checks {
         self.acknowledged.by(Time(u64::MAX))
     }
 
-    /// The last acknowledged slot for which a disk holds another entry than the chosen one.
-    pub(crate) fn disputed_slot(&self) -> Option<Slot> {
-        let last = self.last_acknowledged();
-        let of_disks = self.disks.iter().filter_map(|disk| {
-            let undecided = disk.held.range(disk.base.max(disk.marked).next()..);
-            let mut acknowledged = undecided.take_while(|(slot, _)| **slot <= last);
-            acknowledged.find(|(slot, (_, crc))| self.chosen(**slot).is_some_and(|(_, entry)| entry.crc != *crc))
+    /// A node whose disk holds another entry than the chosen one, in a slot of the chosen prefix after `slot`.
+    pub(crate) fn outvoted_after(&self, slot: Slot) -> Option<NodeId> {
+        let place = (slot.0 + 1..=self.chosen_upto.0).map(Slot).find_map(|slot| {
+            let (_, entry) = self.chosen(slot)?;
+            let mut disks = self.disks.iter();
+            disks.position(|disk| disk.held.get(&slot).is_some_and(|(_, crc)| *crc != entry.crc))
         });
-        of_disks.map(|(slot, _)| *slot).max()
+        place.map(|place| NodeId(place as u16 + 1))
     }
 
-    /// Checks that a salvage has passed through the state after the last acknowledged slot.
+    /// Checks that a salvage has every chosen entry, which a leader may acknowledge at any moment, and that it has passed
+    /// through the cluster's state after the last acknowledged slot.
     pub(crate) fn check_salvaged(&self, replay: &Replay) -> Result<(), String> {
         let (acknowledged, state) = (self.last_acknowledged(), &replay.salvaged.state);
         if state.applied() < acknowledged {
             return Err(format!(
                 "slot {acknowledged} was acknowledged, and the salvage ends at {}",
+                state.applied()
+            ));
+        }
+        let is_wrong =
+            |(slot, (crc, _)): &(&Slot, &(u32, u64))| self.chosen(**slot).is_some_and(|(_, entry)| entry.crc != *crc);
+        if let Some((slot, _)) = replay.slots.iter().find(is_wrong) {
+            return Err(format!("slot {slot} has another entry than the chosen one"));
+        }
+        if state.applied() < self.chosen_upto {
+            return Err(format!(
+                "slot {} is chosen, and the salvage ends at {}",
+                self.chosen_upto,
                 state.applied()
             ));
         }
