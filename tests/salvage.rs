@@ -11,11 +11,12 @@ use synod::sim::report::Counts;
 use synod::sim::{self, Options};
 
 /// What the seeds must reach.
-const EVENTS: [&str; 4] = [
+const EVENTS: [&str; 5] = [
     "complete salvages",
     "votes found in one directory",
     "stops with different votes",
     "salvages with a gap",
+    "salvages after a change of members",
 ];
 
 /// `SEEDS=500` runs more of them.

@@ -187,7 +187,8 @@ fn as_text(args: &SalvageArgs, salvaged: &Salvaged, written: &Written) -> String
     let line = |source: &Source| {
         let (node, config, upto, more) = (source.node, source.config, source.chosen_upto, source.later_entries);
         let entries = if more == 1 { "entry" } else { "entries" };
-        format!("{node}: configuration {config}, chosen up to slot {upto}, {more} more accepted {entries}\n")
+        let role = if source.is_voter { "" } else { "; not a voter" };
+        format!("{node}: configuration {config}, chosen up to slot {upto}, {more} more accepted {entries}{role}\n")
     };
     let mut text: String = salvaged.sources.iter().map(line).collect();
     text += &written.as_line(&args.file);
@@ -208,7 +209,7 @@ fn as_json(args: &SalvageArgs, salvaged: &Salvaged, written: &Written) -> Value 
             "configuration": source.config,
             "chosen_upto": source.chosen_upto.0,
             "later_entries": source.later_entries,
-            "intact": source.lost_state.is_none(),
+            "counts_as_voter": source.is_voter && source.lost_state.is_none(),
         })
     };
     let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect::<Value>();

@@ -6,6 +6,7 @@
 //!
 //! `salvage-keeps-acknowledged`: If n − q + 1 voters are read with their durable state, the result has every
 //! acknowledged write. Each quorum includes one of them, and no higher ballot proposes another entry for a chosen slot.
+//! The count must hold in every configuration with a slot that no directory knows as chosen, and in the last one.
 //! With fewer voters, writes may be missing, and an entry that was never chosen may take the place of one that was.
 //!
 //! No directory is changed or locked. The result is a backup, from which a new cluster is restored.
@@ -29,7 +30,7 @@ use crate::storage::{Damage, Failure, File, Files, OpenError};
 use directory::{Claim, Directory};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
-use synod_paxos::{Ballot, Entry, LogTime, NodeId, Slot};
+use synod_paxos::{Ballot, Entry, Incarnation, LogTime, NodeId, Slot};
 use synod_proto::wire::body;
 use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
 
@@ -67,7 +68,9 @@ pub struct Source {
     pub chosen_upto: Slot,
     /// Number of later slots for which it has an entry.
     pub later_entries: u64,
-    /// Why it may lack votes that its node has cast. It then does not count as a voter.
+    /// Whether its node is a voter of the configuration in [`Salvaged::coverage`].
+    pub is_voter: bool,
+    /// Why it may lack votes that this voter has cast. It then does not count.
     pub lost_state: Option<&'static str>,
     /// An incomplete last write, which is ignored.
     pub torn_tail: Option<Damage>,
@@ -101,8 +104,15 @@ pub struct Salvaged {
     pub harmless_damage: Vec<Damage>,
     cluster_id: u64,
     /// The last configuration.
+    last: Voters,
+}
+
+/// The voters of a configuration.
+#[derive(Clone, Debug)]
+struct Voters {
     config: u64,
-    voters: Vec<NodeId>,
+    /// The incarnation that the configuration names for each. `None`: it is not known.
+    incarnations: BTreeMap<NodeId, Option<Incarnation>>,
 }
 
 /// The snapshot that the entries are applied to.
@@ -153,28 +163,19 @@ fn read_and_apply<Fs: Files>(
     let mut directories = directories.collect::<Result<Vec<_>, _>>()?;
     let cluster_id = check_cluster(&directories, &base)?;
     check_reach(&directories, &base)?;
-    let mut sources: Vec<Source> = directories.iter().map(|one| one.source(&directories)).collect();
-
     let picks = pick(&directories, covered)?;
     let gaps = gaps(&picks, covered);
-    let entries_after_gap = gaps.first().map_or(0, |gap| picks.range(*gap.end()..).count() as u64);
-    let founders = founders(&directories, &base);
-    let cover = |state: &State| Coverage::of(configuration(state, &founders), &sources);
+    let last = last_slot(&picks, &gaps, covered, options)?;
 
+    let mut voters = Voters::of(&base.state).unwrap_or_else(|| founders(&directories, &base));
     let Base { mut state, damaged, .. } = base;
-    let last = last_slot(&picks, &gaps, covered, options);
-    // For a refused gap, the entries before it still show which voters count.
-    let end = match (&last, gaps.first()) {
-        (Ok(last), _) => *last,
-        (Err(SalvageError::Gap { .. }), Some(gap)) => Slot(gap.start().0 - 1),
-        (Err(_), _) => covered,
-    };
-    let mut configs = BTreeMap::from([(covered, configuration(&state, &founders).0)]);
-    let mut shortfall = None;
-    for slot in (covered.0 + 1..=end.0).map(Slot) {
+    // The number of the configuration after each switch, and the first one that has too few voters for an undecided slot.
+    let (mut configs, mut short) = (BTreeMap::from([(covered, voters.config)]), None);
+    for slot in (covered.0 + 1..=last.0).map(Slot) {
         let pick = picks.get(&slot);
-        if shortfall.is_none() && !pick.is_some_and(|(claim, _)| claim.is_chosen()) {
-            shortfall = Some(cover(&state)).filter(|coverage| !coverage.is_complete());
+        let is_undecided = !pick.is_some_and(|(claim, _)| claim.is_chosen());
+        if short.is_none() && is_undecided && !voters.coverage(&directories).is_complete() {
+            short = Some(voters.clone());
         }
         let entry = match pick {
             Some((_, index)) if !options.skip.contains(&slot) => directories[*index].entry(slot)?,
@@ -182,19 +183,35 @@ fn read_and_apply<Fs: Files>(
         };
         apply(&mut state, slot, &entry)?;
         on_applied(&entry, &state);
-        let (config, _) = configuration(&state, &founders);
-        if configs.last_key_value().is_some_and(|(_, last)| *last != config) {
-            configs.insert(slot, config);
+        if state.configurations().number() != voters.config
+            && let Some(next) = Voters::of(&state)
+        {
+            configs.insert(slot, next.config);
+            voters = next;
         }
     }
-    let coverage = shortfall.unwrap_or_else(|| cover(&state));
-    last.map_err(|error| error.with_coverage(&coverage))?;
 
+    let counted = short.as_ref().unwrap_or(&voters);
+    let coverage = counted.coverage(&directories);
+    let entries_after_gap = gaps.first().map_or(0, |gap| picks.range(*gap.end()..).count() as u64);
+    if !gaps.is_empty() && options.after_gap.is_none() {
+        return Err(SalvageError::Gap {
+            gaps,
+            later_entries: entries_after_gap,
+            is_complete: coverage.is_complete(),
+        });
+    }
+    if last == Slot::ZERO {
+        return Err(SalvageError::NoData);
+    }
+    let mut sources: Vec<Source> = directories
+        .iter()
+        .map(|one| one.source(counted, &directories))
+        .collect();
     for source in &mut sources {
         let at_its_slot = configs.range(..=source.chosen_upto).next_back();
         source.config = source.config.max(at_its_slot.map_or(0, |(_, config)| *config));
     }
-    let (config, voters) = configuration(&state, &founders);
     let outlived = directories.into_iter().flat_map(|directory| directory.outlived);
     Ok(Salvaged {
         state,
@@ -204,8 +221,7 @@ fn read_and_apply<Fs: Files>(
         entries_after_gap,
         harmless_damage: damaged.into_iter().chain(outlived).collect(),
         cluster_id,
-        config,
-        voters,
+        last: voters,
     })
 }
 
@@ -295,7 +311,7 @@ fn gaps(picks: &Picks, covered: Slot) -> Vec<RangeInclusive<Slot>> {
     apart.map(|(before, slot)| before.next()..=Slot(slot.0 - 1)).collect()
 }
 
-/// The last slot to apply.
+/// The last slot to apply. A gap that will be refused ends the log too: the entries before it show which voters count.
 fn last_slot(
     picks: &Picks,
     gaps: &[RangeInclusive<Slot>],
@@ -308,21 +324,12 @@ fn last_slot(
         (None, _) => highest,
         (Some(_), Some(AfterGap::Keep)) if missing <= GAP_SLOTS_MAX => highest,
         (Some(_), Some(AfterGap::Keep)) => return Err(SalvageError::GapTooLong(missing)),
-        (Some(gap), Some(AfterGap::Drop)) => Slot(gap.start().0 - 1),
-        (Some(gap), None) => {
-            return Err(SalvageError::Gap {
-                gaps: gaps.to_vec(),
-                later_entries: picks.range(*gap.end()..).count() as u64,
-                is_complete: false,
-            });
-        }
+        (Some(gap), Some(AfterGap::Drop) | None) => Slot(gap.start().0 - 1),
     };
-    if let Some(&slot) = options.skip.iter().find(|slot| **slot <= covered || **slot > last) {
-        return Err(SalvageError::CannotSkip { slot, covered, last });
-    }
-    match last {
-        Slot::ZERO => Err(SalvageError::NoData),
-        last => Ok(last),
+    let is_decided = gaps.is_empty() || options.after_gap.is_some();
+    match options.skip.iter().find(|slot| **slot <= covered || **slot > last) {
+        Some(&slot) if is_decided => Err(SalvageError::CannotSkip { slot, covered, last }),
+        _ => Ok(last),
     }
 }
 
@@ -340,36 +347,42 @@ fn apply(state: &mut State, slot: Slot, entry: &Entry) -> Result<(), SalvageErro
 }
 
 /// The voters of the first configuration.
-fn founders<Fs: Files>(directories: &[Directory<Fs>], base: &Base) -> Vec<NodeId> {
-    match directories.iter().find(|directory| !directory.roster.is_empty()) {
-        Some(directory) => directory.roster.iter().map(|entry| entry.node).collect(),
-        None => base
-            .origin
-            .iter()
-            .flat_map(|(_, header)| header.members.clone())
-            .collect(),
+fn founders<Fs: Files>(directories: &[Directory<Fs>], base: &Base) -> Voters {
+    let in_snapshot = base.origin.iter().flat_map(|(_, header)| &header.members);
+    let in_rosters = directories.iter().flat_map(|directory| &directory.roster);
+    let named = in_rosters.map(|entry| (entry.node, Some(entry.incarnation)));
+    Voters {
+        config: 1,
+        incarnations: in_snapshot.map(|node| (*node, None)).chain(named).collect(),
     }
 }
 
-/// The number and the voters of the configuration that decides the next slot.
-fn configuration(_state: &State, founders: &[NodeId]) -> (u64, Vec<NodeId>) {
-    (1, founders.to_vec())
+impl Voters {
+    /// The voters of the next slot, unless they are the founders.
+    fn of(state: &State) -> Option<Voters> {
+        let current = state.configurations().current()?;
+        let voters = current.members.iter().filter(|member| member.is_voter());
+        Some(Voters {
+            config: current.number,
+            incarnations: voters.map(|member| (member.node, member.incarnation)).collect(),
+        })
+    }
+
+    fn coverage<Fs: Files>(&self, directories: &[Directory<Fs>]) -> Coverage {
+        let is_read = |node: &NodeId| {
+            let mut own = directories.iter().filter(|directory| directory.node() == *node);
+            own.any(|directory| directory.lost_state(self, directories).is_none())
+        };
+        let voters = self.incarnations.keys().copied();
+        Coverage {
+            config: self.config,
+            voters: voters.clone().collect(),
+            missing: voters.filter(|node| !is_read(node)).collect(),
+        }
+    }
 }
 
 impl Coverage {
-    fn of((config, voters): (u64, Vec<NodeId>), sources: &[Source]) -> Coverage {
-        let is_read = |node: &NodeId| {
-            let mut own = sources.iter().filter(|source| source.node == *node);
-            own.any(|source| source.lost_state.is_none())
-        };
-        let missing = voters.iter().copied().filter(|node| !is_read(node)).collect();
-        Coverage {
-            config,
-            voters,
-            missing,
-        }
-    }
-
     /// Whether the missing voters are too few to have chosen an entry on their own (`salvage-keeps-acknowledged`).
     pub fn is_complete(&self) -> bool {
         !self.voters.is_empty() && self.missing.len() <= self.voters.len() / 2
@@ -385,8 +398,8 @@ impl Salvaged {
         let header = Header {
             cluster_id: self.cluster_id,
             summary: self.state.begin_snapshot(),
-            config: self.config,
-            members: self.voters.clone(),
+            config: self.last.config,
+            members: self.last.incarnations.keys().copied().collect(),
             taken_unix_ms: 0,
         };
         let mut writer = SnapshotWriter::in_file(file, path.into(), &header, 0)?;

@@ -3,7 +3,7 @@
 //! Only the last record of each slot counts. An acceptor never goes back to a lower ballot, and writes no vote for a
 //! slot that it knows as chosen. Entries stay on disk until they are applied.
 
-use super::{SalvageError, Source};
+use super::{SalvageError, Source, Voters};
 use crate::storage::read_only::{self, ReadOnlyLog};
 use crate::storage::snapshot::{self, Header, SnapshotReader, snapshot_name};
 use crate::storage::{Damage, Files, Identity, OpenError};
@@ -53,8 +53,12 @@ struct Records {
     is_founded: bool,
     /// The incarnation that replaces the one in `IDENTITY`.
     incarnation: Option<Incarnation>,
-    /// The node has lost its state, and has not recovered since.
-    is_recovering: bool,
+    /// The configuration in which this incarnation has recovered.
+    recovered_in: Option<u64>,
+    /// The node knows that it has lost its state, and has no new incarnation yet.
+    has_lost_state: bool,
+    /// The newest configuration in which it has voted.
+    voted_in: u64,
     peers: BTreeMap<NodeId, (Incarnation, Start)>,
 }
 
@@ -68,6 +72,7 @@ impl Records {
     fn add(&mut self, own: NodeId, record: Record) {
         match record {
             Record::Accepted { slot, ballot, entry } | Record::Copied { slot, ballot, entry } => {
+                self.voted_in = self.voted_in.max(ballot.config());
                 self.claim(slot, Rank::Vote(ballot), &entry);
             }
             Record::Learned { slot, entry } => self.claim(slot, Rank::Chosen, &entry),
@@ -77,14 +82,16 @@ impl Records {
             Record::Installed { slot } => self.watermark = self.watermark.max(slot),
             Record::Roster(roster) => self.roster = roster,
             Record::Founded => self.is_founded = true,
-            Record::Peer { node, .. } if node == own => self.is_recovering = true,
+            Record::Peer { node, .. } if node == own => self.has_lost_state = true,
             Record::Peer {
                 node,
                 incarnation,
                 start,
             } => _ = self.peers.insert(node, (incarnation, start)),
-            Record::Life(incarnation) => (self.incarnation, self.is_recovering) = (Some(incarnation), true),
-            Record::Recovered { .. } => self.is_recovering = false,
+            Record::Life(incarnation) => {
+                (self.incarnation, self.recovered_in, self.has_lost_state) = (Some(incarnation), None, false);
+            }
+            Record::Recovered { config } => self.recovered_in = Some(config),
             Record::Promised(_) | Record::Used(_) | Record::Lease(_) => {}
         }
     }
@@ -161,34 +168,54 @@ impl<Fs: Files> Directory<Fs> {
         entry.ok_or_else(|| SalvageError::Changed(self.name.clone()))
     }
 
-    /// Its description. `all`: the directories that are read.
-    pub(super) fn source(&self, all: &[Directory<Fs>]) -> Source {
+    /// The owner.
+    pub(super) fn node(&self) -> NodeId {
+        self.identity.node
+    }
+
+    /// Why it may lack votes that its node has cast in a configuration (`vote-if-named-or-recovered`). `None` also if the
+    /// node is no voter there. `all`: the directories that are read.
+    pub(super) fn lost_state(&self, voters: &Voters, all: &[Directory<Fs>]) -> Option<&'static str> {
+        let named = voters.incarnations.get(&self.node())?;
+        let is_entitled = *named == Some(self.incarnation()) || self.records.recovered_in == Some(voters.config);
+        if !is_entitled || self.records.has_lost_state || self.roster.is_empty() {
+            Some("its node had lost its data, and had not recovered yet")
+        } else if all.iter().any(|other| other.knows_later_start_of(self)) {
+            Some("it is an old copy: another directory knows a later start of its node")
+        } else {
+            None
+        }
+    }
+
+    /// Its description, with respect to the configuration of `voters`.
+    pub(super) fn source(&self, voters: &Voters, all: &[Directory<Fs>]) -> Source {
         let claims = &self.records.claims;
         let own_snapshot = self.snapshot.as_ref().map_or(Slot::ZERO, |header| header.summary.slot);
         let mut chosen_upto = self.records.watermark.max(own_snapshot);
         while claims.get(&chosen_upto.next()).is_some_and(|claim| claim.is_chosen()) {
             chosen_upto = chosen_upto.next();
         }
-        let lost_state = if self.records.is_recovering || self.roster.is_empty() {
-            Some("it had lost its data and had not recovered yet")
-        } else if all.iter().any(|other| other.knows_later_start_of(self)) {
-            Some("it is an old copy: another directory knows a later start of this node")
-        } else {
-            None
-        };
         Source {
             directory: self.name.clone(),
             node: self.identity.node,
-            config: self.snapshot.as_ref().map_or(1, |header| header.config.max(1)),
+            config: self
+                .snapshot
+                .iter()
+                .fold(self.records.voted_in.max(1), |config, header| config.max(header.config)),
             chosen_upto,
             later_entries: claims.range(chosen_upto.next()..).count() as u64,
-            lost_state,
+            is_voter: voters.incarnations.contains_key(&self.node()),
+            lost_state: self.lost_state(voters, all),
             torn_tail: self.torn_tail.clone(),
         }
     }
 
+    fn incarnation(&self) -> Incarnation {
+        self.records.incarnation.unwrap_or(self.identity.incarnation)
+    }
+
     fn knows_later_start_of(&self, other: &Directory<Fs>) -> bool {
-        let own = other.records.incarnation.unwrap_or(other.identity.incarnation);
+        let own = other.incarnation();
         let last = other.identity.starts.last().map_or(0, |start| start.counter);
         let known = self.records.peers.get(&other.identity.node);
         known.is_some_and(|(incarnation, start)| match *incarnation == own {

@@ -1,6 +1,5 @@
 //! Why a salvage is refused, with the next step for each cause.
 
-use super::Coverage;
 use crate::storage::OpenError;
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -40,15 +39,6 @@ pub enum SalvageError {
     CannotDecode { slot: Slot, reason: String },
     /// Applying an entry panicked. The text names the slot.
     Panic(String),
-}
-
-impl SalvageError {
-    pub(super) fn with_coverage(mut self, coverage: &Coverage) -> SalvageError {
-        if let SalvageError::Gap { is_complete, .. } = &mut self {
-            *is_complete = coverage.is_complete();
-        }
-        self
-    }
 }
 
 /// Names missing slots: `slot 7`, `slots 7 to 9, 12`.

@@ -7,14 +7,22 @@ use crate::storage::segment::{UNITS_BEGIN, segment_name};
 use crate::storage::sim::SimDisk;
 use crate::storage::{self, Storage, backup};
 use synod_paxos::testing::ballot;
-use synod_paxos::{Incarnation, Start};
+use synod_paxos::{Configuration, Member, MemberRole, Start};
 use synod_proto::wire::hello::{self, cluster_id};
 use synod_proto::wire::{Record, RosterEntry};
+
+/// The incarnation of a new directory, which its seed determines.
+fn incarnation_of(node: u16) -> Incarnation {
+    Incarnation {
+        generation: 1,
+        token: fastrand::Rng::with_seed(node.into()).u64(..),
+    }
+}
 
 fn roster() -> Vec<RosterEntry> {
     let entry = |node| RosterEntry {
         node: NodeId(node),
-        incarnation: Incarnation::default(),
+        incarnation: incarnation_of(node),
         base: hello::Base::default(),
     };
     vec![entry(1), entry(2), entry(3)]
@@ -268,7 +276,7 @@ fn a_directory_that_may_lack_its_votes_adds_entries_but_is_no_voter() {
     let two = directory(2, &[Record::Life(incarnation), learned(2, "b")]);
     let salvaged = run(&[&one, &two]);
     assert!(values(&salvaged) == "a b" && !salvaged.coverage.is_complete());
-    append(&two, ("test", 2), &[Record::Recovered]);
+    append(&two, ("test", 2), &[Record::Recovered { config: 1 }]);
     assert!(run(&[&one, &two]).coverage.is_complete());
 
     let old_copy = two.fork();
@@ -281,6 +289,53 @@ fn a_directory_that_may_lack_its_votes_adds_entries_but_is_no_voter() {
     };
     append(&one, ("test", 1), &[seen]);
     assert!(run(&[&one, &two]).coverage.is_complete() && !run(&[&one, &old_copy]).coverage.is_complete());
+}
+
+#[test]
+fn voters_are_counted_in_the_last_configuration_and_in_any_with_undecided_slots() {
+    let member = |node: u16, role| Member {
+        incarnation: (role == MemberRole::Voter).then(|| incarnation_of(node)),
+        ..Member::new(NodeId(node), format!("db{node}:7001"), role)
+    };
+    let voters = [3, 4, 5].map(|node| member(node, MemberRole::Voter));
+    let next = Configuration {
+        number: 2,
+        first: Slot(3),
+        members: [&voters[..], &[member(6, MemberRole::Learner)]].concat(),
+    };
+    let (slot, entry) = (Slot(1), body::config(ballot(1, 1), &next));
+    let change = Record::Learned { slot, entry };
+    let noop = body::noop(LogTime(0));
+    let (slot, old) = (Slot(2), ballot(1, 1));
+    let last_is_voted = Record::Accepted {
+        slot,
+        ballot: old,
+        entry: noop.clone(),
+    };
+    let last_is_chosen = Record::Learned { slot, entry: noop };
+    let of = |node, records: &[&Record]| directory(node, &records.iter().copied().cloned().collect::<Vec<_>>());
+    let counted = |disks: &[&SimDisk]| {
+        let coverage = run(disks).coverage;
+        (coverage.config, coverage.is_complete())
+    };
+
+    // The old voters have switched, so the new ones may have chosen anything.
+    let (one, two) = (of(1, &[&change, &last_is_chosen]), of(2, &[&change]));
+    assert_eq!(
+        (counted(&[&one, &two]), counted(&[&two, &of(3, &[])])),
+        ((2, false), (1, true))
+    );
+    // The new voters do not know what the old ones have chosen in their last slot.
+    let (three, four) = (of(3, &[&change, &last_is_voted]), of(4, &[&change]));
+    assert_eq!(counted(&[&three, &four]), (1, false));
+    let learner = of(6, &[&change, &last_is_chosen]);
+    assert_eq!(
+        (counted(&[&three, &learner]), counted(&[&three, &four, &learner])),
+        ((2, false), (2, true))
+    );
+    let sources = run(&[&four, &learner]).sources;
+    let found: Vec<(u64, bool)> = sources.iter().map(|source| (source.config, source.is_voter)).collect();
+    assert_eq!(found, [(1, true), (2, false)]);
 }
 
 #[test]

@@ -95,6 +95,10 @@ fn stop(world: &World, outvoted: Option<NodeId>, rng: &mut Rng, counts: &mut Cou
                 .check_salvaged(&replay)
                 .and_then(|()| check_backup(&mut replay.salvaged));
             counts.marks("complete salvages", 1);
+            counts.marks(
+                "salvages after a change of members",
+                u64::from(replay.salvaged.coverage.config > 1),
+            );
             return checked.map_err(|text| format!("from {nodes:?}: {text}"));
         }
     }
