@@ -20,6 +20,7 @@ mod invariants;
 mod liveness;
 mod lock;
 mod observation;
+mod procedures;
 mod prometheus;
 mod protocol_md;
 mod quota;

@@ -9,6 +9,7 @@
 pub(crate) mod examples;
 pub(crate) mod handshake;
 pub(crate) mod hosts;
+pub(crate) mod pages;
 pub(crate) mod redis;
 pub(crate) mod signals;
 
