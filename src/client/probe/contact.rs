@@ -12,6 +12,7 @@ use serde_json::Value;
 use std::fmt;
 use std::io::{self, ErrorKind};
 use std::time::Duration;
+use synod_paxos::NodeId;
 use synod_proto::wire::hello::NodeHello;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::nodes::NodeList;
@@ -114,6 +115,15 @@ impl Contact {
 
     pub(super) fn has_debug_sessions(&self) -> bool {
         self.version_max >= VERSION_WITH_DEBUG_SESSIONS
+    }
+
+    /// The members according to the HELLO, and the number of their configuration if it has one.
+    pub(super) fn member_ids(&self) -> (Option<u64>, Vec<NodeId>) {
+        match (&self.hello.config, &self.hello.roster[..]) {
+            (Some(config), _) => (Some(config.number), [&config.voters[..], &config.learners].concat()),
+            (None, []) => (None, self.hello.listed.clone()),
+            (None, roster) => (None, roster.iter().map(|entry| entry.node).collect()),
+        }
     }
 
     pub(super) fn status(&mut self) -> Result<Value, ContactError> {

@@ -53,7 +53,7 @@ pub struct Survey {
     pending: usize,
     /// The addresses of the members; empty where no node knows it.
     members: BTreeMap<NodeId, String>,
-    /// The number of the configuration with these members. `None`: no node has answered `nodes`.
+    /// The number of the configuration with these members. `None`: no node has reported it.
     config: Option<u64>,
 }
 
@@ -288,11 +288,10 @@ impl Survey {
         }
         if self.config.is_none() {
             // The first release has no `nodes`, and others refuse it without a user. Their HELLO has the ids.
-            let listed: Vec<NodeId> = self
-                .own()
-                .flat_map(|(_, contact)| contact.hello.listed.clone())
-                .collect();
-            self.learn(None, listed.into_iter().map(|node| (node, String::new())));
+            let known: Vec<_> = self.own().map(|(_, contact)| contact.member_ids()).collect();
+            for (config, ids) in known {
+                self.learn(config, ids.into_iter().map(|node| (node, String::new())));
+            }
         }
         Ok(())
     }

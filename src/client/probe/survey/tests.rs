@@ -1,5 +1,5 @@
 use super::*;
-use synod_paxos::{Incarnation, LogTime, Start};
+use synod_paxos::{Announcement, Incarnation, LogTime, Start};
 use synod_proto::wire::hello::{Base, NodeHello};
 
 /// The address, whether it is an endpoint, and the node and cluster id that answer there.
@@ -26,6 +26,7 @@ fn survey(answers: &[Answer]) -> Survey {
             version: 3,
             log_time: LogTime(0),
             redis: Default::default(),
+            config: None,
         },
         cluster: Cluster {
             name: "synod".into(),
@@ -103,6 +104,22 @@ fn the_newest_configuration_names_the_members() {
     assert_eq!(survey.members, members(&[2, 40]).collect());
     assert_eq!(survey.stray_endpoints(), ["m1: node 1 is not a member"]);
     assert!(matches!(survey.open(NodeId(3)), Err(DebugError::NoSuchNode { .. })));
+}
+
+#[test]
+fn without_a_node_list_the_hello_names_the_members() {
+    let mut survey = survey(&[("m1", true, Some((1, 7)))]);
+    (survey.config, survey.members) = (None, BTreeMap::new());
+    let hello = &mut survey.probes[0].contact.as_mut().unwrap().hello;
+    hello.listed = vec![NodeId(1), NodeId(2)];
+    hello.config = Some(Announcement {
+        number: 4,
+        voters: vec![NodeId(1)],
+        learners: vec![NodeId(9)],
+        ..Announcement::default()
+    });
+    survey.complete().unwrap();
+    assert_eq!(survey.members(), [NodeId(1), NodeId(9)]);
 }
 
 #[test]
