@@ -298,7 +298,7 @@ fn next_command(last: Option<&Command>) -> Option<Command> {
         Some(Command::Tail { .. }) => Command::Follow,
         Some(Command::Follow) => Command::TailAfter { seen: 0 },
         Some(Command::TailAfter { .. }) => Command::On {
-            node: synod_paxos::NodeId(2),
+            node: NodeId(2),
             line: b"ping".into(),
         },
         Some(Command::On { .. }) => Command::Report {
