@@ -42,7 +42,7 @@ tls:
   mode: require
 
 # The text of a users file, as in --set-file users=FILE. It needs TLS, and should give the user `admin` the admin right.
-users: ""
+users: null
 
 redis:
   # Accept Redis clients on port 7201, and Sentinel clients on port 7301.

@@ -1,6 +1,13 @@
-{{- if .Values.users }}
+{{- if kindIs "string" .Values.users }}
+{{- if not (trim .Values.users) }}
+{{- fail "the users file is empty: add a user, or turn authorization off with --set users=null" }}
+{{- end }}
 {{- if not (and .Values.tls.secret (eq .Values.tls.mode "require")) }}
 {{- fail "users needs tls.secret and tls.mode=require, or anyone could connect as a node" }}
+{{- end }}
+{{- /* Helm stores values as JSON, which replaces invalid bytes. That would change the prefixes of rights. */}}
+{{- if ne .Values.users (list .Values.users | toJson | fromJsonArray | first) }}
+{{- fail "users is not UTF-8: save the users file as UTF-8" }}
 {{- end }}
 # The file holds only hashes of secrets. Nodes reload it without a restart.
 apiVersion: v1
