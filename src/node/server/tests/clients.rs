@@ -504,7 +504,18 @@ fn a_slow_reader_receives_every_change_and_an_ended_watch_leaves_nothing_in_flig
     };
     watcher.send(1, &watch());
     for number in 1..=CHANGES {
-        writer.ask(number, put(session, number, b"key", &vec![b'v'; 900_000]));
+        // On an overloaded machine, the node may have no leader for a moment. The watcher would wait for ever for a
+        // change that was refused.
+        let request = put(session, number, b"key", &vec![b'v'; 900_000]);
+        let is_done = |_| match writer.ask(number, request.clone()).outcome {
+            Outcome::Done(_) => true,
+            Outcome::NotDone { code, .. } if !code.is_retryable() => panic!("put {number}: {code:?}"),
+            _ => {
+                std::thread::sleep(Duration::from_millis(50));
+                false
+            }
+        };
+        assert!((0..200).any(is_done), "put {number}");
     }
     let mut revisions = Vec::new();
     while revisions.len() < CHANGES as usize {
