@@ -241,3 +241,20 @@ impl From<WriteId> for WriteName {
 fn unopened(id: u128) -> SessionRef {
     SessionRef { id, opened: Slot::ZERO }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The cluster discards replies below the low mark, and could then no longer settle the write.
+    #[test]
+    fn the_low_mark_passes_a_write_only_if_its_outcome_is_known() {
+        for (unknown, low) in [(None, 2), (Some(7), 1)] {
+            let mut writes = Writes::new(0x5e55);
+            let first = writes.name(LogTime(1_000)).expect("a free number");
+            writes.end(&first, unknown);
+            let second = writes.name(LogTime(1_000)).expect("a free number");
+            assert_eq!(writes.low(&second), low, "{unknown:?}");
+        }
+    }
+}

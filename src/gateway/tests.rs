@@ -47,6 +47,47 @@ fn a_request_without_the_right_never_reaches_the_machine() {
 }
 
 #[test]
+fn a_permitted_watch_does_not_permit_the_next_one() {
+    let mut bench = Bench::new(Some("carol no-secret read=k\n"));
+    let id = bench.connect(Port::Binary, "carol");
+    bench.watch(id, Port::Binary);
+    assert_eq!(bench.requests().len(), 1);
+    let (range, after) = (Range::of_prefix("other"), 0);
+    bench.send(id, &request(2, RequestOp::Watch { range, after }));
+    assert_eq!(bench.requests().len(), 0);
+    assert!(bench.text(id).contains("carol may not read"));
+}
+
+#[test]
+fn changes_wait_in_the_machine_while_half_of_the_memory_is_taken() {
+    let mut bench = Bench::new(None);
+    let id = bench.connect(Port::Binary, "alice");
+    bench.watch(id, Port::Binary);
+    bench.requests();
+    bench.hold(4 << 20);
+    assert!(!bench.gateway.has_room(id) && !bench.gateway.is_busy());
+    bench.hold((4 << 20) - 1);
+    assert!(bench.gateway.is_busy() && bench.gateway.has_room(id));
+}
+
+#[test]
+fn near_the_memory_limit_the_next_client_completes_its_request_when_the_first_one_closes() {
+    let mut bench = Bench::new(None);
+    let [first, second] = [(); 2].map(|()| bench.connect(Port::Binary, "alice"));
+    bench.hold(7 << 20);
+    for id in [first, second] {
+        bench.send(id, &[0, 0, 0, 90, 1]);
+        assert_eq!(bench.gateway.read_allowance(id), None);
+    }
+    bench.pass(Duration::ZERO);
+    assert!(bench.gateway.read_allowance(first).is_some());
+    assert_eq!(bench.gateway.read_allowance(second), None);
+    bench.gateway.close(first, bench.now);
+    bench.pass(Duration::ZERO);
+    assert!(bench.gateway.read_allowance(second).is_some());
+}
+
+#[test]
 fn without_memory_for_its_reply_a_request_waits_or_is_refused() {
     for port in PROTOCOLS {
         let mut bench = Bench::new(None);
