@@ -31,15 +31,7 @@ pub(super) fn set(words: Words<'_>) -> Parsed {
         Some(SetTtl::Keep) => Ttl::Keep,
         Some(SetTtl::Time(unit, time)) => unit.positive(time, "set")?,
     };
-    let (key, value) = (key(&words[0])?, words[1].clone());
-    Ok(KeyCommand::Set {
-        key,
-        value,
-        only,
-        ttl,
-        answer,
-    }
-    .into())
+    plain_set((&words[0], &words[1]), only, ttl, answer)
 }
 
 /// The time to live among the options of SET.
