@@ -3,8 +3,8 @@
 
 use super::global::Global;
 use super::{
-    backup, bundle, certs, debug, doctor, exit, explain, export, import, inspect, lesson, load, lock, pages, ready,
-    restore, salvage, sim, top, trace, user,
+    backup, bundle, certs, debug, doctor, exit, explain, export, import, inspect, lesson, load, lock, members, pages,
+    ready, restore, salvage, sim, top, trace, user,
 };
 use crate::cluster::run::ClusterArgs;
 use crate::command::{DataCommand, Verb};
@@ -33,7 +33,7 @@ fn command_groups() -> [(&'static str, Vec<&'static str>); 5] {
         ),
         (
             "Administration",
-            [names("backup restore salvage inspect certs user"), admin].concat(),
+            [names("members backup restore salvage inspect certs user"), admin].concat(),
         ),
         ("Testing and learning", names("cluster run bench check sim lesson")),
         ("Shell integration", names("shell completions man")),
@@ -57,11 +57,12 @@ fn synonyms(verb: Verb) -> &'static [&'static str] {
 }
 
 /// Names that other tools use for the remaining commands.
-const SYNONYMS: [(&str, &[&str]); 11] = [
+const SYNONYMS: [(&str, &[&str]); 12] = [
     ("export", &["dump", "save"]),
     ("import", &["load"]),
     ("lock", &["flock", "mutex", "acquire", "exec"]),
-    ("status", &["info", "nodes", "members", "health"]),
+    ("status", &["info", "nodes", "health"]),
+    ("members", &["member", "peers", "join", "leader", "move-leader"]),
     ("salvage", &["recover", "rescue", "repair"]),
     ("top", &["htop", "monitor"]),
     ("explain", &["why", "slow"]),
@@ -114,6 +115,7 @@ pub(super) enum Command {
     /// cluster with users, this requires the admin right.
     Verify,
     User(user::UserArgs),
+    Members(members::MembersArgs),
     Inspect(inspect::InspectArgs),
     Backup(backup::BackupArgs),
     Restore(restore::RestoreArgs),
@@ -166,7 +168,9 @@ impl Command {
 /// # Errors
 /// Those of clap, including `--help` and `--version`.
 pub(super) fn parse(words: &[OsString]) -> Result<Cli, clap::Error> {
-    let cli = parse_words(words)?;
+    let mut cli = parse_words(words)?;
+    let is_timeout = |word: &OsString| word == "--timeout" || word.as_bytes().starts_with(b"--timeout=");
+    cli.global.has_timeout_flag = words.iter().any(is_timeout);
     check_flags(&cli, words)?;
     Ok(cli)
 }

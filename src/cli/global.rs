@@ -23,6 +23,9 @@ pub struct Global {
     /// Timeout for each operation, including retries
     #[arg(long, global = true, env = "SYNOD_TIMEOUT", default_value = "5s", value_parser = parse_positive_duration)]
     pub timeout: Duration,
+    /// Whether `--timeout` is on the command line. Only then does it limit the wait for a change of members.
+    #[arg(skip)]
+    pub has_timeout_flag: bool,
     /// Format of the results
     #[arg(long, global = true, value_enum, default_value_t = Output::Text)]
     pub output: Output,

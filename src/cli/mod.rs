@@ -12,6 +12,7 @@
 //!   [`salvage`]: a backup from data directories. `data_file`, `backup_file`: their input and output, also through pipes.
 //! * [`export`] and [`import`]: keys and values as lines of JSON, and back.
 //! * [`load`]: `run` and `bench`; also a script under `synod cluster --run`, which may kill and start nodes.
+//! * [`members`]: lists and changes the members.
 //! * [`certs`]: the certificates of a cluster. [`ready`]: the health check of one node.
 //! * `args`: the definition of the command line, and its parser. `global`: the flags that all subcommands share, with those of `tls`.
 //! * `observe`: what all nodes show at one moment. `quota`: how full they are.
@@ -40,6 +41,7 @@ pub mod lesson;
 pub mod load;
 mod load_cluster;
 pub mod lock;
+pub mod members;
 mod observe;
 pub mod pages;
 mod progress;
@@ -113,6 +115,7 @@ fn run(cli: &Cli) -> io::Result<u8> {
         Command::Doctor(args) => doctor::run(&cli.global, args),
         Command::Bundle(args) => bundle::run(&cli.global, args),
         Command::User(args) => user::run(&cli.global, args),
+        Command::Members(args) => members::run(&cli.global, args),
         Command::Check(args) => Ok(crate::workload::check::run(args, cli.global.output == Output::Json)),
         Command::Sim(args) => sim::run(args),
         Command::Lesson(args) => lesson::run(args),

@@ -211,7 +211,7 @@ pub(super) fn cell(value: &Value) -> String {
 }
 
 /// Columns as wide as their widest cell; the last cell of a row may be wider.
-fn table(rows: &[Vec<String>]) -> String {
+pub(super) fn table(rows: &[Vec<String>]) -> String {
     let width = |column: usize| {
         let cells = rows
             .iter()
@@ -219,7 +219,7 @@ fn table(rows: &[Vec<String>]) -> String {
             .map(|row| row[column].chars().count());
         cells.max().unwrap_or(0)
     };
-    let widths: Vec<usize> = (0..COLUMNS.len()).map(width).collect();
+    let widths: Vec<usize> = (0..rows[0].len()).map(width).collect();
     let line = |row: &Vec<String>| {
         let cells = row
             .iter()

@@ -129,7 +129,7 @@ impl Operation {
         matches!(self.op, RequestOp::Watch { .. })
     }
 
-    /// Whether it goes through the log.
+    /// Whether it may have an effect.
     pub(super) fn is_write(&self) -> bool {
         self.op.has_effect()
     }

@@ -139,7 +139,7 @@ impl Cause {
         }
     }
 
-    fn words(self) -> &'static str {
+    pub(super) fn words(self) -> &'static str {
         match self {
             Cause::Code(code) => code_words(code),
             Cause::NoEndpoint => "no endpoint could be reached",

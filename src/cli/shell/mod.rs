@@ -317,10 +317,10 @@ fn may_continue(words: &[OsString]) -> bool {
 fn flags(global: &Global) -> Vec<OsString> {
     let output = if global.output == Output::Json { "json" } else { "text" };
     let mut flags = connection_flags(global);
-    flags.extend([
-        format!("--timeout={}", humantime::format_duration(global.timeout)).into(),
-        format!("--output={output}").into(),
-    ]);
+    if global.has_timeout_flag {
+        flags.push(format!("--timeout={}", humantime::format_duration(global.timeout)).into());
+    }
+    flags.push(format!("--output={output}").into());
     let switches = [("--raw", global.raw), ("--literal", global.literal)];
     flags.extend(
         switches

@@ -15,7 +15,7 @@ use synod_paxos::time::Time;
 use synod_platform as platform;
 use synod_proto::kv::txn::TTL_MS_MAX;
 use synod_proto::kv::{Condition, Range};
-use synod_proto::wire::{Code, RequestOp};
+use synod_proto::wire::Code;
 
 /// Longest wait for another holder between two looks at the clock and at the flag that interrupts the client.
 const WAIT_MAX: Duration = Duration::from_millis(200);
@@ -156,11 +156,6 @@ impl Client {
             Err(_) => claim.on_watch_ended(now()),
         }
         Ok(())
-    }
-
-    /// Runs an operation that is of no use after `time_left`.
-    fn run_within(&mut self, op: RequestOp, time_left: Duration) -> io::Result<End> {
-        self.run_to_end(|pool, now, token, timeout| pool.submit(now, 0, token, op, timeout.min(time_left)))
     }
 }
 

@@ -2,7 +2,7 @@
 //! up host names.
 //!
 //! `keys`: transactions, times to live and counters. `ranges`: pages, scans, counting and deleting. `watch`:
-//! changes as they happen. `lock`: one holder at a time.
+//! changes as they happen. `lock`: one holder at a time. `members`: the nodes of the cluster.
 //!
 #![doc = include_str!("../example.md")]
 
@@ -24,6 +24,7 @@ use synod_proto::wire::{RequestOp, Served};
 
 mod keys;
 mod lock;
+mod members;
 mod ranges;
 mod watch;
 
@@ -34,6 +35,8 @@ pub use watch::Watch;
 
 pub use crate::tasks::scan::Update;
 pub use crate::tasks::sorted::Snapshot;
+pub use synod_paxos::MemberRole;
+pub use synod_proto::wire::members::{MemberView, MembersOp, MembersView, NewMember};
 
 /// Longest wait between two looks at the flag that interrupts an operation.
 const INTERRUPT_WAIT_MAX: Duration = Duration::from_millis(100);
@@ -254,6 +257,11 @@ impl Client {
     /// The last operation, if it was a write whose outcome is unknown and can be decided with [`Client::settle`].
     pub fn unknown_write(&self) -> Option<WriteId> {
         self.pool.unknown_write(0, self.token)
+    }
+
+    /// Runs an operation that is of no use after `time_left`.
+    fn run_within(&mut self, op: RequestOp, time_left: Duration) -> io::Result<End> {
+        self.run_to_end(|pool, now, token, timeout| pool.submit(now, 0, token, op, timeout.min(time_left)))
     }
 
     fn run_to_end(&mut self, begin: impl FnOnce(&mut Pool, Time, u64, Duration)) -> io::Result<End> {

@@ -79,6 +79,11 @@ impl ClientMachine {
                 self.links.cannot_serve(endpoint);
                 self.retry(now, serial, Duration::ZERO);
             }
+            // The next request may find the leader at another node.
+            Outcome::Done(Served::Members(view)) if view.leader.is_none() => {
+                self.links.cannot_serve(endpoint);
+                self.on_done(now, serial, Served::Members(view), effects);
+            }
             // A result belongs to the operation, whichever attempt it answers.
             Outcome::Done(served) => {
                 self.links.served(endpoint);

@@ -1,0 +1,368 @@
+//! `synod members`: lists and changes the members of a cluster, and moves its leadership.
+//!
+//! Not here: waiting for a change (`client::blocking`), and whether it is allowed (the leader decides).
+
+mod show;
+
+use super::data::show_failure;
+use super::{Global, Output, exit};
+use crate::client::blocking::{Client, Error};
+use crate::client::{Cause, End, Failure};
+use crate::console::{print, print_error, print_note, report, signals};
+use crate::node::cluster_list::ClusterList;
+use crate::paxos::{MemberRole, NodeId};
+use crate::text::escape;
+use crate::wire::members::{MemberView, NewMember};
+use crate::wire::{Code, MembersOp, MembersRequest, MembersView, RequestOp};
+use clap::{Args, Subcommand};
+use std::io;
+use std::time::{Duration, Instant};
+
+/// Time before the first line about what a change waits for, and the shortest time between two such lines.
+const NOTE_AFTER: Duration = Duration::from_secs(1);
+
+const HELP: &str = "\
+Examples:
+  synod members                             list the members
+  synod members add 4=db4:7001 5=db5:7001   add two voters
+  synod members add --replica 7=far:7001    add a read replica
+  synod members remove 4 5
+  synod members replace 3 6=db6:7001        node 3 may be dead
+  synod members cancel                      give up a change that still waits
+  synod members leader 2
+  synod members prefer 1 2                  or: prefer none
+
+A change needs the admin right, is safe to repeat, and waits until it is complete.
+After Ctrl-C, or after --timeout if that flag is given, the cluster continues it.";
+
+/// List or change the members: add, remove or replace nodes, or move the leadership
+#[derive(Args, Debug)]
+#[command(after_help = HELP)]
+pub struct MembersArgs {
+    #[command(subcommand)]
+    action: Option<Action>,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// List the members, with their roles and lag (the default)
+    List,
+    /// Add nodes, or change the address or role of a member; new voters are learners until they have caught up
+    Add {
+        /// Add read replicas, which serve clients but never vote or lead
+        #[arg(long)]
+        replica: bool,
+        /// The nodes, as in --cluster of synodd: 4=db4.example:7001
+        #[arg(required = true, value_name = "ID=HOST:PORT")]
+        nodes: Vec<ClusterList>,
+    },
+    /// Remove members; keep them running until the command has finished
+    Remove {
+        /// Their ids
+        #[arg(required = true, value_name = "ID", value_delimiter = ',', value_parser = parse_id)]
+        nodes: Vec<NodeId>,
+    },
+    /// Remove and add members in one step, once the new ones have caught up
+    Replace {
+        /// The ids to remove, and the nodes to add: 3 6=db6.example:7001
+        #[arg(required = true, value_name = "ID | ID=HOST:PORT", value_delimiter = ',', value_parser = parse_named)]
+        nodes: Vec<Named>,
+    },
+    /// Give up a change that still waits for its new voters, and remove the nodes that it has added
+    Cancel,
+    /// Transfer the leadership to a voter
+    Leader {
+        /// Its id
+        #[arg(value_name = "ID", value_parser = parse_id)]
+        node: NodeId,
+    },
+    /// Set the voters that should lead whenever they can
+    Prefer {
+        /// Their ids, or `none`
+        #[arg(required = true, value_name = "ID | none", value_delimiter = ',', value_parser = parse_preferred)]
+        nodes: Vec<Preferred>,
+    },
+}
+
+/// An argument of `replace`.
+#[derive(Clone, Debug)]
+enum Named {
+    Old(NodeId),
+    New(ClusterList),
+}
+
+/// An argument of `prefer`. `None`: the word `none`.
+#[derive(Clone, Copy, Debug)]
+struct Preferred(Option<NodeId>);
+
+/// Accepts `3`, and `n3` as in the output.
+fn parse_id(text: &str) -> Result<NodeId, String> {
+    let id = text.strip_prefix('n').unwrap_or(text).parse().ok().filter(|id| *id > 0);
+    id.map(NodeId)
+        .ok_or_else(|| "a node id is a number from 1 to 65535".into())
+}
+
+fn parse_named(text: &str) -> Result<Named, String> {
+    match text.contains(['=', ':']) {
+        true => text.parse().map(Named::New),
+        false => parse_id(text).map(Named::Old),
+    }
+}
+
+fn parse_preferred(text: &str) -> Result<Preferred, String> {
+    (text != "none").then(|| parse_id(text)).transpose().map(Preferred)
+}
+
+impl Action {
+    /// The request, or why the arguments make none.
+    fn op(&self) -> Result<MembersOp, String> {
+        let new_members = |list: &ClusterList, role| {
+            let members = list.members().iter().cloned();
+            Vec::from_iter(members.map(|member| NewMember {
+                node: member.node,
+                address: member.address,
+                role,
+            }))
+        };
+        let (mut add, mut remove) = (Vec::new(), Vec::new());
+        match self {
+            Action::List => return Ok(MembersOp::List),
+            Action::Cancel => return Ok(MembersOp::Cancel),
+            Action::Leader { node } => return Ok(MembersOp::Leader(*node)),
+            Action::Prefer { nodes } => {
+                let ids: Vec<NodeId> = nodes.iter().filter_map(|preferred| preferred.0).collect();
+                return match ids.is_empty() || ids.len() == nodes.len() {
+                    true => Ok(MembersOp::Prefer(ids)),
+                    false => Err("`none` cannot be combined with ids".into()),
+                };
+            }
+            Action::Add { replica, nodes } => {
+                let role = if *replica {
+                    MemberRole::Learner
+                } else {
+                    MemberRole::Voter
+                };
+                add.extend(nodes.iter().flat_map(|list| new_members(list, role)));
+            }
+            Action::Remove { nodes } => remove.clone_from(nodes),
+            Action::Replace { nodes } => {
+                for named in nodes {
+                    match named {
+                        Named::Old(node) => remove.push(*node),
+                        Named::New(list) => add.extend(new_members(list, MemberRole::Voter)),
+                    }
+                }
+                check_replacement(&add, &remove)?;
+            }
+        }
+        Ok(MembersOp::Change { add, remove })
+    }
+}
+
+fn check_replacement(add: &[NewMember], remove: &[NodeId]) -> Result<(), String> {
+    if add.is_empty() || remove.is_empty() {
+        return Err("name both the old and the new node: synod members replace 3 6=db6:7001".into());
+    }
+    match add.iter().find(|new| remove.contains(&new.node)) {
+        Some(NewMember { node, address, .. }) => Err(format!(
+            "{node} cannot replace itself: give the new node another id, or move it with `synod members add {}={address}`",
+            node.0
+        )),
+        None => Ok(()),
+    }
+}
+
+/// Lets read replicas be replaced by read replicas.
+///
+/// # Errors
+/// An old node is not a member, and the replacement was not made before. A mistyped id would otherwise add a voter.
+fn fit_replacement(add: &mut [NewMember], remove: &[NodeId], view: &MembersView) -> Result<(), String> {
+    let is_repeated = add.iter().all(|new| member(view, new.node).is_some());
+    if let Some(unknown) = remove
+        .iter()
+        .find(|node| !is_repeated && member(view, **node).is_none())
+    {
+        return Err(format!("{unknown} is not a member: check `synod members`"));
+    }
+    let old: Vec<&MemberView> = remove.iter().filter_map(|node| member(view, *node)).collect();
+    for new in add {
+        let are_replicas = match old.is_empty() {
+            true => member(view, new.node).is_some_and(show::is_replica),
+            false => old.iter().all(|old| show::is_replica(old)),
+        };
+        if are_replicas {
+            new.role = MemberRole::Learner;
+        }
+    }
+    Ok(())
+}
+
+fn member(view: &MembersView, node: NodeId) -> Option<&MemberView> {
+    view.members.iter().find(|member| member.node == node)
+}
+
+/// Runs the command and returns the exit code.
+///
+/// # Errors
+/// The operating system failed this process, or the list cannot be written.
+pub fn run(global: &Global, args: &MembersArgs) -> io::Result<u8> {
+    let action = args.action.as_ref().unwrap_or(&Action::List);
+    let mut op = match action.op().and_then(checked) {
+        Ok(op) => op,
+        Err(reason) => {
+            print_error(&reason);
+            return Ok(exit::USAGE);
+        }
+    };
+    let mut client = global.client()?;
+    let before = match client.members() {
+        Ok(view) => view,
+        Err(Error::Io(error)) => return Err(error),
+        Err(Error::NotDone(failure) | Error::Unknown(failure)) => return Ok(fail(global, End::NotDone(failure))),
+    };
+    if op == MembersOp::List {
+        return list(global, &before);
+    }
+    if let (Action::Replace { .. }, MembersOp::Change { add, remove }) = (action, &mut op)
+        && let Err(detail) = fit_replacement(add, remove, &before)
+    {
+        let cause = Cause::Code(Code::Refused);
+        return Ok(fail(
+            global,
+            End::NotDone(Failure {
+                cause,
+                tries: 0,
+                detail,
+            }),
+        ));
+    }
+    change(
+        global,
+        &mut client,
+        &before,
+        &op,
+        global.has_timeout_flag.then_some(global.timeout),
+    )
+}
+
+/// Refuses what the cluster would refuse as invalid, such as an id that is named twice.
+fn checked(op: MembersOp) -> Result<MembersOp, String> {
+    let request = MembersRequest {
+        config: 0,
+        op: op.clone(),
+    };
+    let checked = RequestOp::Members(Box::new(request)).check();
+    checked.map(|()| op).map_err(|(_, reason)| reason)
+}
+
+fn list(global: &Global, view: &MembersView) -> io::Result<u8> {
+    let text = match global.output {
+        Output::Json => escape::json_line(show::json(view)),
+        Output::Text => show::list(view),
+    };
+    print(text.as_bytes())?;
+    Ok(if view.leader.is_some() { exit::DONE } else { exit::NO })
+}
+
+fn change(
+    global: &Global,
+    client: &mut Client,
+    before: &MembersView,
+    op: &MembersOp,
+    limit: Option<Duration>,
+) -> io::Result<u8> {
+    client.interrupt_by(signals::interrupt_flag()?);
+    let mut notes = Notes::new();
+    let end = match client.change_members(before, op.clone(), limit, |view, reason| notes.show(op, view, reason)) {
+        Ok(after) => {
+            notes.announce(op, &after);
+            report(
+                match global.output {
+                    Output::Json => escape::json_line(show::json(&after)),
+                    Output::Text => show::result(op, before, &after),
+                }
+                .as_bytes(),
+            );
+            show::warnings(op, before, &after).iter().for_each(print_note);
+            return Ok(exit::DONE);
+        }
+        Err(Error::NotDone(failure)) => End::NotDone(failure),
+        Err(Error::Unknown(failure)) => End::Unknown(failure),
+        Err(Error::Io(error)) => {
+            print_error(&format!("unknown, it may or may not take effect: {error}"));
+            print_error(show::AFTER_UNKNOWN);
+            return Ok(if client.is_interrupted() {
+                exit::INTERRUPTED
+            } else {
+                exit::UNKNOWN
+            });
+        }
+    };
+    Ok(fail(global, end))
+}
+
+/// Reports a request that was not done, or whose outcome is unknown. Returns the exit code.
+fn fail(global: &Global, end: End) -> u8 {
+    match &end {
+        // These details say everything, including the next step.
+        End::NotDone(Failure {
+            cause: Cause::Code(Code::Refused | Code::NotSupported),
+            detail,
+            ..
+        }) if global.output == Output::Text && !detail.is_empty() => {
+            print_error(&format!("not done: {detail}"));
+        }
+        End::Unknown(Failure {
+            cause: Cause::Deadline,
+            detail,
+            ..
+        }) if global.output == Output::Text && !detail.is_empty() => {
+            print_error(&format!("unknown: not complete within the timeout ({detail})"));
+        }
+        _ => report(&show_failure(global, &end)),
+    }
+    if matches!(end, End::Unknown(_)) && global.output == Output::Text {
+        print_error(show::AFTER_UNKNOWN);
+    }
+    exit::of(&end)
+}
+
+/// The lines on standard error while a change is under way.
+struct Notes {
+    has_announced: bool,
+    reason: String,
+    shown_at: Instant,
+}
+
+impl Notes {
+    fn new() -> Notes {
+        Notes {
+            has_announced: false,
+            reason: String::new(),
+            shown_at: now(),
+        }
+    }
+
+    /// Says once how to start the new nodes.
+    fn announce(&mut self, op: &MembersOp, view: &MembersView) {
+        if !std::mem::replace(&mut self.has_announced, true) {
+            show::how_to_start(op, view).into_iter().for_each(print_note);
+        }
+    }
+
+    fn show(&mut self, op: &MembersOp, view: &MembersView, reason: &str) {
+        self.announce(op, view);
+        if reason != self.reason && self.shown_at.elapsed() >= NOTE_AFTER {
+            print_note(format_args!("waiting: {reason}"));
+            (self.reason, self.shown_at) = (reason.into(), now());
+        }
+    }
+}
+
+#[expect(clippy::disallowed_methods, reason = "a person at a terminal lives in real time")]
+fn now() -> Instant {
+    Instant::now()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,207 @@
+//! The members as text and JSON.
+
+use super::member;
+use crate::cli::status::table;
+use crate::console::counted;
+use crate::paxos::{MemberRole, NodeId};
+use crate::wire::members::MemberView;
+use crate::wire::{MembersOp, MembersView};
+use serde_json::{Value, json};
+
+/// The next step after an unknown outcome.
+pub(super) const AFTER_UNKNOWN: &str =
+    "the cluster continues a change that it has accepted: check `synod members`, or repeat the command to wait again";
+
+/// Whether it is a learner that is not on its way to become a voter.
+pub(super) fn is_replica(member: &MemberView) -> bool {
+    member.role == MemberRole::Learner && member.target != Some(MemberRole::Voter)
+}
+
+fn is_voter(member: &MemberView) -> bool {
+    member.role == MemberRole::Voter
+}
+
+fn ids(view: &MembersView, is_wanted: impl Fn(&MemberView) -> bool) -> Vec<NodeId> {
+    let wanted = view.members.iter().filter(|member| is_wanted(member));
+    wanted.map(|member| member.node).collect()
+}
+
+/// How many voters may fail while the others keep a majority.
+fn may_fail(view: &MembersView) -> usize {
+    ids(view, is_voter).len().saturating_sub(1) / 2
+}
+
+fn role_name(role: MemberRole) -> &'static str {
+    match role {
+        MemberRole::Voter => "voter",
+        MemberRole::Learner => "learner",
+    }
+}
+
+pub(super) fn json(view: &MembersView) -> Value {
+    let text = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
+    let members = view.members.iter().map(|member| {
+        json!({
+            "id": member.node.0,
+            "address": member.address,
+            "role": role_name(member.role),
+            "target": member.target.map_or("removed", role_name),
+            "preferred": member.is_preferred,
+            "lag": member.lag,
+            "problem": text(&member.problem),
+            "outdated_list": member.has_outdated_list,
+        })
+    });
+    json!({
+        "config": view.config,
+        "complete": view.is_complete,
+        "leader": view.leader.map(|node| node.0),
+        "may_fail": may_fail(view),
+        "waits_for": text(&view.waits_for),
+        "members": members.collect::<Vec<Value>>(),
+    })
+}
+
+/// The table of members.
+pub(super) fn list(view: &MembersView) -> String {
+    let voters = counted(ids(view, is_voter).len() as u64, "voter");
+    let mut text = format!("configuration {}: {voters}, {} may fail\n", view.config, may_fail(view));
+    let mut rows = vec![["id", "address", "role", "lag", "note"].map(String::from).to_vec()];
+    rows.extend(view.members.iter().map(|member| row(member, view.leader)));
+    text += &table(&rows);
+    if view.leader.is_none() {
+        text += "no leader has answered: this is one node's view, which may be out of date\n";
+    } else if !view.waits_for.is_empty() {
+        text += &format!("a change is in progress: {}\n", view.waits_for);
+    } else if !view.is_complete {
+        text += "a change is in progress\n";
+    }
+    text
+}
+
+fn row(member: &MemberView, leader: Option<NodeId>) -> Vec<String> {
+    let target = match (member.role, member.target) {
+        (_, None) => "will be removed",
+        (MemberRole::Learner, Some(MemberRole::Voter)) => "will be a voter",
+        (MemberRole::Voter, Some(MemberRole::Learner)) => "will be a read replica",
+        (MemberRole::Learner, Some(MemberRole::Learner)) => "read replica",
+        (MemberRole::Voter, Some(MemberRole::Voter)) => "",
+    };
+    let notes = [
+        target,
+        if member.is_preferred { "preferred" } else { "" },
+        &member.problem,
+        if member.has_outdated_list {
+            "its --cluster lacks a voter"
+        } else {
+            ""
+        },
+    ];
+    let notes: Vec<&str> = notes.into_iter().filter(|note| !note.is_empty()).collect();
+    vec![
+        member.node.0.to_string(),
+        member.address.clone(),
+        if leader == Some(member.node) {
+            "leader"
+        } else {
+            role_name(member.role)
+        }
+        .into(),
+        member.lag.map_or("-".into(), |lag| lag.to_string()),
+        if notes.is_empty() { "-".into() } else { notes.join("; ") },
+    ]
+}
+
+/// How to start the added nodes that are not running yet.
+///
+/// The list includes the members that will be removed. New nodes that list only each other would found another cluster.
+pub(super) fn how_to_start(op: &MembersOp, view: &MembersView) -> Option<String> {
+    let MembersOp::Change { add, .. } = op else {
+        return None;
+    };
+    let is_added = |member: &MemberView| add.iter().any(|new| new.node == member.node);
+    let absent = ids(view, |member| {
+        is_added(member) && !is_voter(member) && member.lag.is_none()
+    });
+    let what = match absent.len() {
+        0 => return None,
+        1 => "is a learner. Unless it is running, start it",
+        _ => "are learners. Unless they are running, start each",
+    };
+    let (names, list) = (sentence(&absent), cluster_list(view));
+    Some(format!("{names} {what} with its --id and\n  --cluster {list}"))
+}
+
+/// The line for a complete change.
+pub(super) fn result(op: &MembersOp, before: &MembersView, after: &MembersView) -> String {
+    let config = after.config;
+    match op {
+        MembersOp::Leader(node) => return format!("OK {node} leads\n"),
+        MembersOp::Prefer(nodes) if nodes.is_empty() => {
+            return format!("OK configuration {config}: any voter may lead\n");
+        }
+        MembersOp::Prefer(nodes) => return format!("OK configuration {config}: preferred {}\n", names(nodes)),
+        MembersOp::List | MembersOp::Change { .. } | MembersOp::Cancel => {}
+    }
+    let voters = names(&ids(after, is_voter));
+    let mut line = format!(
+        "OK configuration {config}: voters {voters}; {} may fail",
+        may_fail(after)
+    );
+    let replicas = ids(after, is_replica);
+    if !replicas.is_empty() {
+        line += &format!("; read replicas {}", names(&replicas));
+    }
+    let gone = ids(before, |old| member(after, old.node).is_none());
+    if !gone.is_empty() {
+        line += &format!(". You can stop {}", sentence(&gone));
+    }
+    line + "\n"
+}
+
+/// What the operator should know after a complete change.
+pub(super) fn warnings(op: &MembersOp, before: &MembersView, after: &MembersView) -> Vec<String> {
+    let mut lines = Vec::new();
+    match op {
+        MembersOp::Change { remove, .. } => {
+            let unknown = remove.iter().filter(|node| member(before, **node).is_none());
+            lines.extend(unknown.map(|node| format!("note: {node} was not a member")));
+            let outdated = ids(after, |member| member.has_outdated_list);
+            if !outdated.is_empty() {
+                let (names, list) = (sentence(&outdated), cluster_list(after));
+                lines.push(format!(
+                    "next: restart {names}, one node at a time, with\n  --cluster {list}"
+                ));
+            }
+        }
+        MembersOp::Cancel if before.config == after.config => lines.push("note: no change was in progress".into()),
+        MembersOp::List | MembersOp::Cancel | MembersOp::Prefer(_) | MembersOp::Leader(_) => {}
+    }
+    lines
+}
+
+/// The value of `--cluster` with all members, quoted for a shell.
+fn cluster_list(view: &MembersView) -> String {
+    let members = view.members.iter();
+    let list = Vec::from_iter(members.map(|member| format!("{}={}", member.node.0, member.address))).join(",");
+    match list
+        .chars()
+        .all(|letter| letter.is_ascii_alphanumeric() || "=,:.-_".contains(letter))
+    {
+        true => list,
+        false => shlex::try_quote(&list).unwrap_or_default().into_owned(),
+    }
+}
+
+/// `n1 n2 n3`.
+fn names(nodes: &[NodeId]) -> String {
+    Vec::from_iter(nodes.iter().map(NodeId::to_string)).join(" ")
+}
+
+/// `n1, n2 and n3`.
+fn sentence(nodes: &[NodeId]) -> String {
+    match nodes {
+        [others @ .., last] if !others.is_empty() => format!("{} and {last}", names(others).replace(' ', ", ")),
+        _ => names(nodes),
+    }
+}

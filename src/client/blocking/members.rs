@@ -1,0 +1,280 @@
+//! Listing and changing the members of a cluster.
+//!
+//! The leader answers a change once it is in the log, and then completes it on its own. So the client only watches, and
+//! nothing is lost if it stops.
+
+use super::{Client, Error, protocol_error};
+use crate::outcome::{Cause, Failure};
+use std::time::Duration;
+use std::{io, thread};
+use synod_paxos::time::Time;
+use synod_paxos::{MemberRole, NodeId};
+use synod_proto::wire::members::MemberView;
+use synod_proto::wire::{Code, MembersOp, MembersRequest, MembersView, RequestOp, Served};
+
+/// How long [`Client::members`] looks for a leader before it returns the view of another node.
+const LEADER_WAIT: Duration = Duration::from_secs(1);
+/// Shortest and longest pause between two lists.
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+const PAUSE_MAX: Duration = Duration::from_millis(100);
+
+/// What a view says about a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    /// The view neither has its result, nor leads to it.
+    Absent,
+    /// It is recorded as target roles, and can still be cancelled.
+    Staged,
+    /// Its last configuration is chosen, and has no entry yet.
+    Switching,
+    Complete,
+}
+
+impl Client {
+    /// The members, and the state of a change in progress. If no leader answers within a second, this is the view of
+    /// another node, and its `leader` is `None`.
+    ///
+    /// # Errors
+    /// [`Error::NotDone`]; reads are never unknown.
+    pub fn members(&mut self) -> Result<MembersView, Error> {
+        let timeout = self.options.timeout;
+        let mut view = self.request_members(MembersRequest::LIST, timeout)?;
+        let until = self.pool.now() + LEADER_WAIT.min(timeout);
+        while view.leader.is_none() && self.pool.now() < until {
+            thread::sleep(PAUSE_MAX);
+            match self.request_members(MembersRequest::LIST, until.since(self.pool.now())) {
+                Ok(next) if next.leader.is_some() || next.config > view.config => view = next,
+                Ok(_) | Err(Error::NotDone(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(view)
+    }
+
+    /// Changes the members or the leader, waits until that is complete, and returns the resulting members. It needs the
+    /// `admin` right, and is safe to repeat.
+    ///
+    /// `seen` is the result of [`Client::members`]: the change is refused if the members have changed since. New voters
+    /// must be started and catch up, so without a `limit` the wait may never end. Meanwhile, `on_wait` gets each view and
+    /// the reason for waiting.
+    ///
+    /// # Errors
+    /// [`Error::NotDone`] with [`Code::Refused`] says why the change is not possible, or that it was cancelled. After
+    /// [`Error::Unknown`], as when `limit` has passed, and after an interruption, the cluster may still complete it.
+    pub fn change_members(
+        &mut self,
+        seen: &MembersView,
+        op: MembersOp,
+        limit: Option<Duration>,
+        on_wait: impl FnMut(&MembersView, &str),
+    ) -> Result<MembersView, Error> {
+        let (timeout, now) = (self.options.timeout, self.pool.now());
+        let goal = Goal { op: &op, before: seen };
+        let request = MembersRequest {
+            config: seen.config,
+            op: op.clone(),
+        };
+        let accepted = match self.request_members(request, limit.map_or(timeout, |limit| limit.min(timeout))) {
+            // A repeated attempt is refused if the first one has changed the configuration.
+            Err(Error::Unknown(failure)) if failure.cause == Cause::Code(Code::Refused) => match self.members() {
+                Ok(view) if view.leader.is_some() && goal.stage(&view) != Stage::Absent => view,
+                _ => return Err(Error::Unknown(failure)),
+            },
+            answer => answer?,
+        };
+        let until = match op {
+            // A successor that has lost its election does not try again.
+            MembersOp::Leader(_) => Some(now + limit.unwrap_or(timeout)),
+            _ => limit.map(|limit| now + limit),
+        };
+        self.wait_for_goal(goal, accepted, until, on_wait)
+    }
+
+    fn wait_for_goal(
+        &mut self,
+        goal: Goal<'_>,
+        mut view: MembersView,
+        until: Option<Time>,
+        mut on_wait: impl FnMut(&MembersView, &str),
+    ) -> Result<MembersView, Error> {
+        let (mut pause, mut problem) = (PAUSE_MIN, None);
+        // The last configuration in which the change could still be cancelled.
+        let mut staged_in = None;
+        loop {
+            match goal.stage(&view) {
+                Stage::Complete => return Ok(view),
+                Stage::Absent => return Err(overridden(staged_in.is_some_and(|config| config + 1 == view.config))),
+                Stage::Staged => staged_in = Some(view.config),
+                Stage::Switching => staged_in = None,
+            }
+            let reason = problem.take().unwrap_or_else(|| goal.waits_for(&view));
+            on_wait(&view, &reason);
+            thread::sleep(pause);
+            pause = (2 * pause).min(PAUSE_MAX);
+            let time_left = until.map_or(Duration::MAX, |until| until.since(self.pool.now()));
+            if self.is_interrupted() {
+                return Err(Error::Io(io::ErrorKind::Interrupted.into()));
+            } else if time_left.is_zero() {
+                return Err(Error::Unknown(failure(Cause::Deadline, reason)));
+            }
+            match self.request_members(MembersRequest::LIST, time_left) {
+                Ok(next) if next.leader.is_some() && next.config >= view.config => view = next,
+                Ok(_) => problem = Some("the cluster has no leader".into()),
+                Err(Error::NotDone(late)) if late.cause == Cause::Deadline => problem = Some(reason),
+                Err(Error::NotDone(passing)) if Error::NotDone(passing.clone()).is_retryable() => {
+                    problem = Some(passing.cause.words().into());
+                }
+                Err(Error::NotDone(lasting)) => return Err(Error::Unknown(lasting)),
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    fn request_members(&mut self, request: MembersRequest, time_left: Duration) -> Result<MembersView, Error> {
+        let end = self.run_within(RequestOp::Members(Box::new(request)), time_left);
+        match self.result(end)? {
+            Served::Members(view) => Ok(*view),
+            _ => Err(Error::Unknown(protocol_error())),
+        }
+    }
+}
+
+/// The result that a request asks for.
+#[derive(Clone, Copy)]
+struct Goal<'a> {
+    op: &'a MembersOp,
+    /// The members before the request.
+    before: &'a MembersView,
+}
+
+impl Goal<'_> {
+    fn stage(self, view: &MembersView) -> Stage {
+        let member = |node: NodeId| view.members.iter().find(|member| member.node == node);
+        let is_changing = |member: &MemberView| member.target != Some(member.role);
+        let (is_recorded, is_staged) = match self.op {
+            MembersOp::List => return Stage::Complete,
+            MembersOp::Leader(node) if view.leader == Some(*node) => return Stage::Complete,
+            MembersOp::Leader(_) => return Stage::Switching,
+            MembersOp::Change { add, remove } => {
+                let are_added = add.iter().all(|new| {
+                    member(new.node).is_some_and(|found| found.target == Some(new.role) && found.address == new.address)
+                });
+                let are_removed = remove
+                    .iter()
+                    .filter_map(|node| member(*node))
+                    .all(|old| old.target.is_none());
+                let named = add.iter().map(|new| new.node).chain(remove.iter().copied());
+                (are_added && are_removed, named.filter_map(member).any(is_changing))
+            }
+            MembersOp::Prefer(nodes) => {
+                let is_right = |member: &MemberView| member.is_preferred == nodes.contains(&member.node);
+                (view.members.iter().all(is_right), false)
+            }
+            MembersOp::Cancel => {
+                let are_voters_kept = voters(view).eq(voters(self.before));
+                (are_voters_kept && !view.members.iter().any(is_changing), false)
+            }
+        };
+        // A leader begins another change only after the last one is complete.
+        let has_switched = view.is_complete || view.members.iter().any(is_changing);
+        match (is_recorded, is_staged, has_switched) {
+            (false, ..) => Stage::Absent,
+            (true, true, _) => Stage::Staged,
+            (true, false, false) => Stage::Switching,
+            (true, false, true) => Stage::Complete,
+        }
+    }
+
+    fn waits_for(self, view: &MembersView) -> String {
+        match (self.op, view.leader) {
+            (MembersOp::Leader(to), Some(leader)) => format!("{leader} leads, and not {to}"),
+            _ if view.waits_for.is_empty() => format!("configuration {} is taking effect", view.config),
+            _ => view.waits_for.clone(),
+        }
+    }
+}
+
+fn voters(view: &MembersView) -> impl Iterator<Item = NodeId> {
+    let voters = view.members.iter().filter(|member| member.role == MemberRole::Voter);
+    voters.map(|member| member.node)
+}
+
+/// Somebody else has changed the members. Unless that was the very next configuration, this change may have been
+/// complete in between.
+fn overridden(is_cancelled: bool) -> Error {
+    let refused = |detail: &str| failure(Cause::Code(Code::Refused), detail.into());
+    match is_cancelled {
+        true => Error::NotDone(refused("the change was cancelled: check `synod members`")),
+        false => Error::Unknown(refused("the members have changed meanwhile: check `synod members`")),
+    }
+}
+
+fn failure(cause: Cause, detail: String) -> Failure {
+    Failure {
+        tries: 1,
+        ..Failure::new(cause, detail)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use MemberRole::{Learner, Voter};
+    use synod_proto::wire::members::NewMember;
+
+    /// `1` is a voter, `1-` is being removed, and `4+` is becoming a voter.
+    fn view(members: &str, is_complete: bool) -> MembersView {
+        let member = |word: &str| MemberView {
+            node: NodeId(word[..1].parse().expect("an id")),
+            address: format!("db{}:7001", &word[..1]),
+            role: if word.ends_with('+') { Learner } else { Voter },
+            target: (!word.ends_with('-')).then_some(Voter),
+            is_preferred: false,
+            has_outdated_list: false,
+            lag: None,
+            problem: String::new(),
+        };
+        MembersView {
+            config: 2,
+            is_complete,
+            leader: Some(NodeId(1)),
+            waits_for: String::new(),
+            members: members.split(' ').map(member).collect(),
+        }
+    }
+
+    #[test]
+    fn a_change_is_complete_only_when_its_own_result_has_taken_effect() {
+        let (node, address) = (NodeId(4), "db4:7001".into());
+        let replace = MembersOp::Change {
+            add: vec![NewMember {
+                node,
+                address,
+                role: Voter,
+            }],
+            remove: vec![NodeId(3)],
+        };
+        let (cancel, leader) = (MembersOp::Cancel, MembersOp::Leader(NodeId(2)));
+        let before = view("1 2 3- 4+", false);
+        for (op, members, is_complete, expected, case) in [
+            (&replace, "1 2 3- 4+", false, Stage::Staged, "n4 catches up"),
+            (&replace, "1 2 4", false, Stage::Switching, "n3 may hold the only copy"),
+            (&replace, "1 2 4", true, Stage::Complete, "done"),
+            (
+                &replace,
+                "1 2 4 5+",
+                false,
+                Stage::Complete,
+                "the next change has begun",
+            ),
+            (&replace, "1 2 3", true, Stage::Absent, "cancelled"),
+            (&replace, "1 2 3 4", true, Stage::Absent, "n3 has stayed"),
+            (&cancel, "1 2 3", true, Stage::Complete, "cancelled"),
+            (&cancel, "1 2 4", true, Stage::Absent, "the promotion came first"),
+            (&leader, "1 2 3", true, Stage::Switching, "the old leader answers"),
+        ] {
+            let goal = Goal { op, before: &before };
+            assert_eq!(goal.stage(&view(members, is_complete)), expected, "{case}");
+        }
+    }
+}
