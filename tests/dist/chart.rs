@@ -22,6 +22,12 @@ fn documented(comment: &str) -> &'static str {
     rest.split_once("```").unwrap().0
 }
 
+/// `4=HOST:PORT 5=HOST:PORT`
+fn new_members() -> String {
+    let member = |id: u8| format!("{id}=synod-{}.synod.{NAMESPACE}.svc.cluster.local:7001", id - 1);
+    [4, 5].map(member).join(" ")
+}
+
 fn template(arguments: &[&str]) -> (i32, String) {
     let mut helm = Command::new("helm");
     helm.current_dir(REPOSITORY)
@@ -37,6 +43,7 @@ fn mistakes_in_the_values_are_named() {
         ("image=i,replicas=0", "replicas"),
         ("image=i,memory=1GB", "memory"),
         ("image=i,backup.keep=0", "keep"),
+        ("image=i,tls.secret=s,users=", "users file is empty"),
         ("image=i,users=ops", "users needs tls.secret"),
         (
             "image=i,users=ops,tls.secret=s,tls.mode=allow",
@@ -46,6 +53,11 @@ fn mistakes_in_the_values_are_named() {
         let (code, output) = template(&["--set", values]);
         assert!(code != 0 && output.contains(named), "{values}: {output}");
     }
+    let file = tempfile::NamedTempFile::new().unwrap();
+    write(file.path(), b"shop no-secret write=caf\xe9/\n");
+    let users = format!("users={}", file.path().display());
+    let (code, output) = template(&["--set", "image=i,tls.secret=s", "--set-file", &users]);
+    assert!(code != 0 && output.contains("not UTF-8"), "{output}");
 }
 
 /// One client that increments a counter throughout, as a user with a secret. Each write must succeed, exactly once.
@@ -60,7 +72,7 @@ impl Writer {
     fn start(kubelet: &Kubelet<'_>, network: &Network, secret: &str) -> Writer {
         let mut spec = kubelet.pods["synod-0"].container.spec().clone();
         spec.host_name = "writer".into();
-        spec.command = vec!["sleep".into(), "infinity".into()];
+        spec.command = vec!["cat".into()];
         spec.env
             .retain(|name, _| ["PATH", "SYNOD_ENDPOINTS", "SYNOD_TLS_CA"].contains(&name.as_str()));
         spec.env.insert("SYNOD_SECRET".into(), secret.into());
@@ -80,7 +92,7 @@ impl Writer {
             while stop.recv_timeout(WRITE_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 count += 1;
                 let start = now();
-                // A failure prints no line here, so the read gives one in any case.
+                // A failed `incr` prints nothing here. The `get` then keeps the test from waiting forever.
                 writeln!(shell.0.stdin.as_mut().unwrap(), "incr cart/count\nget cart/end").unwrap();
                 let mut reply = || replies.next().unwrap().unwrap();
                 assert_eq!(reply(), count.to_string());
@@ -181,6 +193,49 @@ impl Release<'_> {
         assert_eq!(self.kubelet.starts, before + 3);
     }
 
+    /// Runs `synod members` in a pod. The rollout may replace that pod, and the command is then repeated.
+    fn members(&mut self, arguments: &str) {
+        let mut command: Option<(Process, u8)> = None;
+        self.kubelet
+            .run_until(&format!("members {arguments} is done"), |kubelet| {
+                let Some((process, starts)) = &mut command else {
+                    let pod = kubelet.pods.get("synod-0");
+                    let process =
+                        pod.map(|pod| Process::spawn(&mut pod.container.synod(&format!("members {arguments}"))));
+                    command = process.map(|process| (process, kubelet.starts));
+                    return false;
+                };
+                let Some(status) = process.0.try_wait().unwrap() else {
+                    return false;
+                };
+                let was_replaced = kubelet.starts != *starts || !kubelet.pods.contains_key("synod-0");
+                assert!(status.success() || status.code().is_none() && was_replaced, "{status}");
+                command = None;
+                status.success()
+            });
+    }
+
+    fn assert_voters(&self, count: usize) {
+        let members = self.synod("synod-0", "members");
+        assert!(members.contains(&format!(" {count} voters")), "{members}");
+    }
+
+    fn grow(&mut self) {
+        self.shell(&format!("synod certs node {}", new_members()));
+        self.shell(documented("create or update the Secret"));
+        self.upgrade("replicas=5");
+        self.members(&format!("add {}", new_members()));
+        self.roll_out(5);
+        self.assert_voters(5);
+    }
+
+    fn shrink(&mut self) {
+        self.members("remove 4 5");
+        self.upgrade("replicas=3");
+        self.roll_out(3);
+        self.assert_voters(3);
+    }
+
     fn back_up(&mut self) {
         self.shell("kubectl create job backup-now --from=cronjob/synod-backup");
         self.kubelet.run_until("the backup job is done", |kubelet| {
@@ -244,7 +299,7 @@ impl Release<'_> {
 }
 
 #[test]
-fn a_release_with_tls_and_users_restarts_and_is_restored() {
+fn a_release_with_tls_and_users_restarts_grows_shrinks_and_is_restored() {
     let Some(network) = Network::create() else { return };
     let (image, plane) = (Image::get(), ControlPlane::start(network.add_host(1)));
     let mut release = Release {
@@ -257,8 +312,11 @@ fn a_release_with_tls_and_users_restarts_and_is_restored() {
 
     let writer = Writer::start(&release.kubelet, &network, &secret);
     release.restart();
+    release.grow();
+    release.shrink();
     let writes = writer.finish();
     assert!(writes > 0);
+    release.synod("synod-0", "verify");
 
     release.back_up();
     release.synod("synod-1", "del cart/count");

@@ -59,7 +59,7 @@ fn three_services_form_a_cluster_and_keep_their_data() {
 
     // A client outside reaches the published ports, but cannot resolve the names that the nodes advertise.
     let mut outside = image.spec("outside");
-    outside.command = vec!["sleep".into(), "infinity".into()];
+    outside.command = vec!["cat".into()];
     let outside = Container::start(&network.add_host(9), outside);
     for (index, host) in hosts.iter().enumerate() {
         for port in items(&services[index].1["ports"]) {

@@ -67,7 +67,8 @@ impl Container {
         command.arg("--").args(&spec.command).env_clear().envs(&spec.env);
         let log = NamedTempFile::new().unwrap();
         let output = || log.as_file().try_clone().unwrap();
-        let parent = Process::spawn(command.stdin(Stdio::null()).stdout(output()).stderr(output()));
+        // A container that runs `cat` waits for this pipe, and so ends even if the test is killed.
+        let parent = Process::spawn(command.stdin(Stdio::piped()).stdout(output()).stderr(output()));
         let mut container = Container { spec, parent, log };
         poll("the container is set up", || {
             container.is_set_up() || container.exit_code().is_some()
