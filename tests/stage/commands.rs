@@ -4,8 +4,8 @@
 //! cluster 3 [apart] [led by n1] [pre_vote=off] [backoff=off] [cache_bytes=0] [read_lease=500ms] [version=2]
 //!                              creates a founded cluster without a leader; apart: without starting its nodes;
 //!                              version: the highest version of the protocol that its nodes know, 1 if not given
-//! cluster 3 alpha=2            members can change: version 3 with this α, and nodes send PROGRESS every 100 ms; a
-//!                              learner is promoted after keeping up for a second
+//! cluster 3 alpha=2 [machines=5]    members can change: version 3 with this α, PROGRESS every 100 ms, and promotion
+//!                              after a second; machines: spare nodes run too, and every --cluster lists all
 //! node n4 lists n1 n2 n4       adds or replaces a node, with this --cluster
 //! start n1 [read_lease=0ms] [version=2] [lists=5], crash n1, shutdown n1    lists: --cluster has the ids 1 to 5
 //! erase n1, save n1, restore n1    deletes, copies, or restores the copy of the data directory
@@ -164,6 +164,9 @@ impl Stage {
         ids.iter().for_each(|id| self.start(*id));
         self.meet_all();
         self.settle();
+        if let Some(machines) = options.iter().find_map(|option| option.strip_prefix("machines=")) {
+            self.extend_lists(parsed(machines), options);
+        }
         if let Some(at) = options.windows(2).position(|pair| pair == ["led", "by"]) {
             let leader = node(options[at + 2]);
             // Acceptors with leases wait for their length after every start, including the first.
@@ -178,6 +181,21 @@ impl Stage {
         }
         self.is_quiet = false;
         self.command("status");
+    }
+
+    /// Restarts the founders with a list of all machines, and starts the others.
+    fn extend_lists(&mut self, machines: u16, options: &[&str]) {
+        let all: Vec<NodeId> = (1..=machines).map(NodeId).collect();
+        for id in &all {
+            if self.is_up(*id) {
+                self.crash(*id);
+                self.node(*id).settings.nodes.clone_from(&all);
+            } else {
+                self.add(settings(*id, all.clone(), options));
+            }
+            self.start_and_meet(*id);
+            self.settle();
+        }
     }
 
     fn another_node(&mut self, id: NodeId, words: &[&str]) {
@@ -436,6 +454,7 @@ fn set_option(settings: &mut Settings, option: &str) {
         "alpha" => {
             (settings.alpha, settings.version) = (parsed(value), 3);
             settings.features |= FEATURE_PROGRESS;
+            settings.advertise = format!("{}:7001", settings.node);
             (settings.progress_every, settings.promote_after) = (Duration::from_millis(100), Duration::from_secs(1));
             settings.addresses = settings
                 .nodes
@@ -443,6 +462,7 @@ fn set_option(settings: &mut Settings, option: &str) {
                 .map(|node| (*node, format!("{node}:7001")))
                 .collect();
         }
+        "machines" => {}
         "lists" => {
             settings.nodes = (1..=parsed(value)).map(NodeId).collect();
         }

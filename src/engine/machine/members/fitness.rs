@@ -118,9 +118,10 @@ impl Fitness<'_> {
             absent if !absent.is_empty() => format!("start {absent}, or remove {absent} instead"),
             _ => format!("{} {}; try again later", problems[0].0, problems[0].1),
         };
-        let verb = |count| if count == 1 { "is" } else { "are" };
+        let verb = |count| if count <= 1 { "is" } else { "are" };
         Err(format!(
-            "only {current} of the future voters {} {} current, and {needed} {} needed: {advice}",
+            "{} of the future voters {} {} current, and {needed} {} needed: {advice}",
+            if current == 0 { "none".into() } else { format!("only {current}") },
             names(voters),
             verb(current),
             verb(needed),
