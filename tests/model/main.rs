@@ -12,7 +12,8 @@
 //! * [`space`]: the search. [`table`]: the known states. [`trace`]: a path as text.
 //! * [`checks`]: what must hold in each state. [`coverage`]: events that a search must have seen.
 //!
-//! `make model` visits larger worlds, and prints the path to each broken rule. Not here: bytes, files, clients, reads,
+//! `make model` visits larger worlds, and prints the path to each broken rule. `MODEL=WORDS` visits only the worlds with
+//! these words in their names. Not here: bytes, files, clients, reads,
 //! timeouts, and more than three nodes (the simulator, `synod::sim`).
 
 mod checks;
@@ -87,10 +88,16 @@ fn small_worlds() -> Vec<World> {
             forgets: false,
             ..World::new("a slot, a crash of the acceptor, all messages kept", 1).with_crashes([0, 0, 1], 1)
         },
-        World::of_change("n1 is replaced by n2, α is 1, a crash", &[1], &[2], 1).with_crashes([1, 1, 0], 1),
+        World::of_change("n1 becomes n2, α is 1, a crash", &[1], &[2], 1).with_crashes([1, 1, 0], 1),
         World {
             erases: Some(2),
-            ..World::of_change("n1 is replaced by n3, α is 1, n2 loses its disk", &[1, 2], &[2, 3], 1)
+            ballots: [1, 0, 0],
+            ..World::of_change(
+                "n1 n2 become n2 n3, α is 1, n2 loses its disk, one proposer",
+                &[1, 2],
+                &[2, 3],
+                1,
+            )
         },
     ]
 }
@@ -98,9 +105,18 @@ fn small_worlds() -> Vec<World> {
 #[test]
 fn no_state_of_a_small_world_breaks_a_rule() {
     let (mut worlds, mut least) = (small_worlds(), 1_000_000);
-    if std::env::var("MODEL").is_ok_and(|which| which == "all") {
-        worlds.extend(larger_worlds());
-        least = 20_000_000;
+    match std::env::var("MODEL").as_deref() {
+        Err(_) => {}
+        Ok("all") => {
+            worlds.extend(larger_worlds());
+            least = 20_000_000;
+        }
+        Ok(words) => {
+            let all = worlds.into_iter().chain(larger_worlds());
+            return all
+                .filter(|world| world.name.contains(words))
+                .for_each(|world| drop(visit(world)));
+        }
     }
     let (mut all, mut met) = (0, Coverage::new());
     for world in worlds {
@@ -142,6 +158,17 @@ fn larger_worlds() -> Vec<World> {
             leads: true,
             turn: 2,
             ..World::new("two slots, two inputs a turn, a crash of the acceptor", 2).with_crashes([0, 0, 1], 1)
+        },
+        World {
+            catch_up: true,
+            ..World::of_change("n1 becomes n2, α is 2, a crash", &[1], &[2], 2).with_crashes([1, 1, 0], 1)
+        },
+        World::of_change("n1 n2 become n2 n3, α is 1, two proposers", &[1, 2], &[2, 3], 1),
+        World::of_change("n1 n2 become n2 n3, α is 1, a crash", &[1, 2], &[2, 3], 1).with_crashes([1; 3], 1),
+        World::of_change("n1 n2 become n2 n3, α is 2", &[1, 2], &[2, 3], 2),
+        World {
+            erases: Some(3),
+            ..World::of_change("n1 n2 become n2 n3, α is 1, n3 loses its disk", &[1, 2], &[2, 3], 1)
         },
     ]
 }
@@ -214,7 +241,8 @@ fn each_broken_rule_that_a_small_world_can_show_is_found_by_a_shortest_path() {
         lesson("compare-ballots", 9, 10_000, |world| world),
         lesson("alpha-window", 8, 100_000, |world| World {
             rules: world.rules,
-            ..World::of_change(world.name, &[1], &[2], 1)
+            ballots: [1, 0, 1],
+            ..World::of_change(world.name, &[1, 2], &[3], 1)
         }),
         Lesson {
             check: Check::Order,

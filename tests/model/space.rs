@@ -162,7 +162,8 @@ impl Space {
                     steps.push((n, *step, *next));
                 }
             }
-            if self.node(n, state[n]).is_turn_full(&self.world) {
+            let node = self.node(n, state[n]);
+            if node.is_turn_full(&self.world) || self.world.is_bystander(node.id) {
                 continue;
             }
             for sender in (0..3).filter(|sender| *sender != n) {
@@ -293,7 +294,10 @@ impl Space {
             &said,
             &mut self.coverage,
         );
-        for envelope in said.into_iter().filter(|envelope| !self.world.loses(&envelope.message)) {
+        for envelope in said
+            .into_iter()
+            .filter(|envelope| !self.world.loses(envelope.to, &envelope.message))
+        {
             let number = number(&mut self.envelopes, envelope);
             node.sent.insert(number);
         }

@@ -66,7 +66,7 @@ fn describe_step(space: &Space, before: &Node, step: Step) -> String {
 
 /// One line for each message, with all its receivers. Messages that this world always loses are left out.
 fn describe_messages(space: &Space, mut said: Vec<Envelope>, text: &mut String) {
-    said.retain(|envelope| !space.world.loses(&envelope.message));
+    said.retain(|envelope| !space.world.loses(envelope.to, &envelope.message));
     while let Some(Envelope { from, message, .. }) = said.first().cloned() {
         let (same, rest): (Vec<_>, Vec<_>) = said.into_iter().partition(|envelope| envelope.message == message);
         let to: Vec<String> = same.iter().map(|envelope| envelope.to.to_string()).collect();

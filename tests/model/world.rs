@@ -3,7 +3,7 @@
 use super::members::Change;
 use bytes::Bytes;
 use synod_paxos::rules::Rules;
-use synod_paxos::{Ballot, Entry, EntryKind, LogTime, Message, Slot};
+use synod_paxos::{Ballot, Entry, EntryKind, LogTime, Message, NodeId, Slot};
 
 /// The bounds of a world. Everything within them happens.
 #[derive(Clone, Debug)]
@@ -61,7 +61,6 @@ impl World {
         World {
             change: Some(Change { from, to, alpha }),
             leads: true,
-            catch_up: true,
             ..World::new(name, alpha + 2)
         }
     }
@@ -75,9 +74,16 @@ impl World {
         }
     }
 
-    /// Whether `message` is always lost in this world.
-    pub(crate) fn loses(&self, message: &Message) -> bool {
+    /// Whether `node` votes neither before nor after the change.
+    pub(crate) fn is_bystander(&self, node: NodeId) -> bool {
+        self.change
+            .is_some_and(|change| !change.from.contains(&node.0) && !change.to.contains(&node.0))
+    }
+
+    /// Whether this message is always lost in this world.
+    pub(crate) fn loses(&self, to: NodeId, message: &Message) -> bool {
         match message {
+            _ if self.is_bystander(to) => true,
             // These confirm reads and leadership. No slot depends on them.
             Message::HeartbeatAck(_) => true,
             Message::Heartbeat(heartbeat) => heartbeat.chosen_upto == Slot::ZERO,

@@ -80,6 +80,8 @@ fn check_founded(identity: &Identity, hello: &Hello, peer: &NodeHello) -> Result
         fits.map_err(|words| (ErrorCode::WrongRoster, words))?;
     }
     match identity.incarnation_of(peer.node) {
+        // This node must fetch the log to find out. Until then, the peer's votes belong to another configuration.
+        _ if identity.members.is_later_voter(peer) => Ok(()),
         // A newer generation is a node that lost its memory and says so; the same one with another token is not.
         Some(known) if peer.incarnation != known && peer.incarnation.generation <= known.generation => {
             let words = format!(

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use synod_paxos::time::Time;
-use synod_paxos::{Announcement, Configuration, NodeId};
+use synod_paxos::{Announcement, Configuration, Incarnation, NodeId};
 use synod_proto::wire::hello::NodeHello;
 
 /// A connection that a switch has made unwanted stays open this long. Its requests finish meanwhile, and a removed node
@@ -28,6 +28,8 @@ pub(super) struct Members {
     node: NodeId,
     /// The configuration that this node has applied.
     own: Announcement,
+    /// The incarnation of this node that it names; `None` in configuration 1, and for a learner.
+    named: Option<Incarnation>,
     /// The newest configuration that it has heard of, its own included.
     newest: Announcement,
     /// The nodes in `--cluster`, with their addresses.
@@ -76,6 +78,7 @@ impl Members {
             node,
             newest: own.clone(),
             own,
+            named: None,
             listed: listed.iter().map(|node| (*node, address_of(node))).collect(),
             configured: BTreeMap::new(),
             advertised: BTreeMap::new(),
@@ -111,6 +114,22 @@ impl Members {
         self.newest.lists(self.node)
     }
 
+    /// Whether this node's configuration names this incarnation of it.
+    pub(super) fn names(&self, own: Incarnation) -> bool {
+        self.named == Some(own)
+    }
+
+    /// Whether the sender of a HELLO is in an earlier configuration.
+    pub(super) fn is_ahead_of(&self, peer: &NodeHello) -> bool {
+        config_of(peer).number < self.own.number
+    }
+
+    /// Whether the sender of a HELLO votes in a later configuration, which may name another incarnation of it.
+    pub(super) fn is_later_voter(&self, peer: &NodeHello) -> bool {
+        let config = peer.config.as_ref().filter(|config| config.number > self.own.number);
+        config.is_some_and(|config| config.voters.contains(&peer.node))
+    }
+
     /// This node has the roster of a founded cluster.
     pub(super) fn found(&mut self, founders: Vec<NodeId>) {
         self.set_own(Announcement::founding(founders));
@@ -122,6 +141,7 @@ impl Members {
         self.configured = members
             .map(|member| (member.node, member.address.as_str().into()))
             .collect();
+        self.named = next.member(self.node).and_then(|own| own.incarnation);
         self.set_own(next.announcement());
     }
 

@@ -751,12 +751,16 @@ impl Identity {
         if peer.founded || self.founding.has_founded() && remembered.is_some() {
             self.state_loss.note_report(from);
         }
+        if peer.founded && !self.founding.has_founded() {
+            self.foreign_roster.clone_from(&peer.roster);
+        }
         // Before the cluster is founded, no node has promised anything. A new directory then only causes a new roster.
         let (told, start) = remembered
             .or(in_roster.filter(|_| peer.founded))
             .filter(|_| peer.founded || self.founding.has_founded())?;
-        if peer.founded && !self.founding.has_founded() {
-            self.foreign_roster.clone_from(&peer.roster);
+        // The id may have been in use before it was added. The peer learns the present incarnation when it catches up.
+        if told != own && self.members.names(own) && self.members.is_ahead_of(peer) {
+            return None;
         }
         let is_own_start = start.is_none_or(|start| start == info.start || info.past_starts.contains(&start));
         match self

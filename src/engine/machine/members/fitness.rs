@@ -121,7 +121,11 @@ impl Fitness<'_> {
         let verb = |count| if count <= 1 { "is" } else { "are" };
         Err(format!(
             "{} of the future voters {} {} current, and {needed} {} needed: {advice}",
-            if current == 0 { "none".into() } else { format!("only {current}") },
+            if current == 0 {
+                "none".into()
+            } else {
+                format!("only {current}")
+            },
             names(voters),
             verb(current),
             verb(needed),
