@@ -35,6 +35,8 @@ const EVENTS: &[&str] = &[
     "Redis NOTDONE after EXEC",
     "Redis UNCERTAIN",
     "Redis replies missing",
+    "configurations",
+    "is no member",
 ];
 
 /// `make soak SEEDS=2000` runs more of them.
@@ -129,6 +131,7 @@ fn the_liveness_phase_asks_no_more_than_the_remaining_lanes_can_do() {
         lanes: Some(2),
         watchers: Some(2),
         redis_clients: Some(0),
+        members: Some(false),
         fault_duration: Duration::from_secs(4),
         ..Options::new(1117)
     });
@@ -142,6 +145,7 @@ fn a_failing_run_is_reduced_to_a_small_one_in_the_same_way_each_time() {
             rules,
             read_lease: Some(Duration::ZERO),
             redis_clients: Some(0),
+            members: Some(false),
             fault_duration: Duration::from_secs(8),
             ..Options::new(seed)
         });
