@@ -239,7 +239,7 @@ fn each_broken_rule_that_a_small_world_can_show_is_found_by_a_shortest_path() {
         }),
         lesson("majority", 3, 100, |world| world),
         lesson("compare-ballots", 9, 10_000, |world| world),
-        lesson("alpha-window", 8, 100_000, |world| World {
+        lesson("alpha-window", 11, 5_000, |world| World {
             rules: world.rules,
             ballots: [1, 0, 1],
             ..World::of_change(world.name, &[1, 2], &[3], 1)
