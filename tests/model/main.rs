@@ -159,10 +159,7 @@ fn larger_worlds() -> Vec<World> {
             turn: 2,
             ..World::new("two slots, two inputs a turn, a crash of the acceptor", 2).with_crashes([0, 0, 1], 1)
         },
-        World {
-            catch_up: true,
-            ..World::of_change("n1 becomes n2, α is 2, a crash", &[1], &[2], 2).with_crashes([1, 1, 0], 1)
-        },
+        World::of_change("n1 becomes n2, α is 2, a crash", &[1], &[2], 2).with_crashes([1, 1, 0], 1),
         World::of_change("n1 n2 become n2 n3, α is 1, two proposers", &[1, 2], &[2, 3], 1),
         World::of_change("n1 n2 become n2 n3, α is 1, a crash", &[1, 2], &[2, 3], 1).with_crashes([1; 3], 1),
         World::of_change("n1 n2 become n2 n3, α is 2", &[1, 2], &[2, 3], 2),

@@ -70,13 +70,10 @@ fn check_founded(identity: &Identity, hello: &Hello, peer: &NodeHello) -> Result
         );
         return Err((ErrorCode::WrongCluster, words));
     }
-    let in_roster = identity.founding.roster().iter().find(|entry| entry.node == peer.node);
     // Builds that do not compare their data with the roster join with whatever they hold. A node without state may.
-    if let Some(entry) = in_roster.filter(|_| identity.checks_origin)
-        && peer.base != Base::default()
-    {
+    if identity.checks_origin && peer.base != Base::default() {
         let origin = Origin::Backup(peer.base);
-        let fits = origin.check(&identity.info.cluster_name, identity.founding.roster(), entry.node);
+        let fits = origin.check(&identity.info.cluster_name, identity.founding.roster(), peer.node);
         fits.map_err(|words| (ErrorCode::WrongRoster, words))?;
     }
     match identity.incarnation_of(peer.node) {

@@ -186,7 +186,7 @@ impl Identity {
     /// The roster in the log belongs to another cluster than the state.
     pub(super) fn begin_from(&mut self, origin: Origin, is_checked: bool) -> Result<(), String> {
         (self.origin, self.checks_origin) = (origin, is_checked);
-        self.info.base = base_of(self.founding.roster(), self.info.node).unwrap_or(origin.base());
+        self.info.base = base_of(self.founding.roster()).unwrap_or(origin.base());
         if self.founding.roster().is_empty() {
             return Ok(());
         }
@@ -915,7 +915,7 @@ impl Identity {
                 .replace_roster(roster.clone(), written + 1 + records.len() as u64);
             records.push(Record::Roster(roster));
         }
-        self.info.base = base_of(self.founding.roster(), self.info.node).unwrap_or_default();
+        self.info.base = base_of(self.founding.roster()).unwrap_or_default();
         records.push(Record::Founded);
         self.founding.found(written + records.len() as u64);
         self.state_loss.confirm();

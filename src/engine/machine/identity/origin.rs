@@ -31,7 +31,7 @@ impl Origin {
     /// # Errors
     /// A message for the operator: what differs, and what to do.
     pub(super) fn check(self, name: &str, roster: &[RosterEntry], node: NodeId) -> Result<(), String> {
-        let base = base_of(roster, node);
+        let base = base_of(roster);
         match self {
             Origin::Empty => Ok(()),
             Origin::Backup(own) if base == Some(own) => Ok(()),
@@ -58,10 +58,9 @@ impl Origin {
     }
 }
 
-/// The start of the log of `node`; `None` if the roster does not list the node.
-pub(super) fn base_of(roster: &[RosterEntry], node: NodeId) -> Option<Base> {
-    let entry = roster.iter().find(|entry| entry.node == node);
-    entry.map(|entry| entry.base)
+/// The start of the cluster's log; `None` without a roster. All founders have the same, and later members fetch it.
+pub(super) fn base_of(roster: &[RosterEntry]) -> Option<Base> {
+    roster.first().map(|entry| entry.base)
 }
 
 #[cfg(test)]
@@ -97,8 +96,18 @@ mod tests {
             (Origin::Cluster(own_id ^ 1), false, false),
         ];
         for (origin, fits_restored, fits_fresh) in table {
-            assert_eq!(origin.check("a", &restored, node).is_ok(), fits_restored, "{origin:?}");
-            assert_eq!(origin.check("a", &fresh, node).is_ok(), fits_fresh, "{origin:?}");
+            for member in [node, NodeId(9)] {
+                assert_eq!(
+                    origin.check("a", &restored, member).is_ok(),
+                    fits_restored,
+                    "{origin:?} at {member}"
+                );
+                assert_eq!(
+                    origin.check("a", &fresh, member).is_ok(),
+                    fits_fresh,
+                    "{origin:?} at {member}"
+                );
+            }
         }
     }
 }
