@@ -192,6 +192,10 @@ fn backups_are_pruned_only_after_a_success(machine: &Machine, node: &mut Contain
     let kept = machine.backups();
     assert!(kept.len() == 3 && kept[0] == old[1] && kept[2] == old[3], "{kept:?}");
 
+    // The next backup may begin in the same second, and would then fail because its name is taken.
+    let directory = machine.root.join("var/lib/synod-backup");
+    fs::rename(directory.join(&kept[1]), directory.join("synod-20040101T000000Z.snap")).unwrap();
+    let kept = machine.backups();
     node.stop();
     configure("1");
     assert_eq!(machine.start(BACKUP).wait(), 5);
