@@ -6,8 +6,8 @@
 #![doc = include_str!("example.md")]
 //!
 //! It also offers transactions, TTLs, counters, range scans, watches and locks; `docs/rust.md` has an example of each.
-//! The endpoints can be any nodes of the cluster. [`Options`] holds the timeouts, and [`Security`] turns on TLS, which
-//! needs the `tls` feature.
+//! The endpoints can be any nodes of the cluster; the client learns the others, and follows changes of the members.
+//! [`Options`] holds the timeouts, and [`Security`] turns on TLS, which needs the `tls` feature.
 //!
 //! # Outcomes
 //!
@@ -51,7 +51,7 @@
 //!
 //! 1. [`outcome`], [`options`], [`blocking`]: what a program sees.
 //! 2. [`machine`], with `operation` (one operation and its attempts), `writes` (sequence numbers), `links` (which node
-//!    to ask) and [`backoff`].
+//!    to ask), `discovery` (the member list) and [`backoff`].
 //! 3. [`pool`], with `connection` and `channel` (a socket, with or without TLS).
 //! 4. [`tasks`] and [`lock`]: scans and locks, built from single operations.
 //! 5. `tls`, which nodes use too. `probe` and `source` fetch a node's status and snapshots for administration tools.
@@ -66,6 +66,7 @@ mod cluster_clock;
 mod connection;
 #[cfg(feature = "tools")]
 mod dial;
+mod discovery;
 mod io;
 mod keepalive;
 mod links;

@@ -6,12 +6,15 @@
 //! current endpoint. After a failure, the next endpoint is tried at once, and the failed one is dialled again after a
 //! wait with full jitter.
 //!
+//! The member list adds endpoints to the configured ones, and retires those that earlier lists or hints have added.
+//!
 //! A client belongs to the first cluster that gives it an answer which needs a majority ([`Links::bind`]). A
 //! HELLO is not enough: a single node with the directory of another cluster could draw clients away from the majority
 //! that serves.
 
 use super::backoff::full_jitter;
 use super::cluster_clock::ClusterClock;
+use super::discovery::MemberList;
 use super::io::Effect;
 use super::keepalive::Keepalive;
 use super::options::{FAULT_RETRY, LEARNED_MAX, LINK_IDLE_MAX, Options, ReadsFrom, TLS_TIMEOUT};
@@ -35,6 +38,17 @@ enum Link {
     Up,
 }
 
+/// How the client knows of an endpoint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Source {
+    Configured,
+    /// From a member list or a leader hint.
+    Learned,
+    /// It was learned, and the member list lacks it. An open connection is still used, but it is not dialled again.
+    /// Effects name endpoints by index, so it keeps its place until another address needs it.
+    Retired,
+}
+
 /// An address at which a node answers.
 #[derive(Clone, Debug)]
 pub(super) struct Endpoint {
@@ -48,8 +62,7 @@ pub(super) struct Endpoint {
     link: Link,
     /// During a handshake with TLS: when another endpoint is tried as well.
     slow_at: Option<Time>,
-    /// The address came from a leader hint, not from the configuration.
-    learned: bool,
+    source: Source,
     /// Failed dials and connections since the last success.
     failures: u32,
     /// The endpoint is not dialled before this time.
@@ -96,6 +109,7 @@ pub(super) struct Trouble {
 #[derive(Debug)]
 pub(super) struct Links {
     endpoints: Vec<Endpoint>,
+    members: MemberList,
     /// The endpoint for new attempts.
     current: usize,
     /// The endpoint for reads that any node may serve.
@@ -153,7 +167,7 @@ impl Trouble {
 }
 
 impl Endpoint {
-    fn new(address: String, learned: bool) -> Endpoint {
+    fn new(address: String, source: Source) -> Endpoint {
         Endpoint {
             address,
             node: None,
@@ -161,7 +175,7 @@ impl Endpoint {
             version_max: 1,
             link: Link::Down,
             slow_at: None,
-            learned,
+            source,
             failures: 0,
             retry_at: Time::ZERO,
             failure: None,
@@ -176,7 +190,17 @@ impl Endpoint {
     }
 
     fn may_dial(&self, now: Time) -> bool {
-        self.link == Link::Down && self.retry_at <= now
+        self.link == Link::Down && self.retry_at <= now && self.source != Source::Retired
+    }
+
+    /// Whether it is neither used nor dialled any more.
+    fn is_vacant(&self) -> bool {
+        self.source == Source::Retired && self.link == Link::Down
+    }
+
+    /// Whether it was learned and has never answered. Behind NAT, no advertised address does.
+    fn is_unproven(&self) -> bool {
+        self.source != Source::Configured && self.node.is_none()
     }
 }
 
@@ -189,8 +213,9 @@ impl Links {
         Links {
             endpoints: addresses
                 .into_iter()
-                .map(|address| Endpoint::new(address, false))
+                .map(|address| Endpoint::new(address, Source::Configured))
                 .collect(),
+            members: MemberList::default(),
             current,
             reader: current,
             hinted: None,
@@ -246,7 +271,7 @@ impl Links {
     /// A description of a node whose cluster may have replaced this client's.
     pub(super) fn successor(&self) -> Option<String> {
         let is_successor = |endpoint: &&Endpoint| endpoint.foreign == Some(Foreign::Successor);
-        let address = &self.endpoints.iter().find(is_successor)?.address;
+        let address = &self.all().find(is_successor)?.address;
         Some(format!("{address} is not a node of cluster {:016x}", self.cluster_id))
     }
 
@@ -259,8 +284,46 @@ impl Links {
         &self.endpoints[endpoint]
     }
 
-    pub(super) fn all(&self) -> &[Endpoint] {
-        &self.endpoints
+    /// The endpoints in use.
+    pub(super) fn all(&self) -> impl Iterator<Item = &Endpoint> {
+        self.endpoints.iter().filter(|endpoint| !endpoint.is_vacant())
+    }
+
+    #[cfg(test)]
+    pub(super) fn places(&self) -> usize {
+        self.endpoints.len()
+    }
+
+    /// Takes a member list in place of all learned endpoints, unless it is outdated or of another cluster.
+    pub(super) fn learn(&mut self, list: MemberList) {
+        if !list.replaces(&self.members, self.cluster_id) {
+            return;
+        }
+        for endpoint in &mut self.endpoints {
+            if endpoint.source != Source::Configured {
+                let is_listed = list.addresses.contains(&endpoint.address);
+                endpoint.source = if is_listed { Source::Learned } else { Source::Retired };
+            }
+        }
+        for address in &list.addresses {
+            self.at_address(address);
+        }
+        self.members = list;
+    }
+
+    /// Takes the member list of another client. If the first endpoint is not in it, begins where that client is.
+    pub(super) fn inherit(&mut self, other: &Links) {
+        self.learn(other.members.clone());
+        let addresses = &self.members.addresses;
+        if !addresses.is_empty()
+            && !addresses.contains(&self.endpoints[self.current].address)
+            && let Some(endpoint) = self.at_address(&other.endpoints[other.current].address)
+        {
+            (self.current, self.reader) = (endpoint, endpoint);
+            self.endpoints[endpoint]
+                .node
+                .clone_from(&other.endpoints[other.current].node);
+        }
     }
 
     pub(super) fn rng(&mut self) -> &mut Rng {
@@ -276,6 +339,9 @@ impl Links {
     pub(super) fn up_for_reads(&mut self, now: Time, options: &Options, effects: &mut Vec<Effect>) -> Option<usize> {
         if options.reads_from == ReadsFrom::Leader {
             return self.up();
+        }
+        if self.endpoints[self.reader].is_vacant() {
+            self.reader = self.after(self.reader);
         }
         let reader = self.reader;
         self.dial(reader, now, options, effects);
@@ -310,12 +376,35 @@ impl Links {
         let chosen = next
             .clone()
             .find(|endpoint| self.is_open(*endpoint) && !self.endpoints[*endpoint].has_refused)
-            .or_else(|| next.clone().find(|endpoint| self.endpoints[*endpoint].may_dial(now)))
+            .or_else(|| self.next_to_dial(next.clone(), now))
             .or_else(|| next.clone().find(|endpoint| self.is_open(*endpoint)));
         if let Some(chosen) = chosen {
             self.current = chosen;
             self.dial(chosen, now, options, effects);
         }
+    }
+
+    /// The first endpoint in `order` that may be dialled. An unproven one comes after the others that have not failed
+    /// lately, so learning addresses never slows a failover between configured ones.
+    fn next_to_dial(&self, order: impl Iterator<Item = usize> + Clone, now: Time) -> Option<usize> {
+        let mut ready = order.filter(|place| self.endpoints[*place].may_dial(now));
+        let first = ready.next()?;
+        let is_promising = |place: &usize| {
+            let endpoint = &self.endpoints[*place];
+            let has_failed = endpoint.failures > 0 && now.since(endpoint.retry_at) < FAULT_RETRY;
+            !endpoint.is_unproven() && !endpoint.has_refused && !has_failed
+        };
+        match self.endpoints[first].is_unproven() {
+            true => ready.find(is_promising).or(Some(first)),
+            false => Some(first),
+        }
+    }
+
+    /// The next endpoint in use. A configured one always is.
+    fn after(&self, endpoint: usize) -> usize {
+        let count = self.endpoints.len();
+        let mut next = (1..=count).map(|step| (endpoint + step) % count);
+        next.find(|place| !self.endpoints[*place].is_vacant()).unwrap_or(0)
     }
 
     fn dial(&mut self, endpoint: usize, now: Time, options: &Options, effects: &mut Vec<Effect>) {
@@ -492,7 +581,7 @@ impl Links {
     /// Stops using this endpoint. New attempts go to the hinted leader or else to the next endpoint, and reads to the
     /// next.
     fn leave(&mut self, endpoint: usize) {
-        let next = (endpoint + 1) % self.endpoints.len();
+        let next = self.after(endpoint);
         if self.reader == endpoint {
             // This also happens if the reader was dialled in vain, since no other is dialled during a dial.
             self.reader = next;
@@ -533,7 +622,8 @@ impl Links {
     fn endpoint_of(&mut self, from: usize, (node, address): (NodeId, &str)) -> Option<usize> {
         let cluster_id = self.endpoints[from].cluster_id;
         let by_id = |endpoint: &Endpoint| {
-            endpoint.cluster_id == cluster_id && endpoint.node.as_ref().is_some_and(|(id, _)| *id == node)
+            let has_id = endpoint.node.as_ref().is_some_and(|(id, _)| *id == node);
+            has_id && endpoint.cluster_id == cluster_id && !endpoint.is_vacant()
         };
         match self.endpoints.iter().position(by_id) {
             Some(endpoint) => Some(endpoint),
@@ -546,14 +636,24 @@ impl Links {
         if address.is_empty() {
             return None;
         }
-        let known = self.endpoints.iter().position(|endpoint| endpoint.address == address);
-        if known.is_some() {
-            return known;
+        let is_it = |endpoint: &Endpoint| endpoint.address == address && !endpoint.is_vacant();
+        if let Some(known) = self.endpoints.iter().position(is_it) {
+            return Some(known);
         }
-        if self.endpoints.iter().filter(|endpoint| endpoint.learned).count() >= LEARNED_MAX {
+        let new = Endpoint::new(address.into(), Source::Learned);
+        if let Some(vacant) = self.endpoints.iter().position(Endpoint::is_vacant) {
+            self.endpoints[vacant] = new;
+            return Some(vacant);
+        }
+        if self
+            .all()
+            .filter(|endpoint| endpoint.source != Source::Configured)
+            .count()
+            >= LEARNED_MAX
+        {
             return None; // the current endpoint forwards requests, so this costs only time
         }
-        self.endpoints.push(Endpoint::new(address.into(), true));
+        self.endpoints.push(new);
         Some(self.endpoints.len() - 1)
     }
 
@@ -634,8 +734,9 @@ impl Links {
             Link::Down | Link::Up => None,
         });
         let slow = self.endpoints.iter().filter_map(|endpoint| endpoint.slow_at);
+        let is_dialled = |endpoint: &&Endpoint| endpoint.source != Source::Retired;
         let next = (wanted && !self.is_open(self.current))
-            .then(|| self.endpoints.iter().map(|endpoint| endpoint.retry_at).min())
+            .then(|| self.all().filter(is_dialled).map(|endpoint| endpoint.retry_at).min())
             .flatten();
         let keepalives = self.endpoints.iter().filter_map(|endpoint| endpoint.keepalive);
         let keepalives = keepalives.map(Keepalive::deadline);
@@ -678,8 +779,7 @@ impl Links {
     /// Since when no endpoint was reached, if every endpoint has failed.
     pub(super) fn unreachable_since(&self) -> Option<Time> {
         let all_failed = self
-            .endpoints
-            .iter()
+            .all()
             .all(|endpoint| endpoint.failures > 0 && endpoint.link != Link::Up);
         self.unreachable_since.filter(|_| all_failed)
     }
@@ -695,8 +795,7 @@ impl Links {
             return None;
         }
         let failures: Vec<_> = self
-            .endpoints
-            .iter()
+            .all()
             .filter_map(|endpoint| endpoint.failure.as_ref().map(|failure| (&endpoint.address, failure)))
             .collect();
         let mut reasons: Vec<(&str, Vec<&str>)> = Vec::new();
@@ -712,9 +811,7 @@ impl Links {
         let words: Vec<String> = words.collect();
         let down = self.endpoints.iter().all(|endpoint| endpoint.link == Link::Down);
         Some(Trouble {
-            lasting: down
-                && failures.len() == self.endpoints.len()
-                && failures.iter().all(|(_, (_, lasting))| *lasting),
+            lasting: down && failures.len() == self.all().count() && failures.iter().all(|(_, (_, lasting))| *lasting),
             ..Trouble::passing(words.join("; "))
         })
     }

@@ -3,6 +3,7 @@
 use std::str::FromStr;
 use std::time::Duration;
 use std::{fmt, io};
+use synod_paxos::membership::MEMBERS_MAX;
 use synod_proto::kv::command::IDLE_EXPIRY_MS;
 
 /// The addresses of a local cluster. The tools use them by default.
@@ -29,8 +30,12 @@ pub(super) const PING_AFTER: Duration = Duration::from_secs(2);
 pub(super) const PONG_TIMEOUT: Duration = Duration::from_millis(1500);
 /// A watch ends if no node has served it for this time, and another cluster has appeared at one of the endpoints.
 pub(super) const REPLACED_AFTER: Duration = Duration::from_secs(10);
-/// Most addresses that are learned from leader hints, in addition to the configured ones.
-pub const LEARNED_MAX: usize = 16;
+/// Time between two requests for the member list.
+pub(super) const MEMBERS_EVERY: Duration = Duration::from_secs(30);
+/// Shortest time between two such requests to a node that refuses operations, or by the holder of a lock.
+pub(super) const MEMBERS_PAUSE: Duration = Duration::from_secs(1);
+/// Most addresses that are learned from member lists and leader hints, in addition to the configured ones.
+pub const LEARNED_MAX: usize = MEMBERS_MAX;
 /// Most open operations of one machine. Further ones are refused as not done.
 pub const OPERATIONS_MAX: usize = 4096;
 
@@ -66,7 +71,7 @@ pub struct Options {
     pub retry_rate: u32,
     /// Operations end as not done when no endpoint was reached for this time. `None`: they end at their deadlines.
     pub give_up_unreachable: Option<Duration>,
-    /// Whether to follow leader hints in replies.
+    /// Whether to follow leader hints and member lists. If not, the client uses only the configured endpoints.
     pub follow_leader: bool,
     /// The node for linearizable reads.
     pub reads_from: ReadsFrom,

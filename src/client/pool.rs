@@ -445,7 +445,11 @@ impl Pool {
                 addresses,
                 mut dials,
             } = found;
-            dials.retain(|(client, endpoint)| self.members[*client].lines[*endpoint].is_looked_up);
+            // The place of a learned endpoint may have gone to another address meanwhile.
+            dials.retain(|(client, endpoint)| {
+                let Member { machine, lines, .. } = &self.members[*client];
+                lines[*endpoint].is_looked_up && machine.address(*endpoint) == name
+            });
             if dials.is_empty() {
                 self.names.keep(name, addresses);
                 continue;

@@ -90,9 +90,7 @@ impl Client {
     /// holder until it expires.
     pub fn lock(&self, name: impl AsRef<[u8]>, options: &LockOptions) -> Result<Option<Lock>, Error> {
         options.check(name.as_ref()).map_err(Error::NotDone)?;
-        let client = Client::connect_with(&self.endpoints, self.options.clone(), self.security.clone());
-        let mut client = client.map_err(Error::Io)?;
-        client.interrupt = self.interrupt.clone();
+        let mut client = self.client_for_lock().map_err(Error::Io)?;
         // Each client has a random seed of its own.
         let claim = Claim::new(key_of(name), &options.holder, client.options.seed, options.ttl);
         let hold = client.wait_for_lock(claim, now() + options.wait)?;

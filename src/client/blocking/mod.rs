@@ -293,10 +293,28 @@ impl Client {
     /// After an interruption, they would repeat an operation that nobody waits for.
     fn start_again(&mut self) -> io::Result<()> {
         self.options = with_own_ids(self.options.clone())?;
-        let machine = ClientMachine::new(self.endpoints.clone(), self.options.clone());
-        self.pool = pool(machine, &self.security)?;
+        self.pool = pool(self.new_machine(self.options.clone()), &self.security)?;
         self.process = process::id();
         Ok(())
+    }
+
+    /// Another client of the same cluster, with connections of its own.
+    fn client_for_lock(&self) -> io::Result<Client> {
+        let options = with_own_ids(self.options.clone())?;
+        Ok(Client {
+            pool: pool(self.new_machine(options.clone()).eager_for_members(), &self.security)?,
+            endpoints: self.endpoints.clone(),
+            options,
+            security: self.security.clone(),
+            process: process::id(),
+            token: 0,
+            interrupt: self.interrupt.clone(),
+        })
+    }
+
+    /// A machine that knows the members that this client has learned: the configured ones may all be gone.
+    fn new_machine(&self, options: Options) -> ClientMachine {
+        ClientMachine::new(self.endpoints.clone(), options).with_members_of(self.pool.machine(0))
     }
 
     #[cfg(test)]

@@ -1,7 +1,6 @@
 //! Watching a range: each change once, in order, also across the death of a node.
 
 use super::{Client, Error, pool, with_own_ids};
-use crate::machine::ClientMachine;
 use crate::outcome::{Cause, End, Failure, Outage};
 use crate::pool::Pool;
 use std::collections::VecDeque;
@@ -50,7 +49,7 @@ impl Client {
         let options = with_own_ids(self.options.clone()).map_err(Error::Io)?;
         // `after` is a revision of the cluster that has answered this client.
         let cluster_id = self.pool.machine(0).cluster_id();
-        let machine = ClientMachine::new(self.endpoints.clone(), options).of_cluster(cluster_id);
+        let machine = self.new_machine(options).of_cluster(cluster_id);
         let mut pool = pool(machine, &self.security).map_err(Error::Io)?;
         pool.submit(pool.now(), 0, TOKEN, RequestOp::Watch { range, after }, FOREVER);
         Ok(Watch {

@@ -16,11 +16,12 @@
 //! * `watch-stays-in-cluster`: A watch never resumes in another cluster, whose revisions name other changes.
 //!
 //! `sending`: attempts, and what must be true before one. `replies`: what follows from the answers.
-//! `watches`: what only watches need. `within_node`: the client inside a node.
+//! `members`: the member list. `watches`: what only watches need. `within_node`: the client inside a node.
 //!
 //! Not here: sockets and clocks (`pool`), the choice of an endpoint (`links`), the names of writes (`writes`), and what
 //! operations wait for (`operations`).
 
+mod members;
 mod replies;
 mod sending;
 mod watches;
@@ -31,6 +32,7 @@ pub use crate::io::{Effect, Input};
 pub use within_node::FirstAttempt;
 
 use crate::backoff::{RetryBudget, full_jitter};
+use crate::discovery::Discovery;
 use crate::links::{Links, Trouble};
 use crate::operation::{Operation, Purpose, Wait};
 use crate::operations::Operations;
@@ -53,6 +55,7 @@ const TRY_BITS: u32 = 8;
 pub struct ClientMachine {
     options: Options,
     links: Links,
+    discovery: Discovery,
     budget: RetryBudget,
     writes: Writes,
     /// Operations by serial. A request id consists of the serial and, in its low bits, the number of the attempt.
@@ -66,6 +69,7 @@ impl ClientMachine {
     pub fn new(endpoints: Vec<String>, options: Options) -> ClientMachine {
         ClientMachine {
             links: Links::new(endpoints, options.seed),
+            discovery: Discovery::default(),
             budget: RetryBudget::new(options.retry_burst, options.retry_rate),
             writes: Writes::new(options.session_id),
             operations: Operations::default(),
@@ -98,6 +102,11 @@ impl ClientMachine {
         &self.links.get(endpoint).address
     }
 
+    #[cfg(test)]
+    pub(super) fn endpoints(&self) -> usize {
+        self.links.places()
+    }
+
     /// Gives each handshake the time that TLS may take.
     pub(super) fn allow_for_tls(&mut self) {
         self.links.allow_for_tls();
@@ -115,7 +124,7 @@ impl ClientMachine {
 
     /// The nodes that the client has met, with the addresses of their debug ports (empty if off).
     pub fn nodes(&self) -> impl Iterator<Item = (NodeId, &str)> {
-        let met = self.links.all().iter().filter_map(|endpoint| endpoint.node.as_ref());
+        let met = self.links.all().filter_map(|endpoint| endpoint.node.as_ref());
         met.map(|(node, debug)| (*node, debug.as_str()))
     }
 
@@ -134,7 +143,7 @@ impl ClientMachine {
             .map(|(grace, since)| since + grace);
         let closing = self.closing.filter(|_| !self.closed);
         let links = self.links.deadline(!self.operations.is_empty());
-        [self.operations.wake(), links, unreachable, closing]
+        [self.operations.wake(), links, unreachable, closing, self.members_due()]
             .into_iter()
             .flatten()
             .min()
@@ -210,13 +219,18 @@ impl ClientMachine {
         if !self.links.is_open(endpoint) {
             return; // an earlier effect has closed this connection
         }
+        let frame = match frame {
+            Frame::Reply(reply) if Discovery::is_reply(request_id) && self.links.is_up(endpoint) => {
+                return self.on_members(endpoint, reply.outcome);
+            }
+            other => other,
+        };
         self.links.heard(endpoint, now);
         match frame {
-            Frame::Hello(hello) => {
-                if let Err(trouble) = self.links.greeted(endpoint, &hello, now) {
-                    self.drop_link(now, endpoint, trouble, effects);
-                }
-            }
+            Frame::Hello(hello) => match self.links.greeted(endpoint, &hello, now) {
+                Ok(()) => self.ask_for_members(now, endpoint, effects),
+                Err(trouble) => self.drop_link(now, endpoint, trouble, effects),
+            },
             Frame::Error { code, detail } => {
                 let trouble = self.links.said(endpoint, code, &detail);
                 self.drop_link(now, endpoint, trouble, effects);
@@ -415,6 +429,7 @@ impl ClientMachine {
     fn proceed(&mut self, now: Time, effects: &mut Vec<Effect>) {
         self.end_replaced_watches(now, effects);
         self.give_up_unreachable(now, effects);
+        self.refresh_members(now, effects);
         self.send_ready(now, effects);
         if let Some(deadline) = self.operations.session_deadline() {
             self.open_session(now, deadline);

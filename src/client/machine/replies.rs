@@ -69,7 +69,7 @@ impl ClientMachine {
                 effects.push(Effect::Finished { token, end });
             }
             Outcome::Done(Served::Compacted { after })
-                if is_watch && operation.passed_over + 1 < self.links.all().len() =>
+                if is_watch && operation.passed_over + 1 < self.links.all().count() =>
             {
                 // Each node remembers other changes: those since its own start.
                 operation.passed_over += 1;
@@ -172,6 +172,9 @@ impl ClientMachine {
         );
         if elsewhere {
             self.links.cannot_serve(refusal.endpoint);
+        }
+        if code == Code::ShuttingDown {
+            self.ask_leaving_node(now, refusal.endpoint, effects);
         }
         if !code.is_retryable() {
             self.give_up(serial, effects);

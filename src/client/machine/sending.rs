@@ -59,7 +59,7 @@ impl ClientMachine {
         operation.passed_over += 1;
         // The node may run a newer build by now. A connection that carries nothing shows no end of its process.
         self.links.close_idle(endpoint, now, effects);
-        if operation.passed_over >= self.links.all().len() && !operation.is_in_doubt() {
+        if operation.passed_over >= self.links.all().count() && !operation.is_in_doubt() {
             return match operation.compacted {
                 Some(after) => self.finish(serial, End::Done(Served::Compacted { after }), effects),
                 None => self.give_up(serial, effects),

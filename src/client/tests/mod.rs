@@ -4,6 +4,7 @@
 
 mod blocking;
 mod machine;
+mod members;
 pub(super) mod node;
 mod random;
 mod script;

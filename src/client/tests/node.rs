@@ -111,6 +111,8 @@ fn serve(mut stream: Stream, node: u16, state: &Mutex<State>, conduct: &Conduct)
                     let version = state.lock().expect("no thread panicked").version();
                     frame::encode(&Frame::Hello(store::hello(node, version, NOW)), 0, &mut out);
                 }
+                // The client must do without the member list.
+                Frame::Request(request) if request.op == RequestOp::Nodes => {}
                 Frame::Request(_) if conduct.is_deaf.load(Ordering::SeqCst) => {}
                 Frame::Request(request) => {
                     let number = conduct.requests.fetch_add(1, Ordering::SeqCst) + 1;

@@ -119,6 +119,10 @@ impl World {
             }
             Effect::Close { endpoint } => self.lives[endpoint] = 0,
             Effect::Send {
+                frame: Frame::Request(request),
+                ..
+            } if request.op == RequestOp::Nodes => {}
+            Effect::Send {
                 endpoint,
                 request_id,
                 frame: Frame::Request(request),

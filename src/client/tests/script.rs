@@ -25,6 +25,9 @@ pub(super) struct Script {
     /// The last request to each endpoint, with its id.
     pub(super) requests: Vec<(usize, u64, synod_proto::wire::Request)>,
     pub(super) ends: Vec<(u64, End)>,
+    /// Whether the trace has the requests for the member list, and the id of the last one.
+    pub(super) shows_nodes: bool,
+    pub(super) nodes_id: u64,
 }
 
 impl Script {
@@ -43,6 +46,8 @@ impl Script {
             trace: Vec::new(),
             requests: Vec::new(),
             ends: Vec::new(),
+            shows_nodes: false,
+            nodes_id: 0,
         }
     }
 
@@ -72,6 +77,10 @@ impl Script {
             } => {
                 let address = self.client.address(endpoint).to_string();
                 match frame {
+                    Frame::Request(request) if request.op == RequestOp::Nodes => {
+                        self.nodes_id = request_id;
+                        return self.trace.extend(self.shows_nodes.then(|| format!("{address}< nodes")));
+                    }
                     Frame::Request(request) => {
                         let text = match &request.op {
                             RequestOp::Write(op) if request.number == 0 => op.name().to_string(),
@@ -135,7 +144,7 @@ impl Script {
     }
 
     pub(super) fn endpoint(&self, name: &str) -> usize {
-        (0..4)
+        (0..self.client.endpoints())
             .find(|endpoint| self.client.address(*endpoint) == name)
             .unwrap_or_else(|| panic!("no endpoint {name}"))
     }

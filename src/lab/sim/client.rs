@@ -172,7 +172,7 @@ impl SimClient {
 
     /// The node at an endpoint.
     pub fn node_of(&self, endpoint: usize) -> usize {
-        let address = self.machine.address(endpoint);
+        let address = self.machine.address(endpoint).trim_end_matches(":7001");
         let number = address
             .strip_prefix('n')
             .and_then(|number| number.parse::<usize>().ok());
