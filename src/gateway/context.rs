@@ -235,7 +235,11 @@ impl Context<'_> {
     /// Asks all nodes for their reports, as [`Context::ask_nodes`] does.
     pub(crate) fn ask_for_reports(&mut self, node: &Node<'_>, events: usize, is_for_page: bool) -> bool {
         let members = node.machine.node_list(self.now).nodes;
-        let nodes: Vec<NodeId> = members.iter().map(|member| member.node).collect();
+        let mut nodes: Vec<NodeId> = members.iter().map(|member| member.node).collect();
+        // A trace uses the clock of this node, even if it was removed.
+        if !nodes.contains(&self.shared.config.node) {
+            nodes.push(self.shared.config.node);
+        }
         let line = crate::cluster::trace::report_command(events, is_for_page);
         self.ask_nodes(node, &nodes, line.as_bytes(), crate::limits::TRACE_TIMEOUT)
     }

@@ -113,6 +113,11 @@ const REFUSALS: &[Refusal] = &[
         "the user may not do that",
         "Ask an admin for the right to the key.",
     ),
+    refusal(
+        "refused",
+        "the members or the leader could not be changed in that way",
+        "Check `synod members`.",
+    ),
 ];
 
 /// Outcomes that leave open whether a write takes effect.
@@ -291,15 +296,33 @@ impl Explainer<'_> {
         votes
     }
 
+    /// The number of voters of its slot. `None`: they may have changed since.
+    fn voters(&self) -> Option<usize> {
+        let status = &self.node(self.leader()?.0)?.status;
+        // Older builds report no voters, and have no learners.
+        let Some(voters) = status["voters"].as_array() else {
+            return Some(self.trace.nodes.len());
+        };
+        let slot = self
+            .trace
+            .slots
+            .iter()
+            .find(|slot| Some(slot.slot) == self.request.slot);
+        let config = slot.and_then(|slot| slot.ballot).map(|ballot| ballot.config());
+        config
+            .is_none_or(|config| status["config"] == config)
+            .then_some(voters.len())
+    }
+
     /// The vote that completed the majority.
     fn decisive(&self) -> Option<(Micros, NodeId)> {
-        self.votes().get(self.trace.nodes.len() / 2).copied()
+        self.votes().get(self.voters()? / 2).copied()
     }
 
     fn majority(&self) -> Option<String> {
         let (leader, proposed_us) = self.leader()?;
         let (chosen_us, last) = self.decisive()?;
-        let (all, needed) = (self.trace.nodes.len(), self.trace.nodes.len() / 2 + 1);
+        let (all, needed) = (self.voters()?, self.voters()? / 2 + 1);
         let slot = self
             .request
             .slot

@@ -1,4 +1,4 @@
-//! Whether a node can serve requests, in three parts with reasons: `ready` at the debug port, `/livez` and `/readyz`.
+//! Whether a node can serve requests, in four parts with reasons: `ready` at the debug port, `/livez` and `/readyz`.
 
 use synod_engine::machine::{Machine, Status};
 use synod_paxos::time::Time;
@@ -22,6 +22,9 @@ pub struct Readiness {
     pub has_quorum: Part,
     /// As far as it knows, a write that arrives now would be proposed or forwarded.
     pub can_write: Part,
+    /// It is a member, has caught up since it started, and votes if it is a voter. Until then, a rolling restart must not
+    /// stop the next node.
+    pub has_joined: Part,
 }
 
 impl Readiness {
@@ -29,6 +32,7 @@ impl Readiness {
     pub fn of(machine: &Machine, status: &Status, now: Time) -> Readiness {
         let is_ending = machine.is_ending();
         let obstacle = machine.write_obstacle(now);
+        let join_obstacle = machine.join_obstacle();
         let quorum = machine.replica().membership().quorum();
         Readiness {
             alive: Part {
@@ -48,6 +52,10 @@ impl Readiness {
                 holds: obstacle.is_none(),
                 reason: write_reason(status, obstacle),
             },
+            has_joined: Part {
+                holds: join_obstacle.is_none(),
+                reason: join_obstacle.unwrap_or_else(|| "it is a member, and has caught up".into()),
+            },
         }
     }
 
@@ -56,14 +64,14 @@ impl Readiness {
         self.parts().iter().all(|part| part.holds)
     }
 
-    /// The first part that does not hold, or the last one.
+    /// The first part that does not hold, or else `can_write`.
     pub fn decisive(&self) -> &Part {
         let parts = self.parts();
         parts.into_iter().find(|part| !part.holds).unwrap_or(&self.can_write)
     }
 
-    fn parts(&self) -> [&Part; 3] {
-        [&self.alive, &self.has_quorum, &self.can_write]
+    fn parts(&self) -> [&Part; 4] {
+        [&self.alive, &self.has_quorum, &self.can_write, &self.has_joined]
     }
 }
 
@@ -72,6 +80,7 @@ fn quorum_reason(status: &Status, quorum: usize) -> String {
     match (status.role, status.has_quorum) {
         ("leader", true) => format!("it leads, and heard {quorum} or more nodes within the election timeout"),
         ("leader", false) => format!("it leads, but has not heard {quorum} nodes within the election timeout"),
+        ("removed", false) => status.voter_reason.clone(),
         (_, true) => format!("it is in contact with the leader, {leader}"),
         (_, false) if !status.founded => "the cluster is not founded yet".into(),
         (role, false) => format!("it is not in contact with a leader (role: {role})"),
@@ -87,6 +96,7 @@ fn write_reason(status: &Status, obstacle: Option<Code>) -> String {
     };
     let words = match code {
         Code::NotFounded => "the cluster is not founded yet",
+        Code::ShuttingDown if status.role == "removed" => "it is not a member",
         Code::ShuttingDown => "it is shutting down",
         Code::Busy => "its queues are full",
         Code::NoQuorum => "too few nodes can be reached",

@@ -36,7 +36,7 @@ pub struct SecurityStatus {
     pub failures: Vec<(NodeId, String)>,
 }
 
-/// The status of a node. Ballots are written as `round.node`, and as `null` for none.
+/// The status of a node. Ballots are written as in logs, and as `null` for none.
 pub fn json(
     machine: &Machine,
     storage: &StorageStatus,
@@ -45,7 +45,6 @@ pub fn json(
     faults: &Faults,
 ) -> Value {
     let status = machine.status(now);
-    let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect::<Vec<u16>>();
     let mut fields = json!({
         "id": status.id.0,
         "role": status.role,
@@ -89,6 +88,7 @@ pub fn json(
         "followers": followers(&status),
     });
     for more in [
+        members(machine, &status, now),
         leases(&status),
         snapshots(storage, now),
         versions(&status),
@@ -126,6 +126,20 @@ pub fn add_users(status: &mut Value, security: &SecurityStatus, is_admin: bool) 
     if !is_admin {
         PRIVATE.iter().for_each(|name| drop(fields.shift_remove(*name)));
     }
+}
+
+fn ids(nodes: &[NodeId]) -> Vec<u16> {
+    nodes.iter().map(|node| node.0).collect()
+}
+
+fn members(machine: &Machine, status: &Status, now: Time) -> Value {
+    let mut members = machine.members_view(now).members.into_iter();
+    json!({
+        "config": status.config,
+        "voters": ids(&status.voters),
+        "learners": ids(&status.learners),
+        "outdated_list": members.any(|member| member.node == status.id && member.has_outdated_list),
+    })
 }
 
 fn quota(status: &Status) -> Value {
@@ -207,7 +221,7 @@ fn followers(status: &Status) -> Vec<Value> {
         .collect()
 }
 
-/// A ballot as `round.node`; null for none.
+/// A ballot as `round.node`, or `config:round.node` after a change of members; null for none.
 pub(crate) fn ballot(ballot: Ballot) -> Value {
     if ballot == Ballot::ZERO {
         Value::Null

@@ -2,7 +2,7 @@
 //!
 //! Redis clients stay with a node that accepts connections, even if it cannot serve them. So a node without a leader
 //! closes its ports after a moment. The system then refuses clients, and they try the next address that they know. A node
-//! that shuts down does so at once.
+//! that shuts down or was removed does so at once.
 
 use super::sentinel::{Place, Switch, Switches, View};
 use super::session::{Facts, Shared};
@@ -49,7 +49,7 @@ impl RedisPort {
         let (state, facts) = (machine.state(), &mut self.facts);
         self.cluster = ClusterView::of(machine, now);
         self.revision = state.revision();
-        (facts.node, facts.nodes) = (config.node.0, config.members.len());
+        (facts.node, facts.nodes) = (config.node.0, machine.replica().membership().voters().len());
         facts.uptime = now.since(Time::ZERO);
         facts.clients = clients;
         facts.keys = state.keys();
@@ -79,7 +79,8 @@ impl RedisPort {
         let leader = leader.filter(|_| has_leader).filter(is_connected);
         self.view = View {
             service: config.cluster_name.clone(),
-            is_serving: !is_lost && !is_ending,
+            is_voter: machine.replica().membership().contains(config.node),
+            is_serving: !is_lost && !is_ending && machine.is_member(),
             // The others also have a leader after this node has ended.
             has_leader: leader.is_some() || is_ending,
             leader: leader.or(self.view.leader),
@@ -100,7 +101,7 @@ impl RedisPort {
     }
 }
 
-/// This node, and then all others.
+/// The voters, beginning with this node if it is one.
 fn places(machine: &Machine, own: NodeId) -> Vec<Place> {
     let members = machine.redis_addresses().map(|(node, addresses, is_connected)| Place {
         node: node.0,

@@ -15,6 +15,7 @@ use serde_json::Value;
 use std::borrow::Cow;
 use std::error::Error;
 use std::fmt;
+use synod_paxos::ballot::CONFIG_MAX;
 use synod_paxos::{Ballot, NodeId, Slot};
 
 /// Above any time of a real node: 9,000 years.
@@ -230,8 +231,12 @@ impl Form for Ballot {
     }
 
     fn parse(value: &Value) -> Option<Ballot> {
-        let (round, node) = value.as_str()?.split_once('.')?;
-        let (round, node) = (round.parse().ok()?, NodeId(node.parse().ok()?));
+        let text = value.as_str()?;
+        let (config, rest) = text.split_once(':').unwrap_or(("1", text));
+        let config = config.parse().ok().filter(|config| (1..=CONFIG_MAX).contains(config))?;
+        let (round, node) = rest.split_once('.')?;
+        let round = Ballot::floor(config).round.checked_add(round.parse().ok()?)?;
+        let node = NodeId(node.parse().ok()?);
         Some(Ballot { round, node })
     }
 }

@@ -202,3 +202,17 @@ fn names_in_a_report_are_escaped() {
     report.rates.insert(name.into(), 7.into());
     assert_eq!(report.to_json()["rates"][name], 7);
 }
+
+#[test]
+fn a_ballot_of_a_later_configuration_is_read_as_it_was_written() {
+    use super::json::Form;
+    use synod_paxos::Ballot;
+    let parse = |text: &str| <Ballot as Form>::parse(&text.into());
+    for text in ["7.3", "2:1.3", "900:12.64"] {
+        assert_eq!(parse(text).map(|ballot| ballot.to_string()).as_deref(), Some(text));
+    }
+    assert!(parse("2:1.1") > parse("999.3"));
+    for text in ["0:1.3", "2:", ":1.3", "99999999999:1.3", "2:18446744073709551615.3"] {
+        assert_eq!(parse(text), None, "{text}");
+    }
+}

@@ -11,6 +11,7 @@ use std::fmt::{self, Display, Write};
 use std::time::UNIX_EPOCH;
 use synod_engine::env::StorageStatus;
 use synod_engine::machine::Status;
+use synod_paxos::Ballot;
 use synod_platform::process as usage;
 use synod_proto::wire::Code;
 use synod_proto::wire::message::ErrorCode;
@@ -85,7 +86,8 @@ fn process(page: &mut Page, now: &Observation<'_>) {
 
 fn agreement(page: &mut Page, now: &Observation<'_>) {
     let status = now.status;
-    let roles = ["leader", "candidate", "follower"].map(|role| (role, u8::from(role == status.role)));
+    let roles = ["leader", "candidate", "follower", "learner", "removed"];
+    let roles = roles.map(|role| (role, u8::from(role == status.role)));
     page.labelled(
         "synod_role",
         Kind::Gauge,
@@ -100,9 +102,20 @@ fn agreement(page: &mut Page, now: &Observation<'_>) {
         u8::from(status.voter),
     );
     page.gauge(
+        "synod_configuration",
+        "Number of the configuration, which rises when the members change.",
+        status.config,
+    );
+    page.gauge("synod_voters", "Voters in that configuration.", status.voters.len());
+    page.gauge(
+        "synod_learners",
+        "Learners in that configuration, including read replicas.",
+        status.learners.len(),
+    );
+    page.gauge(
         "synod_ballot_round",
-        "Round of the ballot at which the node leads or follows.",
-        status.ballot.round,
+        "Round of the ballot at which the node leads or follows. It restarts in each configuration.",
+        status.ballot.round - Ballot::floor(status.ballot.config()).round,
     );
     page.gauge(
         "synod_chosen_slot",
@@ -123,12 +136,8 @@ fn agreement(page: &mut Page, now: &Observation<'_>) {
         "peer",
         lags,
     );
-    let peers = now
-        .config
-        .members
-        .iter()
-        .map(|member| member.node)
-        .filter(|node| *node != status.id);
+    let members = status.voters.iter().chain(&status.learners);
+    let peers = members.copied().filter(|node| *node != status.id);
     let peers = peers.map(|node| (node.0, u8::from(status.peers_up.contains(&node))));
     page.labelled(
         "synod_peer_connected",

@@ -31,7 +31,7 @@ pub(super) fn help() -> Value {
     json!({ "commands": commands })
 }
 
-/// The three parts of readiness with reasons, and whether all hold.
+/// The parts of readiness with reasons, and whether all hold.
 pub(super) fn ready(context: &Context<'_>, node: &Node<'_>) -> (Value, bool) {
     let status = node.machine.status(context.now);
     let readiness = Readiness::of(node.machine, &status, context.now);
@@ -44,6 +44,8 @@ pub(super) fn ready(context: &Context<'_>, node: &Node<'_>) -> (Value, bool) {
         "has_quorum_reason": readiness.has_quorum.reason,
         "can_write": readiness.can_write.holds,
         "can_write_reason": readiness.can_write.reason,
+        "has_joined": readiness.has_joined.holds,
+        "has_joined_reason": readiness.has_joined.reason,
     });
     (view, is_ready)
 }
@@ -78,11 +80,11 @@ fn peer_row(context: &Context<'_>, node: &Node<'_>, peer: &Peer, status: &Status
     let progress = status.followers.iter().find(|(follower, ..)| *follower == peer.node);
     let chosen = progress.map(|(_, chosen, _)| chosen.0);
     let links = [peer.outgoing, peer.incoming].into_iter().flatten();
-    let mut members = context.shared.config.members.iter();
+    let mut members = node.machine.node_list(now).nodes.into_iter();
     let member = members.find(|member| member.node == peer.node);
     json!({
         "id": peer.node.0,
-        "address": member.map(|member| &member.address),
+        "address": member.map(|member| member.advertise),
         "up": peer.is_up(),
         "up_ms": peer.up_since.map(since),
         "dials_in_ms": peer.dial_at().map(|at| millis(at.since(now))),

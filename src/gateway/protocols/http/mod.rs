@@ -125,7 +125,7 @@ impl HttpSession {
     /// Returns whether the request is complete, or refused. `has_ended`: no more bytes will come.
     fn read_request(&mut self, context: &mut Context<'_>, node: &Node<'_>, has_ended: bool) -> bool {
         let site = Site {
-            hosts: self.hosts.get_or_insert_with(|| known_hosts(&context.shared.config)),
+            hosts: self.hosts.get_or_insert_with(|| known_hosts(context, node)),
             is_public: self.is_public,
         };
         let Some(parsed) = request::parse(&context.client.buffers.input, has_ended, site) else {
@@ -190,10 +190,12 @@ impl HttpSession {
 }
 
 /// The host names by which requests may address this node.
-fn known_hosts(config: &Config) -> Hosts {
-    let members = config.members.iter().map(|member| member.address.as_str());
+fn known_hosts(context: &Context<'_>, node: &Node<'_>) -> Hosts {
+    let (config, members) = (&context.shared.config, node.machine.node_list(context.now).nodes);
+    let listed = config.members.iter().map(|member| member.address.as_str());
+    let members = members.iter().map(|member| member.advertise.as_str());
     Hosts::of_addresses(
-        members.chain([&config.advertise[..]]),
+        listed.chain(members).chain([&config.advertise[..]]),
         config.http_hosts.iter().map(String::as_str),
     )
 }

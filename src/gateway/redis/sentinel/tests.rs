@@ -62,6 +62,7 @@ fn view() -> View {
     };
     View {
         service: "synod".into(),
+        is_voter: true,
         is_serving: true,
         has_leader: true,
         leader: Some(3),
@@ -88,6 +89,21 @@ fn a_node_names_the_leader_or_else_the_first_node_that_serves() {
     assert_eq!(named(|view| (view.is_serving, view.has_leader) = (false, false)), none);
     let is_cut_off = |view: &mut View| (view.has_leader, view.places[1].is_connected) = (false, false);
     assert_eq!(named(is_cut_off), none);
+}
+
+#[test]
+fn a_learner_names_the_same_voter_and_lists_all_voters_as_sentinels() {
+    let mut view = View {
+        is_voter: false,
+        is_serving: false,
+        ..view()
+    };
+    assert!(talk(&view, "SENTINEL sentinels synod").starts_with("*3 "));
+    view.leader = Some(1);
+    assert_eq!(
+        talk(&view, "SENTINEL get-master-addr-by-name synod"),
+        "*2 $3 db1 $4 7201"
+    );
 }
 
 #[test]

@@ -7,13 +7,15 @@ use synod_proto::wire::hello::RedisAddresses;
 pub struct View {
     /// The name by which clients ask for the service.
     pub service: String,
+    /// Whether this node is a voter. Clients are never sent to a learner, which may be far away.
+    pub is_voter: bool,
     /// Whether this node serves clients.
     pub is_serving: bool,
     /// Whether this node hears a leader.
     pub has_leader: bool,
     /// The leader that it heard last. It stays during an election, so that clients move only once.
     pub leader: Option<u16>,
-    /// This node, and then all others.
+    /// The voters, beginning with this node if it is one.
     pub places: Vec<Place>,
 }
 
@@ -41,7 +43,7 @@ impl View {
 
     /// The nodes with a Redis port that serve, as far as this node knows.
     pub(super) fn usable(&self) -> impl Iterator<Item = &Place> {
-        let places = self.places.iter().skip(usize::from(!self.is_serving));
+        let places = self.places.iter().skip(usize::from(self.is_voter && !self.is_serving));
         places.filter(|place| place.is_connected && !place.addresses.store.is_empty())
     }
 
@@ -51,11 +53,11 @@ impl View {
 
     /// The other nodes with a port like that of a Sentinel.
     pub(super) fn other_sentinels(&self) -> impl Iterator<Item = &Place> {
-        let others = self.places.iter().skip(1);
+        let others = self.places.iter().skip(usize::from(self.is_voter));
         others.filter(|place| !place.addresses.sentinel.is_empty())
     }
 
-    /// Number of nodes that this one can reach, itself included.
+    /// Number of voters that this node can reach, itself included.
     pub(super) fn connected(&self) -> usize {
         self.places.iter().filter(|place| place.is_connected).count()
     }

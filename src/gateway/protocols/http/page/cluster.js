@@ -39,6 +39,8 @@ function showCluster() {
   const leader = leaderOf(trace);
   drawMap(trace, leader);
   const list = byId("nodes");
+  const ids = trace.nodes.map((node) => node.id).join();
+  if ([...list.children].map((card) => card.dataset.node).join() !== ids) list.replaceChildren();
   for (const node of trace.nodes) {
     const card = list.querySelector(`[data-node="${node.id}"]`) ?? list.appendChild(newCard(node));
     fillCard(card, node, node.id === leader);

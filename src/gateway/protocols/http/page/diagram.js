@@ -118,10 +118,12 @@ function reigns() {
   return found;
 }
 
+/** A ballot is `round.node` in the first configuration, and `config:round.node` in later ones. */
 function isAbove(ballot, other) {
-  const [round, node] = String(ballot).split(".").map(Number);
-  const [otherRound, otherNode] = String(other).split(".").map(Number);
-  return round > otherRound || (round === otherRound && node > otherNode);
+  const numbers = (text) => ["1", ...String(text).split(/[:.]/)].slice(-3).map(Number);
+  const [own, others] = [numbers(ballot), numbers(other)];
+  const place = own.findIndex((number, at) => number !== others[at]);
+  return place >= 0 && own[place] > others[place];
 }
 
 /** The time since the last quiet row, in the margin. */

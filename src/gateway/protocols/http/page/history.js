@@ -40,14 +40,22 @@ function remember(trace, isReading) {
   seen.trace = trace;
   seen.isFull = isReading && seen.messages.length > MESSAGES_MAX_READING;
   for (const slot of trace.slots) seen.slots.set(slot.slot, slot);
-  if (seen.isFull) return;
+  if (seen.isFull) return forgetFormerMembers();
   const untilUs = seen.untilUs ?? trace.from_us;
   if (seen.untilUs === null) seen.startUnixMs = Date.now() - trace.now_us / 1000;
   if (trace.from_us > untilUs + SAME_US) seen.gaps.push({ from_us: untilUs, to_us: trace.from_us });
   const cut = Math.max(trace.from_us, untilUs - SETTLED_US);
   for (const [name, kind] of Object.entries(records)) seen[name] = join(seen[name], trace[name], cut, kind);
   seen.untilUs = trace.now_us;
+  forgetFormerMembers();
   if (!isReading) trim();
+}
+
+/** A node that was removed has no place to draw its records at. */
+function forgetFormerMembers() {
+  const members = new Set(seen.trace.nodes.map((node) => node.id));
+  seen.messages = seen.messages.filter((message) => members.has(message.from) && members.has(message.to));
+  for (const name of ["syncs", "requests", "notes"]) seen[name] = seen[name].filter((record) => members.has(record.node));
 }
 
 /** The old records before `cut`, and the new ones after it. A record that is in both stays the same object. */

@@ -12,11 +12,11 @@ function showLog() {
   box.signature = signature;
   lastSlots = new Map(nodes.map((node) => [node, slots.findLast((slot) => slot.nodes[node])?.slot ?? 0]));
   if (!slots.some((slot) => slot.slot === cursor.slot)) cursor.slot = slots.at(-1).slot;
-  cursor.node ??= nodes[0];
+  if (!nodes.includes(cursor.node)) cursor.node = nodes[0];
 
   const hasFocus = box.contains(document.activeElement);
   const [left, isAtEnd] = [box.scrollLeft, box.scrollLeft + box.clientWidth > box.scrollWidth - 20];
-  if (box.querySelectorAll("[role=row]").length !== nodes.length) buildRows(box, nodes);
+  if (box.nodeIds !== nodes.join()) buildRows(box, nodes);
   const [ballots, ...rows] = box.children;
   ballots.replaceWith(ballotRow(slots));
   rows.pop().replaceWith(numberRow(slots));
@@ -30,6 +30,7 @@ function showLog() {
 
 function buildRows(box, nodes) {
   const rows = nodes.map((node) => make("div", { role: "row" }, make("span", { role: "rowheader" }, `n${node}`)));
+  box.nodeIds = nodes.join();
   box.replaceChildren(make("div"), ...rows, make("div"));
 }
 

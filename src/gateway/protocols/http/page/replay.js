@@ -55,6 +55,7 @@ function move({ message }, shape, part) {
   shape.setAttribute("visibility", isVisible ? "visible" : "hidden");
   if (!isVisible || !message) return;
   const [a, b] = [mapPlaces.get(message.from), mapPlaces.get(message.to)];
+  if (!a || !b) return shape.remove();
   const way = message.state === "lost" ? part * 0.5 : part;
   shape.setAttribute("cx", a.x + (b.x - a.x) * way);
   shape.setAttribute("cy", a.y + (b.y - a.y) * way);

@@ -159,8 +159,8 @@ function showTour() {
   [...byId("steps").children].forEach((item, number) => {
     const step = TOUR[number];
     const select = item.querySelector("select");
-    if (select && select !== document.activeElement && select.dataset.leader !== String(leader)) {
-      select.dataset.leader = leader;
+    if (select && select !== document.activeElement && select.dataset.nodes !== `${leader}/${others}`) {
+      select.dataset.nodes = `${leader}/${others}`;
       const chosen = step.fields[0].choose(others);
       select.replaceChildren(...others.map((id) => make("option", { value: id, selected: id === chosen }, id)));
     }
