@@ -151,7 +151,7 @@ fn missing_nodes_and_a_missing_quorum_are_reported() {
     cluster.kill_node(3);
     shell.expect("status", 0, &["\n3 ", "down: connection refused\n"]);
     shell.expect("verify", 5, &["NOT COMPARED: n3"]);
-    shell.expect("doctor", 1, &["all nodes vote (only 2 of 3 checked)"]);
+    shell.expect("doctor", 1, &["all voters vote (only 2 of 3 checked)"]);
     shell.expect("bundle -", 0, &["node 3 gave no report"]);
 
     cluster.kill_node(2);

@@ -22,7 +22,7 @@ const FREE_BYTES_LOW: u64 = 1 << 30;
 const FINE: [(&str, &str); 6] = [
     ("nodes", "all nodes answer"),
     ("leader", "the cluster has a leader"),
-    ("votes", "all nodes vote"),
+    ("votes", "all voters vote"),
     ("links", "the nodes are connected to each other"),
     ("lag", "no node is far behind"),
     ("data", "no node reports damage"),
@@ -90,7 +90,18 @@ fn leader(facts: &[&Facts]) -> Option<Finding> {
 fn state(node: &Facts) -> Vec<Finding> {
     let status = &node.status;
     let mut findings = Vec::new();
-    if status["voter"] == false {
+    if status["outdated_list"] == true {
+        let text = "its --cluster lacks a voter, so it may not find the cluster after a disk loss";
+        findings.push(Finding::change(
+            "members",
+            text,
+            "restart it with all nodes of `synod members` in --cluster",
+        ));
+    }
+    if status["role"] == "removed" {
+        let advice = "stop it and take it out of --endpoints, or add it with `synod members add`";
+        findings.push(Finding::hint("members", "it is not a member", advice));
+    } else if status["voter"] == false && status["role"] != "learner" {
         let reason = status["voter_reason"].as_str().unwrap_or("no reason is given");
         let text = format!("it does not count as a voter: {reason}");
         findings.push(match awaits_confirmation(reason) {
