@@ -2,12 +2,12 @@
 //!
 //!     cargo run --example library -- [ENDPOINTS]
 //!
-//! It writes a few keys and removes them again.
+//! It writes a few keys and removes them again, and moves the leadership.
 
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::time::Duration;
-use synod::client::blocking::{Client, LockOptions, Settled, Update};
+use synod::client::blocking::{Client, LockOptions, MemberRole, MembersOp, Settled, Update};
 use synod::client::{Options, options::ENDPOINTS_DEFAULT};
 use synod::kv::{Action, ActionAnswer, Condition, Range, Ttl, Txn};
 
@@ -15,7 +15,7 @@ use synod::kv::{Action, ActionAnswer, Condition, Range, Ttl, Txn};
 pub(crate) type Example = fn(&mut Client) -> Result<(), Box<dyn Error>>;
 
 /// All examples, by the names that `docs/rust.md` gives them.
-pub(crate) const EXAMPLES: [(&str, Example); 8] = [
+pub(crate) const EXAMPLES: [(&str, Example); 9] = [
     ("ranges", ranges),
     ("stream", stream),
     ("watch", watch),
@@ -24,6 +24,7 @@ pub(crate) const EXAMPLES: [(&str, Example); 8] = [
     ("transaction", transaction),
     ("lock", lock),
     ("settle", settle),
+    ("members", members),
 ];
 
 #[allow(dead_code, reason = "the tests run the examples themselves")]
@@ -182,5 +183,18 @@ fn settle(client: &mut Client) -> Result<(), Box<dyn Error>> {
     }
 
     client.del("greeting")?;
+    Ok(())
+}
+
+fn members(client: &mut Client) -> Result<(), Box<dyn Error>> {
+    let seen = client.members()?;
+    let mut voters = seen.members.iter().filter(|member| member.role == MemberRole::Voter);
+    let next = voters.next_back().expect("a cluster has a voter").node;
+
+    // Waits until the change is complete. `MembersOp::Change` adds and removes members in the same way.
+    let limit = Some(Duration::from_secs(10));
+    let on_wait = |_: &_, reason: &str| println!("waiting: {reason}");
+    let after = client.change_members(&seen, MembersOp::Leader(next), limit, on_wait)?;
+    assert_eq!(after.leader, Some(next));
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The value of `--cluster`: the founding members and their addresses.
+//! The value of `--cluster`: nodes and their addresses.
 
 use std::str::FromStr;
 pub use synod_gateway::config::{Member, split_port};

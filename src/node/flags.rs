@@ -62,8 +62,8 @@ pub struct Flags {
     #[arg(long, env = "SYNOD_ID", value_name = "ID|auto")]
     pub id: OwnId,
 
-    /// All founding nodes: ID=HOST:PORT,ID=HOST:PORT,... Host names are resolved for the first connection attempt and
-    /// after failed ones
+    /// All nodes: ID=HOST:PORT,ID=HOST:PORT,... They found a new cluster; later, the list only supplies addresses, and
+    /// `synod members` changes the members. Host names are resolved for the first connection attempt and after failed ones
     #[arg(long, env = "SYNOD_CLUSTER", value_name = "LIST")]
     pub cluster: ClusterList,
 
