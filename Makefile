@@ -27,6 +27,7 @@
 ##   make fuzz [DURATION=60s] [TARGET=frame] [INPUT=file]   fuzz everything that reads input, or replay one case
 ##   make test-upgrade                                  build each release, and upgrade a cluster from it under load
 ##   make test-clients [REDIS_SERVER=...] [REDIS_CLI=...]   compare replies with Redis, and run real Redis clients
+##   make test-members                                  real nodes change their members under load, also with crashes
 ##   make test-hosts                                    nodes and tools on separate hosts, in network namespaces (root)
 ##   make test-page [CHROMIUM=chromium]                 the web UI in a real browser
 ##   make test-dist [BUILT=dir] [FILTER=word]           the package, image, Compose file and Helm chart; needs root
@@ -47,6 +48,7 @@
 ##   make bench-targets [PAIRS=10] [KILLS=100]          each speed target, against its reference
 ##   make bench-plot                                    throughput against latency: target/figures/throughput-latency.svg
 ##   make bench-failover [KILLS=100]                    time without writes after a node is killed, with 64 clients
+##   make bench-members [CHANGES=50]                    time without writes in a change of members or a leader transfer
 ##   make bench-memory                                  memory of a node with a million keys
 ##   make bench-overload [OVERLOAD=60] [TIMES=2] [CONNECTIONS=n] [DEADLINE_MS=500]   twice the load that a cluster can take
 ##   make bench-scale [TABLES="keys connections nodes sizes"] [KEYS=...]   speed by keys, connections, nodes and sizes
@@ -87,12 +89,12 @@ CHROMIUM ?= chromium
 REDIS_BENCHMARK ?= redis-benchmark
 # Redis clients for Python and Node.js.
 REDIS_CLIENTS = $(CURDIR)/target/clients
-BENCHES = $(addprefix bench-,targets plot failover memory overload scale disk scan watch page expiry redis compare tls release one-put limits)
+BENCHES = $(addprefix bench-,targets plot failover members memory overload scale disk scan watch page expiry redis compare tls release one-put limits)
 UNIT_TESTS = $(addprefix test-,paxos proto platform client engine gateway node lab)
 
 .DEFAULT_GOAL := help
 .PHONY: help help-all build build-lab build-external install install-files run-cluster run-workload bench bench-full bench-micro \
-	$(BENCHES) torture test test-all $(UNIT_TESTS) test-upgrade test-hosts test-reconnect test-promtool test-prometheus test-page test-clients \
+	$(BENCHES) torture test test-all $(UNIT_TESTS) test-upgrade test-members test-hosts test-reconnect test-promtool test-prometheus test-page test-clients \
 	soak soak-memory sim lessons lessons-page model fuzz lint check-package check-macos scripts clean-data clean deb deb-file test-dist
 
 help:
@@ -170,7 +172,7 @@ test:
 	@CARGO="$(CARGO)" tests/run
 
 test-all: test
-	$(MAKE) -j1 test-hosts test-promtool test-prometheus test-page test-clients test-dist
+	$(MAKE) -j1 test-members test-hosts test-promtool test-prometheus test-page test-clients test-dist
 	$(MAKE) -j2 lessons model fuzz soak SEEDS=200
 	@if [ "$$(git rev-parse --is-shallow-repository)" = false ]; then $(MAKE) test-upgrade; \
 	else echo "skipped: make test-upgrade, which needs the history of the repository" >&2; fi
@@ -182,6 +184,9 @@ $(UNIT_TESTS): test-%:
 
 test-upgrade:
 	$(TEST) --test upgrade -- --nocapture
+
+test-members:
+	$(TEST) --test all members:: -- --ignored --test-threads=3
 
 test-hosts:
 	$(TEST) --test all hosts:: -- --ignored --nocapture

@@ -19,6 +19,7 @@ mod install;
 mod invariants;
 mod liveness;
 mod lock;
+mod members;
 mod observation;
 mod procedures;
 mod prometheus;

@@ -9,6 +9,7 @@
 pub(crate) mod examples;
 pub(crate) mod handshake;
 pub(crate) mod hosts;
+pub(crate) mod load;
 pub(crate) mod pages;
 pub(crate) mod redis;
 pub(crate) mod signals;
@@ -71,6 +72,15 @@ pub fn start_cluster(nodes: u16, flags: &[&str]) -> TestCluster {
 
 /// Like [`start_cluster`], with this `synodd`.
 pub fn start_cluster_of(synodd: &Path, nodes: u16, flags: &[&str]) -> TestCluster {
+    start_founders(synodd, (nodes, nodes), flags)
+}
+
+/// Like [`start_cluster`], with ports and certificates for `all` nodes. The others can be started later.
+pub fn start_cluster_within(founders: u16, all: u16, flags: &[&str]) -> TestCluster {
+    start_founders(Path::new(SYNODD), (founders, all), flags)
+}
+
+fn start_founders(synodd: &Path, nodes: (u16, u16), flags: &[&str]) -> TestCluster {
     for _ in 0..TRIES {
         let mut cluster = launch_build(synodd, directory(), nodes, flags);
         let TestCluster { nodes, log, .. } = &mut cluster;
@@ -95,16 +105,21 @@ fn directory() -> tempfile::TempDir {
 
 /// Starts a cluster with the data directories in `directory`, without waiting for a leader.
 pub fn launch_in(directory: tempfile::TempDir, nodes: u16, flags: &[&str]) -> TestCluster {
-    launch_build(Path::new(SYNODD), directory, nodes, flags)
+    launch_build(Path::new(SYNODD), directory, (nodes, nodes), flags)
 }
 
-fn launch_build(synodd: &Path, directory: tempfile::TempDir, nodes: u16, flags: &[&str]) -> TestCluster {
+fn launch_build(
+    synodd: &Path,
+    directory: tempfile::TempDir,
+    (founders, nodes): (u16, u16),
+    flags: &[&str],
+) -> TestCluster {
     for _ in 0..TRIES {
         let options = Options {
             synodd: synodd.into(),
             ..options(directory.path(), nodes, flags)
         };
-        match LocalCluster::start(options) {
+        match LocalCluster::start_founders(options, founders) {
             Ok(nodes) => {
                 return TestCluster {
                     nodes,
@@ -198,13 +213,9 @@ impl TestCluster {
         is_so(&self.nodes)
     }
 
-    /// All addresses.
+    /// The addresses of the listed nodes.
     pub fn addresses(&self) -> Vec<String> {
-        self.nodes
-            .ids()
-            .into_iter()
-            .map(|id| self.nodes.address(id).to_string())
-            .collect()
+        self.nodes.endpoints().split(',').map(String::from).collect()
     }
 
     /// The variables that lead `synod` to this cluster, as the user `admin`.

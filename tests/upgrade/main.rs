@@ -3,17 +3,16 @@
 //! `make test-upgrade` runs it. It is no part of `make test`, because it compiles the releases first.
 
 mod builds;
-mod load;
 #[path = "../support/mod.rs"]
 mod support;
 
 use builds::{Build, Release};
-use load::Load;
 use std::fs;
 use std::path::Path;
 use std::process::Output;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+use support::load::Load;
 use support::{TestCluster, start_cluster_of};
 use synod::cluster::LocalCluster;
 use synod::wire::hello::PROTOCOL_VERSION_MAX;
@@ -57,7 +56,7 @@ fn upgrade(from: Release) {
         verify(&present, &endpoints);
     };
     let loads = [("release", &release), ("present", &present)]
-        .map(|(name, build)| Load::start(name, build, &endpoints, directory.path()));
+        .map(|(name, build)| Load::start(name, &build.synod, &cluster, directory.path()));
 
     restart(&mut cluster, 1, &present);
     check();
@@ -89,7 +88,7 @@ fn upgrade(from: Release) {
 
     refuse_release(&mut cluster, &release, &present);
     assert_eq!(versions(&cluster), [NEWEST; 3]);
-    loads.into_iter().for_each(|load| load.finish(&present));
+    loads.into_iter().for_each(Load::finish_in_time);
     check();
 }
 

@@ -100,6 +100,8 @@ struct NodeProcess {
 /// All nodes of a cluster on this machine. Dropping it kills the running ones.
 pub struct LocalCluster {
     options: Options,
+    /// The nodes in `--cluster`.
+    listed: Vec<u16>,
     certificates: Option<Folder>,
     nodes: BTreeMap<u16, NodeProcess>,
 }
@@ -110,7 +112,18 @@ impl LocalCluster {
     /// # Errors
     /// [`ClusterError`]. No node is left running.
     pub fn start(options: Options) -> Result<LocalCluster, ClusterError> {
+        let all = options.nodes;
+        LocalCluster::start_founders(options, all)
+    }
+
+    /// Like [`LocalCluster::start`], but only the first `founders` nodes are listed and started. The others get ports and
+    /// certificates, so that they can join later.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn start_founders(options: Options, founders: u16) -> Result<LocalCluster, ClusterError> {
         let mut cluster = LocalCluster {
+            listed: (1..=founders).collect(),
             nodes: BTreeMap::new(),
             certificates: None,
             options,
@@ -133,7 +146,7 @@ impl LocalCluster {
         if cluster.options.is_tls {
             cluster.certificates = Some(cluster.open_certificates().map_err(ClusterError::Certificates)?);
         }
-        for id in cluster.ids() {
+        for id in 1..=founders {
             cluster.start_node(id)?;
         }
         Ok(cluster)
@@ -145,7 +158,7 @@ impl LocalCluster {
         if path.exists() {
             return Folder::open(&path);
         }
-        let nodes = self.members().parse().map_err(CertsError::Refused)?;
+        let nodes = self.members(&self.ids()).parse().map_err(CertsError::Refused)?;
         #[expect(clippy::disallowed_methods, reason = "certificates have dates")]
         let now = SystemTime::now();
         Folder::create(&path, "synod", nodes, now)
@@ -204,9 +217,9 @@ impl LocalCluster {
         (Ipv4Addr::LOCALHOST, self.port(id) + SENTINEL_PORT_OFFSET).into()
     }
 
-    /// All addresses in the format of `--endpoints`.
+    /// The listed nodes in the format of `--endpoints`.
     pub fn endpoints(&self) -> String {
-        let addresses: Vec<String> = self.ids().into_iter().map(|id| self.address(id).to_string()).collect();
+        let addresses: Vec<String> = self.listed.iter().map(|id| self.address(*id).to_string()).collect();
         addresses.join(",")
     }
 
@@ -233,6 +246,11 @@ impl LocalCluster {
     /// Nodes that are started from now on have these additional flags ([`Options::flags`]).
     pub fn set_flags(&mut self, flags: Vec<String>) {
         self.options.flags = flags;
+    }
+
+    /// Nodes that are started from now on have these nodes in `--cluster`.
+    pub fn set_listed(&mut self, ids: Vec<u16>) {
+        self.listed = ids;
     }
 
     /// Starts node `id`, which must not be running, with the data in its directory.
@@ -285,14 +303,19 @@ impl LocalCluster {
         shlex::try_join(words).unwrap_or_default()
     }
 
-    /// The nodes in the format of `--cluster`.
-    fn members(&self) -> String {
-        let members = self.ids().into_iter().map(|id| format!("{id}={}", self.address(id)));
+    /// These nodes in the format of `--cluster`.
+    pub fn members(&self, ids: &[u16]) -> String {
+        let members = ids.iter().map(|id| format!("{id}={}", self.address(*id)));
         members.collect::<Vec<_>>().join(",")
     }
 
     fn flags(&self, id: u16) -> Vec<String> {
-        let mut flags = vec!["--id".into(), id.to_string(), "--cluster".into(), self.members()];
+        let mut flags = vec![
+            "--id".into(),
+            id.to_string(),
+            "--cluster".into(),
+            self.members(&self.listed),
+        ];
         flags.extend(["--data-dir".into(), self.data_dir(id).display().to_string()]);
         if let Some(folder) = &self.certificates {
             let Files { ca, own } = folder.files(&Holder::Node(NodeId(id)));

@@ -146,3 +146,28 @@ fn with_users_the_page_asks_for_an_admin_and_keeps_the_secret_to_itself() {
     let kept = "[localStorage.length, sessionStorage.length, document.cookie, location.href.includes('syn_')]";
     assert_eq!(browser.eval(kept), json!([0, 0, "", false]));
 }
+
+#[test]
+fn the_page_follows_a_change_of_members() {
+    let mut cluster = start_cluster(3, &[]);
+    let mut browser = Browser::start(&[]);
+    open(&mut browser, &cluster, 1);
+    ask(&mut cluster, "put color blue");
+    browser.wait_for("document.querySelector('[data-node=\"3\"]')");
+    let mut synod = Command::new(env!("CARGO_BIN_EXE_synod"));
+    let removed = synod
+        .args(["members", "remove", "3"])
+        .envs(cluster.variables())
+        .status();
+    assert!(removed.expect("synod runs").success());
+    browser.wait_for("document.getElementById('map-caption').textContent.includes('at ballot 2:')");
+    browser.wait_for("[...document.querySelectorAll('#nodes > li')].map((card) => card.dataset.node).join() === '1,2'");
+    browser.wait_for(
+        "[...document.querySelectorAll('[role=rowheader]')].map((row) => row.textContent).join() === 'n1,n2'",
+    );
+    assert_eq!(
+        browser.eval("/NaN|undefined/.test(document.getElementById('drawing').innerHTML)"),
+        false
+    );
+    assert_eq!(browser.complaints(), [""; 0]);
+}

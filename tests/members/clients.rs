@@ -1,0 +1,186 @@
+//! Clients that run throughout a test, and know only the endpoints of its beginning.
+
+use super::operator::{PATIENCE, load};
+use crate::support::TestCluster;
+use crate::support::load::Load;
+use std::io::{self, BufRead, BufReader, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+use synod::client::Options;
+use synod::client::blocking::{Client, Lock, LockOptions, Watch};
+use synod::kv::Range;
+
+const COUNTER: &str = "members/counter";
+/// Time between two operations of a client.
+const PAUSE: Duration = Duration::from_millis(10);
+
+/// A checked history, a counter with a watch, a held lock, and perhaps a Redis client.
+pub(super) struct Clients {
+    load: Option<Load>,
+    /// Each thread, and the number of its steps.
+    threads: Vec<(JoinHandle<()>, Arc<AtomicU64>)>,
+    is_over: Arc<AtomicBool>,
+    _directory: tempfile::TempDir,
+}
+
+impl Clients {
+    pub(super) fn start(cluster: &TestCluster, has_redis: bool) -> Clients {
+        let directory = tempfile::tempdir().expect("a temporary directory can be created");
+        let mut clients = Clients {
+            load: Some(load(cluster, directory.path())),
+            threads: Vec::new(),
+            is_over: Arc::default(),
+            _directory: directory,
+        };
+        let options = Options {
+            timeout: PATIENCE,
+            ..Options::random().expect("randomness")
+        };
+        let security = cluster.security().expect("the certificates are there");
+        let mut client = Client::connect_with(&cluster.addresses(), options, security).expect("a client");
+        let watch = client.watch(Range::of_key(COUNTER), None).expect("a watch");
+        let lock = client.lock("held", &LockOptions::default()).expect("writes are served");
+        clients.repeat(watcher(watch));
+        clients.repeat(holder(lock.expect("nobody else holds it")));
+        clients.repeat(counter(client));
+        if has_redis {
+            clients.repeat(redis(
+                cluster
+                    .ids()
+                    .into_iter()
+                    .map(|id| cluster.sentinel_address(id))
+                    .collect(),
+            ));
+        }
+        clients
+    }
+
+    /// Calls `step` on a thread until the end. It returns whether it has made progress.
+    fn repeat(&mut self, mut step: impl FnMut() -> bool + Send + 'static) {
+        let (is_over, steps) = (self.is_over.clone(), Arc::<AtomicU64>::default());
+        let count = steps.clone();
+        let thread = thread::spawn(move || {
+            while !is_over.load(Ordering::Relaxed) {
+                count.fetch_add(step().into(), Ordering::Relaxed);
+            }
+        });
+        self.threads.push((thread, steps));
+    }
+
+    /// Waits until every client is served again.
+    pub(super) fn wait_for_progress(&self, cluster: &mut TestCluster) {
+        for (number, (thread, steps)) in self.threads.iter().enumerate() {
+            let goal = steps.load(Ordering::Relaxed) + 2;
+            let is_served = || steps.load(Ordering::Relaxed) >= goal;
+            cluster.wait_until(PATIENCE, |_| is_served() || thread.is_finished());
+            assert!(is_served(), "client {number} is not served");
+        }
+    }
+
+    /// No operation has failed, and every client has seen what it must.
+    pub(super) fn finish(mut self, cluster: &mut TestCluster) {
+        self.wait_for_progress(cluster);
+        self.is_over.store(true, Ordering::Relaxed);
+        for (thread, _) in self.threads.drain(..) {
+            thread.join().expect("the client ends well");
+        }
+        self.load.take().expect("it is finished once").finish();
+    }
+}
+
+impl Drop for Clients {
+    fn drop(&mut self) {
+        self.is_over.store(true, Ordering::Relaxed);
+    }
+}
+
+/// Each increment runs exactly once.
+fn counter(mut client: Client) -> impl FnMut() -> bool {
+    let mut expected = 0;
+    move || {
+        expected += 1;
+        assert_eq!(client.incr(COUNTER, 1).expect("no write fails"), expected);
+        thread::sleep(PAUSE);
+        true
+    }
+}
+
+/// The watch has no gap and no duplicate.
+fn watcher(mut watch: Watch) -> impl FnMut() -> bool {
+    let mut expected = 0;
+    move || {
+        let Some(change) = watch.next_within(10 * PAUSE).expect("the watch goes on") else {
+            return false;
+        };
+        expected += 1;
+        assert_eq!(change.value, Some(expected.to_string().into()));
+        true
+    }
+}
+
+/// The lock is never lost. A renewal counts as progress twice, because they are seconds apart.
+fn holder(mut lock: Lock) -> impl FnMut() -> bool {
+    let (mut left, mut credit) = (lock.time_left(), 0_u32);
+    move || {
+        thread::sleep(PAUSE);
+        lock.renew().expect("the lock is kept");
+        let before = std::mem::replace(&mut left, lock.time_left());
+        credit = if left > before { 2 } else { credit.saturating_sub(1) };
+        credit > 0
+    }
+}
+
+/// Increments at the node that the Sentinels name. A removed node refuses or closes the connection, as in a shutdown.
+fn redis(sentinels: Vec<SocketAddr>) -> impl FnMut() -> bool {
+    let (mut connection, mut last, mut in_doubt) = (None, 0, 0);
+    move || {
+        thread::sleep(PAUSE);
+        let connect = || sentinels.iter().find_map(|sentinel| open(master(*sentinel)?).ok());
+        let Some(mut open) = connection.take().or_else(connect) else {
+            return false;
+        };
+        let reply = ask(&mut open, "INCR members/redis", 1).unwrap_or_default().concat();
+        let Some(value) = reply.strip_prefix(':').and_then(|value| value.parse::<u64>().ok()) else {
+            let is_in_doubt = reply.is_empty() || reply.starts_with("-UNCERTAIN");
+            assert!(is_in_doubt || reply.starts_with("-LOADING"), "{reply}");
+            in_doubt += u64::from(is_in_doubt);
+            return false;
+        };
+        assert!(
+            (last + 1..=last + 1 + in_doubt).contains(&value),
+            "{value} follows {last}"
+        );
+        (connection, in_doubt, last) = (Some(open), in_doubt - (value - last - 1), value);
+        true
+    }
+}
+
+/// The address that a Sentinel port names.
+pub(super) fn master(sentinel: SocketAddr) -> Option<SocketAddr> {
+    let reply = ask(
+        &mut open(sentinel).ok()?,
+        "SENTINEL get-master-addr-by-name synod\r\nQUIT",
+        5,
+    )
+    .ok()?;
+    format!("{}:{}", reply[2], reply[4]).parse().ok()
+}
+
+fn open(address: SocketAddr) -> io::Result<BufReader<TcpStream>> {
+    let stream = TcpStream::connect(address)?;
+    stream.set_read_timeout(Some(PATIENCE))?;
+    Ok(BufReader::new(stream))
+}
+
+/// Sends an inline command, and reads a number of lines. They are empty after the end of the connection.
+fn ask(connection: &mut BufReader<TcpStream>, command: &str, lines: usize) -> io::Result<Vec<String>> {
+    connection.get_mut().write_all(format!("{command}\r\n").as_bytes())?;
+    let read = |_| {
+        let mut line = String::new();
+        connection.read_line(&mut line).map(|_| line.trim_end().to_owned())
+    };
+    (0..lines).map(read).collect()
+}

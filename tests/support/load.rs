@@ -1,0 +1,77 @@
+//! A load of `synod bench` with a checked history, from its start until the test ends it.
+
+use super::TestCluster;
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+
+/// The longest time that a client may wait for an answer, microseconds. A failover of a busy machine takes about one
+/// second.
+const WAIT_MAX_US: f64 = 8e6;
+
+/// A running load, which is killed if the test fails.
+pub(crate) struct Load {
+    name: &'static str,
+    child: Child,
+    history: PathBuf,
+}
+
+impl Load {
+    /// Starts the program `synod`, whose history goes to `directory`.
+    pub(crate) fn start(name: &'static str, synod: &Path, cluster: &TestCluster, directory: &Path) -> Load {
+        let history = directory.join(name);
+        let mut command = Command::new(synod);
+        command
+            .envs(cluster.variables())
+            .args(["--timeout", "10s", "--output", "json"])
+            .args(["bench", "register", "--clients", "4", "--keys", "20", "--rate", "200"])
+            .args(["--warmup", "0s", "--duration", "1h", "--history"])
+            .arg(&history)
+            .stdout(Stdio::piped());
+        let child = command.spawn().expect("synod can be run");
+        Load { name, child, history }
+    }
+
+    /// As [`Load::finish`], and the cluster has kept up with the rate.
+    pub(crate) fn finish_in_time(self) {
+        let (name, longest) = (self.name, self.finish()["latency_us"]["max"].as_f64());
+        assert!(longest < Some(WAIT_MAX_US), "{name}: {longest:?} us without an answer");
+    }
+
+    /// As [`Load::finish_after_faults`], and no operation has failed.
+    pub(crate) fn finish(self) -> Value {
+        let (name, summary) = (self.name, self.finish_after_faults());
+        assert_eq!(
+            (&summary["not_done"], &summary["unknown"]),
+            (&0.into(), &0.into()),
+            "{name}: {summary}"
+        );
+        summary
+    }
+
+    /// Ends the load, and returns its summary. The history is linearizable.
+    pub(crate) fn finish_after_faults(mut self) -> Value {
+        let pid = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw);
+        kill_process(pid.expect("it has a process"), Signal::INT).expect("the load runs");
+        let output = self.child.stdout.take().expect("it is piped");
+        let summary: Value = serde_json::from_reader(output).expect("a summary as JSON");
+        let name = self.name;
+        assert!(summary["done"].as_u64() > Some(100), "{name}: {summary}");
+        let check = Command::new(env!("CARGO_BIN_EXE_synod"))
+            .arg("check")
+            .arg(&self.history)
+            .output();
+        let check = check.expect("synod can be run");
+        assert!(check.status.success(), "{name}: {check:?}");
+        summary
+    }
+}
+
+impl Drop for Load {
+    fn drop(&mut self) {
+        // Both can only fail if the process has ended.
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
