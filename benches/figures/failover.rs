@@ -14,7 +14,7 @@ use crate::support::TestCluster;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
@@ -66,7 +66,7 @@ pub(crate) struct Writes {
 }
 
 /// The load during failures.
-const WRITES: Writes = Writes {
+pub(crate) const WRITES: Writes = Writes {
     clients: CLIENTS,
     keys: KEYS,
     value_bytes: VALUE_BYTES,
@@ -85,6 +85,8 @@ pub(crate) struct Load {
     done: Receiver<Done>,
     /// All received writes, in the order of their ends.
     pub(crate) results: Vec<Done>,
+    /// Writes that were not done, or whose outcome is unknown.
+    failed: Arc<AtomicU64>,
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<u64>>,
 }
@@ -96,10 +98,13 @@ impl Load {
         let (sender, done) = channel();
         let stop = Arc::new(AtomicBool::new(false));
         let is_over = Arc::clone(&stop);
-        let thread = thread::spawn(move || put(&endpoints, security, writes, &sender, &is_over));
+        let failed = Arc::<AtomicU64>::default();
+        let count = Arc::clone(&failed);
+        let thread = thread::spawn(move || put(&endpoints, security, writes, (&sender, &count), &is_over));
         Load {
             done,
             results: Vec::new(),
+            failed,
             stop,
             thread: Some(thread),
         }
@@ -107,6 +112,10 @@ impl Load {
 
     pub(crate) fn receive(&mut self) {
         self.results.extend(self.done.try_iter());
+    }
+
+    pub(crate) fn failed(&self) -> u64 {
+        self.failed.load(Ordering::Relaxed)
     }
 
     /// The first write that began after `moment`, if there is one yet.
@@ -123,7 +132,7 @@ impl Load {
     }
 
     /// The longest time within the window without an acknowledged write, in milliseconds.
-    fn silence(&mut self, from: Instant, to: Instant) -> f64 {
+    pub(crate) fn silence(&mut self, from: Instant, to: Instant) -> f64 {
         self.receive();
         let ends = self
             .results
@@ -144,7 +153,13 @@ impl Load {
 }
 
 /// The event loop of the load.
-fn put(endpoints: &[String], security: Security, writes: Writes, sender: &Sender<Done>, is_over: &AtomicBool) -> u64 {
+fn put(
+    endpoints: &[String],
+    security: Security,
+    writes: Writes,
+    (sender, failed): (&Sender<Done>, &AtomicU64),
+    is_over: &AtomicBool,
+) -> u64 {
     let template = Options::random().expect("the system gives random numbers");
     let mut rng = fastrand::Rng::with_seed(template.seed);
     let mut pool = Pool::with_security(security).expect("the system gives a poll");
@@ -182,6 +197,7 @@ fn put(endpoints: &[String], security: Security, writes: Writes, sender: &Sender
                 begun: begun[completion.client],
                 ended: origin + Duration::from_nanos(completion.ended.0),
             };
+            failed.fetch_add(completion.end.failure().is_some().into(), Ordering::Relaxed);
             match completion.end {
                 // The receiver may be gone already; then the load ends soon.
                 End::Done(_) => drop(sender.send(done)),
@@ -351,7 +367,7 @@ pub(crate) fn outages(count: usize, flags: &[String]) -> Spread {
         .collect()
 }
 
-const COLUMNS: [&str; 6] = ["what, ms", "times", "p50", "p90", "p99", "most"];
+pub(crate) const COLUMNS: [&str; 6] = ["what, ms", "times", "p50", "p90", "p99", "most"];
 
 /// Runs the benchmark and prints its results.
 pub(crate) fn run(args: &Args) {
@@ -396,7 +412,7 @@ impl FailureResults {
     }
 }
 
-fn print(name: &str, numbers: &[f64]) {
+pub(crate) fn print(name: &str, numbers: &[f64]) {
     let spread: Spread = numbers.iter().copied().collect();
     let quantiles = [0.5, 0.9, 0.99, 1.0].map(|quantile| shown(spread.at(quantile)));
     println!(

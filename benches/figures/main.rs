@@ -10,6 +10,7 @@
 //!   alone.
 //! * `overload`: twice the load that a cluster can serve. `hold`: peak memory compared with the sum of its bounds.
 //! * `release`: an older build under the same loads. `compare`: Synod, etcd and Redis under one load generator.
+//! * `members`: the stall of a change of members or of the leader.
 //! * `scan`: many keys read beside writes, also from etcd. `one_put`: a process for each put, against an older build.
 //! * `watch`: watches beside puts. `expiry`: many keys that expire together.
 //! * `tls`: what encryption costs. `page`: what an open page costs. `redis`: clients of Redis, also at its own server.
@@ -27,6 +28,7 @@ mod figure;
 mod hold;
 mod machine;
 mod matrix;
+mod members;
 mod memory;
 mod net;
 mod one_put;
@@ -70,6 +72,8 @@ enum Command {
     Plot(plot::Args),
     /// A leader killed or terminated under load, a follower killed and restarted
     Failover(failover::Args),
+    /// Leader transfers and changes of members under load
+    Members(members::Args),
     /// Snapshots of large data: turns, directories, memory, a new disk, a restart
     Disk(disk::Args),
     /// Growth of resident memory by keys
@@ -115,6 +119,7 @@ fn main() {
         Command::Targets(args) => targets::run(&args),
         Command::Plot(args) => plot::run(&args),
         Command::Failover(args) => failover::run(&args),
+        Command::Members(args) => members::run(&args),
         Command::Disk(args) => disk::run(&args),
         Command::Memory(args) => memory::run(&args),
         Command::Scale(args) => scale::run(&args),

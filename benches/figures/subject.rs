@@ -15,7 +15,7 @@ use synod::workload::runner::{self, NodeControl, Report, Settings};
 use synod::workload::script;
 
 /// The default of a node. Tests use smaller segments.
-const SEGMENT: [&str; 2] = ["--segment-bytes", "64MiB"];
+pub(crate) const SEGMENT: [&str; 2] = ["--segment-bytes", "64MiB"];
 /// Number of keys, unless values are large.
 const KEYS: usize = 10_000;
 /// Most bytes of values in all keys, so that loading them is fast.
