@@ -4,13 +4,14 @@
 //! itself did not know the outcome. After that, a refusal of another attempt can no longer make the operation
 //! "certainly not done". Reads have no effect, so a lost read leaves nothing uncertain.
 
+use super::options::HANDOVER_TIME;
 use super::outcome::{Cause, End, Failure};
 use super::write_id::WriteId;
 use super::writes::WriteName;
 use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_proto::kv::{KeyChanges, Op};
-use synod_proto::wire::{Request, RequestOp};
+use synod_proto::wire::{Code, Request, RequestOp};
 
 /// A write in doubt is settled in the last quarter of its time.
 const SETTLED_PART: u32 = 4;
@@ -72,6 +73,10 @@ pub(super) struct Operation {
     settle_at: Time,
     /// Number of attempts, of a watch: since the last reply.
     pub(super) tries: u32,
+    /// Those of them that were refused during a handover. They lengthen neither backoffs nor timeouts.
+    handover_tries: u32,
+    /// When the first handover that it has met should be over.
+    handover_until: Option<Time>,
     /// Number of all attempts. It tells their replies apart.
     pub(super) attempts: u64,
     /// How many times a connected endpoint was not asked because it could not serve this operation.
@@ -96,6 +101,8 @@ impl Operation {
             name: None,
             settle_at: deadline - deadline.since(now) / SETTLED_PART,
             tries: 0,
+            handover_tries: 0,
+            handover_until: None,
             attempts: 0,
             passed_over: 0,
             compacted: None,
@@ -151,6 +158,7 @@ impl Operation {
             *after = changes.revision;
         }
         (self.tries, self.failure, self.unserved_since) = (0, None, None);
+        (self.handover_tries, self.handover_until) = (0, None);
         // A node that is cut off replies without the missing changes, as often as it is asked.
         if self.compacted.is_none() {
             self.passed_over = 0;
@@ -205,13 +213,29 @@ impl Operation {
     /// When an attempt that is sent at `now` times out. Each attempt waits for twice as long as the one before, and `first`
     /// is the wait of the first. But a write in doubt leaves time to settle it, perhaps at another node.
     pub(super) fn attempt_until(&self, now: Time, first: Duration) -> Time {
-        let until = now + first * (1 << self.tries.min(ATTEMPT_DOUBLINGS_MAX));
+        let until = now + first * (1 << self.slow_tries().min(ATTEMPT_DOUBLINGS_MAX));
         let can_be_settled = self.fate_open && self.name.is_some_and(|name| name.valid_until.is_some());
         match can_be_settled {
             true if now < self.settle_at => until.min(self.settle_at),
             true => now + first,
             false => until,
         }
+    }
+
+    /// The attempts that count for backoffs and timeouts.
+    pub(super) fn slow_tries(&self) -> u32 {
+        self.tries.saturating_sub(self.handover_tries)
+    }
+
+    /// Notes a refusal, and returns whether it belongs to a handover.
+    pub(super) fn meets_handover(&mut self, now: Time, code: Code) -> bool {
+        if matches!(code, Code::NotLeader | Code::ShuttingDown) {
+            self.handover_until.get_or_insert(now + HANDOVER_TIME);
+        }
+        let is_expected = matches!(code, Code::NotLeader | Code::ShuttingDown | Code::NoLeader);
+        let is_met = is_expected && self.handover_until.is_some_and(|until| now < until);
+        self.handover_tries += u32::from(is_met);
+        is_met
     }
 
     /// The write has never run and never will: it may be tried again under another name.
@@ -289,7 +313,6 @@ impl Operation {
 mod tests {
     use super::*;
     use bytes::Bytes;
-    use synod_proto::wire::Code;
 
     fn write() -> Operation {
         let op = Op::Del {

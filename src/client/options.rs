@@ -30,6 +30,9 @@ pub(super) const PING_AFTER: Duration = Duration::from_secs(2);
 pub(super) const PONG_TIMEOUT: Duration = Duration::from_millis(1500);
 /// A watch ends if no node has served it for this time, and another cluster has appeared at one of the endpoints.
 pub(super) const REPLACED_AFTER: Duration = Duration::from_secs(10);
+/// After a node has given up leadership or is leaving, a successor is expected within this time. Until then an operation
+/// is retried without a growing backoff, which would last longer than the handover itself.
+pub(super) const HANDOVER_TIME: Duration = Duration::from_millis(100);
 /// Time between two requests for the member list.
 pub(super) const MEMBERS_EVERY: Duration = Duration::from_secs(30);
 /// Shortest time between two such requests to a node that refuses operations, or by the holder of a lock.

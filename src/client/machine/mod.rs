@@ -267,7 +267,7 @@ impl ClientMachine {
         };
         operation.unserved_since.get_or_insert(now);
         let (base, max) = (self.options.backoff_base, self.options.backoff_max);
-        let jitter = full_jitter(self.links.rng(), base, max, operation.tries.saturating_sub(1));
+        let jitter = full_jitter(self.links.rng(), base, max, operation.slow_tries().saturating_sub(1));
         let until = now + jitter.max(at_least) + self.budget.spend(now);
         self.operations.back_off(serial, until);
     }

@@ -176,10 +176,14 @@ impl ClientMachine {
         if code == Code::ShuttingDown {
             self.ask_leaving_node(now, refusal.endpoint, effects);
         }
+        let operation = self.operations.get_mut(serial);
+        let is_handover = operation.is_some_and(|operation| operation.meets_handover(now, code));
         if !code.is_retryable() {
             self.give_up(serial, effects);
         } else if code == Code::NotLeader && refusal.other_way && tries <= HINTED_TRIES_MAX {
             self.operations.make_ready(serial);
+        } else if is_handover {
+            self.retry(now, serial, self.options.backoff_base / 2);
         } else {
             self.retry(now, serial, refusal.retry_after);
         }

@@ -2,7 +2,7 @@
 
 use super::script::{CLUSTER, Script, done, get, hello_of, node_hello, not_done};
 use crate::machine::ClientMachine;
-use crate::options::{LEARNED_MAX, Options};
+use crate::options::{HANDOVER_TIME, LEARNED_MAX, Options};
 use synod_paxos::{LogTime, NodeId};
 use synod_proto::kv::Answer;
 use synod_proto::wire::nodes::{NodeList, NodeRecord, NodeRole};
@@ -177,4 +177,29 @@ fn a_new_client_begins_where_its_parent_is_if_its_own_endpoint_has_left() {
     script.client = ClientMachine::new(vec!["a".into()], Options::new(1, 2)).with_members_of(&script.client);
     script.trace.clear();
     assert_eq!(script.dials_of_a_read(), "d a");
+}
+
+#[test]
+fn retries_are_quick_for_as_long_as_a_handover_takes() {
+    let mut script = Script::at_a(&["a"]);
+    let began = script.now;
+    script.submit(2, get());
+    script.answer("a", not_done(Code::NotLeader));
+    loop {
+        let refused = script.now;
+        script.trace.clear();
+        script.wait_until_it_acts();
+        let waited_ms = script.now.since(refused).as_millis();
+        if refused.since(began) >= HANDOVER_TIME {
+            assert_eq!(waited_ms, 50, "afterwards, it waits as long as the node asks");
+            return;
+        }
+        assert!((5..=10).contains(&waited_ms), "{waited_ms} ms");
+        let no_leader = Outcome::NotDone {
+            code: Code::NoLeader,
+            retry_after_ms: 50,
+            detail: String::new(),
+        };
+        script.answer("a", no_leader);
+    }
 }
