@@ -97,6 +97,9 @@ fn start(flags: &[String]) -> (TestCluster, Client) {
         security.expect("the certificates are there"),
     );
     let mut client = Client::connect_with(&cluster.addresses(), options, security).expect("a client");
+    let is_current = |view: MembersView| view.members.iter().all(|member| member.problem.is_empty());
+    let has_settled = cluster.wait_until(CHANGE_MAX, |_| client.members().is_ok_and(is_current));
+    assert!(has_settled, "the founders are not current");
     let replica = NewMember {
         node: NodeId(4),
         address: cluster.address(4).to_string(),

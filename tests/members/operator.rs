@@ -20,12 +20,12 @@ pub(super) struct Operator {
 
 impl Operator {
     pub(super) fn start(founders: u16, all: u16, flags: &[&str]) -> Operator {
-        let mut cluster = start_cluster_within(founders, all, flags);
-        let is_upgraded = cluster.wait_until(PATIENCE, |nodes| {
-            (1..=founders).all(|id| nodes.status(id).is_some_and(|status| status["protocol_version"] == 3))
-        });
-        assert!(is_upgraded, "the cluster does not reach version 3");
-        Operator { cluster }
+        let cluster = start_cluster_within(founders, all, flags);
+        let mut operator = Operator { cluster };
+        // A change is refused until the founders have reported to the leader.
+        let is_current = |view: &Value| (0..founders.into()).all(|at: usize| view["members"][at]["problem"].is_null());
+        operator.wait_for_members(|view| view["complete"] == true && is_current(view));
+        operator
     }
 
     /// Starts shell commands, in which `db4:7001` stands for the address of node 4. Both outputs go to one pipe.
