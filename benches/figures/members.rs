@@ -30,6 +30,8 @@ pub(crate) struct Args {
 
 /// Time after a change in which the last clients find the leader.
 const WINDOW: Duration = Duration::from_millis(500);
+/// After a longer stall, the log of the nodes is printed.
+const TARGET_MS: f64 = 100.0;
 /// Time limit of one change.
 const CHANGE_MAX: Duration = Duration::from_secs(60);
 
@@ -121,9 +123,13 @@ fn measure((name, op): Kind, args: &Args) -> (String, Value) {
     for _ in 0..args.changes {
         load.receive();
         load.results.clear();
-        let from = now();
+        let (from, logged) = (now(), cluster.log().len());
         change(&mut cluster, &mut client, op);
-        silences.push(load.silence(from, now()));
+        let silence = load.silence(from, now());
+        if silence > TARGET_MS {
+            eprintln!("{name}: {silence:.0} ms\n{}", cluster.log()[logged..].join("\n"));
+        }
+        silences.push(silence);
         slowest.push(load.latencies(from, now()).at(1.0));
     }
     let failed = load.failed();
