@@ -781,6 +781,7 @@ fn hello(debug: &str) -> Hello {
         features: 0,
         kind: HelloKind::Node(Box::new(NodeHello {
             config: None,
+            receiver: None,
             node: NodeId(1),
             incarnation: Incarnation::default(),
             start: Start::default(),

@@ -37,6 +37,7 @@ const EVENTS: &[&str] = &[
     "Redis replies missing",
     "configurations",
     "is no member",
+    "dials the wrong node",
 ];
 
 /// `make soak SEEDS=2000` runs more of them.

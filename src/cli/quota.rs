@@ -34,7 +34,9 @@ impl Usage {
                 is_enforced: status["quota_enforced"] == true,
             })
         };
-        statuses.filter_map(usage).max_by_key(Usage::percent)
+        // The quota of a read replica limits no write.
+        let voters = statuses.filter(|status| status["role"] != "learner");
+        voters.filter_map(usage).max_by_key(Usage::percent)
     }
 
     fn percent(&self) -> u64 {

@@ -182,6 +182,7 @@ fn hello(kind: HelloKind) -> Vec<u8> {
 fn peer() -> HelloKind {
     HelloKind::Node(Box::new(NodeHello {
         config: None,
+        receiver: None,
         node: NodeId(2),
         incarnation: Incarnation {
             generation: 1,

@@ -324,6 +324,7 @@ pub(super) fn hello_of(cluster_id: u64, kind: HelloKind) -> Frame {
 pub(super) fn node_hello() -> NodeHello {
     NodeHello {
         config: None,
+        receiver: None,
         node: NodeId(2),
         incarnation: incarnation(2),
         start: start_of_2(),

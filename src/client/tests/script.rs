@@ -245,6 +245,7 @@ pub(super) fn hello_of(node: u16, cluster_id: u64) -> Hello {
         features: 0,
         kind: HelloKind::Node(Box::new(NodeHello {
             config: None,
+            receiver: None,
             node: NodeId(node),
             incarnation: Incarnation::default(),
             start: Start::default(),

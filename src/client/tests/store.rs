@@ -108,6 +108,7 @@ pub(crate) fn hello(node: u16, version: u16, log_time: LogTime) -> Hello {
         features: 0,
         kind: HelloKind::Node(Box::new(NodeHello {
             config: None,
+            receiver: None,
             node: NodeId(node),
             incarnation: Incarnation::default(),
             start: Start::default(),

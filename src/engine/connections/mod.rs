@@ -240,11 +240,12 @@ impl Connections {
                     actions.push(Action::Refuse(id, Refusal::of(Some(peer), code, detail)));
                     // This node must learn of another cluster at the addresses of its peers, because its own data
                     // directory may be in the wrong place. A node that dials in proves nothing of this kind.
+                    let is_peer = matches!(&hello.kind, HelloKind::Node(node) if node.node == peer);
+                    let is_trusted = is_peer && self.security.check(&hello.kind, &state.channel).is_ok();
                     if code == ErrorCode::WrongCluster {
                         let (from, dialled) = (peer, false);
                         actions.push(Action::Deliver(Input::Hello { from, hello, dialled }));
-                    } else if code == ErrorCode::UnknownNode && self.security.check(&hello.kind, &state.channel).is_ok()
-                    {
+                    } else if code == ErrorCode::UnknownNode && is_trusted {
                         actions.push(Action::Deliver(Input::Excluded { hello }));
                     }
                     return;

@@ -491,7 +491,7 @@ pub const LESSONS: [Lesson; 27] = [
         name: "alpha-window",
         rule: "A leader proposes at most α slots ahead of what it has applied, so it knows the voters of every slot that \
                it uses.",
-        broken: "It goes on proposing until it has applied the next configuration.",
+        broken: "It goes on proposing until it switches to the next configuration.",
         look: "A leader proposes a configuration, and further writes after it. The old voters choose one of them in a \
                slot that already belongs to the new voters. None of those has seen it, and they propose another entry \
                for the same slot.",
@@ -499,7 +499,7 @@ pub const LESSONS: [Lesson; 27] = [
         seed: 1,
         seeds: 600,
         nodes: 3,
-        faults: &[Fault::Kill, Fault::CutOneWay, Fault::SlowDisk],
+        faults: &[Fault::SlowDisk],
         read_lease: Duration::ZERO,
         watchers: 0,
         lockers: 0,

@@ -4,6 +4,7 @@
 //! id that is added again comes with whatever its disk holds. The operator reads no replies, so requests also meet a
 //! change in progress, arrive twice, or name an old configuration.
 
+use super::faults::FaultSet;
 use super::node::StopCause;
 use super::options::Options;
 use super::prng::{Prng, Stream};
@@ -92,6 +93,21 @@ impl World {
             self.send_as_operator(node, "the operator's request", bytes.clone())?;
         }
         Ok(())
+    }
+
+    /// The node that a dial reaches. Addresses are reused when members change, so now and then it is another one.
+    pub(super) fn node_at_address_of(&mut self, meant: usize) -> usize {
+        let is_faulty = self.liveness_phase.is_none() && self.options.faults == FaultSet::ALL;
+        let Some(Operator { rng, .. }) = self.operator.as_mut().filter(|_| is_faulty) else {
+            return meant;
+        };
+        let (other, is_stale) = (rng.usize(0..self.nodes.len()), rng.u8(0..20) == 0);
+        let has_changed = self.shared.checks.borrow().newest_configuration().number > 1;
+        if !is_stale || !has_changed || other == meant || !self.nodes[other].is_up() {
+            return meant;
+        }
+        self.shared.counts.borrow_mut().mark("dials the wrong node");
+        other
     }
 
     /// Lists all machines in every node's `--cluster`. Returns the nodes that still run with a shorter list.

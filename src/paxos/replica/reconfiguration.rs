@@ -116,11 +116,11 @@ impl Replica {
 
     /// `alpha-window`: the last slot whose voters are known to be those of this configuration.
     fn window_end(&self) -> Slot {
-        let ahead = match self.config.rules.alpha_window {
-            true => self.learner.applied().0 + self.config.alpha,
-            false => u64::MAX,
-        };
-        self.last_slot.unwrap_or(Slot(ahead))
+        if !self.config.rules.alpha_window {
+            return Slot(u64::MAX);
+        }
+        let ahead = Slot(self.learner.applied().0 + self.config.alpha);
+        self.last_slot.unwrap_or(ahead)
     }
 
     /// Whether an entry that this leader proposes now is sent at once. Otherwise it waits for the window, and is dropped

@@ -119,6 +119,9 @@ pub struct NodeHello {
     pub redis: RedisAddresses,
     /// The sender's configuration; `None`: the roster.
     pub config: Option<Announcement>,
+    /// The node that `remembered` describes. Another node may answer at its address. `None`: to a client, or from a build
+    /// before version 3.
+    pub receiver: Option<NodeId>,
 }
 
 /// The addresses of a node for clients of Redis, `host:port` each. Empty: the node does not serve them.
@@ -325,6 +328,7 @@ fn put_node_hello(hello: &NodeHello, of: &Hello, out: &mut Writer<'_>) {
     if of.version_max >= VERSION_WITH_CONFIG {
         out.flag(hello.config.is_some());
         hello.config.iter().for_each(|config| config.put(out));
+        hello.receiver.unwrap_or_default().put(out);
     }
 }
 
@@ -369,6 +373,10 @@ fn take_node_hello(features: u64, version_max: u16, from: &mut Reader<'_>) -> Re
         },
         config: match version_max >= VERSION_WITH_CONFIG && from.flag("has configuration")? {
             true => Some(Announcement::take(from, "configuration")?),
+            false => None,
+        },
+        receiver: match version_max >= VERSION_WITH_CONFIG {
+            true => Some(NodeId::take(from, "receiver")?).filter(|node| node.0 > 0),
             false => None,
         },
     })

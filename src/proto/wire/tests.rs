@@ -289,6 +289,7 @@ fn largest_hello() -> Hello {
                 number: 2,
                 ..synod_paxos::Announcement::founding(nodes.clone().map(NodeId).collect())
             }),
+            receiver: Some(NodeId(2)),
             roster: nodes.map(entry).collect(),
             lease_ms: hello::LEASE_MS_MAX,
             version: 1,

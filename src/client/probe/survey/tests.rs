@@ -27,6 +27,7 @@ fn survey(answers: &[Answer]) -> Survey {
             log_time: LogTime(0),
             redis: Default::default(),
             config: None,
+            receiver: None,
         },
         cluster: Cluster {
             name: "synod".into(),

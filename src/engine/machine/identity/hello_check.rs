@@ -29,6 +29,13 @@ pub(super) fn check(identity: &Identity, hello: &Hello) -> Result<(), (ErrorCode
         return refuse(ErrorCode::OwnId, format!("node id {} is this node's own", node.0));
     }
     if !identity.is_stranger(hello, peer) {
+        if let Some(meant) = meant_receiver(identity, peer).filter(|meant| *meant != identity.info.node) {
+            let words = format!(
+                "{} answers at the address that {node} has for {meant}",
+                identity.info.node
+            );
+            return refuse(ErrorCode::UnknownNode, words);
+        }
         let admitted = identity.members.admit(node, &config_of(peer));
         admitted.map_err(|words| (ErrorCode::UnknownNode, words))?;
     }
@@ -42,6 +49,24 @@ pub(super) fn check(identity: &Identity, hello: &Hello) -> Result<(), (ErrorCode
     } else {
         check_unfounded(identity, peer)
     }
+}
+
+/// The node that a HELLO is for. Another node must not take what is remembered of that one as proof that it has lost its
+/// own state. Older builds name no receiver, but the incarnation that they remember may be known here.
+fn meant_receiver(identity: &Identity, peer: &NodeHello) -> Option<NodeId> {
+    peer.receiver.or_else(|| {
+        let (remembered, _) = peer
+            .remembered
+            .filter(|(remembered, _)| *remembered != identity.info.incarnation)?;
+        let founders = peer.roster.iter().map(|entry| (entry.node, entry.incarnation));
+        let met = identity
+            .known_peers()
+            .into_iter()
+            .map(|(node, known)| (node, known.incarnation));
+        founders
+            .chain(met)
+            .find_map(|(node, known)| (known == remembered).then_some(node))
+    })
 }
 
 /// Whether a build that knows versions up to `known` can be a member: it can apply no entry of a later version.

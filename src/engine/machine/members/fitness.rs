@@ -11,6 +11,7 @@ use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_paxos::{Member, NodeId};
 use synod_proto::wire::Progress;
+use synod_proto::wire::hello::VERSION_WITH_CONFIG;
 
 /// The problem of a node that does not report.
 const NOT_CONNECTED: &str = "is not connected";
@@ -44,7 +45,14 @@ impl Fitness<'_> {
     /// # Errors
     /// Why it is not current among these `voters`, as the rest of a sentence that begins with its name.
     pub(super) fn current_for(self, node: NodeId, voters: &[NodeId]) -> Result<Duration, String> {
-        let report = self.report(node).ok_or(NOT_CONNECTED)?;
+        let is_older = self
+            .machine
+            .identity
+            .version_of(node)
+            .is_some_and(|known| known < VERSION_WITH_CONFIG);
+        let report = self
+            .report(node)
+            .ok_or(if is_older { "runs an older build" } else { NOT_CONNECTED })?;
         let since = match node == self.machine.settings.node {
             true => Some(self.machine.started),
             false => self.machine.reports.keeps_up_since(node),
@@ -70,7 +78,11 @@ impl Fitness<'_> {
             .map_err(|problem| format!("{node} {problem}"))?;
         let Machine { settings, state, .. } = self.machine;
         match self.report(node) {
-            Some(report) if report.free_bytes < settings.disk_reserve => Err(format!("{node} is out of disk space")),
+            Some(report) if report.free_bytes < settings.disk_reserve => Err(format!(
+                "{node} is short of disk space: it has {} MiB for data, and needs the leader's --disk-reserve of {} MiB",
+                report.free_bytes >> 20,
+                settings.disk_reserve >> 20
+            )),
             Some(report) if report.quota_bytes < state.usage().min(self.machine.quota().lowest.0) => {
                 Err(format!("the data exceeds the --quota of {node}"))
             }
@@ -150,7 +162,7 @@ impl Fitness<'_> {
         Err(format!(
             "{} could found a second cluster after a disk loss: restart {} with --cluster {}",
             names(&short),
-            if short.len() == 1 { "it" } else { "each" },
+            if short.len() == 1 { "it" } else { "them, one at a time," },
             Vec::from_iter(list).join(",")
         ))
     }

@@ -128,7 +128,13 @@ impl Machine {
             return Err(not_done(Code::Busy));
         }
         if self.state.version() < VERSION_WITH_CONFIG {
-            let detail = format!("this needs protocol version {VERSION_WITH_CONFIG}: run `{UPGRADE_DETAIL}`");
+            let detail = match self.upgrade_obstacle() {
+                None => format!("this needs protocol version {VERSION_WITH_CONFIG}: run `{UPGRADE_DETAIL}`"),
+                Some(obstacle) => format!(
+                    "this needs protocol version {VERSION_WITH_CONFIG} ({obstacle}): start all members with this build, a lost \
+                     one under its id with an empty data directory, and run `{UPGRADE_DETAIL}`"
+                ),
+            };
             return Err(not_supported(detail));
         }
         Ok(())

@@ -299,7 +299,7 @@ fn node_hello() -> impl Strategy<Value = NodeHello> {
     let identity = (node(), incarnation(), start(), option::of((incarnation(), start())));
     let listed = btree_set(node(), 0..8);
     let addresses = (".{0,20}", ".{0,20}", ".{0,20}", ".{0,20}");
-    let log = (any::<u16>(), count(), announcement());
+    let log = (any::<u16>(), count(), announcement(), option::of(node()));
     (identity, any::<bool>(), addresses, listed, base(), roster(), log).prop_map(
         |(
             identity,
@@ -308,7 +308,7 @@ fn node_hello() -> impl Strategy<Value = NodeHello> {
             listed,
             base,
             roster,
-            (version, log_time, config),
+            (version, log_time, config, receiver),
         )| {
             NodeHello {
                 node: identity.0,
@@ -326,6 +326,7 @@ fn node_hello() -> impl Strategy<Value = NodeHello> {
                 log_time: LogTime(log_time),
                 redis: RedisAddresses { store, sentinel },
                 config,
+                receiver,
             }
         },
     )
@@ -343,7 +344,7 @@ fn with_its_fields(version_max: u16, features: u64, mut kind: HelloKind) -> Hell
             node.lease_ms = 500;
         }
         if version_max < 3 {
-            node.config = None;
+            (node.config, node.receiver) = (None, None);
         }
         if version_max < 2 {
             (node.version, node.log_time) = (1, LogTime(0));

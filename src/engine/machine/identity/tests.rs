@@ -1,0 +1,124 @@
+//! Tests of one identity with hand-made records and HELLOs.
+
+use super::*;
+
+const LENGTH: Duration = Duration::from_millis(646);
+const OWN: NodeId = NodeId(1);
+const PEER: NodeId = NodeId(2);
+const ALL: [NodeId; 3] = [OWN, PEER, NodeId(3)];
+
+/// A node of three, started with leases, after the recovery of these records.
+fn recovered(read_back: impl IntoIterator<Item = Record>) -> Identity {
+    let mut identity = identity_of(OWN);
+    read_back.into_iter().for_each(|record| identity.recover(record));
+    identity
+}
+
+fn identity_of(node: NodeId) -> Identity {
+    let mut settings = Settings::new(node, ALL.to_vec());
+    settings.read_lease = LENGTH;
+    Identity::new(&settings)
+}
+
+/// The HELLO of a peer that knows the cluster as founded with an older incarnation of this node.
+fn hello_of_founded_peer() -> Hello {
+    let roster = ALL.map(|node| RosterEntry {
+        node,
+        incarnation: Incarnation {
+            generation: 0,
+            token: 100 + u64::from(node.0),
+        },
+        base: Base::default(),
+    });
+    let mut peer = identity_of(PEER);
+    for record in [Record::Lease(646), Record::Roster(roster.to_vec()), Record::Founded] {
+        peer.recover(record);
+    }
+    peer.hello_to(Some(OWN))
+}
+
+/// The log of a node was damaged and set aside. The first peer that it meets fixes the length of leases. The roster
+/// comes later, with the new incarnation. A checkpoint between the two must repeat the length: otherwise the next
+/// start takes the cluster for one without leases.
+#[test]
+fn a_checkpoint_between_the_length_of_leases_and_the_roster_carries_the_length() {
+    let hello = hello_of_founded_peer();
+    let HelloKind::Node(peer) = &hello.kind else {
+        unreachable!("it is of a node")
+    };
+    assert!(peer.founded && peer.lease_ms == 646);
+
+    let mut identity = recovered([]);
+    let records = identity.on_hello(PEER, &hello, true, 0);
+    assert!(records.contains(&Record::Lease(646)), "{records:?}");
+    assert!(
+        !records.iter().any(|record| matches!(record, Record::Roster(_))),
+        "{records:?}"
+    );
+
+    let carried = identity.carried(None);
+    let behind_it = [Record::Roster(peer.roster.clone()), Record::Founded];
+    let again = recovered(carried.into_iter().chain(behind_it));
+    assert_eq!(again.check_options(), Ok(()));
+    assert_eq!(again.lease_length(), LENGTH);
+}
+
+#[test]
+fn a_hello_that_was_meant_for_another_node_is_refused_with_or_without_its_receiver() {
+    let HelloKind::Node(founded) = hello_of_founded_peer().kind else {
+        unreachable!("it is of a node")
+    };
+    let (meant, incarnation, start) = (NodeId(3), founded.roster[2].incarnation, Start::default());
+    let records = [Record::Lease(646), Record::Roster(founded.roster), Record::Founded];
+    let mut peer = identity_of(PEER);
+    let met = Record::Peer {
+        node: meant,
+        incarnation,
+        start,
+    };
+    records
+        .iter()
+        .cloned()
+        .chain([met])
+        .for_each(|record| peer.recover(record));
+    for receiver in [Some(meant), None] {
+        let mut hello = peer.hello_to(Some(meant));
+        if let HelloKind::Node(node) = &mut hello.kind {
+            node.receiver = receiver;
+        }
+        let refusal = (
+            ErrorCode::UnknownNode,
+            "n1 answers at the address that n2 has for n3".into(),
+        );
+        assert_eq!(recovered(records.clone()).check_hello(&hello), Err(refusal));
+    }
+}
+
+#[test]
+fn a_length_that_stands_behind_the_roster_is_the_length() {
+    let roster = Record::Roster(Vec::new());
+    assert_eq!(recovered([roster.clone()]).lease_length(), Duration::ZERO);
+    assert_eq!(
+        recovered([roster.clone(), Record::Lease(646), roster]).lease_length(),
+        LENGTH
+    );
+}
+
+#[test]
+fn a_node_of_another_cluster_does_not_replace_the_address_of_a_peer() {
+    let mut identity = identity_of(OWN);
+    let advertising = |address: &str| {
+        let mut hello = identity_of(PEER).hello_to(Some(OWN));
+        if let HelloKind::Node(node) = &mut hello.kind {
+            node.advertise = address.into();
+        }
+        hello
+    };
+    identity.on_hello(PEER, &advertising("peer:7001"), false, 0);
+    let other = Hello {
+        cluster_name: "other".into(),
+        ..advertising("stranger:7001")
+    };
+    identity.on_hello(PEER, &other, false, 0);
+    assert_eq!(&*identity.address_of(PEER), "peer:7001");
+}
