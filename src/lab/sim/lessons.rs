@@ -495,8 +495,8 @@ pub const LESSONS: [Lesson; 27] = [
         look: "A leader proposes a configuration, and further writes after it. The old voters choose one of them in a \
                slot that already belongs to the new voters. None of those has seen it, and they propose another entry \
                for the same slot.",
-        shows: "never-propose-over-chosen",
-        seed: 1,
+        shows: "one-chosen-entry-per-slot",
+        seed: 7,
         seeds: 600,
         nodes: 3,
         faults: &[Fault::SlowDisk],

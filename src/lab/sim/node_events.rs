@@ -144,7 +144,7 @@ impl World {
         for (at, out) in left.drain(..) {
             match out {
                 Out::Dial(connection, peer) => {
-                    let acceptor = self.node_at_address_of(usize::from(peer.0) - 1);
+                    let acceptor = self.node_at_address_of(usize::from(peer.0) - 1, node);
                     self.dial(connection, Host::Node(node), acceptor, at);
                 }
                 Out::Frame(connection, bytes) => self.send(connection, Host::Node(node), bytes, at),

@@ -96,14 +96,14 @@ impl World {
     }
 
     /// The node that a dial reaches. Addresses are reused when members change, so now and then it is another one.
-    pub(super) fn node_at_address_of(&mut self, meant: usize) -> usize {
+    pub(super) fn node_at_address_of(&mut self, meant: usize, dialler: usize) -> usize {
         let is_faulty = self.liveness_phase.is_none() && self.options.faults == FaultSet::ALL;
         let Some(Operator { rng, .. }) = self.operator.as_mut().filter(|_| is_faulty) else {
             return meant;
         };
         let (other, is_stale) = (rng.usize(0..self.nodes.len()), rng.u8(0..20) == 0);
         let has_changed = self.shared.checks.borrow().newest_configuration().number > 1;
-        if !is_stale || !has_changed || other == meant || !self.nodes[other].is_up() {
+        if !is_stale || !has_changed || [meant, dialler].contains(&other) || !self.nodes[other].is_up() {
             return meant;
         }
         self.shared.counts.borrow_mut().mark("dials the wrong node");
