@@ -176,7 +176,11 @@ impl ClientMachine {
         if code == Code::ShuttingDown {
             self.ask_leaving_node(now, refusal.endpoint, effects);
         }
-        let operation = self.operations.get_mut(serial);
+        let mut operation = self.operations.get_mut(serial);
+        if let Some(watch) = operation.as_mut().filter(|operation| operation.compacted.is_some()) {
+            // A node that is no member will not supply the changes that the members have forgotten.
+            watch.passed_over += usize::from(matches!(code, Code::NotFounded | Code::ShuttingDown));
+        }
         let is_handover = operation.is_some_and(|operation| operation.meets_handover(now, code));
         if !code.is_retryable() {
             self.give_up(serial, effects);

@@ -256,6 +256,19 @@ fn a_node_that_is_cut_off_does_not_hide_that_all_others_have_forgotten_the_chang
 }
 
 #[test]
+fn a_node_that_is_no_member_does_not_hide_that_the_members_have_forgotten_the_changes() {
+    for code in [Code::NotFounded, Code::ShuttingDown] {
+        let mut script = Script::watching();
+        script.answer("a", compacted(90));
+        script.goes_on_at("b", 2);
+        script.answer("b", not_done(code));
+        script.goes_on_at("c", 3);
+        script.answer("c", compacted(90));
+        assert_eq!(script.ends, [(1, End::Done(Served::Compacted { after: 90 }))]);
+    }
+}
+
+#[test]
 fn nodes_of_an_older_build_do_not_hide_that_the_others_have_forgotten_the_changes() {
     let mut script = Script::watching();
     script.answer("a", compacted(90));
