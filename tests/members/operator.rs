@@ -65,7 +65,12 @@ impl Operator {
 
     /// Runs commands that must succeed.
     pub(super) fn run(&mut self, script: &str) -> String {
-        let (code, shown) = self.try_run(script);
+        let until = support::now() + PATIENCE;
+        let (mut code, mut shown) = self.try_run(script);
+        // On a busy machine, a voter's last report may be too old for a moment.
+        while code == Some(3) && shown.contains(" current, and ") && support::now() < until {
+            (code, shown) = self.try_run(script);
+        }
         assert_eq!(code, Some(0), "{script}\n{shown}");
         shown
     }

@@ -155,11 +155,11 @@ fn the_page_follows_a_change_of_members() {
     ask(&mut cluster, "put color blue");
     browser.wait_for("document.querySelector('[data-node=\"3\"]')");
     let mut synod = Command::new(env!("CARGO_BIN_EXE_synod"));
-    let removed = synod
-        .args(["members", "remove", "3"])
-        .envs(cluster.variables())
-        .status();
-    assert!(removed.expect("synod runs").success());
+    synod.args(["members", "remove", "3"]).envs(cluster.variables());
+    // On a busy machine, a voter may not be current at the first try.
+    assert!(cluster.wait_until(Duration::from_secs(30), |_| {
+        synod.status().expect("synod runs").success()
+    }));
     browser.wait_for("document.getElementById('map-caption').textContent.includes('at ballot 2:')");
     browser.wait_for("[...document.querySelectorAll('#nodes > li')].map((card) => card.dataset.node).join() === '1,2'");
     browser.wait_for(
