@@ -188,6 +188,9 @@ impl ClientMachine {
             self.operations.make_ready(serial);
         } else if is_handover {
             self.retry(now, serial, self.options.backoff_base / 2);
+        } else if code == Code::NotFounded && (tries as usize) < self.links.all().count() {
+            // It may only be waiting to be added. Its delay does not apply to the other endpoints.
+            self.retry(now, serial, Duration::ZERO);
         } else {
             self.retry(now, serial, refusal.retry_after);
         }

@@ -353,16 +353,15 @@ impl Checks {
         self.lost_state.contains_key(&node)
     }
 
-    /// Whether all other voters have a later start of `node` on disk. An old copy of its directory from this start is
-    /// then recognised by the first voter that it meets.
+    /// Whether an old copy of a node's directory from this start is recognised before it votes. The copy may be in any
+    /// earlier configuration, so all voters that it ever had beside it must have a later start on disk.
     pub(crate) fn is_known_as_old(&self, node: NodeId, start: Start) -> bool {
-        let disks = (1..).map(NodeId).zip(&self.disks);
-        let mut others = disks.filter(|(other, _)| *other != node && self.is_needed(*other));
-        others.all(|(_, disk)| {
-            disk.starts
-                .get(&node)
-                .is_some_and(|known| known.counter > start.counter)
-        })
+        let knows_later = |other: &NodeId| {
+            let known = self.disks[usize::from(other.0) - 1].starts.get(&node);
+            *other == node || known.is_some_and(|known| known.counter > start.counter)
+        };
+        let mut with_node = self.configurations.all_voters().filter(|voters| voters.contains(&node));
+        with_node.all(|voters| voters.len() > 1 && voters.iter().all(knows_later))
     }
 
     fn disk_mut(&mut self, node: NodeId) -> &mut DiskState {

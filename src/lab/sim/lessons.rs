@@ -61,7 +61,7 @@ pub const LESSONS: [Lesson; 27] = [
         look: "A node promises a ballot and loses power before the promise is on its disk. After the restart it \
                knows only an older ballot and would vote for it, but a new leader already relies on the promise.",
         shows: "promise-survives-restart",
-        seed: 8,
+        seed: 22,
         seeds: 300,
         nodes: 3,
         faults: &[Fault::PowerCutInOperation, Fault::PowerCut, Fault::SlowDisk],
@@ -79,7 +79,7 @@ pub const LESSONS: [Lesson; 27] = [
         look: "A node promises a ballot and restarts. Then it accepts an entry of an older leader, below its own \
                promise. The new leader relied on that promise.",
         shows: "never-accept-below-promise",
-        seed: 15,
+        seed: 50,
         seeds: 150,
         nodes: 3,
         faults: &[Fault::Duel, Fault::KillInOperation, Fault::CutOneWay, Fault::SlowDisk],
@@ -116,7 +116,7 @@ pub const LESSONS: [Lesson; 27] = [
         look: "Two nodes hold different entries for one slot, accepted at different ballots. The newer one may be \
                chosen already. The new leader proposes the older one, and the slot gets two values.",
         shows: "highest-ballot-wins",
-        seed: 50,
+        seed: 9,
         seeds: 300,
         nodes: 3,
         faults: &[Fault::Kill, Fault::CutOneWay, Fault::RestartAround],
@@ -188,7 +188,7 @@ pub const LESSONS: [Lesson; 27] = [
         look: "A node learns a slot before the previous one and applies it. No other node ever has the resulting \
                state.",
         shows: "same-log-same-state",
-        seed: 3,
+        seed: 1,
         seeds: 20,
         nodes: 3,
         faults: &[Fault::Loss, Fault::Reorder],
@@ -279,7 +279,7 @@ pub const LESSONS: [Lesson; 27] = [
         broken: "The second copy runs again.",
         look: "A client loses a reply and repeats its write. Both copies are chosen, in two slots, and both run.",
         shows: "run-writes-once",
-        seed: 3,
+        seed: 5,
         seeds: 300,
         nodes: 3,
         faults: &[Fault::Kill, Fault::CutClient, Fault::LateDuplicate],
@@ -298,7 +298,7 @@ pub const LESSONS: [Lesson; 27] = [
                Without the record, the answer is \"too late\": the write never ran and never will. The client would \
                repeat it, and it would run twice.",
         shows: "never-deny-proposed-write",
-        seed: 55,
+        seed: 67,
         seeds: 300,
         nodes: 3,
         faults: &[
@@ -476,7 +476,7 @@ pub const LESSONS: [Lesson; 27] = [
                leader considers it chosen and tells its client. The next leader need not meet any node that knows \
                the entry.",
         shows: "done-after-apply",
-        seed: 39,
+        seed: 1,
         seeds: 200,
         nodes: 5,
         faults: &[Fault::LostVote],
@@ -496,7 +496,7 @@ pub const LESSONS: [Lesson; 27] = [
                slot that already belongs to the new voters. None of those has seen it, and they propose another entry \
                for the same slot.",
         shows: "one-chosen-entry-per-slot",
-        seed: 7,
+        seed: 106,
         seeds: 600,
         nodes: 3,
         faults: &[Fault::SlowDisk],

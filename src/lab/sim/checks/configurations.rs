@@ -70,6 +70,12 @@ impl Configurations {
         takes_effect.then(|| Arc::clone(next))
     }
 
+    /// The voters of each configuration that was chosen, or may be.
+    pub(super) fn all_voters(&self) -> impl Iterator<Item = Vec<NodeId>> {
+        let all = self.chosen.iter().chain(self.proposed.values());
+        all.map(|configuration| configuration.ids(MemberRole::Voter))
+    }
+
     /// Those whose voters may still be needed: from the last one that has chosen an entry, to all that are proposed.
     fn in_use(&self) -> impl Iterator<Item = &Arc<Configuration>> {
         let begun = self.ballot.config() as usize - 1;
@@ -107,12 +113,6 @@ impl Checks {
     /// The founders.
     pub(crate) fn founders(&self) -> Vec<NodeId> {
         self.configurations.chosen[0].ids(MemberRole::Voter)
-    }
-
-    /// Whether `node` votes in a configuration that may still be needed.
-    pub(super) fn is_needed(&self, node: NodeId) -> bool {
-        let mut in_use = self.configurations.in_use();
-        in_use.any(|configuration| configuration.member(node).is_some_and(Member::is_voter))
     }
 
     /// For each configuration that may still be needed: its voters, and those of them that could vote there.
