@@ -259,7 +259,7 @@ fn the_founding_backup_can_be_restored_into_a_node_again() {
 }
 
 #[test]
-fn a_node_refuses_members_that_differ_from_its_directory() {
+fn another_list_of_members_founds_no_second_cluster_from_a_directory() {
     let all = Directories::make();
     let [first, second, third, ..] = ids()[..] else {
         unreachable!("five")
@@ -267,17 +267,19 @@ fn a_node_refuses_members_that_differ_from_its_directory() {
     let mut more = ids();
     more.push(NodeId(6));
     for directory in [OldCopy, Damaged] {
-        for members in [vec![first, second, third], more.clone()] {
+        for members in [vec![first], vec![first, second, third], more.clone()] {
             let mut cluster = Cluster::new(SIZE, 7_000);
             cluster.put_directory(first, all.of(directory, first));
-            let words = cluster
+            cluster
                 .start_with(first, &members)
-                .expect_err("it was founded with five");
+                .expect("the list only supplies addresses");
+            cluster.run_for(Duration::from_secs(2));
+            let machine = cluster.machine(first).expect("it runs");
+            let keeps_members = !machine.is_founded() || machine.member_ids() == ids();
             assert!(
-                words.contains("founded with members 1, 2, 3, 4, 5"),
-                "{directory:?}: {words}"
+                keeps_members && machine.replica().leader().is_none(),
+                "{directory:?}, {members:?}"
             );
-            cluster.start(first).expect("the same members are fine");
         }
     }
 }
@@ -296,7 +298,7 @@ fn an_unfounded_node_with_a_roster_keeps_its_members() {
     let words = cluster
         .start_with(first, &[first])
         .expect_err("it would found a cluster of one");
-    assert!(words.contains("founded with members 1, 2, 3"), "{words}");
+    assert!(words.contains("begun to found a cluster of nodes 1, 2, 3"), "{words}");
 }
 
 #[test]

@@ -136,12 +136,12 @@ impl Machine {
         (!obstacles.is_empty()).then(|| obstacles.join("; "))
     }
 
-    /// Whether this node has accepted a change of the version, and does not know yet whether it is chosen.
+    /// Whether this node has proposed or accepted a change of the version, and does not know yet whether it is chosen.
     pub(super) fn has_open_upgrade(&self) -> bool {
         let first = self.state.applied().next();
         let acceptor = self.replica.acceptor().into_iter();
         let mut votes = acceptor.flat_map(|acceptor| acceptor.votes_from(first));
-        votes.any(|(_, vote)| vote.entry.kind == EntryKind::Version)
+        self.clients.writes.awaits(EntryKind::Version) || votes.any(|(_, vote)| vote.entry.kind == EntryKind::Version)
     }
 
     /// Closes the connections with nodes that cannot apply entries of the version in force.

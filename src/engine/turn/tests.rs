@@ -141,6 +141,12 @@ fn node(
         ..Options::new(id, "test", 7)
     };
     let (mut storage, identity) = Storage::open(disk.clone(), &options).unwrap();
+    let founder = |node: &NodeId| synod_proto::wire::RosterEntry {
+        node: *node,
+        incarnation: identity.incarnation,
+        base: Default::default(),
+    };
+    let roster = (known == Some(Record::Founded)).then(|| Record::Roster(nodes.iter().map(founder).collect()));
     let settings = Settings {
         incarnation: identity.incarnation,
         start: identity.start(),
@@ -154,7 +160,10 @@ fn node(
     let proposal_bytes = settings.window_bytes as u64;
     let mut machine = Machine::new(settings);
     storage.recover(|record| machine.recover(record).unwrap()).unwrap();
-    known.into_iter().for_each(|record| machine.recover(record).unwrap());
+    roster
+        .into_iter()
+        .chain(known)
+        .for_each(|record| machine.recover(record).unwrap());
     let mut turn = Turn::new(machine, storage, None, proposal_bytes, 64 << 20).unwrap();
     let mut env = RecordingEnvironment::default();
     turn.start(&mut env).unwrap();

@@ -259,7 +259,12 @@ impl Members {
 
     fn addresses_of(&self, node: NodeId) -> Vec<Arc<str>> {
         let mut addresses = Vec::new();
-        for known in [&self.listed, &self.configured, &self.advertised] {
+        // Only a founded peer has shown the id of the cluster. No other may make this node dial an address.
+        let is_founded = self.config_at(node).is_some_and(|config| config.number != UNFOUNDED);
+        for known in [&self.listed, &self.configured]
+            .into_iter()
+            .chain(is_founded.then_some(&self.advertised))
+        {
             let new = known
                 .get(&node)
                 .filter(|new| !new.is_empty() && !addresses.contains(*new));

@@ -304,10 +304,12 @@ mod tests {
         let mut memory = StateLoss::new(1);
         let own = life(1, 10);
         assert_eq!(memory.hear(N1, life(4, 44), false, own, &three()), Verdict::Lost);
+        memory.note_report(N1);
         memory.lose("n1 remembers another".into(), 7);
         assert!(memory.is_silent(6) && !memory.is_silent(7));
         assert_eq!(memory.next_incarnation(own, &[], N3, &three()), None, "one of two");
         assert_eq!(memory.hear(N2, life(2, 22), false, own, &three()), Verdict::Fine);
+        memory.note_report(N2);
         let next = memory.next_incarnation(own, &[], N3, &three()).expect("two of two");
         assert_eq!(next.generation, 5);
         memory.take(next, 9);

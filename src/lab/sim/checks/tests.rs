@@ -139,6 +139,7 @@ fn slots_that_an_old_copy_learns_after_its_votes_may_stay_in_its_log() {
     let mut checks = Checks::new(5);
     let least = most(&checks, [445, 440]);
     checks.on_disk_loss(NODE);
+    checks.chosen_upto = Slot(445);
     let copied = [524, 525].map(|slot| Record::Accepted {
         slot: Slot(slot),
         ballot: Ballot { round: 4, node: NODE },
