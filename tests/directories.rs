@@ -270,9 +270,11 @@ fn another_list_of_members_founds_no_second_cluster_from_a_directory() {
         for members in [vec![first], vec![first, second, third], more.clone()] {
             let mut cluster = Cluster::new(SIZE, 7_000);
             cluster.put_directory(first, all.of(directory, first));
-            cluster
-                .start_with(first, &members)
-                .expect("the list only supplies addresses");
+            if let Err(words) = cluster.start_with(first, &members) {
+                // A node that lists no peer has none to recover from.
+                assert!(members.len() == 1 && words.contains("is damaged"), "{words}");
+                continue;
+            }
             cluster.run_for(Duration::from_secs(2));
             let machine = cluster.machine(first).expect("it runs");
             let keeps_members = !machine.is_founded() || machine.member_ids() == ids();

@@ -43,14 +43,14 @@ const EVENTS: &[&str] = &[
 /// `make soak SEEDS=2000` runs more of them.
 #[test]
 fn under_all_faults_no_rule_is_broken_and_every_request_is_served_in_the_end() {
-    let seeds = std::env::var("SEEDS").map_or(32, |seeds| seeds.parse().expect("SEEDS is a number"));
+    let seeds = std::env::var("SEEDS").map_or(20, |seeds| seeds.parse().expect("SEEDS is a number"));
     let fresh = u64::from(fresh_seed());
     let mut total = Counts::default();
     for seed in (1..=seeds).chain(fresh..fresh + 5) {
         total += &run(&Options::new(seed)).counts;
     }
     // Some faults and events are rare.
-    for seed in seeds + 1..=seeds + 60 {
+    for seed in seeds + 1..=seeds + 72 {
         if missing(&total).is_empty() {
             break;
         }

@@ -75,13 +75,6 @@ fn small_worlds() -> Vec<World> {
             ..World::new("a slot, two inputs a turn, a crash of the leader, all messages kept", 1)
                 .with_crashes([1, 0, 0], 1)
         },
-        // A turn is long enough for a whole leadership, and a crash loses everything that it wrote.
-        World {
-            ballots: [2, 0, 0],
-            turn: 4,
-            forgets: false,
-            ..World::new("a slot, four inputs a turn, one proposer that crashes", 1).with_crashes([1, 0, 0], 1)
-        },
         World {
             leads: true,
             nacks: true,
@@ -133,6 +126,13 @@ fn no_state_of_a_small_world_breaks_a_rule() {
 fn larger_worlds() -> Vec<World> {
     vec![
         World::new("two slots", 2),
+        // A turn is long enough for a whole leadership, and a crash loses everything that it wrote.
+        World {
+            ballots: [2, 0, 0],
+            turn: 4,
+            forgets: false,
+            ..World::new("a slot, four inputs a turn, one proposer that crashes", 1).with_crashes([1, 0, 0], 1)
+        },
         // Keeps messages that should have no effect, such as a vote for a ballot that its leader left.
         World {
             leads: true,
