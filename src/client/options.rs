@@ -37,7 +37,7 @@ pub(super) const HANDOVER_TIME: Duration = Duration::from_millis(100);
 pub(super) const MEMBERS_EVERY: Duration = Duration::from_secs(30);
 /// Shortest time between two such requests to a node that refuses operations, or by the holder of a lock.
 pub(super) const MEMBERS_PAUSE: Duration = Duration::from_secs(1);
-/// Most addresses that are learned from member lists and leader hints, in addition to the configured ones.
+/// Maximum number of addresses learned from member lists and leader hints, in addition to the configured ones.
 pub const LEARNED_MAX: usize = MEMBERS_MAX;
 /// Most open operations of one machine. Further ones are refused as not done.
 pub const OPERATIONS_MAX: usize = 4096;

@@ -15,7 +15,7 @@ use synod_proto::wire::{Frame, Hello, HelloKind, Transfer};
 
 /// Bytes that are read at once.
 const READ_BYTES: usize = 64 << 10;
-/// Most bytes that an error quotes from a server that answers in text.
+/// Maximum number of bytes that an error quotes from a server that answers in text.
 const TEXT_BYTES_MAX: usize = 200;
 
 /// A connection to a node after the handshake.

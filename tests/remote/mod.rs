@@ -14,7 +14,7 @@ const SYNOD: &str = env!("CARGO_BIN_EXE_synod");
 /// Time limit of every wait, which is sufficient on a busy machine, too.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Where and as whom `synod` runs.
+/// The host and the user with which `synod` runs.
 struct Shell<'a> {
     program: Box<dyn Fn() -> Command + 'a>,
     variables: Vec<(&'static str, OsString)>,

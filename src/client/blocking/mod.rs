@@ -259,7 +259,7 @@ impl Client {
         self.pool.unknown_write(0, self.token)
     }
 
-    /// Runs an operation that is of no use after `time_left`.
+    /// Runs an operation that times out after `time_left`.
     fn run_within(&mut self, op: RequestOp, time_left: Duration) -> io::Result<End> {
         self.run_to_end(|pool, now, token, timeout| pool.submit(now, 0, token, op, timeout.min(time_left)))
     }

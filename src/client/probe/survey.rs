@@ -60,7 +60,7 @@ pub struct Survey {
 /// The status of an endpoint, or of a member that is none of the endpoints.
 #[derive(Clone, Debug)]
 pub struct NodeStatus {
-    /// `None`: nobody answers at this endpoint, and no member is known to have its address.
+    /// `None`: this endpoint does not answer, and no member is known to have its address.
     pub id: Option<NodeId>,
     /// The endpoint, or the address that the member advertises. Empty: not known.
     pub address: String,
@@ -205,7 +205,7 @@ impl Survey {
         for group in unreached.collect::<Vec<_>>().chunks_mut(RELAYS_MAX) {
             in_parallel(group, |(routes, row)| row.relay(routes))?;
         }
-        // A member whose address nobody knows is probably one of the silent endpoints, and is not listed twice.
+        // A member with an unknown address is probably one of the silent endpoints, and is not listed twice.
         let is_unplaced = |row: &NodeStatus| row.address.is_empty() && row.answer.is_err();
         if rows.iter().filter(|row| is_unplaced(row)).count() <= rows.iter().filter(|row| row.id.is_none()).count() {
             rows.retain(|row| !is_unplaced(row));

@@ -490,7 +490,8 @@ impl State {
     }
 
     /// Passes the next items to `give`: configurations, sessions and clients by id, then keys in order. Stops when the
-    /// sizes that `give` returns reach `bytes_max`, which must be above 0. Returns whether there are more. The snapshot ends after the last item.
+    /// sizes that `give` returns reach `bytes_max`, which must be above 0. Returns whether there are more. The snapshot
+    /// ends after the last item.
     ///
     /// # Errors
     /// [`Mismatch`] after the last item, if the items do not match the digest of the state. Then the memory of this

@@ -19,7 +19,7 @@ use synod_proto::wire::hello::VERSION_WITH_CONFIG;
 use synod_proto::wire::members::NewMember;
 use synod_proto::wire::{Frame, MembersOp, MembersRequest, Request, RequestOp, frame};
 
-/// Most voters that the operator asks for.
+/// Maximum number of voters that the operator requests.
 const VOTERS_MAX: usize = 5;
 /// Longest pause between two requests, microseconds.
 const PAUSE_US: u64 = 1_200_000;

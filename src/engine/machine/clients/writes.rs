@@ -18,7 +18,7 @@ use synod_paxos::{Entry, EntryKind, Role, Slot};
 use synod_proto::wire::body::Batch;
 use synod_proto::wire::{Code, DecodeError, Outcome, Served};
 
-/// Most requesters that wait for one change of version or members.
+/// Maximum number of requesters waiting for one change of version or members.
 const CHANGE_WAITERS_MAX: usize = 1_000;
 
 /// All writes that clients wait for at this leader.

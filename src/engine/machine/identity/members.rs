@@ -1,4 +1,4 @@
-//! What this node knows about the members: its own configuration, those that peers announce, and whom it connects with.
+//! What this node knows about the members: its own configuration, those that peers announce, and which peers to dial.
 //!
 //! Invariant:
 //! * `newer-configuration-decides-links`: Two nodes of a cluster connect if the newer configuration lists the node that is

@@ -2,7 +2,7 @@
 //!
 //! A change with new voters takes two configurations. The first adds them as learners and records every member's target
 //! role. The second, which the leader proposes by itself, applies all targets at once. So the voters never pass through a
-//! set that nobody asked for.
+//! set that was not requested.
 //!
 //! Not here: whether the nodes are fit for the change (`fitness`).
 
