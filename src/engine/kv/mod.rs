@@ -12,6 +12,7 @@
 //!   table that both are. `replies`: the numbers and kept replies of one client.
 //! * [`state`]: all of this, applied entry by entry.
 //! * `map`: the ordered map below all tables. `key` and `stored`: its keys and values.
+//! * `tree`: the elements of a collection.
 //! * `usage`: the memory that the quota counts.
 //! * `digest`: the digests that replicas compare.
 //! * [`snapshot`]: the state as of one slot, read while later slots are applied. [`item`]: its parts.
@@ -34,6 +35,7 @@ pub mod state;
 mod store;
 mod stored;
 mod timeline;
+mod tree;
 mod usage;
 
 #[cfg(test)]
@@ -49,3 +51,4 @@ pub use state::State;
 pub use stored::Stored;
 pub use synod_proto::kv::*;
 pub use timeline::{REVISION_GAP, TIMELINE_VERSION, Timeline};
+pub use tree::{Garbage, Range as TreeRange, Tree};

@@ -1,0 +1,137 @@
+//! The tree and its clones against `BTreeMap`.
+
+use super::leaf::ELEMENTS_MAX;
+use super::node::{CHILDREN_MAX, Node};
+use super::{Garbage, Tree};
+use fastrand::Rng;
+use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Included, Unbounded};
+
+type Model = BTreeMap<Vec<u8>, Vec<u8>>;
+
+/// Checks the sizes and counts below `node`, and returns its numbers of elements, leaves and levels.
+fn shape(node: &Node) -> (usize, usize, usize) {
+    match node {
+        Node::Leaf(leaf) => {
+            assert!(leaf.len() > 0 && !leaf.is_too_full());
+            (leaf.len(), 1, 1)
+        }
+        Node::Branch(children) => {
+            assert!((1..=CHILDREN_MAX).contains(&children.len()));
+            let shapes: Vec<_> = children.iter().map(|child| shape(&child.node)).collect();
+            for (child, (len, _, levels)) in children.iter().zip(&shapes) {
+                assert_eq!((child.len, *levels), (*len, shapes[0].2));
+            }
+            let (len, leaves) = shapes.iter().fold((0, 0), |sum, of| (sum.0 + of.0, sum.1 + of.1));
+            (len, leaves, shapes[0].2 + 1)
+        }
+    }
+}
+
+fn leaves(tree: &Tree) -> usize {
+    tree.root.as_deref().map_or(0, |root| shape(root).1)
+}
+
+fn compare(tree: &Tree, model: &Model, rng: &mut Rng) {
+    let elements: Vec<_> = model.iter().map(|(key, value)| (&key[..], &value[..])).collect();
+    assert_eq!(tree.root.as_deref().map_or(0, |root| shape(root).0), elements.len());
+    assert!(tree.iter().eq(elements.iter().copied()));
+    assert!(tree.iter().rev().eq(elements.iter().copied().rev()));
+    let bytes: usize = elements.iter().map(|(key, value)| key.len() + value.len()).sum();
+    assert_eq!((tree.len(), tree.bytes()), (elements.len(), bytes as u64));
+    for (rank, (key, _)) in elements.iter().enumerate() {
+        assert_eq!(tree.find(key), Ok(rank));
+    }
+    for _ in 0..5 {
+        let (a, b, rank) = (key(rng), key(rng), rng.usize(..elements.len() + 2));
+        assert_eq!(tree.get(&a), model.get(&a).map(|value| &value[..]));
+        assert_eq!(tree.find(&a), elements.binary_search_by_key(&&a[..], |of| of.0));
+        assert_eq!(tree.at(rank), elements.get(rank).copied());
+        assert_eq!(tree.iter().nth_back(rank), elements.iter().copied().nth_back(rank));
+        let count = |has: &dyn Fn(&[u8]) -> bool| elements.iter().filter(|of| has(of.0)).count();
+        let between = tree.range(Excluded(&a), Included(&b));
+        assert_eq!(between.len(), count(&|key| *key > *a && *key <= *b));
+        assert_eq!(tree.range(Unbounded, Excluded(&b)).len(), count(&|key| *key < *b));
+        let prefix = &a[..a.len().min(rng.usize(..3))];
+        assert_eq!(tree.prefix(prefix).len(), count(&|key| key.starts_with(prefix)));
+    }
+}
+
+fn key(rng: &mut Rng) -> Vec<u8> {
+    let mut key: Vec<u8> = (0..rng.usize(..7)).map(|_| rng.u8(..8).wrapping_sub(2)).collect();
+    if rng.u8(..20) == 0 {
+        key.resize(600, 0);
+    }
+    key
+}
+
+#[test]
+fn a_tree_and_its_clones_behave_like_maps() {
+    for seed in 0..4 {
+        println!("seed {seed}");
+        let rng = &mut Rng::with_seed(seed);
+        let (mut tree, mut model, mut clones) = (Tree::default(), Model::new(), Vec::new());
+        for step in 0..8000 {
+            let (key, is_growing) = (key(rng), step % 4000 < 3000);
+            if rng.u8(..10) < if is_growing { 9 } else { 3 } {
+                let value = vec![step as u8; rng.usize(..[2, 300, 600, 3000][seed as usize])];
+                let mut old = None;
+                let is_new = tree.insert_with(&key, &value, |value| old = Some(value.to_vec()));
+                assert_eq!((is_new, &old), (old.is_none(), &model.insert(key, value)));
+            } else if is_growing || rng.bool() {
+                assert_eq!(tree.remove(&key), model.remove(&key).is_some());
+            } else {
+                let (rank, most) = (rng.usize(..tree.len() + 2), if rng.u8(..50) == 0 { 700 } else { 5 });
+                let (count, len) = (rng.usize(..most), tree.len());
+                let expected: Vec<_> = tree.iter().skip(rank).take(count).map(|of| of.0.to_vec()).collect();
+                let mut removed = Vec::new();
+                let cut = tree.cut(rank, count, |key, value| {
+                    assert_eq!(model.remove(key).as_deref(), Some(value));
+                    removed.push(key.to_vec());
+                });
+                assert_eq!((cut, removed), (len - tree.len(), expected));
+            }
+            if step % 700 == 0 {
+                clones.push((tree.clone(), model.clone()));
+            }
+        }
+        let mut garbage = Garbage::default();
+        clones.push((tree, model));
+        for (tree, model) in clones {
+            compare(&tree, &model, rng);
+            garbage.push(tree);
+            garbage.free(10);
+        }
+    }
+}
+
+#[test]
+fn adding_at_either_end_fills_the_leaves() {
+    let count = 100 * ELEMENTS_MAX as u32;
+    let ascending: Tree = (0..count).map(|n| (n.to_be_bytes(), [])).collect();
+    let descending: Tree = (0..count).rev().map(|n| (n.to_be_bytes(), [])).collect();
+    assert_eq!((leaves(&ascending), leaves(&descending)), (100, 100));
+    assert_eq!(ascending, descending);
+}
+
+#[test]
+fn removing_most_elements_merges_the_leaves() {
+    let mut tree: Tree = (0..6400u32).map(|n| (n.to_be_bytes(), [])).collect();
+    for n in (0..6400u32).filter(|n| n % 64 != 0) {
+        assert!(tree.remove(&n.to_be_bytes()));
+    }
+    assert!(leaves(&tree) <= 8, "{} leaves for 100 elements", leaves(&tree));
+    assert_eq!(tree.cut(0, usize::MAX, |_, _| {}), 100);
+    assert_eq!((leaves(&tree), tree.bytes(), tree.first()), (0, 0, None));
+}
+
+#[test]
+fn garbage_is_freed_in_steps_except_for_what_a_clone_shares() {
+    let tree: Tree = (0..6400u32).map(|n| (n.to_be_bytes(), [])).collect();
+    let mut garbage = Garbage::default();
+    garbage.push(tree.clone());
+    assert!(!garbage.free(1));
+    garbage.push(tree);
+    assert!(garbage.free(100));
+    assert!(!garbage.free(20));
+}
