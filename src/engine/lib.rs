@@ -73,6 +73,7 @@ pub mod input;
 pub mod kv;
 pub mod limits;
 pub mod machine;
+pub mod program;
 pub mod recover;
 pub mod salvage;
 pub mod scrub;

@@ -6,6 +6,7 @@
 
 mod builders;
 pub mod command;
+pub mod effect;
 pub mod query;
 pub mod txn;
 
@@ -13,5 +14,6 @@ pub use command::{
     Answer, Applied, Command, Done, EntryContent, Expect, Op, Previous, Refusal, SessionRef, Stamp, ValueRef,
     Versioned, Writer,
 };
+pub use effect::{Deadline, Effect, EffectError, Effects};
 pub use query::{Entry, KeyChange, KeyChanges, Page, Query, Range, RangeContent};
 pub use txn::{Action, ActionAnswer, ActionError, Condition, Test, Ttl, Txn, TxnAnswer};

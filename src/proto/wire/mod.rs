@@ -16,6 +16,7 @@ pub mod body;
 pub mod bytes;
 mod command;
 mod configuration;
+pub mod effect;
 pub mod frame;
 pub mod hello;
 pub mod members;

@@ -1,0 +1,135 @@
+//! The interface between the store and programs: the [`Executor`] that runs them, and the [`View`] that it gets.
+//!
+//! A program is a list of *units*, each of which is atomic. The leader runs a program that may write while it forms an
+//! entry, and logs its effects and its reply. Any node runs a read-only program, after a read index.
+//!
+//! Not here: the meaning of a program's bytes (`synod-redis`), the view of a real node ([`crate::kv::Overlay`]), and
+//! when programs run (`machine::clients`).
+
+use crate::kv::Tree;
+use crate::kv::effect::{EFFECTS_BYTES_MAX, Effect, EffectError};
+use bytes::Bytes;
+use std::fmt;
+use std::ops::{Bound, ControlFlow};
+use synod_paxos::LogTime;
+
+/// Default budget of a unit: about 100 ms, a third of the election timeout. A step is worth about 10 ns.
+pub const UNIT_STEPS: u64 = 10_000_000;
+/// Bytes that can be copied, compared or hashed in one step.
+pub const BYTES_PER_STEP: usize = 32;
+
+/// Runs programs.
+pub trait Executor: fmt::Debug {
+    /// Runs the units of `program` in order, each between [`View::begin_unit`] and [`View::end_unit`] or
+    /// [`View::undo_unit`], and returns the reply. At [`Stop::Later`] it undoes the unit and returns the reply of the units
+    /// before it. If there are none it returns `None`, and is called again later.
+    fn run(&mut self, program: &Bytes, view: &mut dyn View) -> Option<Vec<u8>>;
+}
+
+/// The keys as a program sees them. A key whose deadline has passed is absent.
+///
+/// The view charges the steps for its own work. The program charges those for what it does with a value.
+pub trait View {
+    /// The log time, which stands still while a program runs.
+    fn now(&self) -> LogTime;
+
+    /// The Unix time at [`View::now`], in milliseconds.
+    fn unix_ms(&self) -> u64;
+
+    /// The next of a sequence of random numbers.
+    fn random(&mut self) -> u64;
+
+    /// Reads a key.
+    fn get(&mut self, key: &[u8]) -> Result<Option<Found<'_>>, Stop>;
+
+    /// Shows `visit` the keys within the bounds, in order, until it breaks.
+    fn scan(&mut self, bounds: (Bound<&[u8]>, Bound<&[u8]>), visit: &mut Visitor<'_>) -> Result<(), Stop>;
+
+    /// Whether one of these keys has changed or expired after the revision beside it. Also true if that is not known any
+    /// more.
+    fn any_changed(&mut self, keys: &[(Bytes, u64)]) -> Result<bool, Stop>;
+
+    /// Applies an effect, so that later reads see it. It becomes real with the program's entry.
+    fn emit(&mut self, effect: Effect<'_>) -> Result<(), Stop>;
+
+    /// Declares that the deadlines of this program may protect locks: it sets them only under a condition. A single voter
+    /// then does not count its downtime towards them.
+    fn mark_conditional(&mut self);
+
+    /// Takes steps from the unit's budget.
+    fn spend(&mut self, steps: u64) -> Result<(), Stop>;
+
+    /// Begins a unit with a fresh budget. Fails with [`Stop::Later`] if the turn has no time left.
+    fn begin_unit(&mut self) -> Result<(), Stop>;
+
+    /// Ends the unit and keeps its effects. After an error they are undone instead: there is no space for them, or a
+    /// [`Stop`] other than [`Stop::Invalid`] and [`Stop::ReadOnly`] was ignored.
+    fn end_unit(&mut self) -> Result<(), Stop>;
+
+    /// Ends the unit and undoes its effects.
+    fn undo_unit(&mut self);
+}
+
+/// The callback of [`View::scan`].
+pub type Visitor<'v> = dyn FnMut(&[u8], Found<'_>) -> ControlFlow<()> + 'v;
+
+/// A key that is present.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Found<'a> {
+    /// Its value.
+    pub value: Value<'a>,
+    /// When it expires; `None`: never. In a read-only program, this may be slightly before [`View::now`].
+    pub deadline: Option<LogTime>,
+}
+
+/// The value of a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Value<'a> {
+    /// Bytes.
+    String(&'a [u8]),
+    /// An ordered map. Clone it to keep it while effects are emitted.
+    Collection {
+        /// The tag that it was created with.
+        kind: u8,
+        /// Subkeys and their values.
+        elements: &'a Tree,
+    },
+}
+
+/// Why a unit cannot go on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Stop {
+    /// It must run in a later entry or turn. This is no error: the client does not see it.
+    Later,
+    /// It has spent its budget of this many steps.
+    Steps(u64),
+    /// Its effects exceed [`EFFECTS_BYTES_MAX`].
+    EffectBytes,
+    /// An effect exceeds a limit, and was not applied.
+    Invalid(EffectError),
+    /// A read-only program has emitted an effect.
+    ReadOnly,
+    /// It adds data, and the memory quota is used up. The text says whose, and what to do.
+    OverQuota(String),
+    /// It adds data, and the disks of a quorum are full.
+    DiskFull,
+    /// This view cannot do that. The text says why.
+    Unsupported(&'static str),
+}
+
+impl fmt::Display for Stop {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Stop::Later => write!(f, "it must wait for other writes"),
+            Stop::Steps(budget) => write!(f, "it exceeds the limit of {budget} steps (--redis-steps)"),
+            Stop::EffectBytes => write!(f, "its changes exceed the limit of {EFFECTS_BYTES_MAX} bytes"),
+            Stop::Invalid(error) => error.fmt(f),
+            Stop::ReadOnly => write!(f, "a read-only program cannot write"),
+            Stop::OverQuota(detail) => f.write_str(detail),
+            Stop::DiskFull => write!(f, "the disks of a quorum are full"),
+            Stop::Unsupported(why) => f.write_str(why),
+        }
+    }
+}
+
+impl std::error::Error for Stop {}

@@ -1,0 +1,175 @@
+//! Effects: the changes that a program made at the leader, as the log holds them (version 3).
+//!
+//! A *program* is opaque to the store. The leader runs it once, and every node applies only its effects. So a bug in a
+//! program cannot stop a node that replays its log. Effects know keys, strings and ordered maps, and nothing of Redis.
+//!
+//! Not here: their layout (`wire::effect`), and what they do to the map (`synod_engine::kv`).
+
+use super::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
+use bytes::Bytes;
+use std::fmt;
+use synod_paxos::{LogTime, Slot};
+
+/// Longest program, bytes. It must fit the frame that forwards it.
+pub const PROGRAM_BYTES_MAX: usize = 7 << 19;
+/// Most bytes of the encoded effects of one program.
+pub const EFFECTS_BYTES_MAX: usize = 5 << 19;
+/// Longest reply of a program, bytes. The log keeps it only up to [`ANSWER_BYTES_MAX`](super::txn::ANSWER_BYTES_MAX).
+pub const PROGRAM_REPLY_BYTES_MAX: usize = 64 << 20;
+/// Most bytes of an element: its subkey and its value together. A hash field and its value can both be values.
+pub const ELEMENT_BYTES_MAX: usize = 2 * VALUE_BYTES_MAX;
+/// Latest deadline, in log time: some 70,000 years.
+pub const DEADLINE_MAX: LogTime = LogTime(1 << 51);
+
+/// When a key expires after an effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Deadline {
+    /// Never.
+    Never,
+    /// At this log time. If that is not in the future, the key is absent from now on.
+    At(LogTime),
+    /// As before. A new key never expires.
+    Keep,
+}
+
+/// One change. An effect that does not fit its key, such as an insertion into a string, does nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the names say it")]
+pub enum Effect<'a> {
+    /// Makes the key a string, whatever it was.
+    Put {
+        key: &'a [u8],
+        value: &'a [u8],
+        deadline: Deadline,
+    },
+    /// Overwrites a part of a string, which is created if the key is absent. Zeros fill the space between its end and
+    /// `offset`. The deadline stays.
+    Write { key: &'a [u8], offset: u32, part: &'a [u8] },
+    /// Sets when an existing key expires.
+    SetDeadline { key: &'a [u8], deadline: Deadline },
+    /// Removes the key.
+    Remove { key: &'a [u8] },
+    /// Replaces `to` by a copy of `from` with the same deadline. Takes constant time for a collection.
+    Copy { from: &'a [u8], to: &'a [u8] },
+    /// Makes the key an empty collection without a deadline, whatever it was. `kind` is the program's type tag.
+    Create { key: &'a [u8], kind: u8 },
+    /// Adds an element to a collection, or replaces its value.
+    Insert {
+        key: &'a [u8],
+        subkey: &'a [u8],
+        value: &'a [u8],
+    },
+    /// Removes `count` elements from `rank` on. A collection that becomes empty stays.
+    Cut { key: &'a [u8], rank: u64, count: u64 },
+    /// Delivers a message to the subscribers at every node. The channel's name may be as long as a value.
+    Publish { channel: &'a [u8], message: &'a [u8] },
+    /// Reports to the subscribers at every node what happened to a key. Changes nothing. `code` is the program's.
+    Event { key: &'a [u8], code: u8 },
+}
+
+/// What a program did. `B`: as in [`Command`](super::Command).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Effects<B = Bytes> {
+    /// The last slot that the leader had applied when it ran the program.
+    pub base: Slot,
+    /// Whether its deadlines may protect locks, as those of a transaction with conditions do.
+    pub is_conditional: bool,
+    /// The effects in order, as [`EffectWriter`](crate::wire::effect::EffectWriter) encodes them.
+    pub encoded: B,
+    /// The program's reply; `None`: too large for the log.
+    pub reply: Option<B>,
+}
+
+/// A limit that an effect exceeds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EffectError {
+    /// A key has no bytes.
+    EmptyKey,
+    /// A key is longer than [`KEY_BYTES_MAX`].
+    KeyTooLong,
+    /// A string, a message or a channel's name is longer than [`VALUE_BYTES_MAX`].
+    ValueTooLong,
+    /// An element is longer than [`ELEMENT_BYTES_MAX`].
+    ElementTooLong,
+    /// A deadline is after [`DEADLINE_MAX`].
+    DeadlineTooLate,
+}
+
+impl<'a> Effect<'a> {
+    /// The key that it may change.
+    pub fn changed_key(&self) -> Option<&'a [u8]> {
+        match *self {
+            Effect::Put { key, .. }
+            | Effect::Write { key, .. }
+            | Effect::SetDeadline { key, .. }
+            | Effect::Remove { key }
+            | Effect::Copy { to: key, .. }
+            | Effect::Create { key, .. }
+            | Effect::Insert { key, .. }
+            | Effect::Cut { key, .. } => Some(key),
+            Effect::Publish { .. } | Effect::Event { .. } => None,
+        }
+    }
+
+    /// Checks the limits. The encoder and the decoder both do, so whatever is encoded can be decoded.
+    pub fn check(&self) -> Result<(), EffectError> {
+        self.changed_key().map_or(Ok(()), check_key)?;
+        match *self {
+            Effect::Put { value, deadline, .. } => check_value(value.len()).and_then(|()| deadline.check()),
+            Effect::Write { offset, part, .. } => check_value(part.len().saturating_add(offset as usize)),
+            Effect::SetDeadline { deadline, .. } => deadline.check(),
+            Effect::Copy { from: key, .. } | Effect::Event { key, .. } => check_key(key),
+            Effect::Insert { subkey, value, .. } if subkey.len() + value.len() > ELEMENT_BYTES_MAX => {
+                Err(EffectError::ElementTooLong)
+            }
+            Effect::Publish { channel, message } => check_value(channel.len().max(message.len())),
+            Effect::Insert { .. } | Effect::Remove { .. } | Effect::Create { .. } | Effect::Cut { .. } => Ok(()),
+        }
+    }
+}
+
+impl Deadline {
+    fn check(self) -> Result<(), EffectError> {
+        match self {
+            Deadline::At(time) if time > DEADLINE_MAX => Err(EffectError::DeadlineTooLate),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl From<Option<LogTime>> for Deadline {
+    fn from(time: Option<LogTime>) -> Deadline {
+        time.map_or(Deadline::Never, Deadline::At)
+    }
+}
+
+fn check_key(key: &[u8]) -> Result<(), EffectError> {
+    match key.len() {
+        0 => Err(EffectError::EmptyKey),
+        1..=KEY_BYTES_MAX => Ok(()),
+        _ => Err(EffectError::KeyTooLong),
+    }
+}
+
+fn check_value(length: usize) -> Result<(), EffectError> {
+    match length {
+        0..=VALUE_BYTES_MAX => Ok(()),
+        _ => Err(EffectError::ValueTooLong),
+    }
+}
+
+impl fmt::Display for EffectError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            EffectError::EmptyKey => write!(f, "the key is empty"),
+            EffectError::KeyTooLong => write!(f, "a key is longer than the limit of {KEY_BYTES_MAX} bytes"),
+            EffectError::ValueTooLong => write!(f, "a value is longer than the limit of {VALUE_BYTES_MAX} bytes"),
+            EffectError::ElementTooLong => {
+                write!(f, "an element is longer than the limit of {ELEMENT_BYTES_MAX} bytes")
+            }
+            EffectError::DeadlineTooLate => write!(f, "the expiry is more than 70,000 years away"),
+        }
+    }
+}
+
+impl std::error::Error for EffectError {}

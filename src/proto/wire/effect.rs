@@ -1,0 +1,259 @@
+//! Layout of effects: `tag u8 | key | fields`, one after another.
+//!
+//! A key is `length u16 | bytes`. The length 0 stands for the key of the effect before, since most commands change one
+//! key several times. Other byte strings have a `u32` length.
+
+use super::bytes::{ByteString, DecodeError, Field, Reader, Writer};
+use super::command::{put_key, put_value, take_key, take_value};
+use crate::kv::effect::{Deadline, EFFECTS_BYTES_MAX, Effect, EffectError, Effects};
+use crate::kv::txn::ANSWER_BYTES_MAX;
+use std::ops::Range;
+use synod_paxos::{LogTime, Slot};
+
+const TAG_PUT: u8 = 1;
+const TAG_WRITE: u8 = 2;
+const TAG_SET_DEADLINE: u8 = 3;
+const TAG_REMOVE: u8 = 4;
+const TAG_COPY: u8 = 5;
+const TAG_CREATE: u8 = 6;
+const TAG_INSERT: u8 = 7;
+const TAG_CUT: u8 = 8;
+const TAG_PUBLISH: u8 = 9;
+const TAG_EVENT: u8 = 10;
+
+const DEADLINE_NEVER: u8 = 0;
+const DEADLINE_AT: u8 = 1;
+const DEADLINE_KEEP: u8 = 2;
+
+/// Encodes the effects of one program.
+#[derive(Clone, Debug, Default)]
+pub struct EffectWriter {
+    bytes: Vec<u8>,
+    /// Where the key of the last effect is; empty: the next key is written in full.
+    last_key: Range<usize>,
+}
+
+/// The effects in an encoded list. Ends after an error.
+pub struct EffectReader<'a> {
+    from: Reader<'a>,
+    last_key: &'a [u8],
+}
+
+impl EffectWriter {
+    /// The encoded effects.
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    /// Drops the effects after the first `length` bytes, where one must end.
+    pub fn truncate(&mut self, length: usize) {
+        self.bytes.truncate(length);
+        self.last_key = 0..0;
+    }
+
+    /// Appends an effect, unless it exceeds a limit.
+    pub fn push(&mut self, effect: Effect<'_>) -> Result<(), EffectError> {
+        effect.check()?;
+        match effect {
+            Effect::Put { key, value, deadline } => {
+                let mut out = self.begin(TAG_PUT, key);
+                put_value(value, &mut out);
+                put_deadline(deadline, &mut out);
+            }
+            Effect::Write { key, offset, part } => {
+                let mut out = self.begin(TAG_WRITE, key);
+                out.u32(offset);
+                put_value(part, &mut out);
+            }
+            Effect::SetDeadline { key, deadline } => put_deadline(deadline, &mut self.begin(TAG_SET_DEADLINE, key)),
+            Effect::Remove { key } => _ = self.begin(TAG_REMOVE, key),
+            Effect::Copy { from, to } => put_key(from, &mut self.begin(TAG_COPY, to)),
+            Effect::Create { key, kind } => self.begin(TAG_CREATE, key).u8(kind),
+            Effect::Insert { key, subkey, value } => {
+                let mut out = self.begin(TAG_INSERT, key);
+                put_value(subkey, &mut out);
+                put_value(value, &mut out);
+            }
+            Effect::Cut { key, rank, count } => {
+                let mut out = self.begin(TAG_CUT, key);
+                out.u64(rank);
+                out.u64(count);
+            }
+            Effect::Publish { channel, message } => {
+                let mut out = Writer::new(&mut self.bytes);
+                out.u8(TAG_PUBLISH);
+                put_value(channel, &mut out);
+                put_value(message, &mut out);
+            }
+            Effect::Event { key, code } => self.begin(TAG_EVENT, key).u8(code),
+        }
+        Ok(())
+    }
+
+    fn begin(&mut self, tag: u8, key: &[u8]) -> Writer<'_> {
+        let is_repeated = self.bytes[self.last_key.clone()] == *key;
+        if !is_repeated {
+            let start = self.bytes.len() + 1 + 2;
+            self.last_key = start..start + key.len();
+        }
+        let mut out = Writer::new(&mut self.bytes);
+        out.u8(tag);
+        put_key(if is_repeated { b"" } else { key }, &mut out);
+        out
+    }
+}
+
+impl<'a> EffectReader<'a> {
+    /// Reads what an [`EffectWriter`] wrote.
+    pub fn new(encoded: &'a [u8]) -> EffectReader<'a> {
+        EffectReader {
+            from: Reader::copying(encoded),
+            last_key: b"",
+        }
+    }
+
+    fn take_effect(&mut self) -> Result<Effect<'a>, DecodeError> {
+        let from = &mut self.from;
+        let tag = from.u8("effect")?;
+        if tag != TAG_PUBLISH
+            && let key @ [_, ..] = take_key::<&[u8]>(from)?
+        {
+            self.last_key = key;
+        }
+        let key = self.last_key;
+        let effect = match tag {
+            TAG_PUT => Effect::Put {
+                key,
+                value: take_value(from, "value")?,
+                deadline: take_deadline(from)?,
+            },
+            TAG_WRITE => Effect::Write {
+                key,
+                offset: from.u32("offset")?,
+                part: take_value(from, "part")?,
+            },
+            TAG_SET_DEADLINE => Effect::SetDeadline {
+                key,
+                deadline: take_deadline(from)?,
+            },
+            TAG_REMOVE => Effect::Remove { key },
+            TAG_COPY => Effect::Copy {
+                from: take_key(from)?,
+                to: key,
+            },
+            TAG_CREATE => Effect::Create {
+                key,
+                kind: from.u8("kind")?,
+            },
+            TAG_INSERT => Effect::Insert {
+                key,
+                subkey: take_value(from, "subkey")?,
+                value: take_value(from, "value")?,
+            },
+            TAG_CUT => Effect::Cut {
+                key,
+                rank: from.u64("rank")?,
+                count: from.u64("count")?,
+            },
+            TAG_PUBLISH => Effect::Publish {
+                channel: take_value(from, "channel")?,
+                message: take_value(from, "message")?,
+            },
+            TAG_EVENT => Effect::Event {
+                key,
+                code: from.u8("event")?,
+            },
+            byte => return Err(DecodeError::Unknown { field: "effect", byte }),
+        };
+        effect.check().map(|()| effect).map_err(|_| DecodeError::OutOfRange {
+            field: "effect",
+            value: tag.into(),
+        })
+    }
+}
+
+impl<'a> Iterator for EffectReader<'a> {
+    type Item = Result<Effect<'a>, DecodeError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        (self.from.left() > 0).then(|| self.take_effect().inspect_err(|_| self.from = Reader::copying(b"")))
+    }
+}
+
+impl<B: AsRef<[u8]>> Effects<B> {
+    /// The effects in order. The decoder of an entry has checked them all.
+    pub fn iter(&self) -> impl Iterator<Item = Effect<'_>> {
+        EffectReader::new(self.encoded.as_ref()).map_while(Result::ok)
+    }
+
+    /// Bytes of the fields in a command.
+    pub fn encoded_bytes(&self) -> usize {
+        let reply = self.reply.as_ref().map_or(0, |reply| 4 + reply.as_ref().len());
+        8 + 1 + 4 + self.encoded.as_ref().len() + 1 + reply
+    }
+}
+
+pub(super) fn put_effects(effects: &Effects<impl AsRef<[u8]>>, out: &mut Writer<'_>) {
+    effects.base.put(out);
+    out.flag(effects.is_conditional);
+    put_value(effects.encoded.as_ref(), out);
+    out.flag(effects.reply.is_some());
+    if let Some(reply) = &effects.reply {
+        put_value(reply.as_ref(), out);
+    }
+}
+
+pub(super) fn take_effects<'a, B>(from: &mut Reader<'a>) -> Result<Effects<B>, DecodeError>
+where
+    B: ByteString<'a> + AsRef<[u8]>,
+{
+    let base = Slot::take(from, "base")?;
+    let is_conditional = from.flag("conditional")?;
+    let encoded: B = take_at_most(from, EFFECTS_BYTES_MAX, "effects")?;
+    EffectReader::new(encoded.as_ref()).try_for_each(|effect| effect.map(drop))?;
+    let reply = match from.flag("has reply")? {
+        true => Some(take_at_most(from, ANSWER_BYTES_MAX, "reply")?),
+        false => None,
+    };
+    Ok(Effects {
+        base,
+        is_conditional,
+        encoded,
+        reply,
+    })
+}
+
+fn take_at_most<'a, B: ByteString<'a>>(
+    from: &mut Reader<'a>,
+    bytes_max: usize,
+    field: &'static str,
+) -> Result<B, DecodeError> {
+    match from.u32(field)? {
+        length if length as usize <= bytes_max => B::take(from, length as usize, field),
+        length => Err(DecodeError::OutOfRange {
+            field,
+            value: length.into(),
+        }),
+    }
+}
+
+fn put_deadline(deadline: Deadline, out: &mut Writer<'_>) {
+    match deadline {
+        Deadline::Never => out.u8(DEADLINE_NEVER),
+        Deadline::Keep => out.u8(DEADLINE_KEEP),
+        Deadline::At(time) => {
+            out.u8(DEADLINE_AT);
+            time.put(out);
+        }
+    }
+}
+
+fn take_deadline(from: &mut Reader<'_>) -> Result<Deadline, DecodeError> {
+    let field = "deadline";
+    match from.u8(field)? {
+        DEADLINE_NEVER => Ok(Deadline::Never),
+        DEADLINE_KEEP => Ok(Deadline::Keep),
+        DEADLINE_AT => LogTime::take(from, field).map(Deadline::At),
+        byte => Err(DecodeError::Unknown { field, byte }),
+    }
+}
