@@ -36,7 +36,7 @@
 ##
 ## Other checks
 ##   make test-gateway [FILTER=word]                    the unit tests of one package; also
-##                                                      test-paxos, -proto, -platform, -client, -engine, -node and -lab
+##                                                      test-paxos, -proto, -platform, -client, -engine, -redis, -node and -lab
 ##   make scripts                                       record the golden scripts again; review the diff
 ##   make test-reconnect [CONNECTIONS=10000]            TLS clients connect at once while a follower restarts (optimized)
 ##   make soak-memory [SECS=20] [CONNECTIONS=9000]      peak memory with all queues full, against the sum of their bounds
@@ -90,7 +90,7 @@ REDIS_BENCHMARK ?= redis-benchmark
 # Redis clients for Python and Node.js.
 REDIS_CLIENTS = $(CURDIR)/target/clients
 BENCHES = $(addprefix bench-,targets plot failover members memory overload scale disk scan watch page expiry redis compare tls release one-put limits)
-UNIT_TESTS = $(addprefix test-,paxos proto platform client engine gateway node lab)
+UNIT_TESTS = $(addprefix test-,paxos proto platform client engine redis gateway node lab)
 
 .DEFAULT_GOAL := help
 .PHONY: help help-all build build-lab build-external install install-files run-cluster run-workload bench bench-full bench-micro \

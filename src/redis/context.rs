@@ -1,0 +1,359 @@
+//! What a command can do: read keys, emit effects and spend steps, on behalf of one user in one database.
+//!
+//! An ordinary error is a command's reply, and the unit goes on. A *halt* ends the unit and undoes it. The context
+//! remembers a halt and fails every later access, so neither a transaction nor a script's `pcall` can get past it.
+
+use crate::cursors::Cursors;
+use crate::database;
+use crate::error::{self, Error};
+use crate::event::Event;
+use crate::layout::Kind;
+use crate::program::Program;
+use crate::reply::{Protocol, Reply};
+use crate::table::{self, Spec};
+use bytes::Bytes;
+use std::ops::{Bound, ControlFlow, Range};
+use synod_engine::kv::Tree;
+use synod_engine::program::{BYTES_PER_STEP, Found, Stop, Value, View, Visitor};
+use synod_paxos::LogTime;
+use synod_proto::kv::command::KEY_BYTES_MAX;
+use synod_proto::kv::effect::{EffectError, PROGRAM_REPLY_BYTES_MAX};
+use synod_proto::kv::{Deadline, Effect};
+
+/// Steps for finding and starting a command.
+const COMMAND_STEPS: u64 = 20;
+/// Steps for one element that is copied into a reply, beside those for its bytes.
+const ELEMENT_STEPS: u64 = 6;
+/// Steps for one search in a collection.
+pub const LOOKUP_STEPS: u64 = 25;
+
+/// What an executor keeps between programs. Losing it costs only time.
+#[derive(Debug, Default)]
+pub(crate) struct Caches {
+    pub(crate) cursors: Cursors,
+}
+
+/// The state that the commands of one unit share.
+pub struct Context<'a> {
+    view: &'a mut dyn View,
+    program: &'a Program,
+    pub(crate) caches: &'a mut Caches,
+    /// The selected database, below [`database::COUNT`].
+    pub db: u8,
+    /// The protocol that decides on the shape of replies. A script has its own.
+    pub protocol: Protocol,
+    halt: Option<Halt>,
+    /// Whether the current command has emitted an effect.
+    has_emitted: bool,
+    /// The bytes that the current command has copied into its reply.
+    reply_bytes: usize,
+    /// Set by a blocking command that found nothing: the arguments for its next attempt.
+    pub(crate) blocked: Option<Vec<Bytes>>,
+}
+
+/// Why a unit ends without effect.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Halt {
+    /// It must run later. The client sees nothing of this.
+    Later,
+    /// It needs the script with this hash.
+    NeedsScript(Bytes),
+    /// It has reached a limit, and this is its reply.
+    Failed(Error),
+}
+
+/// A stored key that the user may read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Key(Bytes);
+
+impl std::ops::Deref for Key {
+    type Target = Bytes;
+
+    fn deref(&self) -> &Bytes {
+        &self.0
+    }
+}
+
+impl From<Stop> for Halt {
+    fn from(stop: Stop) -> Halt {
+        Halt::Failed(match stop {
+            Stop::Later => return Halt::Later,
+            Stop::Invalid(EffectError::ValueTooLong) => error::TOO_LONG,
+            Stop::OverQuota(detail) => Error::new(format!("OOM nothing was done: {detail}")),
+            Stop::DiskFull => Error::new("MISCONF no space left on the disks, nothing was done"),
+            Stop::Unsupported(why) => Error::new(format!("ERR {why}")),
+            Stop::Steps(_) | Stop::EffectBytes | Stop::Invalid(_) | Stop::ReadOnly => {
+                Error::new(format!("ERR nothing was done: {stop}"))
+            }
+        })
+    }
+}
+
+impl Halt {
+    fn error(&self) -> Error {
+        match self {
+            Halt::Later => Error::new("TRYAGAIN the command must wait for other writes"),
+            Halt::NeedsScript(_) => error::NO_SCRIPT,
+            Halt::Failed(error) => error.clone(),
+        }
+    }
+}
+
+/// Remembers the first halt, and returns the error that unwinds the command.
+fn remember(first: &mut Option<Halt>, halt: Halt) -> Error {
+    first.get_or_insert(halt).error()
+}
+
+/// Running commands.
+impl<'a> Context<'a> {
+    pub(crate) fn new(view: &'a mut dyn View, program: &'a Program, caches: &'a mut Caches, db: u8) -> Context<'a> {
+        Context {
+            view,
+            program,
+            caches,
+            db,
+            protocol: program.protocol,
+            halt: None,
+            has_emitted: false,
+            reply_bytes: 0,
+            blocked: None,
+        }
+    }
+
+    /// Runs a request. A blocking command does not wait.
+    pub fn call(&mut self, words: &[Bytes]) -> Result<Reply, Error> {
+        let reply = self.run(table::find(words)?, words);
+        self.blocked = None;
+        reply
+    }
+
+    /// Runs a request whose row [`table::find`] has returned.
+    pub fn run(&mut self, spec: &Spec, words: &[Bytes]) -> Result<Reply, Error> {
+        self.spend(COMMAND_STEPS + words.len() as u64)?;
+        if let Some(user) = &self.program.user {
+            // A write needs its rights even if it turns out to change nothing.
+            for named in spec.keys(words).iter().filter(|named| named.is_written) {
+                user.may_write(&database::stored_key(self.db, named.key))?;
+            }
+        }
+        self.reply_bytes = 0;
+        let reply = (spec.run)(self, spec.arguments(words));
+        // A script's own flag is never set: each command that it calls takes the flag here.
+        match (reply, std::mem::take(&mut self.has_emitted)) {
+            (Err(error), true) => Err(self.halt(Halt::Failed(error))), // a command is never half done
+            (reply, _) => reply,
+        }
+    }
+
+    /// Ends the unit without effect. Returns the error that the command should pass on.
+    pub fn halt(&mut self, halt: Halt) -> Error {
+        remember(&mut self.halt, halt)
+    }
+
+    /// Why the unit has been halted, if it has.
+    pub fn halted(&self) -> Option<&Halt> {
+        self.halt.as_ref()
+    }
+
+    /// The program that runs.
+    pub fn program(&self) -> &'a Program {
+        self.program
+    }
+
+    /// Takes steps from the unit's budget. A step is worth about 10 ns.
+    pub fn spend(&mut self, steps: u64) -> Result<(), Error> {
+        self.check()?;
+        self.view
+            .spend(steps)
+            .map_err(|stop| remember(&mut self.halt, stop.into()))
+    }
+
+    /// Takes the steps for copying or comparing this many bytes.
+    pub fn spend_bytes(&mut self, bytes: usize) -> Result<(), Error> {
+        self.spend(1 + (bytes / BYTES_PER_STEP) as u64)
+    }
+
+    /// Accounts for a string of this length in the reply.
+    pub fn spend_reply(&mut self, bytes: usize) -> Result<(), Error> {
+        self.reply_bytes += bytes;
+        if self.reply_bytes > PROGRAM_REPLY_BYTES_MAX {
+            return Err(error::REPLY_TOO_LONG);
+        }
+        self.spend(ELEMENT_STEPS + (bytes / BYTES_PER_STEP) as u64)
+    }
+
+    /// Copies stored bytes into a reply, within the budget and the limit of a reply.
+    pub fn bulk(&mut self, bytes: &[u8]) -> Result<Reply, Error> {
+        self.spend_reply(bytes.len()).map(|()| Reply::copy(bytes))
+    }
+
+    /// Whether a pattern matches, within the budget.
+    pub fn matches(&mut self, pattern: &[u8], text: &[u8]) -> Result<bool, Error> {
+        crate::glob::matches_within(pattern, text, &mut |comparisons| self.spend(1 + comparisons / 2))
+    }
+
+    /// The log time, which stands still while a program runs.
+    pub fn now(&self) -> LogTime {
+        self.view.now()
+    }
+
+    /// The Unix time at [`Context::now`], in milliseconds.
+    pub fn unix_ms(&self) -> u64 {
+        self.view.unix_ms()
+    }
+
+    /// A random number.
+    pub fn random(&mut self) -> u64 {
+        self.view.random()
+    }
+
+    /// See [`View::mark_conditional`].
+    pub fn mark_conditional(&mut self) {
+        self.view.mark_conditional();
+    }
+
+    fn check(&self) -> Result<(), Error> {
+        self.halt.as_ref().map_or(Ok(()), |halt| Err(halt.error()))
+    }
+}
+
+/// Reading.
+impl Context<'_> {
+    /// The stored key for a client's key in the selected database.
+    ///
+    /// # Errors
+    /// The key is empty or too long, or the user may not read it.
+    pub fn key(&self, name: &Bytes) -> Result<Key, Error> {
+        self.key_in(self.db, name)
+    }
+
+    /// The same in any database.
+    pub fn key_in(&self, db: u8, name: &Bytes) -> Result<Key, Error> {
+        if name.is_empty() || database::prefix(db).len() + name.len() > KEY_BYTES_MAX {
+            return Err(error::KEY_LENGTH);
+        }
+        let stored = database::stored_key(db, name);
+        self.program
+            .user
+            .as_ref()
+            .map_or(Ok(()), |user| user.may_read(&stored))?;
+        Ok(Key(stored))
+    }
+
+    /// Reads a key of any type.
+    pub fn get(&mut self, key: &Key) -> Result<Option<Found<'_>>, Error> {
+        self.check()?;
+        self.view.get(key).map_err(|stop| remember(&mut self.halt, stop.into()))
+    }
+
+    /// Reads a key that must be a string or absent.
+    pub fn string(&mut self, key: &Key) -> Result<Option<&[u8]>, Error> {
+        match self.get(key)?.map(|found| found.value) {
+            None => Ok(None),
+            Some(Value::String(value)) => Ok(Some(value)),
+            Some(Value::Collection { .. }) => Err(error::WRONG_TYPE),
+        }
+    }
+
+    /// The elements of a key that must be of this kind; none if it is absent. Only an absent key has no elements.
+    ///
+    /// The result is a clone, which effects do not change. Drop it before emitting them, or they copy the nodes they touch.
+    pub fn elements(&mut self, key: &Key, wanted: Kind) -> Result<Tree, Error> {
+        match self.get(key)?.map(|found| found.value) {
+            None => Ok(Tree::default()),
+            Some(Value::Collection { kind, elements }) if kind == wanted as u8 => Ok(elements.clone()),
+            Some(_) => Err(error::WRONG_TYPE),
+        }
+    }
+
+    /// Shows `visit` the keys of a database that begin with `prefix` and are not below `from`, in order, until it breaks.
+    /// All three are names within the database.
+    pub fn scan(&mut self, db: u8, prefix: &[u8], from: &[u8], visit: &mut Visitor<'_>) -> Result<(), Error> {
+        self.check()?;
+        let stored_prefix = [database::prefix(db), prefix].concat();
+        self.program
+            .user
+            .as_ref()
+            .map_or(Ok(()), |user| user.may_scan(&stored_prefix))?;
+        let range = synod_proto::kv::Range::of_prefix(Bytes::from(stored_prefix));
+        let end = if range.end.is_empty() {
+            Bound::Unbounded
+        } else {
+            Bound::Excluded(&range.end[..])
+        };
+        let mut next = Some([database::prefix(db), prefix.max(from)].concat());
+        while let Some(start) = next.take().filter(|start| range.contains(start)) {
+            let mut visit_stored = |stored: &[u8], found: Found<'_>| match database::split(stored) {
+                (owner, name) if owner == db => visit(name, found),
+                (other, _) => {
+                    // Database 0 continues after the other's keys.
+                    next = Some(synod_proto::kv::Range::of_prefix(database::prefix(other)).end.into());
+                    ControlFlow::Break(())
+                }
+            };
+            let scanned = self.view.scan((Bound::Included(&start), end), &mut visit_stored);
+            scanned.map_err(|stop| remember(&mut self.halt, stop.into()))?;
+        }
+        Ok(())
+    }
+}
+
+/// Writing.
+impl Context<'_> {
+    /// Applies an effect on stored keys, if the user may. Channels count as keys.
+    pub fn emit(&mut self, effect: Effect<'_>) -> Result<(), Error> {
+        self.check()?;
+        if let Some(user) = &self.program.user {
+            match effect {
+                Effect::Publish { channel, .. } => user.may_write(channel)?,
+                _ => effect.changed_key().map_or(Ok(()), |key| user.may_write(key))?,
+            }
+        }
+        match self.view.emit(effect) {
+            Ok(()) => {
+                self.has_emitted = true;
+                Ok(())
+            }
+            Err(stop @ (Stop::Invalid(_) | Stop::ReadOnly)) => Err(Halt::from(stop).error()),
+            Err(stop) => Err(self.halt(stop.into())),
+        }
+    }
+
+    /// Reports an event to the subscribers of keyspace notifications.
+    pub fn notify(&mut self, key: &Key, event: Event) -> Result<(), Error> {
+        self.emit(Effect::Event { key, code: event as u8 })
+    }
+
+    /// Makes the key a string.
+    pub fn put(&mut self, key: &Key, value: &[u8], deadline: Deadline) -> Result<(), Error> {
+        self.emit(Effect::Put { key, value, deadline })
+    }
+
+    /// Removes a key that exists, and reports `del`.
+    pub fn delete(&mut self, key: &Key) -> Result<(), Error> {
+        self.emit(Effect::Remove { key })?;
+        self.notify(key, Event::Del)
+    }
+
+    /// Makes the key an empty collection without a deadline. The command must then insert an element.
+    pub fn create(&mut self, key: &Key, kind: Kind) -> Result<(), Error> {
+        self.emit(Effect::Create { key, kind: kind as u8 })
+    }
+
+    /// Adds an element to a collection, or replaces its value.
+    pub fn insert(&mut self, key: &Key, subkey: &[u8], value: &[u8]) -> Result<(), Error> {
+        self.emit(Effect::Insert { key, subkey, value })
+    }
+
+    /// Removes the elements with these ranks.
+    pub fn cut(&mut self, key: &Key, ranks: Range<usize>) -> Result<(), Error> {
+        if ranks.is_empty() {
+            return Ok(());
+        }
+        self.emit(Effect::Cut {
+            key,
+            rank: ranks.start as u64,
+            count: ranks.len() as u64,
+        })
+    }
+}

@@ -1,0 +1,106 @@
+//! Error replies with the texts of Redis. Clients compare some of them, so they must stay as they are.
+
+use bytes::Bytes;
+use std::borrow::Cow;
+
+/// The text of an error reply: a code in capital letters, and an explanation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Error(pub Cow<'static, str>);
+
+/// Most bytes of a client's own words in an error.
+const QUOTED_BYTES_MAX: usize = 128;
+
+/// An option is unknown, stands in conflict with another one, or lacks its value.
+pub const SYNTAX: Error = fixed("ERR syntax error");
+/// A number was expected.
+pub const NOT_AN_INTEGER: Error = fixed("ERR value is not an integer or out of range");
+/// A decimal number was expected.
+pub const NOT_A_FLOAT: Error = fixed("ERR value is not a valid float");
+/// INCR and its family.
+pub const WOULD_OVERFLOW: Error = fixed("ERR increment or decrement would overflow");
+/// INCRBYFLOAT.
+pub const FLOAT_OVERFLOW: Error = fixed("ERR increment would produce NaN or Infinity");
+/// A value or a word of a request is longer than a value may be.
+pub const TOO_LONG: Error = fixed("ERR string exceeds maximum allowed size (proto-max-bulk-len)");
+/// One command asks for too much.
+pub const REPLY_TOO_LONG: Error = fixed("ERR the reply exceeds 64 MiB: ask for less at once");
+/// The client writes commands, and does not read the replies.
+pub const UNREAD: Error = fixed("NOTDONE too many replies are unread, nothing was done");
+/// RENAME.
+pub const NO_SUCH_KEY: Error = fixed("ERR no such key");
+/// The key holds a value of another type.
+pub const WRONG_TYPE: Error = fixed("WRONGTYPE Operation against a key holding the wrong kind of value");
+/// EVALSHA.
+pub const NO_SCRIPT: Error = fixed("NOSCRIPT No matching script. Please use EVAL.");
+/// SETRANGE.
+pub const OFFSET_RANGE: Error = fixed("ERR offset is out of range");
+/// Keys of this store have 1 to 1,024 bytes.
+pub const KEY_LENGTH: Error = fixed("ERR a key must have 1 to 1024 bytes");
+/// There are 16 databases.
+pub const DATABASE: Error = fixed("ERR DB index is out of range");
+
+/// An error with a constant text.
+pub const fn fixed(text: &'static str) -> Error {
+    Error(Cow::Borrowed(text))
+}
+
+impl Error {
+    /// An error with this text.
+    pub fn new(text: impl Into<Cow<'static, str>>) -> Error {
+        Error(text.into())
+    }
+
+    /// The number of words does not fit the command. `name` is in lower case, with `|` before a subcommand.
+    pub fn arity(name: &str) -> Error {
+        Error::new(format!("ERR wrong number of arguments for '{name}' command"))
+    }
+
+    /// The time to live of this command is zero, negative or too large.
+    pub fn expire_time(name: &str) -> Error {
+        Error::new(format!("ERR invalid expire time in '{name}' command"))
+    }
+
+    /// There is no command with the first of these words as its name.
+    pub fn unknown_command(words: &[Bytes]) -> Error {
+        let name = words.first().map_or(&[][..], |name| name);
+        let arguments = words.get(1..).unwrap_or_default();
+        let mut text = format!("ERR unknown command '{}', with args beginning with: ", quoted(name, 0));
+        let begun = text.len();
+        for argument in arguments {
+            let used = text.len() - begun;
+            if used >= QUOTED_BYTES_MAX {
+                break;
+            }
+            text.push_str(&format!("'{}' ", quoted(argument, used)));
+        }
+        Error::new(text)
+    }
+
+    /// `command` has no such subcommand.
+    pub fn unknown_subcommand(command: &str, subcommand: &[u8]) -> Error {
+        Error::new(format!(
+            "ERR unknown subcommand '{}'. Try {} HELP.",
+            quoted(subcommand, 0),
+            command.to_uppercase()
+        ))
+    }
+}
+
+/// The beginning of a client's word as text, if this many bytes were already quoted.
+fn quoted(word: &[u8], used: usize) -> Cow<'_, str> {
+    String::from_utf8_lossy(&word[..word.len().min(QUOTED_BYTES_MAX - used)])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unknown_command_is_quoted_in_part() {
+        let words = ["foo", "a", "b c"].map(Bytes::from);
+        let expected = "ERR unknown command 'foo', with args beginning with: 'a' 'b c' ";
+        assert_eq!(Error::unknown_command(&words), Error::new(expected));
+        let long = vec![Bytes::from(vec![b'x'; 1 << 20]); 100];
+        assert!(Error::unknown_command(&long).0.len() < 400);
+    }
+}

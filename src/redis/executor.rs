@@ -1,0 +1,146 @@
+//! Runs the units of a program, each one completely or not at all.
+
+use crate::context::{Caches, Context, Halt};
+use crate::error::{self, Error};
+use crate::program::{Body, Outcome, Program, Unit};
+use crate::reply::{Protocol, Reply};
+use crate::table;
+use bytes::Bytes;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use synod_engine::program::{self, View};
+use synod_proto::kv::effect::PROGRAM_REPLY_BYTES_MAX;
+use synod_proto::kv::txn::ANSWER_BYTES_MAX;
+
+/// The longest reply of a unit. The rest is for the program's framing.
+const UNIT_REPLY_BYTES_MAX: usize = PROGRAM_REPLY_BYTES_MAX - 16;
+
+/// Runs Redis commands and scripts for a node.
+#[derive(Debug, Default)]
+pub struct Executor {
+    caches: Caches,
+}
+
+impl program::Executor for Executor {
+    fn run(&mut self, program: &Bytes, view: &mut dyn View) -> Option<Vec<u8>> {
+        let outcomes = match Program::decode(program) {
+            Ok(program) => self.run_program(&program, view),
+            Err(error) => vec![failed(Error::new(format!(
+                "ERR the leader cannot read this request: {error}"
+            )))],
+        };
+        (!outcomes.is_empty()).then(|| Outcome::encode_all(&outcomes))
+    }
+}
+
+impl Executor {
+    /// Runs units until one must wait or ends the program. Returns the outcomes of those that ran.
+    pub fn run_program(&mut self, program: &Program, view: &mut dyn View) -> Vec<Outcome> {
+        let mut outcomes = Vec::with_capacity(program.units.len());
+        let mut reply_bytes = 1;
+        for unit in &program.units {
+            // A unit with a reply that is too large for the log goes alone, so that the other replies survive a repeat.
+            let space = (!outcomes.is_empty()).then(|| ANSWER_BYTES_MAX.saturating_sub(reply_bytes));
+            let Some(outcome) = self.run_unit(program, unit, space, view) else {
+                break;
+            };
+            reply_bytes += outcome.encoded_bytes();
+            let is_last = outcome.ends_program() || reply_bytes > ANSWER_BYTES_MAX / 2;
+            outcomes.push(outcome);
+            if is_last {
+                break;
+            }
+        }
+        outcomes
+    }
+
+    /// `None`: the unit must run later, or its reply exceeds `space`.
+    fn run_unit(
+        &mut self,
+        program: &Program,
+        unit: &Unit,
+        space: Option<usize>,
+        view: &mut dyn View,
+    ) -> Option<Outcome> {
+        let ended = view.begin_unit().map_err(Halt::from).and_then(|()| {
+            let ran = catch_unwind(AssertUnwindSafe(|| run_body(program, unit, &mut self.caches, view)));
+            let ran = ran.unwrap_or_else(|_| {
+                self.caches = Caches::default();
+                Err(Halt::Failed(Error::new(
+                    "ERR nothing was done: internal error, see the log of the node",
+                )))
+            });
+            let ran = ran.and_then(|outcome| match outcome.encoded_bytes() {
+                bytes if bytes > UNIT_REPLY_BYTES_MAX => Err(Halt::Failed(error::REPLY_TOO_LONG)),
+                bytes if space.is_some_and(|space| bytes > space) => Err(Halt::Later),
+                _ => Ok(outcome),
+            });
+            match ran {
+                Ok(_) => view.end_unit()?,
+                Err(_) => view.undo_unit(),
+            }
+            ran
+        });
+        match ended {
+            Ok(outcome) => Some(outcome),
+            Err(Halt::Later) => None,
+            Err(Halt::NeedsScript(hash)) => Some(Outcome::NeedsScript(hash)),
+            Err(Halt::Failed(error)) => Some(failed(error)),
+        }
+    }
+}
+
+fn run_body(program: &Program, unit: &Unit, caches: &mut Caches, view: &mut dyn View) -> Result<Outcome, Halt> {
+    if let Body::Transaction { watched, .. } = &unit.body
+        && !watched.is_empty()
+    {
+        if view.any_changed(watched)? {
+            return Ok(Outcome::Aborted);
+        }
+        view.mark_conditional();
+    }
+    let cx = &mut Context::new(view, program, caches, unit.db);
+    let outcome = match &unit.body {
+        Body::Command(words) => run_command(cx, words),
+        Body::Transaction { commands, .. } => run_transaction(cx, commands),
+    };
+    cx.halted().map_or(Ok(outcome), |halt| Err(halt.clone()))
+}
+
+fn run_command(cx: &mut Context<'_>, words: &[Bytes]) -> Outcome {
+    let spec = match table::find(words) {
+        Ok(spec) => spec,
+        Err(error) => return failed(error),
+    };
+    let reply = cx.run(spec, words);
+    match cx.blocked.take() {
+        Some(arguments) if spec.is_blocking() => Outcome::Blocked([&words[..1], &arguments].concat()),
+        _ => Outcome::Reply(encode(reply, cx.program().protocol)),
+    }
+}
+
+fn run_transaction(cx: &mut Context<'_>, commands: &[Vec<Bytes>]) -> Outcome {
+    let mut replies = Vec::with_capacity(commands.len());
+    let mut bytes = 0;
+    for words in commands {
+        let reply = encode(cx.call(words), cx.program().protocol);
+        bytes += reply.len();
+        if bytes > UNIT_REPLY_BYTES_MAX {
+            cx.halt(Halt::Failed(error::REPLY_TOO_LONG));
+        }
+        if cx.halted().is_some() {
+            break;
+        }
+        replies.push(reply);
+    }
+    Outcome::Committed(replies)
+}
+
+fn encode(reply: Result<Reply, Error>, protocol: Protocol) -> Bytes {
+    let mut bytes = Vec::new();
+    reply.unwrap_or_else(Reply::Error).write(protocol, &mut bytes);
+    bytes.into()
+}
+
+fn failed(error: Error) -> Outcome {
+    Outcome::Reply(encode(Err(error), Protocol::default()))
+}

@@ -1,0 +1,60 @@
+//! The two indexes of a sorted set.
+//!
+//! A set of n members has 2n elements. Ranks 0 to n − 1 are ordered by member, and ranks n to 2n − 1 by score and member.
+
+use super::u64_at;
+
+const BY_MEMBER: u8 = b'm';
+const BY_SCORE: u8 = b's';
+const SIGN: u64 = 1 << 63;
+
+/// A score as bytes that sort like the numbers. Minus zero becomes zero.
+pub fn encode_score(score: f64) -> [u8; 8] {
+    let bits = (score + 0.0).to_bits();
+    if bits & SIGN == 0 { bits | SIGN } else { !bits }.to_be_bytes()
+}
+
+/// The score at the start of these bytes.
+pub fn decode_score(bytes: &[u8]) -> f64 {
+    let bits = u64_at(bytes, 0);
+    f64::from_bits(if bits & SIGN == 0 { !bits } else { bits & !SIGN })
+}
+
+/// The subkey whose value is the member's encoded score.
+pub fn member_subkey(member: &[u8]) -> Vec<u8> {
+    [&[BY_MEMBER], member].concat()
+}
+
+/// The subkey that orders the member by its score. Its value is empty.
+pub fn score_subkey(score: f64, member: &[u8]) -> Vec<u8> {
+    [&[BY_SCORE][..], &encode_score(score), member].concat()
+}
+
+/// The member and the score of an element of either index.
+pub fn decode<'a>((subkey, value): (&'a [u8], &[u8])) -> (&'a [u8], f64) {
+    match subkey {
+        [BY_SCORE, rest @ ..] => (rest.get(8..).unwrap_or_default(), decode_score(rest)),
+        _ => (subkey.get(1..).unwrap_or_default(), decode_score(value)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn encoded_scores_sort_like_numbers() {
+        let scores = [
+            f64::NEG_INFINITY,
+            -1.5,
+            -f64::MIN_POSITIVE,
+            0.0,
+            5e-324,
+            2.0,
+            f64::INFINITY,
+        ];
+        assert!(scores.map(encode_score).is_sorted_by(|one, next| one < next));
+        assert_eq!(scores.map(|score| decode_score(&encode_score(score))), scores);
+        assert_eq!(encode_score(-0.0), encode_score(0.0));
+    }
+}

@@ -1,0 +1,37 @@
+//! Redis commands and scripts, as programs that run on a [`View`](synod_engine::program::View) of the store.
+//!
+//! The gateway turns a connection's requests into a [`program::Program`]. If it may write, the leader runs it with the
+//! [`Executor`], and the log holds only its effects and its reply. A read-only program runs at the client's node. Each
+//! command is written once, as a function of a [`context::Context`] and its arguments, and serves plain requests,
+//! transactions and scripts alike.
+//!
+//! # Reading order
+//!
+//! 1. [`program`]: units, their outcomes, and the encoding of both. [`executor`] runs them.
+//! 2. [`context`]: what a command can do. It applies the [`database`] prefix, the user's [`rights`] and the budget.
+//! 3. [`table`] finds a command, and `commands` implements them, one module for each type.
+//! 4. [`layout`]: how each type is stored in an ordered map. This is a data format.
+//! 5. [`reply`], [`error`], [`event`], [`number`] and [`glob`]: replies, error texts, keyspace notifications, numbers and
+//!    patterns, all as in Redis 7.0.
+//!
+//! Not here: connections, MULTI queues, waiting and subscriptions (`synod-gateway`); the overlay and the log
+//! (`synod-engine`).
+
+#![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))] // these macros panic if the reader is gone
+
+mod commands;
+pub mod context;
+mod cursors;
+pub mod database;
+pub mod error;
+pub mod event;
+pub mod executor;
+pub mod glob;
+pub mod layout;
+pub mod number;
+pub mod program;
+pub mod reply;
+pub mod rights;
+pub mod table;
+
+pub use executor::Executor;

@@ -1,0 +1,177 @@
+//! Numbers as Redis reads and prints them.
+
+use crate::error::{self, Error};
+use synod_engine::kv::decimal;
+
+/// The longest text of a floating-point number, as in Redis.
+const FLOAT_BYTES_MAX: usize = 5 << 10;
+
+/// A 64-bit integer without a plus sign, spaces or leading zeros.
+pub fn parse(text: &[u8]) -> Option<i64> {
+    let (is_negative, digits) = match text {
+        [b'-', digits @ ..] => (true, digits),
+        digits => (false, digits),
+    };
+    match digits {
+        [b'0'] => return (!is_negative).then_some(0),
+        [b'1'..=b'9', ..] => {}
+        _ => return None,
+    }
+    digits.iter().try_fold(0_i64, |sum, digit| {
+        let digit = digit.checked_sub(b'0').filter(|digit| *digit < 10)?;
+        let sum = sum.checked_mul(10)?;
+        // The lowest number has no positive counterpart.
+        match is_negative {
+            true => sum.checked_sub(digit.into()),
+            false => sum.checked_add(digit.into()),
+        }
+    })
+}
+
+/// An argument that must be an integer.
+pub fn integer(word: &[u8]) -> Result<i64, Error> {
+    parse(word).ok_or(error::NOT_AN_INTEGER)
+}
+
+/// An argument that must be a floating-point number. Infinity is one; NaN and numbers beyond a double's range are not.
+pub fn double(word: &[u8]) -> Result<f64, Error> {
+    let value = strtod(word).ok_or(error::NOT_A_FLOAT)?;
+    let exponent_marks: &[u8] = if word.iter().any(|byte| b"xX".contains(byte)) {
+        b"pP"
+    } else {
+        b"eE"
+    };
+    let mut mantissa = word.iter().take_while(|byte| !exponent_marks.contains(byte));
+    let is_rounded_away = (value.is_infinite() || value == 0.0) && mantissa.any(|byte| (b'1'..=b'9').contains(byte));
+    if is_rounded_away {
+        Err(error::NOT_A_FLOAT)
+    } else {
+        Ok(value)
+    }
+}
+
+/// A bound of a score range, or a value that SORT orders. Redis is more lenient here: the text may be empty, begin with
+/// spaces, or overflow to infinity.
+pub fn lenient_double(word: &[u8]) -> Option<f64> {
+    let word = word.split(|byte| *byte == 0).next().unwrap_or_default();
+    if word.is_empty() {
+        Some(0.0)
+    } else {
+        strtod(word.trim_ascii_start())
+    }
+}
+
+/// The whole text as C's `strtod` reads it, except NaN.
+fn strtod(word: &[u8]) -> Option<f64> {
+    let text = std::str::from_utf8(word)
+        .ok()
+        .filter(|text| text.len() <= FLOAT_BYTES_MAX)?;
+    let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
+    match unsigned.strip_prefix("0x").or_else(|| unsigned.strip_prefix("0X")) {
+        Some(digits) => hexadecimal(digits).map(|value| if text.starts_with('-') { -value } else { value }),
+        None => text.parse().ok(),
+    }
+    .filter(|value| !value.is_nan())
+}
+
+fn hexadecimal(text: &str) -> Option<f64> {
+    let (digits, exponent) = text.split_once(['p', 'P']).unwrap_or((text, "0"));
+    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+    let mut digits = whole.chars().chain(fraction.chars()).peekable();
+    digits.peek()?;
+    let value = digits.try_fold(0.0, |sum, digit| Some(sum * 16.0 + f64::from(digit.to_digit(16)?)))?;
+    let exponent = exponent.parse::<i32>().ok()?.saturating_sub(4 * fraction.len() as i32);
+    Some(value * 2_f64.powi(exponent))
+}
+
+/// A double as Redis 7.0 prints it, which is C's `%.17g`.
+pub fn format_double(value: f64) -> String {
+    if !value.is_finite() {
+        return value.to_string().to_lowercase();
+    }
+    if value.fract() == 0.0 && value.abs() < 1e17 {
+        return if value == 0.0 {
+            value.to_string()
+        } else {
+            (value as i64).to_string()
+        };
+    }
+    let scientific = format!("{value:.16e}");
+    let (digits, exponent) = scientific.split_once('e').expect("the format has an exponent");
+    let exponent: i32 = exponent.parse().expect("an exponent is an integer");
+    match exponent {
+        -4..17 => trim_fraction(&format!("{value:.*}", (16 - exponent) as usize)).to_string(),
+        _ => format!("{}e{exponent:+03}", trim_fraction(digits)),
+    }
+}
+
+fn trim_fraction(text: &str) -> &str {
+    if text.contains('.') {
+        text.trim_end_matches('0').trim_end_matches('.')
+    } else {
+        text
+    }
+}
+
+/// The sum for INCRBYFLOAT and HINCRBYFLOAT, with at most 17 digits after the point. Redis adds in extended precision, so
+/// that 0.1 + 0.2 is 0.3. Exact decimal addition does the same; numbers that are too long for it are added as doubles.
+pub fn add_floats(one: &[u8], other: &[u8]) -> Result<String, Error> {
+    if let Ok(sum) = decimal::add(one, other) {
+        return Ok(sum);
+    }
+    let sum = double(one)? + double(other)?;
+    if !sum.is_finite() {
+        return Err(error::FLOAT_OVERFLOW);
+    }
+    let mut text = sum.to_string();
+    if text.split_once('.').is_some_and(|(_, fraction)| fraction.len() > 17) {
+        text = trim_fraction(&format!("{sum:.17}")).to_string();
+    }
+    Ok(if text == "-0" { "0".into() } else { text })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn doubles_are_printed_with_17_digits() {
+        let table = [
+            (0.1, "0.10000000000000001"),
+            (-3.0, "-3"),
+            (1e17, "1e+17"),
+            (1e16, "10000000000000000"),
+            (0.000_025, "2.5000000000000001e-05"),
+            (f64::NEG_INFINITY, "-inf"),
+        ];
+        for (value, text) in table {
+            assert_eq!(format_double(value), text);
+            assert_eq!(double(text.as_bytes()), Ok(value));
+        }
+        for text in ["", " 1", "1 ", "nan", "1e999", "1e-999", "0x", "1x"] {
+            assert_eq!(double(text.as_bytes()), Err(error::NOT_A_FLOAT), "{text:?}");
+        }
+        assert_eq!(double(b"-0x1.8p1"), Ok(-3.0));
+    }
+
+    #[test]
+    fn floats_of_any_length_are_added() {
+        assert_eq!(add_floats(b"0.1", b"0.2").unwrap(), "0.3");
+        assert_eq!(
+            add_floats(b"0", b"0.0012345678901234567").unwrap(),
+            "0.00123456789012346"
+        );
+        assert_eq!(add_floats(b"1", b"inf"), Err(error::FLOAT_OVERFLOW));
+    }
+
+    #[test]
+    fn only_the_shortest_form_is_a_number() {
+        for number in [0, 1, -1, 10, i64::MAX, i64::MIN] {
+            assert_eq!(parse(number.to_string().as_bytes()), Some(number));
+        }
+        let others = "|-|-0|+1| 1|1 |01|00|0x1|1.0|1e3|9223372036854775808|-9223372036854775809|a|1\0";
+        for text in others.split('|') {
+            assert_eq!(parse(text.as_bytes()), None, "{text:?}");
+        }
+    }
+}

@@ -1,0 +1,334 @@
+//! Programs, the outcomes of their units, and the encoding of both.
+//!
+//! The bytes travel between nodes of possibly different builds, and outcomes are kept in the log as replies. Both begin
+//! with a format byte.
+//!
+//! ```text
+//! program  = format u8 | RESP3 flag | user? | list of (hash, text) | list of unit
+//! user?    = flag | name | list of readable prefix | list of writable prefix
+//! unit     = database u8 | 1 | words      or      database u8 | 2 | list of (key, revision u64) | list of words
+//! outcomes = format u8 | (tag u8 | fields)*
+//! ```
+//!
+//! Lists and byte strings begin with their length as a `u32`.
+
+use crate::database;
+use crate::reply::Protocol;
+use crate::rights::User;
+use bytes::Bytes;
+use synod_proto::wire::bytes::{DecodeError, Reader, Writer};
+
+const FORMAT: u8 = 1;
+
+const UNIT_COMMAND: u8 = 1;
+const UNIT_TRANSACTION: u8 = 2;
+
+const OUTCOME_REPLY: u8 = 1;
+const OUTCOME_COMMITTED: u8 = 2;
+const OUTCOME_ABORTED: u8 = 3;
+const OUTCOME_BLOCKED: u8 = 4;
+const OUTCOME_NEEDS_SCRIPT: u8 = 5;
+
+/// Consecutive requests of one connection, with all that is needed to run them at another node.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Program {
+    /// The encoding of the replies.
+    pub protocol: Protocol,
+    /// `None`: everything is allowed.
+    pub user: Option<User>,
+    /// Scripts that the executor may not know: their SHA-1 in lower-case hexadecimal, and their text.
+    pub scripts: Vec<(Bytes, Bytes)>,
+    /// The units, in order.
+    pub units: Vec<Unit>,
+}
+
+/// Work that is done atomically.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Unit {
+    /// The selected database, below [`database::COUNT`].
+    pub db: u8,
+    /// What to run.
+    pub body: Body,
+}
+
+/// The requests of a unit.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Body {
+    /// The words of one command or script call.
+    Command(Vec<Bytes>),
+    /// A MULTI block.
+    Transaction {
+        /// Stored keys, each with the revision after which it must not have changed.
+        watched: Vec<(Bytes, u64)>,
+        /// The words of each command.
+        commands: Vec<Vec<Bytes>>,
+    },
+}
+
+/// How a unit ended. A program may have fewer outcomes than units: the other units did not run, and are sent again.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The reply in RESP. For a transaction it is an error, and no command had an effect.
+    Reply(Bytes),
+    /// A transaction ran. The reply of each command, in RESP.
+    Committed(Vec<Bytes>),
+    /// A transaction did not run, because a watched key has changed.
+    Aborted,
+    /// A blocking command found nothing, which ends the program. Later attempts use these words, in which XREAD's `$` is
+    /// resolved.
+    Blocked(Vec<Bytes>),
+    /// The unit needs the script with this hash. It had no effect, and ends the program.
+    NeedsScript(Bytes),
+}
+
+impl Unit {
+    /// An upper bound of the bytes that the unit adds to a program.
+    pub fn encoded_bytes(&self) -> usize {
+        let of_words = |words: &Vec<Bytes>| 4 + words.iter().map(|word| 4 + word.len()).sum::<usize>();
+        match &self.body {
+            Body::Command(words) => 2 + of_words(words),
+            Body::Transaction { watched, commands } => {
+                10 + watched.iter().map(|(key, _)| 12 + key.len()).sum::<usize>()
+                    + commands.iter().map(of_words).sum::<usize>()
+            }
+        }
+    }
+}
+
+impl Program {
+    /// The bytes that the engine carries.
+    pub fn encode(&self) -> Bytes {
+        let mut bytes = Vec::with_capacity(16 + self.units.iter().map(Unit::encoded_bytes).sum::<usize>());
+        let out = &mut Writer::new(&mut bytes);
+        out.u8(FORMAT);
+        out.flag(self.protocol == Protocol::Resp3);
+        out.flag(self.user.is_some());
+        if let Some(user) = &self.user {
+            put_string(user.name.as_bytes(), out);
+            put_strings(&user.readable, out);
+            put_strings(&user.writable, out);
+        }
+        out.length32(self.scripts.len());
+        for (hash, text) in &self.scripts {
+            put_string(hash, out);
+            put_string(text, out);
+        }
+        out.length32(self.units.len());
+        self.units.iter().for_each(|unit| put_unit(unit, out));
+        bytes.into()
+    }
+
+    /// Reads what [`Program::encode`] wrote. The words share `bytes`.
+    pub fn decode(bytes: &Bytes) -> Result<Program, DecodeError> {
+        let mut reader = Reader::new(bytes);
+        let from = &mut reader;
+        take_format(from)?;
+        let protocol = if from.flag("protocol")? {
+            Protocol::Resp3
+        } else {
+            Protocol::Resp2
+        };
+        let user = match from.flag("user")? {
+            true => Some(User {
+                name: String::from_utf8_lossy(&take_string(from)?).into_owned(),
+                readable: take_strings(from)?,
+                writable: take_strings(from)?,
+            }),
+            false => None,
+        };
+        let scripts = take_list(from, |from| Ok((take_string(from)?, take_string(from)?)))?;
+        let units = take_list(from, take_unit)?;
+        reader.finish()?;
+        Ok(Program {
+            protocol,
+            user,
+            scripts,
+            units,
+        })
+    }
+}
+
+impl Outcome {
+    /// Whether no later unit of the program may run.
+    pub fn ends_program(&self) -> bool {
+        matches!(self, Outcome::Blocked(_) | Outcome::NeedsScript(_))
+    }
+
+    /// The bytes that the outcome adds to the program's reply.
+    pub fn encoded_bytes(&self) -> usize {
+        match self {
+            Outcome::Reply(bytes) | Outcome::NeedsScript(bytes) => 5 + bytes.len(),
+            Outcome::Committed(all) | Outcome::Blocked(all) => {
+                5 + all.iter().map(|bytes| 4 + bytes.len()).sum::<usize>()
+            }
+            Outcome::Aborted => 1,
+        }
+    }
+
+    /// The reply of a program.
+    pub fn encode_all(outcomes: &[Outcome]) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(1 + outcomes.iter().map(Outcome::encoded_bytes).sum::<usize>());
+        let out = &mut Writer::new(&mut bytes);
+        out.u8(FORMAT);
+        for outcome in outcomes {
+            out.u8(match outcome {
+                Outcome::Reply(_) => OUTCOME_REPLY,
+                Outcome::Committed(_) => OUTCOME_COMMITTED,
+                Outcome::Aborted => OUTCOME_ABORTED,
+                Outcome::Blocked(_) => OUTCOME_BLOCKED,
+                Outcome::NeedsScript(_) => OUTCOME_NEEDS_SCRIPT,
+            });
+            match outcome {
+                Outcome::Reply(bytes) | Outcome::NeedsScript(bytes) => put_string(bytes, out),
+                Outcome::Committed(all) | Outcome::Blocked(all) => put_strings(all, out),
+                Outcome::Aborted => {}
+            }
+        }
+        bytes
+    }
+
+    /// Reads what [`Outcome::encode_all`] wrote.
+    pub fn decode_all(bytes: &Bytes) -> Result<Vec<Outcome>, DecodeError> {
+        let from = &mut Reader::new(bytes);
+        take_format(from)?;
+        let mut outcomes = Vec::new();
+        while from.left() > 0 {
+            outcomes.push(match from.u8("outcome")? {
+                OUTCOME_REPLY => Outcome::Reply(take_string(from)?),
+                OUTCOME_COMMITTED => Outcome::Committed(take_strings(from)?),
+                OUTCOME_ABORTED => Outcome::Aborted,
+                OUTCOME_BLOCKED => Outcome::Blocked(take_strings(from)?),
+                OUTCOME_NEEDS_SCRIPT => Outcome::NeedsScript(take_string(from)?),
+                byte => return Err(DecodeError::Unknown { field: "outcome", byte }),
+            });
+        }
+        Ok(outcomes)
+    }
+}
+
+fn put_unit(unit: &Unit, out: &mut Writer<'_>) {
+    out.u8(unit.db);
+    match &unit.body {
+        Body::Command(words) => {
+            out.u8(UNIT_COMMAND);
+            put_strings(words, out);
+        }
+        Body::Transaction { watched, commands } => {
+            out.u8(UNIT_TRANSACTION);
+            out.length32(watched.len());
+            for (key, revision) in watched {
+                put_string(key, out);
+                out.u64(*revision);
+            }
+            out.length32(commands.len());
+            commands.iter().for_each(|words| put_strings(words, out));
+        }
+    }
+}
+
+fn take_unit(from: &mut Reader<'_>) -> Result<Unit, DecodeError> {
+    let db = from.u8("database")?;
+    if db >= database::COUNT {
+        return Err(DecodeError::Unknown {
+            field: "database",
+            byte: db,
+        });
+    }
+    let body = match from.u8("unit")? {
+        UNIT_COMMAND => Body::Command(take_strings(from)?),
+        UNIT_TRANSACTION => Body::Transaction {
+            watched: take_list(from, |from| Ok((take_string(from)?, from.u64("revision")?)))?,
+            commands: take_list(from, take_strings)?,
+        },
+        byte => return Err(DecodeError::Unknown { field: "unit", byte }),
+    };
+    Ok(Unit { db, body })
+}
+
+fn take_format(from: &mut Reader<'_>) -> Result<(), DecodeError> {
+    match from.u8("format")? {
+        FORMAT => Ok(()),
+        byte => Err(DecodeError::Unknown { field: "format", byte }),
+    }
+}
+
+fn put_string(bytes: &[u8], out: &mut Writer<'_>) {
+    out.length32(bytes.len());
+    out.slice(bytes);
+}
+
+fn put_strings(strings: &[Bytes], out: &mut Writer<'_>) {
+    out.length32(strings.len());
+    strings.iter().for_each(|bytes| put_string(bytes, out));
+}
+
+fn take_string(from: &mut Reader<'_>) -> Result<Bytes, DecodeError> {
+    let length = from.u32("length")?;
+    from.bytes(length as usize, "string")
+}
+
+fn take_strings(from: &mut Reader<'_>) -> Result<Vec<Bytes>, DecodeError> {
+    take_list(from, take_string)
+}
+
+fn take_list<T>(
+    from: &mut Reader<'_>,
+    take: fn(&mut Reader<'_>) -> Result<T, DecodeError>,
+) -> Result<Vec<T>, DecodeError> {
+    let count = from.u32("count")? as usize;
+    let mut items = Vec::with_capacity(from.items(count, 4, "count")?);
+    for _ in 0..count {
+        items.push(take(from)?);
+    }
+    Ok(items)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn programs_and_outcomes_are_decoded_as_encoded() {
+        let words = vec![Bytes::from("GET"), Bytes::new()];
+        let transaction = Body::Transaction {
+            watched: vec![("k".into(), 7)],
+            commands: vec![words.clone(); 2],
+        };
+        let program = Program {
+            protocol: Protocol::Resp3,
+            user: Some(User {
+                name: "app".into(),
+                readable: vec!["a/".into()],
+                writable: vec![Bytes::new()],
+            }),
+            scripts: vec![("hash".into(), "return 1".into())],
+            units: vec![
+                Unit {
+                    db: 15,
+                    body: Body::Command(words.clone()),
+                },
+                Unit {
+                    db: 0,
+                    body: transaction,
+                },
+            ],
+        };
+        let bytes = program.encode();
+        assert_eq!(Program::decode(&bytes), Ok(program));
+        assert!((0..bytes.len()).all(|length| Program::decode(&bytes.slice(..length)).is_err()));
+
+        let outcomes = vec![
+            Outcome::Reply("+OK\r\n".into()),
+            Outcome::Committed(words.clone()),
+            Outcome::Aborted,
+            Outcome::Blocked(words),
+            Outcome::NeedsScript("hash".into()),
+        ];
+        let bytes = Bytes::from(Outcome::encode_all(&outcomes));
+        assert_eq!(
+            bytes.len(),
+            1 + outcomes.iter().map(Outcome::encoded_bytes).sum::<usize>()
+        );
+        assert_eq!(Outcome::decode_all(&bytes), Ok(outcomes));
+    }
+}
