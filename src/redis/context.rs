@@ -305,7 +305,7 @@ impl Context<'_> {
         self.check()?;
         if let Some(user) = &self.program.user {
             match effect {
-                Effect::Publish { channel, .. } => user.may_write(channel)?,
+                Effect::Publish { channel, .. } => user.may_publish(channel)?,
                 _ => effect.changed_key().map_or(Ok(()), |key| user.may_write(key))?,
             }
         }

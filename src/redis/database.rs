@@ -1,5 +1,7 @@
 //! Databases as key prefixes: database n > 0 holds the keys that begin with `__dbN__:`.
 
+use crate::error::{self, Error};
+use crate::number;
 use bytes::Bytes;
 
 /// The number of databases.
@@ -10,6 +12,16 @@ const PREFIXES: [&str; COUNT as usize] = [
     "", "__db1__:", "__db2__:", "__db3__:", "__db4__:", "__db5__:", "__db6__:", "__db7__:", "__db8__:", "__db9__:",
     "__db10__:", "__db11__:", "__db12__:", "__db13__:", "__db14__:", "__db15__:",
 ];
+
+/// The number of a database, as SELECT takes it.
+pub fn parse(word: &[u8]) -> Result<u8, Error> {
+    let number = i32::try_from(number::integer(word)?)
+        .map_err(|_| Error::new("ERR value is out of range, value must between -2147483648 and 2147483647"))?;
+    u8::try_from(number)
+        .ok()
+        .filter(|db| *db < COUNT)
+        .ok_or(error::DATABASE)
+}
 
 /// The prefix of a database below [`COUNT`].
 pub fn prefix(db: u8) -> &'static [u8] {

@@ -34,4 +34,7 @@ pub mod reply;
 pub mod rights;
 pub mod table;
 
+pub use commands::expiry::TimeUnit;
+pub use commands::keyspace::{ScanOptions, check_flush, cursor_after};
+pub use commands::strings::{SetCondition, SetOptions};
 pub use executor::Executor;

@@ -35,6 +35,21 @@ impl User {
         }
     }
 
+    /// Checks the right to publish, which is that to write a key of the channel's name. The locks of Spring Integration
+    /// announce their release on `NAME-channel:NAME:LOCK`, for which the right to write `NAME:LOCK` is enough.
+    pub fn may_publish(&self, channel: &[u8]) -> Result<(), Error> {
+        const RELEASES: &[u8] = b"-channel:";
+        let name_length = channel.windows(RELEASES.len()).position(|part| part == RELEASES);
+        let lock = name_length.and_then(|length| {
+            let (name, lock) = (&channel[..length], &channel[length + RELEASES.len()..]);
+            lock.strip_prefix(name)?.starts_with(b":").then_some(lock)
+        });
+        match lock {
+            Some(lock) if covers(&self.writable, lock) => Ok(()),
+            _ => self.may_write(channel),
+        }
+    }
+
     /// Checks the right to read all keys with a prefix.
     pub fn may_scan(&self, prefix: &[u8]) -> Result<(), Error> {
         self.may_read(prefix).map_err(|_| match prefix {

@@ -1,0 +1,252 @@
+//! Bitmaps: strings as arrays of bits.
+
+mod operations;
+
+use super::strings::{copied, write_at};
+use crate::context::Context;
+use crate::error::{self, Error};
+use crate::event::Event;
+use crate::number::{self, integer};
+use crate::reply::Reply;
+use crate::table::{Keys, ONE_KEY, READ, Spec, WRITE, is, spec};
+use bytes::Bytes;
+use operations::{BitOperation, Field, FieldChange, FieldStep, Overflow, Part};
+use synod_proto::kv::Deadline;
+use synod_proto::kv::command::VALUE_BYTES_MAX;
+
+const BIT_OFFSET: &str = "ERR bit offset is not an integer or out of range";
+const FIELD_TYPE: &str = "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 \
+                          is.";
+/// Bytes whose bits can be counted, searched or combined in one step.
+const BYTES_PER_STEP: usize = 8;
+
+#[rustfmt::skip]
+pub(crate) static COMMANDS: &[Spec] = &[
+    spec("bitcount", -2, READ, ONE_KEY, bitcount, "Counts the bits that are 1"),
+    spec("bitfield", -2, WRITE, ONE_KEY, |cx, args| bitfield(cx, args, true), "Reads and changes integers within a string"),
+    spec("bitfield_ro", -2, READ, ONE_KEY, |cx, args| bitfield(cx, args, false), "Reads integers within a string"),
+    spec("bitop", -4, WRITE, Keys::Into { target: 2, first: 3, last: -1 }, bitop, "Combines the bits of strings"),
+    spec("bitpos", -3, READ, ONE_KEY, bitpos, "Finds the first bit that is 0 or 1"),
+    spec("getbit", 3, READ, ONE_KEY, getbit, "Returns a bit"),
+    spec("setbit", 4, WRITE, ONE_KEY, setbit, "Sets a bit"),
+];
+
+fn getbit(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let (offset, key) = (bit_offset(&args[1], None)?, cx.key(&args[0])?);
+    Ok(Reply::yes(operations::get(
+        cx.string(&key)?.unwrap_or_default(),
+        offset,
+    )))
+}
+
+fn setbit(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let offset = bit_offset(&args[1], None)?;
+    let is_set = match &args[2][..] {
+        b"0" => false,
+        b"1" => true,
+        _ => return Err(Error::new("ERR bit is not an integer or out of range")),
+    };
+    let key = cx.key(&args[0])?;
+    let before = cx.string(&key)?.and_then(|value| value.get(offset / 8)).copied();
+    let mut byte = [before.unwrap_or(0)];
+    let was_set = operations::get(&byte, offset % 8);
+    operations::set(&mut byte, offset % 8, is_set);
+    if before != Some(byte[0]) {
+        write_at(cx, &key, offset / 8, &byte)?;
+        cx.notify(&key, Event::Setbit)?;
+    }
+    Ok(Reply::yes(was_set))
+}
+
+fn bitcount(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let key = cx.key(&args[0])?;
+    let value = cx.string(&key)?.unwrap_or_default();
+    let part = if args.len() == 2 {
+        Err(error::SYNTAX)
+    } else {
+        part(&args[1..], false)
+    };
+    let (count, length) = (operations::count(value, part?), value.len());
+    cx.spend((length / BYTES_PER_STEP) as u64)?;
+    Ok(Reply::count(count))
+}
+
+fn bitpos(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let is_set = match integer(&args[1])? {
+        0 => false,
+        1 => true,
+        _ => return Err(Error::new("ERR The bit argument must be 1 or 0.")),
+    };
+    let key = cx.key(&args[0])?;
+    let (value, part) = (cx.string(&key)?, part(&args[2..], true)?);
+    // An absent key has any number of bits that are 0.
+    let Some(value) = value else {
+        return Ok(Reply::Number(if is_set { -1 } else { 0 }));
+    };
+    let (position, length) = (operations::position(value, is_set, part), value.len());
+    cx.spend((length / BYTES_PER_STEP) as u64)?;
+    Ok(position.map_or(Reply::Number(-1), Reply::count))
+}
+
+fn bitop(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let operations = [
+        ("AND", BitOperation::And),
+        ("OR", BitOperation::Or),
+        ("XOR", BitOperation::Xor),
+        ("NOT", BitOperation::Not),
+    ];
+    let (_, operation) = operations
+        .into_iter()
+        .find(|(name, _)| is(&args[0], name))
+        .ok_or(error::SYNTAX)?;
+    if operation == BitOperation::Not && args.len() != 3 {
+        return Err(Error::new("ERR BITOP NOT must be called with a single source key."));
+    }
+    let (to, mut result) = (cx.key(&args[1])?, copied(cx, &args[2])?);
+    if operation == BitOperation::Not {
+        result = operations::combine(operation, &[&result]);
+    }
+    for name in &args[3..] {
+        result = operations::combine(operation, &[&result, &copied(cx, name)?]);
+        cx.spend((result.len() / BYTES_PER_STEP) as u64)?;
+    }
+    if !result.is_empty() {
+        cx.put(&to, &result, Deadline::Never)?;
+        cx.notify(&to, Event::Set)?;
+    } else if cx.get(&to)?.is_some() {
+        cx.delete(&to)?;
+    }
+    Ok(Reply::count(result.len()))
+}
+
+fn bitfield(cx: &mut Context<'_>, args: &[Bytes], may_write: bool) -> Result<Reply, Error> {
+    let steps = field_steps(&args[1..])?;
+    let bytes_of = |field: Field| field.offset / 8..(field.offset + field.bits as usize).div_ceil(8);
+    let written = steps.iter().filter(|step| step.change != FieldChange::Get);
+    let end = written.map(|step| bytes_of(step.field).end).max().unwrap_or(0);
+    if end > 0 && !may_write {
+        return Err(Error::new("ERR BITFIELD_RO only supports the GET subcommand"));
+    }
+    let key = cx.key(&args[0])?;
+    // The string grows even if the write then fails with OVERFLOW FAIL.
+    let mut has_changed = end > cx.string(&key)?.map_or(0, <[u8]>::len);
+    if has_changed {
+        write_at(cx, &key, end - 1, &[0])?;
+    }
+    let mut replies = Vec::with_capacity(steps.len());
+    for mut step in steps {
+        let (bytes, value) = (bytes_of(step.field), cx.string(&key)?.unwrap_or_default());
+        let before: Vec<u8> = bytes.clone().map(|at| value.get(at).copied().unwrap_or(0)).collect();
+        let mut after = before.clone();
+        step.field.offset %= 8;
+        replies.push(operations::run_step(&mut after, &step).map_or(Reply::Null, Reply::Number));
+        if after != before {
+            write_at(cx, &key, bytes.start, &after)?;
+            has_changed = true;
+        }
+    }
+    if has_changed {
+        cx.notify(&key, Event::Setbit)?;
+    }
+    Ok(Reply::Array(replies))
+}
+
+/// The position of a bit. `field`: the width of a field, whose positions may also be multiples of it.
+fn bit_offset(word: &[u8], field: Option<u32>) -> Result<usize, Error> {
+    let (word, unit) = match (word, field) {
+        ([b'#', number @ ..], Some(bits)) => (number, i64::from(bits)),
+        _ => (word, 1),
+    };
+    let offset = number::parse(word).and_then(|number| number.checked_mul(unit));
+    let offset = offset.and_then(|offset| usize::try_from(offset).ok());
+    let offset = offset.filter(|offset| offset / 8 < VALUE_BYTES_MAX);
+    offset.ok_or(Error::new(BIT_OFFSET))
+}
+
+/// `start [end [BYTE|BIT]]`; `None`: all. `checks_unit`: an unknown unit is the error if the end is wrong, too.
+fn part(words: &[Bytes], checks_unit: bool) -> Result<Option<Part>, Error> {
+    let (start, end, unit) = match words {
+        [] => return Ok(None),
+        [start] => (start, None, None),
+        [start, end] => (start, Some(end), None),
+        [start, end, unit] => (start, Some(end), Some(unit)),
+        _ => return Err(error::SYNTAX),
+    };
+    let is_known = unit.is_none_or(|unit| is(unit, "BIT") || is(unit, "BYTE"));
+    let start = integer(start)?;
+    if checks_unit && !is_known {
+        return Err(error::SYNTAX);
+    }
+    let end = end.map(|end| integer(end)).transpose()?;
+    if !is_known {
+        return Err(error::SYNTAX);
+    }
+    let is_bits = unit.is_some_and(|unit| is(unit, "BIT"));
+    Ok(Some(Part { start, end, is_bits }))
+}
+
+fn field_steps(mut words: &[Bytes]) -> Result<Vec<FieldStep>, Error> {
+    let (mut steps, mut overflow) = (Vec::new(), Overflow::Wrap);
+    while !words.is_empty() {
+        words = match words {
+            [name, how, rest @ ..] if is(name, "OVERFLOW") => {
+                overflow = overflow_of(how)?;
+                rest
+            }
+            [name, kind, offset, rest @ ..] if is(name, "GET") => {
+                let (field, change) = (field(kind, offset)?, FieldChange::Get);
+                steps.push(FieldStep {
+                    field,
+                    change,
+                    overflow,
+                });
+                rest
+            }
+            [name, kind, offset, number, rest @ ..] if is(name, "SET") || is(name, "INCRBY") => {
+                let (field, number) = (field(kind, offset)?, integer(number)?);
+                let change = match is(name, "SET") {
+                    true => FieldChange::Set(number),
+                    false => FieldChange::Add(number),
+                };
+                steps.push(FieldStep {
+                    field,
+                    change,
+                    overflow,
+                });
+                rest
+            }
+            _ => return Err(error::SYNTAX),
+        };
+    }
+    Ok(steps)
+}
+
+fn overflow_of(word: &Bytes) -> Result<Overflow, Error> {
+    let table = [
+        ("WRAP", Overflow::Wrap),
+        ("SAT", Overflow::Saturate),
+        ("FAIL", Overflow::Fail),
+    ];
+    let found = table.into_iter().find(|(name, _)| is(word, name));
+    found
+        .map(|(_, overflow)| overflow)
+        .ok_or(Error::new("ERR Invalid OVERFLOW type specified"))
+}
+
+/// A type such as `u8` or `i16`, and a position.
+fn field(kind: &[u8], offset: &[u8]) -> Result<Field, Error> {
+    let (is_signed, width) = match kind {
+        [b'i', width @ ..] => (true, width),
+        [b'u', width @ ..] => (false, width),
+        _ => return Err(Error::new(FIELD_TYPE)),
+    };
+    let width = number::parse(width).and_then(|width| u32::try_from(width).ok());
+    let bits = width.filter(|width| (1..=if is_signed { 64 } else { 63 }).contains(width));
+    let bits = bits.ok_or(Error::new(FIELD_TYPE))?;
+    let offset = bit_offset(offset, Some(bits))?;
+    Ok(Field {
+        offset,
+        bits,
+        is_signed,
+    })
+}

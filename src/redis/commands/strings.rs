@@ -1,0 +1,357 @@
+//! Strings and counters.
+
+use super::expiry::{self, TimeUnit};
+use crate::context::{Context, Key};
+use crate::error::{self, Error};
+use crate::event::Event;
+use crate::number::{self, integer};
+use crate::reply::{OK, Reply};
+use crate::table::{ALL_KEYS, Keys, ONE_KEY, READ, Spec, TWO_KEYS, WRITE, is, spec};
+use bytes::Bytes;
+use synod_proto::kv::command::VALUE_BYTES_MAX;
+use synod_proto::kv::{Deadline, Effect, Ttl};
+
+const PAIRS: Keys = Keys::Range(1, -1, 2);
+
+#[rustfmt::skip]
+pub(crate) static COMMANDS: &[Spec] = &[
+    spec("append", 3, WRITE, ONE_KEY, append, "Appends to a string"),
+    spec("decr", 2, WRITE, ONE_KEY, |cx, args| add(cx, &args[0], -1), "Subtracts 1"),
+    spec("decrby", 3, WRITE, ONE_KEY, decrby, "Subtracts an integer"),
+    spec("delex", -2, WRITE, ONE_KEY, delex, "Deletes a key, with IFEQ only if it has the given value"),
+    spec("delifeq", 3, WRITE, ONE_KEY, delifeq, "Deletes a key if it has the given value"),
+    spec("get", 2, READ, ONE_KEY, |cx, args| value(cx, &cx.key(&args[0])?), "Returns a string"),
+    spec("getdel", 2, WRITE, ONE_KEY, getdel, "Returns a string and deletes the key"),
+    spec("getex", -2, WRITE, ONE_KEY, getex, "Returns a string and sets its TTL"),
+    spec("getrange", 4, READ, ONE_KEY, getrange, "Returns a substring"),
+    spec("getset", 3, WRITE, ONE_KEY, getset, "Sets a string and returns the previous one"),
+    spec("incr", 2, WRITE, ONE_KEY, |cx, args| add(cx, &args[0], 1), "Adds 1"),
+    spec("incrby", 3, WRITE, ONE_KEY, |cx, args| add(cx, &args[0], integer(&args[1])?), "Adds an integer"),
+    spec("incrbyfloat", 3, WRITE, ONE_KEY, incrbyfloat, "Adds a decimal number"),
+    spec("lcs", -3, READ, TWO_KEYS, super::lcs::lcs, "Returns the longest common subsequence of two strings"),
+    spec("mget", -2, READ, ALL_KEYS, mget, "Returns several strings"),
+    spec("mset", -3, WRITE, PAIRS, mset, "Sets several strings"),
+    spec("msetnx", -3, WRITE, PAIRS, msetnx, "Sets several strings if none of the keys exists"),
+    spec("psetex", 4, WRITE, ONE_KEY, psetex, "Sets a string with a TTL in milliseconds"),
+    spec("set", -3, WRITE, ONE_KEY, set, "Sets a string"),
+    spec("setex", 4, WRITE, ONE_KEY, setex, "Sets a string with a TTL in seconds"),
+    spec("setnx", 3, WRITE, ONE_KEY, setnx, "Sets a string if the key does not exist"),
+    spec("setrange", 4, WRITE, ONE_KEY, setrange, "Overwrites a part of a string"),
+    spec("strlen", 2, READ, ONE_KEY, |cx, args| Ok(Reply::count(length(cx, &cx.key(&args[0])?)?)), "Returns the length of a string"),
+    spec("substr", 4, READ, ONE_KEY, getrange, "Returns a substring"),
+];
+
+/// The options of SET.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SetOptions {
+    /// When it takes effect; `None`: always.
+    pub condition: Option<SetCondition>,
+    /// The new TTL.
+    pub ttl: Ttl,
+    /// The reply is the previous value (GET).
+    pub returns_previous: bool,
+}
+
+/// When SET takes effect.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SetCondition {
+    /// If the key does not exist (NX).
+    Absent,
+    /// If it exists (XX).
+    Exists,
+    /// If it has this value (IFEQ).
+    Equals(Bytes),
+}
+
+impl SetOptions {
+    /// A SET without options.
+    pub const PLAIN: SetOptions = SetOptions {
+        condition: None,
+        ttl: Ttl::Never,
+        returns_previous: false,
+    };
+
+    /// Parses the words after the value. An option may be repeated, but must not contradict another.
+    pub fn parse(words: &[Bytes]) -> Result<SetOptions, Error> {
+        let (mut parsed, mut time) = (SetOptions::PLAIN, None);
+        let mut words = words.iter();
+        while let Some(word) = words.next() {
+            let mut argument = || words.next().ok_or(error::SYNTAX);
+            let unit = TimeUnit::of_option(word).filter(|unit| time.is_none_or(|(earlier, _)| earlier == *unit));
+            let condition = match (unit, &parsed.condition) {
+                (Some(unit), _) if parsed.ttl != Ttl::Keep => {
+                    time = Some((unit, argument()?));
+                    continue;
+                }
+                _ if is(word, "GET") => {
+                    parsed.returns_previous = true;
+                    continue;
+                }
+                _ if is(word, "KEEPTTL") && time.is_none() => {
+                    parsed.ttl = Ttl::Keep;
+                    continue;
+                }
+                (_, None | Some(SetCondition::Absent)) if is(word, "NX") => SetCondition::Absent,
+                (_, None | Some(SetCondition::Exists)) if is(word, "XX") => SetCondition::Exists,
+                (_, None | Some(SetCondition::Equals(_))) if is(word, "IFEQ") => {
+                    SetCondition::Equals(argument()?.clone())
+                }
+                _ => return Err(error::SYNTAX),
+            };
+            parsed.condition = Some(condition);
+        }
+        if let Some((unit, number)) = time {
+            parsed.ttl = unit.positive(number, "set")?;
+        }
+        Ok(parsed)
+    }
+}
+
+fn value(cx: &mut Context<'_>, key: &Key) -> Result<Reply, Error> {
+    let reply = cx.string(key)?.map_or(Reply::Null, Reply::copy);
+    cx.spend_reply(reply.bytes())?;
+    Ok(reply)
+}
+
+fn length(cx: &mut Context<'_>, key: &Key) -> Result<usize, Error> {
+    Ok(cx.string(key)?.map_or(0, <[u8]>::len))
+}
+
+fn mget(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let mut values = Vec::with_capacity(args.len());
+    for name in args {
+        values.push(match value(cx, &cx.key(name)?) {
+            Err(error) if error == error::WRONG_TYPE => Reply::Null,
+            other => other?,
+        });
+    }
+    Ok(Reply::Array(values))
+}
+
+/// Returns whether the condition held.
+fn store(cx: &mut Context<'_>, key: &Key, value: &[u8], options: &SetOptions) -> Result<bool, Error> {
+    if let Some(condition) = &options.condition {
+        let holds = match condition {
+            SetCondition::Absent => cx.get(key)?.is_none(),
+            SetCondition::Exists => cx.get(key)?.is_some(),
+            SetCondition::Equals(expected) => cx.string(key)? == Some(expected),
+        };
+        if !holds {
+            return Ok(false);
+        }
+        cx.mark_conditional();
+    }
+    let deadline = expiry::deadline(cx, options.ttl);
+    cx.put(key, value, deadline)?;
+    cx.notify(key, Event::Set)?;
+    if let Deadline::At(_) = deadline {
+        cx.notify(key, Event::Expire)?;
+    }
+    Ok(true)
+}
+
+fn set_with(cx: &mut Context<'_>, name: &Bytes, new: &[u8], options: &SetOptions) -> Result<Reply, Error> {
+    let key = cx.key(name)?;
+    let previous = options.returns_previous.then(|| value(cx, &key)).transpose()?;
+    let is_done = store(cx, &key, new, options)?;
+    Ok(previous.unwrap_or(if is_done { OK } else { Reply::Null }))
+}
+
+fn set(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    set_with(cx, &args[0], &args[1], &SetOptions::parse(&args[2..])?)
+}
+
+fn getset(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    set_with(
+        cx,
+        &args[0],
+        &args[1],
+        &SetOptions {
+            returns_previous: true,
+            ..SetOptions::PLAIN
+        },
+    )
+}
+
+fn setnx(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let options = SetOptions {
+        condition: Some(SetCondition::Absent),
+        ..SetOptions::PLAIN
+    };
+    store(cx, &cx.key(&args[0])?, &args[1], &options).map(Reply::yes)
+}
+
+fn setex(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let ttl = TimeUnit::Ex.positive(&args[1], "setex")?;
+    set_with(
+        cx,
+        &args[0],
+        &args[2],
+        &SetOptions {
+            ttl,
+            ..SetOptions::PLAIN
+        },
+    )
+}
+
+fn psetex(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let ttl = TimeUnit::Px.positive(&args[1], "psetex")?;
+    set_with(
+        cx,
+        &args[0],
+        &args[2],
+        &SetOptions {
+            ttl,
+            ..SetOptions::PLAIN
+        },
+    )
+}
+
+fn pairs<'a>(cx: &Context<'_>, args: &'a [Bytes], command: &str) -> Result<Vec<(Key, &'a Bytes)>, Error> {
+    let (pairs, []) = args.as_chunks::<2>() else {
+        return Err(Error::arity(command));
+    };
+    pairs.iter().map(|[name, value]| Ok((cx.key(name)?, value))).collect()
+}
+
+fn mset(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    for (key, value) in pairs(cx, args, "mset")? {
+        store(cx, &key, value, &SetOptions::PLAIN)?;
+    }
+    Ok(OK)
+}
+
+fn msetnx(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    for (key, _) in pairs(cx, args, "msetnx")? {
+        if cx.get(&key)?.is_some() {
+            return Ok(Reply::yes(false));
+        }
+    }
+    mset(cx, args).map(|_| Reply::yes(true))
+}
+
+fn getdel(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let key = cx.key(&args[0])?;
+    let previous = value(cx, &key)?;
+    if previous != Reply::Null {
+        cx.delete(&key)?;
+    }
+    Ok(previous)
+}
+
+fn getex(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let options = &args[1..];
+    let persists = options.iter().all(|option| is(option, "PERSIST"));
+    let time = (!persists)
+        .then(|| TimeUnit::of_options(options).ok_or(error::SYNTAX))
+        .transpose()?;
+    let key = cx.key(&args[0])?;
+    let current = value(cx, &key)?;
+    match time {
+        _ if current == Reply::Null || options.is_empty() => {}
+        Some((unit, number)) => expiry::set_ttl(cx, &key, unit.positive(number, "getex")?)?,
+        None => _ = expiry::remove_ttl(cx, &key)?,
+    }
+    Ok(current)
+}
+
+fn delifeq(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let key = cx.key(&args[0])?;
+    let is_equal = cx.string(&key)? == Some(&args[1]);
+    if is_equal {
+        cx.delete(&key)?;
+    }
+    Ok(Reply::yes(is_equal))
+}
+
+fn delex(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    match args {
+        [_] => super::keys::del(cx, args),
+        [key, option, value] if is(option, "IFEQ") => delifeq(cx, &[key.clone(), value.clone()]),
+        _ => Err(error::SYNTAX),
+    }
+}
+
+/// Overwrites a part of a string, which grows as needed.
+pub(super) fn write_at(cx: &mut Context<'_>, key: &Key, offset: usize, part: &[u8]) -> Result<(), Error> {
+    if offset.saturating_add(part.len()) > VALUE_BYTES_MAX {
+        return Err(error::TOO_LONG);
+    }
+    cx.emit(Effect::Write {
+        key,
+        offset: offset as u32,
+        part,
+    })
+}
+
+fn append(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let key = cx.key(&args[0])?;
+    let before = length(cx, &key)?;
+    write_at(cx, &key, before, &args[1])?;
+    cx.notify(&key, Event::Append)?;
+    Ok(Reply::count(before + args[1].len()))
+}
+
+fn setrange(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let offset = usize::try_from(integer(&args[1])?).map_err(|_| error::OFFSET_RANGE)?;
+    let (key, part) = (cx.key(&args[0])?, &args[2]);
+    let before = length(cx, &key)?;
+    if part.is_empty() {
+        return Ok(Reply::count(before));
+    }
+    write_at(cx, &key, offset, part)?;
+    cx.notify(&key, Event::Setrange)?;
+    Ok(Reply::count(before.max(offset + part.len())))
+}
+
+/// Both positions are included, and negative ones count from the end.
+fn getrange(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let (start, end) = (integer(&args[1])?, integer(&args[2])?);
+    let key = cx.key(&args[0])?;
+    let value = cx.string(&key)?.unwrap_or_default();
+    let length = value.len() as i64;
+    let position = |at: i64| if at < 0 { (length + at).max(0) } else { at };
+    let is_reversed = start < 0 && end < 0 && start > end;
+    let (start, end) = (position(start), position(end).min(length - 1));
+    let reply = Reply::copy(if is_reversed || start > end {
+        &[]
+    } else {
+        &value[start as usize..=end as usize]
+    });
+    cx.spend_reply(reply.bytes())?;
+    Ok(reply)
+}
+
+fn decrby(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let by = integer(&args[1])?.checked_neg();
+    add(cx, &args[0], by.ok_or(Error::new("ERR decrement would overflow"))?)
+}
+
+fn add(cx: &mut Context<'_>, name: &Bytes, by: i64) -> Result<Reply, Error> {
+    let key = cx.key(name)?;
+    let before = cx.string(&key)?.map_or(Ok(0), integer)?;
+    let sum = before.checked_add(by).ok_or(error::WOULD_OVERFLOW)?;
+    cx.put(&key, sum.to_string().as_bytes(), Deadline::Keep)?;
+    cx.notify(&key, Event::Incrby)?;
+    Ok(Reply::Number(sum))
+}
+
+fn incrbyfloat(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let key = cx.key(&args[0])?;
+    let before = cx.string(&key)?.unwrap_or(b"0");
+    let read = before.len() + args[1].len();
+    let sum = number::add_floats(before, &args[1]);
+    cx.spend(read as u64)?;
+    let sum = sum?;
+    cx.put(&key, sum.as_bytes(), Deadline::Keep)?;
+    cx.notify(&key, Event::Incrbyfloat)?;
+    Ok(Reply::text(sum))
+}
+
+/// A copy of a string, for commands that compute with several. An absent key is empty.
+pub(super) fn copied(cx: &mut Context<'_>, name: &Bytes) -> Result<Vec<u8>, Error> {
+    let key = cx.key(name)?;
+    let value = cx.string(&key)?.unwrap_or_default().to_vec();
+    cx.spend_bytes(value.len())?;
+    Ok(value)
+}
