@@ -187,6 +187,11 @@ impl<'a> Context<'a> {
         self.spend_reply(bytes.len()).map(|()| Reply::copy(bytes))
     }
 
+    /// The same for several strings.
+    pub fn bulks(&mut self, strings: &mut dyn Iterator<Item = &[u8]>) -> Result<Vec<Reply>, Error> {
+        strings.map(|bytes| self.bulk(bytes)).collect()
+    }
+
     /// Whether a pattern matches, within the budget.
     pub fn matches(&mut self, pattern: &[u8], text: &[u8]) -> Result<bool, Error> {
         crate::glob::matches_within(pattern, text, &mut |comparisons| self.spend(1 + comparisons / 2))

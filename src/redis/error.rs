@@ -87,7 +87,7 @@ impl Error {
 }
 
 /// The beginning of a client's word as text, if this many bytes were already quoted.
-fn quoted(word: &[u8], used: usize) -> Cow<'_, str> {
+pub(crate) fn quoted(word: &[u8], used: usize) -> Cow<'_, str> {
     String::from_utf8_lossy(&word[..word.len().min(QUOTED_BYTES_MAX - used)])
 }
 

@@ -28,6 +28,11 @@ pub fn parse(text: &[u8]) -> Option<i64> {
     })
 }
 
+/// A part of a stream id. Leading spaces, zeros and a plus sign are allowed.
+pub fn unsigned(word: &[u8]) -> Option<u64> {
+    std::str::from_utf8(word.trim_ascii_start()).ok()?.parse().ok()
+}
+
 /// An argument that must be an integer.
 pub fn integer(word: &[u8]) -> Result<i64, Error> {
     parse(word).ok_or(error::NOT_AN_INTEGER)

@@ -1,11 +1,19 @@
 //! The data commands. Each module lists its rows of the [table](crate::table) as `COMMANDS`.
 
 mod bits;
+mod common;
 pub(crate) mod expiry;
+mod hashes;
 mod keys;
 pub(crate) mod keyspace;
 mod lcs;
+mod lists;
+mod scan;
 mod server;
+mod sets;
+mod sort;
+mod sorted_sets;
+mod streams;
 pub(crate) mod strings;
 
 use crate::table::Spec;
@@ -17,6 +25,12 @@ pub(crate) static FAMILIES: &[(&str, &[Spec])] = &[
     ("generic", expiry::COMMANDS),
     ("generic", keys::COMMANDS),
     ("generic", keyspace::COMMANDS),
+    ("generic", sort::COMMANDS),
+    ("hash", hashes::COMMANDS),
+    ("list", lists::COMMANDS),
     ("pubsub", server::PUBSUB),
+    ("set", sets::COMMANDS),
+    ("sorted-set", sorted_sets::COMMANDS),
+    ("stream", streams::COMMANDS),
     ("string", strings::COMMANDS),
 ];

@@ -1,0 +1,139 @@
+//! Hashes. Fields are returned in the order of their bytes.
+
+use super::common::{self, element, lookup, open};
+use super::scan;
+use crate::context::{Context, Key};
+use crate::error::{self, Error};
+use crate::event::Event;
+use crate::layout::Kind::Hash;
+use crate::number;
+use crate::reply::{OK, Reply};
+use crate::table::{ONE_KEY, READ, Spec, WRITE, spec};
+use bytes::Bytes;
+
+#[rustfmt::skip]
+pub(super) static COMMANDS: &[Spec] = &[
+    spec("hdel", -3, WRITE, ONE_KEY, |cx, args| common::remove_subkeys(cx, args, Hash, Event::Hdel), "Removes fields"),
+    spec("hexists", 3, READ, ONE_KEY, hexists, "Returns whether a field exists"),
+    spec("hget", 3, READ, ONE_KEY, hget, "Returns the value of a field"),
+    spec("hgetall", 2, READ, ONE_KEY, hgetall, "Returns all fields with their values"),
+    spec("hincrby", 4, WRITE, ONE_KEY, hincrby, "Adds an integer to a field"),
+    spec("hincrbyfloat", 4, WRITE, ONE_KEY, hincrbyfloat, "Adds a decimal number to a field"),
+    spec("hkeys", 2, READ, ONE_KEY, hkeys, "Returns all fields"),
+    spec("hlen", 2, READ, ONE_KEY, |cx, args| common::length(cx, &args[0], Hash), "Counts the fields"),
+    spec("hmget", -3, READ, ONE_KEY, hmget, "Returns the values of several fields"),
+    spec("hmset", -4, WRITE, ONE_KEY, |cx, args| set(cx, args, "hmset").map(|_| OK), "Sets fields"),
+    spec("hrandfield", -2, READ, ONE_KEY, hrandfield, "Returns random fields"),
+    spec("hscan", -3, READ, ONE_KEY, |cx, args| scan::collection(cx, args, Hash), "Returns the fields page by page"),
+    spec("hset", -4, WRITE, ONE_KEY, |cx, args| set(cx, args, "hset").map(Reply::count), "Sets fields and counts the new ones"),
+    spec("hsetnx", 4, WRITE, ONE_KEY, hsetnx, "Sets a field if it is absent"),
+    spec("hstrlen", 3, READ, ONE_KEY, hstrlen, "Returns the length of a field's value"),
+    spec("hvals", 2, READ, ONE_KEY, hvals, "Returns all values"),
+];
+
+/// Returns the number of new fields.
+fn set(cx: &mut Context<'_>, args: &[Bytes], name: &str) -> Result<usize, Error> {
+    let (pairs, []) = args[1..].as_chunks() else {
+        return Err(Error::arity(name));
+    };
+    let key = common::open_or_create(cx, &args[0], Hash)?;
+    let before = cx.elements(&key, Hash)?.len();
+    for [field, value] in pairs {
+        cx.insert(&key, field, value)?;
+    }
+    cx.notify(&key, Event::Hset)?;
+    Ok(cx.elements(&key, Hash)?.len() - before)
+}
+
+fn hsetnx(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let exists = open(cx, &args[0], Hash)?.1.contains(&args[1]);
+    if exists {
+        Ok(Reply::Number(0))
+    } else {
+        set(cx, args, "hsetnx").map(Reply::count)
+    }
+}
+
+fn hget(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let (_, hash) = open(cx, &args[0], Hash)?;
+    lookup(cx, &hash, &args[1])?.map_or(Ok(Reply::Null), |value| cx.bulk(value))
+}
+
+fn hmget(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let (_, hash) = open(cx, &args[0], Hash)?;
+    let value = |field: &Bytes| lookup(cx, &hash, field)?.map_or(Ok(Reply::Null), |value| cx.bulk(value));
+    args[1..].iter().map(value).collect::<Result<_, _>>().map(Reply::Array)
+}
+
+fn hexists(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let (_, hash) = open(cx, &args[0], Hash)?;
+    Ok(Reply::yes(lookup(cx, &hash, &args[1])?.is_some()))
+}
+
+fn hstrlen(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let (_, hash) = open(cx, &args[0], Hash)?;
+    Ok(Reply::count(lookup(cx, &hash, &args[1])?.map_or(0, <[u8]>::len)))
+}
+
+fn hgetall(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let (_, hash) = open(cx, &args[0], Hash)?;
+    let pairs = hash.iter().map(|(field, value)| Ok((cx.bulk(field)?, cx.bulk(value)?)));
+    pairs.collect::<Result<_, _>>().map(Reply::Map)
+}
+
+fn hkeys(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let (_, hash) = open(cx, &args[0], Hash)?;
+    cx.bulks(&mut hash.iter().map(|(field, _)| field)).map(Reply::Array)
+}
+
+fn hvals(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let (_, hash) = open(cx, &args[0], Hash)?;
+    cx.bulks(&mut hash.iter().map(|(_, value)| value)).map(Reply::Array)
+}
+
+fn hincrby(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let by = number::integer(&args[2])?;
+    let key = cx.key(&args[0])?;
+    let old = cx.elements(&key, Hash)?.get(&args[1]).map_or(Some(0), number::parse);
+    let old = old.ok_or(error::fixed("ERR hash value is not an integer"))?;
+    let sum = old.checked_add(by).ok_or(error::WOULD_OVERFLOW)?;
+    store_sum(cx, &key, &args[1], &sum.to_string(), Event::Hincrby)?;
+    Ok(Reply::Number(sum))
+}
+
+fn hincrbyfloat(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    if number::double(&args[2])?.is_infinite() {
+        return Err(error::fixed("ERR value is NaN or Infinity"));
+    }
+    let key = cx.key(&args[0])?;
+    let sum = number::add_floats(cx.elements(&key, Hash)?.get(&args[1]).unwrap_or(b"0"), &args[2]);
+    let sum = sum.map_err(|error| match error == error::NOT_A_FLOAT {
+        true => error::fixed("ERR hash value is not a float"),
+        false => error,
+    })?;
+    store_sum(cx, &key, &args[1], &sum, Event::Hincrbyfloat)?;
+    Ok(Reply::text(sum))
+}
+
+fn store_sum(cx: &mut Context<'_>, key: &Key, field: &[u8], sum: &str, event: Event) -> Result<(), Error> {
+    if cx.get(key)?.is_none() {
+        cx.create(key, Hash)?;
+    }
+    cx.insert(key, field, sum.as_bytes())?;
+    cx.notify(key, event)
+}
+
+fn hrandfield(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let arguments = common::sample_arguments(&args[1..], "withvalues")?;
+    let (_, hash) = open(cx, &args[0], Hash)?;
+    let ranks = common::sample(cx, hash.len(), arguments.map_or(1, |(count, _)| count))?;
+    let mut chosen = ranks.into_iter().map(|rank| element(&hash, rank));
+    match arguments {
+        None => chosen.next().map_or(Ok(Reply::Null), |(field, _)| cx.bulk(field)),
+        Some((_, false)) => cx.bulks(&mut chosen.map(|(field, _)| field)).map(Reply::Array),
+        Some((_, true)) => {
+            let pairs = chosen.map(|(field, value)| Ok((cx.bulk(field)?, cx.bulk(value)?)));
+            Ok(Reply::pairs(pairs.collect::<Result<_, Error>>()?, cx.protocol))
+        }
+    }
+}

@@ -1,0 +1,324 @@
+//! Lists, with the single attempts of their blocking commands.
+
+use super::common::End::{self, First, Last};
+use super::common::{self, MultiPop, element, open};
+use crate::context::{Context, Key};
+use crate::error::{self, Error};
+use crate::event::Event;
+use crate::layout::Kind::List;
+use crate::layout::list as position;
+use crate::number;
+use crate::reply::{OK, Reply};
+use crate::table::{self, BLOCKING, Keys, ONE_KEY, READ, Spec, TWO_KEYS, WRITE, is, spec};
+use bytes::Bytes;
+use synod_engine::kv::Tree;
+
+const ENDS: [&str; 2] = ["left", "right"];
+
+#[rustfmt::skip]
+pub(super) static COMMANDS: &[Spec] = &[
+    spec("blmove", 6, WRITE | BLOCKING, TWO_KEYS, blmove, "Moves an element to another list, or waits for one"),
+    spec("blmpop", -5, WRITE | BLOCKING, Keys::Counted(2), blmpop, "Pops elements from the first list that exists, or waits for one"),
+    spec("blpop", -3, WRITE | BLOCKING, Keys::Range(1, -2, 1), |cx, args| blocking_pop(cx, args, First), "Pops the first element, or waits for one"),
+    spec("brpop", -3, WRITE | BLOCKING, Keys::Range(1, -2, 1), |cx, args| blocking_pop(cx, args, Last), "Pops the last element, or waits for one"),
+    spec("brpoplpush", 4, WRITE | BLOCKING, TWO_KEYS, |cx, args| blocking_move(cx, args, Last, First), "Moves the last element to the front of another list, or waits for one"),
+    spec("lindex", 3, READ, ONE_KEY, lindex, "Returns the element at an index"),
+    spec("linsert", 5, WRITE, ONE_KEY, linsert, "Inserts an element before or after another"),
+    spec("llen", 2, READ, ONE_KEY, |cx, args| common::length(cx, &args[0], List), "Counts the elements"),
+    spec("lmove", 5, WRITE, TWO_KEYS, lmove, "Moves an element to another list"),
+    spec("lmpop", -4, WRITE, Keys::Counted(1), |cx, args| multi_pop(cx, &MultiPop::parse(args, ENDS)?), "Pops elements from the first list that exists"),
+    spec("lpop", -2, WRITE, ONE_KEY, |cx, args| pop(cx, args, First, "lpop"), "Removes and returns the first elements"),
+    spec("lpos", -3, READ, ONE_KEY, lpos, "Returns the indexes of an element"),
+    spec("lpush", -3, WRITE, ONE_KEY, |cx, args| push(cx, args, First), "Adds elements at the front"),
+    spec("lpushx", -3, WRITE, ONE_KEY, |cx, args| push_if_present(cx, args, First), "Adds elements at the front of a list that exists"),
+    spec("lrange", 4, READ, ONE_KEY, lrange, "Returns a range of elements"),
+    spec("lrem", 4, WRITE, ONE_KEY, lrem, "Removes occurrences of an element"),
+    spec("lset", 4, WRITE, ONE_KEY, lset, "Replaces the element at an index"),
+    spec("ltrim", 4, WRITE, ONE_KEY, ltrim, "Keeps only a range of elements"),
+    spec("rpop", -2, WRITE, ONE_KEY, |cx, args| pop(cx, args, Last, "rpop"), "Removes and returns the last elements"),
+    spec("rpoplpush", 3, WRITE, TWO_KEYS, |cx, args| move_element(cx, args, Last, First), "Moves the last element to the front of another list"),
+    spec("rpush", -3, WRITE, ONE_KEY, |cx, args| push(cx, args, Last), "Adds elements at the back"),
+    spec("rpushx", -3, WRITE, ONE_KEY, |cx, args| push_if_present(cx, args, Last), "Adds elements at the back of a list that exists"),
+];
+
+fn push(cx: &mut Context<'_>, args: &[Bytes], end: End) -> Result<Reply, Error> {
+    let key = cx.key(&args[0])?;
+    push_all(cx, &key, &args[1..], end).map(Reply::count)
+}
+
+fn push_if_present(cx: &mut Context<'_>, args: &[Bytes], end: End) -> Result<Reply, Error> {
+    let is_absent = open(cx, &args[0], List)?.1.is_empty();
+    if is_absent {
+        Ok(Reply::Number(0))
+    } else {
+        push(cx, args, end)
+    }
+}
+
+/// Returns the new length.
+fn push_all(cx: &mut Context<'_>, key: &Key, values: &[Bytes], end: End) -> Result<usize, Error> {
+    let beyond = if end == First {
+        position::before
+    } else {
+        position::after
+    };
+    let list = cx.elements(key, List)?;
+    let outermost = if end == First { list.first() } else { list.last() };
+    let (length, mut next) = (
+        list.len(),
+        outermost.map_or(position::nth(0), |(outermost, _)| beyond(outermost)),
+    );
+    drop(list);
+    if length == 0 {
+        cx.create(key, List)?;
+    }
+    for value in values {
+        cx.insert(key, &next, value)?;
+        next = beyond(&next);
+    }
+    cx.notify(key, if end == First { Event::Lpush } else { Event::Rpush })?;
+    Ok(length + values.len())
+}
+
+fn pop(cx: &mut Context<'_>, args: &[Bytes], end: End, name: &str) -> Result<Reply, Error> {
+    if args.len() > 2 {
+        return Err(Error::arity(name));
+    }
+    let count = common::pop_count(args.get(1))?;
+    let key = cx.key(&args[0])?;
+    let mut popped = pop_up_to(cx, &key, end, count.unwrap_or(1))?;
+    Ok(match count {
+        None => popped.pop().unwrap_or(Reply::Null),
+        Some(_) if popped.is_empty() && cx.get(&key)?.is_none() => Reply::NullArray,
+        Some(_) => Reply::Array(popped),
+    })
+}
+
+fn pop_up_to(cx: &mut Context<'_>, key: &Key, end: End, count: usize) -> Result<Vec<Reply>, Error> {
+    let list = cx.elements(key, List)?;
+    let length = list.len();
+    let popped = cx.bulks(&mut end.walk(&list, end.take(0..length, count)).map(|(_, value)| value))?;
+    drop(list);
+    drop_end(cx, key, end, popped.len(), length)?;
+    Ok(popped)
+}
+
+/// Removes `count` elements at one end of a list of this length.
+fn drop_end(cx: &mut Context<'_>, key: &Key, end: End, count: usize, length: usize) -> Result<(), Error> {
+    if count == 0 {
+        return Ok(());
+    }
+    cx.notify(key, if end == First { Event::Lpop } else { Event::Rpop })?;
+    if count == length {
+        cx.delete(key)
+    } else {
+        cx.cut(key, end.take(0..length, count))
+    }
+}
+
+fn multi_pop(cx: &mut Context<'_>, pop: &MultiPop<'_>) -> Result<Reply, Error> {
+    let Some((name, key)) = common::first_present(cx, pop.keys, List)? else {
+        return Ok(Reply::NullArray);
+    };
+    let popped = pop_up_to(cx, &key, pop.end, pop.count)?;
+    Ok(Reply::Array(vec![Reply::Bulk(name.clone()), Reply::Array(popped)]))
+}
+
+fn blmpop(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let pop = MultiPop::parse(&args[1..], ENDS)?;
+    table::timeout_ms(&args[0])?;
+    multi_pop(cx, &pop).map(|reply| common::or_block(cx, args, reply))
+}
+
+fn blocking_pop(cx: &mut Context<'_>, args: &[Bytes], end: End) -> Result<Reply, Error> {
+    let Some((name, key)) = common::first_present(cx, common::before_timeout(args)?, List)? else {
+        return Ok(common::or_block(cx, args, Reply::NullArray));
+    };
+    let mut reply = pop_up_to(cx, &key, end, 1)?;
+    reply.insert(0, Reply::Bulk(name.clone()));
+    Ok(Reply::Array(reply))
+}
+
+fn lmove(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    move_element(cx, args, End::parse(&args[2], ENDS)?, End::parse(&args[3], ENDS)?)
+}
+
+fn blmove(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    blocking_move(cx, args, End::parse(&args[2], ENDS)?, End::parse(&args[3], ENDS)?)
+}
+
+fn blocking_move(cx: &mut Context<'_>, args: &[Bytes], from: End, to: End) -> Result<Reply, Error> {
+    move_element(cx, common::before_timeout(args)?, from, to).map(|reply| common::or_block(cx, args, reply))
+}
+
+fn move_element(cx: &mut Context<'_>, names: &[Bytes], from: End, to: End) -> Result<Reply, Error> {
+    let (source, list) = open(cx, &names[0], List)?;
+    let Some((_, value)) = (if from == First { list.first() } else { list.last() }) else {
+        return Ok(Reply::Null);
+    };
+    cx.spend_reply(value.len())?;
+    let (value, length) = (Bytes::copy_from_slice(value), list.len());
+    drop(list);
+    // The push comes first, so that a list that is rotated is never empty and keeps its TTL.
+    let target = cx.key(&names[1])?;
+    push_all(cx, &target, std::slice::from_ref(&value), to)?;
+    drop_end(cx, &source, from, 1, length + usize::from(source == target))?;
+    Ok(Reply::Bulk(value))
+}
+
+/// The rank that an index names, if it is within the list.
+fn rank(list: &Tree, index: &[u8]) -> Result<Option<usize>, Error> {
+    let index = number::integer(index)?;
+    let rank = if index < 0 { index + list.len() as i64 } else { index };
+    Ok(usize::try_from(rank).ok().filter(|rank| *rank < list.len()))
+}
+
+fn lindex(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let (_, list) = open(cx, &args[0], List)?;
+    if list.is_empty() {
+        return Ok(Reply::Null);
+    }
+    rank(&list, &args[1])?.map_or(Ok(Reply::Null), |rank| cx.bulk(element(&list, rank).1))
+}
+
+fn lset(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let (key, list) = open(cx, &args[0], List)?;
+    if list.is_empty() {
+        return Err(error::NO_SUCH_KEY);
+    }
+    let rank = rank(&list, &args[1])?.ok_or(error::fixed("ERR index out of range"))?;
+    let position = element(&list, rank).0.to_vec();
+    drop(list);
+    cx.insert(&key, &position, &args[2])?;
+    cx.notify(&key, Event::Lset).map(|()| OK)
+}
+
+fn lrange(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let (start, stop) = (number::integer(&args[1])?, number::integer(&args[2])?);
+    let (_, list) = open(cx, &args[0], List)?;
+    let elements = list.ranks(common::index_range(start, stop, list.len()));
+    cx.bulks(&mut elements.map(|(_, value)| value)).map(Reply::Array)
+}
+
+fn ltrim(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let (start, stop) = (number::integer(&args[1])?, number::integer(&args[2])?);
+    let key = cx.key(&args[0])?;
+    let length = cx.elements(&key, List)?.len();
+    if length == 0 {
+        return Ok(OK);
+    }
+    cx.notify(&key, Event::Ltrim)?;
+    match common::index_range(start, stop, length) {
+        kept if kept.is_empty() => cx.delete(&key)?,
+        kept => {
+            cx.cut(&key, kept.end..length)?;
+            cx.cut(&key, 0..kept.start)?;
+        }
+    }
+    Ok(OK)
+}
+
+/// The ranks of the first `count` occurrences of `value` among the `searched` elements at one end. 0 means all.
+fn occurrences(
+    cx: &mut Context<'_>,
+    list: &Tree,
+    value: &[u8],
+    from: End,
+    count: usize,
+    searched: usize,
+) -> Result<Vec<usize>, Error> {
+    let mut ranks = Vec::new();
+    let searched = if searched == 0 { list.len() } else { searched };
+    for (distance, (_, other)) in from.walk(list, 0..list.len()).take(searched).enumerate() {
+        cx.spend_bytes(if other.len() == value.len() { value.len() } else { 0 })?;
+        if other == value {
+            ranks.push(if from == First {
+                distance
+            } else {
+                list.len() - 1 - distance
+            });
+            if ranks.len() == count {
+                break;
+            }
+        }
+    }
+    Ok(ranks)
+}
+
+fn linsert(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let side = End::parse(&args[1], ["before", "after"])?;
+    let (key, list) = open(cx, &args[0], List)?;
+    let length = list.len();
+    let Some(&pivot) = occurrences(cx, &list, &args[2], First, 1, 0)?.first() else {
+        return Ok(Reply::Number(if length == 0 { 0 } else { -1 }));
+    };
+    let position = match pivot + usize::from(side == Last) {
+        0 => position::before(element(&list, 0).0).to_vec(),
+        rank if rank == length => position::after(element(&list, pivot).0).to_vec(),
+        rank => position::between(element(&list, rank - 1).0, element(&list, rank).0),
+    };
+    drop(list);
+    cx.insert(&key, &position, &args[3])?;
+    cx.notify(&key, Event::Linsert)?;
+    Ok(Reply::count(length + 1))
+}
+
+fn lrem(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let count = number::integer(&args[1])?;
+    let (key, list) = open(cx, &args[0], List)?;
+    let ranks = occurrences(
+        cx,
+        &list,
+        &args[2],
+        if count < 0 { Last } else { First },
+        count.unsigned_abs() as usize,
+        0,
+    )?;
+    drop(list);
+    let removed = ranks.len();
+    if removed > 0 {
+        common::cut_each(cx, &key, ranks)?;
+        common::finish_removal(cx, &key, List, Event::Lrem)?;
+    }
+    Ok(Reply::count(removed))
+}
+
+fn lpos(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let (mut nth, mut count, mut searched) = (1, None, 0);
+    for option in args[2..].chunks(2) {
+        match option {
+            [name, value] if is(name, "rank") => nth = common::symmetric_integer(value)?,
+            [name, value] if is(name, "count") => count = Some(common::at_least(value, 0, "COUNT can't be negative")?),
+            [name, value] if is(name, "maxlen") => searched = common::at_least(value, 0, "MAXLEN can't be negative")?,
+            _ => return Err(error::SYNTAX),
+        }
+        if nth == 0 {
+            return Err(error::fixed(
+                "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use negative to \
+                 start from the end of the list",
+            ));
+        }
+    }
+    let (_, list) = open(cx, &args[0], List)?;
+    let skipped = nth.unsigned_abs() as usize - 1;
+    let wanted = if count == Some(0) {
+        0
+    } else {
+        skipped + count.unwrap_or(1)
+    };
+    let ranks = occurrences(
+        cx,
+        &list,
+        &args[1],
+        if nth < 0 { Last } else { First },
+        wanted,
+        searched,
+    )?;
+    cx.spend(4 * ranks.len() as u64)?;
+    let mut found = ranks.into_iter().skip(skipped).map(Reply::count);
+    Ok(if count.is_some() {
+        Reply::Array(found.collect())
+    } else {
+        found.next().unwrap_or(Reply::Null)
+    })
+}

@@ -1,0 +1,77 @@
+//! HSCAN, SSCAN and ZSCAN.
+//!
+//! Not here: what a cursor is ([`crate::cursors`]).
+
+use super::common;
+use super::keyspace::ScanOptions;
+use crate::context::Context;
+use crate::error::{self, Error};
+use crate::layout::{Kind, sorted_set};
+use crate::number;
+use crate::reply::Reply;
+use bytes::Bytes;
+
+/// A collection with up to this many elements is returned at once, whatever COUNT says, as in Redis.
+const SMALL_LENGTH_MAX: usize = 128;
+/// A page ends after this many elements or bytes, whatever COUNT says, so that it fits the budget.
+const PAGE_LENGTH_MAX: usize = 50_000;
+const PAGE_BYTES_MAX: usize = 16 << 20;
+
+fn page(cursor: u64, items: Vec<Reply>) -> Reply {
+    Reply::Array(vec![Reply::text(cursor.to_string()), Reply::Array(items)])
+}
+
+pub(super) fn collection(cx: &mut Context<'_>, args: &[Bytes], kind: Kind) -> Result<Reply, Error> {
+    // Redis checks the cursor first, and the options only if the key exists.
+    let cursor = ScanOptions::parse(&args[1..2])?.cursor;
+    let (key, elements) = common::open(cx, &args[0], kind)?;
+    let length = kind.length(&elements);
+    if length == 0 {
+        return Ok(page(0, Vec::new()));
+    }
+    let options = ScanOptions::parse(&args[1..])?;
+    if options.kind.is_some() {
+        return Err(error::SYNTAX);
+    }
+    let is_small = length <= SMALL_LENGTH_MAX && elements.bytes() <= PAGE_BYTES_MAX as u64;
+    let ranks = match kind {
+        // Pages follow the members, whose order no new score changes. A single page can be ordered by score.
+        Kind::SortedSet if is_small => length..2 * length,
+        _ if is_small => 0..length,
+        _ => {
+            let (start, searched) = cx.caches.cursors.resume(&key, cursor, &elements, 0..length);
+            cx.spend_bytes(searched)?;
+            start..length.min(start + PAGE_LENGTH_MAX.min(options.count as usize))
+        }
+    };
+    let (mut items, mut bytes, mut next) = (Vec::new(), 0, ranks.start);
+    for (subkey, value) in elements.ranks(ranks) {
+        let (name, score) = if kind == Kind::SortedSet {
+            sorted_set::decode((subkey, value))
+        } else {
+            (subkey, 0.0)
+        };
+        if options
+            .pattern
+            .as_ref()
+            .map_or(Ok(true), |pattern| cx.matches(pattern, name))?
+        {
+            items.push(cx.bulk(name)?);
+            match kind {
+                Kind::Hash => items.push(cx.bulk(value)?),
+                Kind::SortedSet => items.push(cx.bulk(number::format_double(score).as_bytes())?),
+                _ => {}
+            }
+        }
+        (bytes, next) = (bytes + subkey.len() + value.len(), next + 1);
+        if bytes > PAGE_BYTES_MAX {
+            break;
+        }
+    }
+    let cursor = if next < length {
+        cx.caches.cursors.issue(&key, next, common::element(&elements, next).0)
+    } else {
+        0
+    };
+    Ok(page(cursor, items))
+}

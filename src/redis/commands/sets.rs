@@ -1,0 +1,239 @@
+//! Sets.
+
+use super::common::{self, element, lookup, open};
+use super::scan;
+use crate::context::Context;
+use crate::error::{self, Error};
+use crate::event::Event;
+use crate::layout::Kind::Set;
+use crate::number;
+use crate::reply::Reply;
+use crate::table::{ALL_KEYS, Keys, ONE_KEY, READ, Spec, TWO_KEYS, WRITE, is, spec};
+use bytes::Bytes;
+use synod_engine::kv::Tree;
+
+const INTO_FIRST: Keys = Keys::Into {
+    target: 1,
+    first: 2,
+    last: -1,
+};
+
+/// Redis returns a set of up to this many integers in numeric order, and applications have come to rely on that.
+const INTEGER_SET_MAX: usize = 512;
+
+#[rustfmt::skip]
+pub(super) static COMMANDS: &[Spec] = &[
+    spec("sadd", -3, WRITE, ONE_KEY, sadd, "Adds members"),
+    spec("scard", 2, READ, ONE_KEY, |cx, args| common::length(cx, &args[0], Set), "Counts the members"),
+    spec("sdiff", -2, READ, ALL_KEYS, |cx, args| combine(cx, args, difference), "Returns the members of the first set that no other has"),
+    spec("sdiffstore", -3, WRITE, INTO_FIRST, |cx, args| store(cx, args, difference, Event::Sdiffstore), "Stores the difference of sets"),
+    spec("sinter", -2, READ, ALL_KEYS, |cx, args| combine(cx, args, intersection), "Returns the intersection of sets"),
+    spec("sintercard", -3, READ, Keys::Counted(1), sintercard, "Counts the members of an intersection"),
+    spec("sinterstore", -3, WRITE, INTO_FIRST, |cx, args| store(cx, args, intersection, Event::Sinterstore), "Stores the intersection of sets"),
+    spec("sismember", 3, READ, ONE_KEY, sismember, "Returns whether a member exists"),
+    spec("smembers", 2, READ, ONE_KEY, smembers, "Returns all members"),
+    spec("smismember", -3, READ, ONE_KEY, smismember, "Returns whether each of several members exists"),
+    spec("smove", 4, WRITE, TWO_KEYS, smove, "Moves a member to another set"),
+    spec("spop", -2, WRITE, ONE_KEY, spop, "Removes and returns random members"),
+    spec("srandmember", -2, READ, ONE_KEY, srandmember, "Returns random members"),
+    spec("srem", -3, WRITE, ONE_KEY, |cx, args| common::remove_subkeys(cx, args, Set, Event::Srem), "Removes members"),
+    spec("sscan", -3, READ, ONE_KEY, |cx, args| scan::collection(cx, args, Set), "Returns the members page by page"),
+    spec("sunion", -2, READ, ALL_KEYS, |cx, args| combine(cx, args, union), "Returns the union of sets"),
+    spec("sunionstore", -3, WRITE, INTO_FIRST, |cx, args| store(cx, args, union, Event::Sunionstore), "Stores the union of sets"),
+];
+
+/// Computes the members of a combination of sets, in order.
+type Operation = for<'t> fn(&mut Context<'_>, &'t [Tree]) -> Result<Vec<&'t [u8]>, Error>;
+
+fn sadd(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    add(cx, &args[0], &args[1..]).map(Reply::count)
+}
+
+fn add(cx: &mut Context<'_>, name: &Bytes, members: &[Bytes]) -> Result<usize, Error> {
+    let key = common::open_or_create(cx, name, Set)?;
+    let mut added = 0;
+    for member in members {
+        let set = cx.elements(&key, Set)?;
+        if lookup(cx, &set, member)?.is_none() {
+            drop(set);
+            cx.insert(&key, member, b"")?;
+            added += 1;
+        }
+    }
+    if added > 0 {
+        cx.notify(&key, Event::Sadd)?;
+    }
+    Ok(added)
+}
+
+fn smove(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let (from, source) = open(cx, &args[0], Set)?;
+    if source.is_empty() {
+        return Ok(Reply::Number(0));
+    }
+    let (to, _) = open(cx, &args[1], Set)?;
+    let exists = source.contains(&args[2]);
+    drop(source);
+    if exists && from != to {
+        common::remove(cx, &from, Set, &args[2])?;
+        common::finish_removal(cx, &from, Set, Event::Srem)?;
+        add(cx, &args[1], &args[2..])?;
+    }
+    Ok(Reply::yes(exists))
+}
+
+fn sismember(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let (_, set) = open(cx, &args[0], Set)?;
+    Ok(Reply::yes(lookup(cx, &set, &args[1])?.is_some()))
+}
+
+fn smismember(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let (_, set) = open(cx, &args[0], Set)?;
+    let answers = args[1..]
+        .iter()
+        .map(|member| Ok(Reply::yes(lookup(cx, &set, member)?.is_some())));
+    answers.collect::<Result<_, _>>().map(Reply::Array)
+}
+
+fn smembers(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let (_, set) = open(cx, &args[0], Set)?;
+    let members = members(cx, &set)?;
+    set_reply(cx, members)
+}
+
+/// All members, within the budget.
+pub(super) fn members<'t>(cx: &mut Context<'_>, set: &'t Tree) -> Result<Vec<&'t [u8]>, Error> {
+    cx.spend(set.len() as u64)?;
+    Ok(set.iter().map(|(member, _)| member).collect())
+}
+
+/// Puts members that are sorted by their bytes into the order of a reply.
+pub(super) fn order_for_reply(members: &mut [&[u8]]) {
+    if members.len() <= INTEGER_SET_MAX && members.iter().all(|member| number::parse(member).is_some()) {
+        members.sort_by_cached_key(|member| number::parse(member));
+    }
+}
+
+fn set_reply(cx: &mut Context<'_>, mut members: Vec<&[u8]>) -> Result<Reply, Error> {
+    order_for_reply(&mut members);
+    cx.bulks(&mut members.into_iter()).map(Reply::Set)
+}
+
+fn spop(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    if args.len() > 2 {
+        return Err(error::SYNTAX);
+    }
+    let count = common::pop_count(args.get(1))?;
+    let (key, set) = open(cx, &args[0], Set)?;
+    let ranks = common::sample(cx, set.len(), count.unwrap_or(1) as i64)?;
+    let mut popped = cx.bulks(&mut ranks.iter().map(|rank| element(&set, *rank).0))?;
+    drop(set);
+    if !ranks.is_empty() {
+        common::cut_each(cx, &key, ranks)?;
+        common::finish_removal(cx, &key, Set, Event::Spop)?;
+    }
+    Ok(if count.is_some() {
+        Reply::Set(popped)
+    } else {
+        popped.pop().unwrap_or(Reply::Null)
+    })
+}
+
+fn srandmember(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    if args.len() > 2 {
+        return Err(error::SYNTAX);
+    }
+    let count = args.get(1).map(|count| common::symmetric_integer(count)).transpose()?;
+    let (_, set) = open(cx, &args[0], Set)?;
+    let ranks = common::sample(cx, set.len(), count.unwrap_or(1))?;
+    let mut chosen = cx.bulks(&mut ranks.iter().map(|rank| element(&set, *rank).0))?;
+    Ok(if count.is_some() {
+        Reply::Array(chosen)
+    } else {
+        chosen.pop().unwrap_or(Reply::Null)
+    })
+}
+
+fn open_all(cx: &mut Context<'_>, names: &[Bytes]) -> Result<Vec<Tree>, Error> {
+    names.iter().map(|name| Ok(open(cx, name, Set)?.1)).collect()
+}
+
+fn combine(cx: &mut Context<'_>, names: &[Bytes], operation: Operation) -> Result<Reply, Error> {
+    let sets = open_all(cx, names)?;
+    let members = operation(cx, &sets)?;
+    set_reply(cx, members)
+}
+
+fn store(cx: &mut Context<'_>, args: &[Bytes], operation: Operation, event: Event) -> Result<Reply, Error> {
+    let sets = open_all(cx, &args[1..])?;
+    let members = operation(cx, &sets)?;
+    common::store(cx, &args[0], (Set, event), members.len(), &mut |cx, key| {
+        members.iter().try_for_each(|member| cx.insert(key, member, b""))
+    })
+}
+
+fn sintercard(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let count = common::at_least(&args[0], 1, "numkeys should be greater than 0")?;
+    let too_many = error::fixed("ERR Number of keys can't be greater than number of args");
+    let (names, options) = args[1..].split_at_checked(count).ok_or(too_many)?;
+    let mut limit = 0;
+    for option in options.chunks(2) {
+        match option {
+            [name, value] if is(name, "limit") => limit = common::at_least(value, 0, "LIMIT can't be negative")?,
+            _ => return Err(error::SYNTAX),
+        }
+    }
+    let sets = open_all(cx, names)?;
+    Ok(Reply::count(intersection_up_to(cx, &sets, limit)?.len()))
+}
+
+fn intersection<'t>(cx: &mut Context<'_>, sets: &'t [Tree]) -> Result<Vec<&'t [u8]>, Error> {
+    intersection_up_to(cx, sets, 0)
+}
+
+/// A `limit` of 0 means none.
+fn intersection_up_to<'t>(cx: &mut Context<'_>, sets: &'t [Tree], limit: usize) -> Result<Vec<&'t [u8]>, Error> {
+    let mut sets: Vec<&Tree> = sets.iter().collect();
+    sets.sort_by_key(|set| set.len());
+    filter(cx, sets[0], &sets[1..], true, limit)
+}
+
+fn difference<'t>(cx: &mut Context<'_>, sets: &'t [Tree]) -> Result<Vec<&'t [u8]>, Error> {
+    filter(cx, &sets[0], &sets[1..].iter().collect::<Vec<_>>(), false, 0)
+}
+
+/// The members of `first` that all `others` have, or that all of them lack.
+fn filter<'t>(
+    cx: &mut Context<'_>,
+    first: &'t Tree,
+    others: &[&Tree],
+    must_have: bool,
+    limit: usize,
+) -> Result<Vec<&'t [u8]>, Error> {
+    let mut members = Vec::new();
+    'members: for (member, _) in first.iter() {
+        cx.spend(1)?;
+        for other in others {
+            if lookup(cx, other, member)?.is_some() != must_have {
+                continue 'members;
+            }
+        }
+        members.push(member);
+        if members.len() == limit {
+            break;
+        }
+    }
+    Ok(members)
+}
+
+fn union<'t>(cx: &mut Context<'_>, sets: &'t [Tree]) -> Result<Vec<&'t [u8]>, Error> {
+    let mut all = Vec::new();
+    for set in sets {
+        // The sort merges runs, so it compares each member about log2(sets) times.
+        cx.spend_bytes((set.bytes() as usize + 64 * set.len()).saturating_mul(1 + sets.len().ilog2() as usize))?;
+        all.append(&mut members(cx, set)?);
+    }
+    all.sort();
+    all.dedup();
+    Ok(all)
+}

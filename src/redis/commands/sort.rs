@@ -1,0 +1,179 @@
+//! SORT and SORT_RO.
+
+use super::{common, sets};
+use crate::context::Context;
+use crate::error::{self, Error};
+use crate::event::Event;
+use crate::layout::{Kind, list, sorted_set};
+use crate::number;
+use crate::reply::Reply;
+use crate::table::{Keys, ONE_KEY, READ, Spec, WRITE, is, spec};
+use bytes::Bytes;
+use synod_engine::kv::Tree;
+use synod_engine::program::Value;
+
+#[rustfmt::skip]
+pub(super) static COMMANDS: &[Spec] = &[
+    spec("sort", -2, WRITE, Keys::Sort, |cx, args| sort(cx, args, true), "Sorts a list, set or sorted set, and may store the result"),
+    spec("sort_ro", -2, READ, ONE_KEY, |cx, args| sort(cx, args, false), "Sorts a list, set or sorted set"),
+];
+
+/// Steps for the comparisons of one element, beside those for its bytes.
+const SORTING_STEPS: u64 = 30;
+
+#[derive(Default)]
+struct Options<'a> {
+    is_descending: bool,
+    is_alphabetic: bool,
+    /// A BY pattern had no `*`.
+    is_unsorted: bool,
+    offset: usize,
+    limit: Option<usize>,
+    by: Option<&'a [u8]>,
+    get: Vec<&'a [u8]>,
+    target: Option<&'a Bytes>,
+}
+
+impl<'a> Options<'a> {
+    fn parse(mut words: &'a [Bytes], may_store: bool) -> Result<Options<'a>, Error> {
+        let mut options = Options::default();
+        while let [word, rest @ ..] = words {
+            words = rest;
+            match rest {
+                _ if is(word, "asc") || is(word, "desc") => options.is_descending = is(word, "desc"),
+                _ if is(word, "alpha") => options.is_alphabetic = true,
+                [offset, limit, rest @ ..] if is(word, "limit") => {
+                    options.offset = number::integer(offset)?.max(0) as usize;
+                    (options.limit, words) = (number::integer(limit)?.try_into().ok(), rest);
+                }
+                [target, rest @ ..] if may_store && is(word, "store") => (options.target, words) = (Some(target), rest),
+                [pattern, rest @ ..] if is(word, "by") => {
+                    options.is_unsorted |= !pattern.contains(&b'*');
+                    (options.by, words) = (Some(&pattern[..]), rest);
+                }
+                [pattern, rest @ ..] if is(word, "get") => {
+                    options.get.push(pattern);
+                    words = rest;
+                }
+                _ => return Err(error::SYNTAX),
+            }
+        }
+        Ok(options)
+    }
+}
+
+fn sort(cx: &mut Context<'_>, args: &[Bytes], may_store: bool) -> Result<Reply, Error> {
+    let options = Options::parse(&args[1..], may_store)?;
+    let key = cx.key(&args[0])?;
+    let (kind, elements) = match cx.get(&key)?.map(|found| found.value) {
+        None => (Some(Kind::List), Tree::default()),
+        Some(Value::Collection { kind, elements }) => (Kind::from_tag(kind), elements.clone()),
+        Some(Value::String(_)) => return Err(error::WRONG_TYPE),
+    };
+    cx.spend(elements.len() as u64)?;
+    let mut items: Vec<&[u8]> = match kind {
+        Some(Kind::List) => elements.iter().map(|(_, value)| value).collect(),
+        Some(Kind::Set) => sets::members(cx, &elements)?,
+        Some(Kind::SortedSet) => elements
+            .iter()
+            .skip(elements.len() / 2)
+            .map(|element| sorted_set::decode(element).0)
+            .collect(),
+        _ => return Err(error::WRONG_TYPE),
+    };
+    let is_set = kind == Some(Kind::Set);
+    if !options.is_unsorted {
+        items = sorted(cx, items, &options)?;
+    } else if is_set && options.target.is_none() {
+        sets::order_for_reply(&mut items);
+    } else if options.is_descending {
+        items.reverse();
+    }
+
+    let patterns = if options.get.is_empty() {
+        &[&b"#"[..]][..]
+    } else {
+        &options.get
+    };
+    let mut values = Vec::new();
+    for item in items
+        .into_iter()
+        .skip(options.offset)
+        .take(options.limit.unwrap_or(usize::MAX))
+    {
+        for pattern in patterns {
+            values.push(resolve(cx, pattern, item)?);
+        }
+    }
+    let Some(target) = options.target else {
+        return Ok(Reply::Array(values.into_iter().map(Reply::optional).collect()));
+    };
+    common::store(
+        cx,
+        target,
+        (Kind::List, Event::Sortstore),
+        values.len(),
+        &mut |cx, key| {
+            let mut values = (0..).zip(&values);
+            values
+                .try_for_each(|(index, value)| cx.insert(key, &list::nth(index), value.as_deref().unwrap_or_default()))
+        },
+    )
+}
+
+fn sorted<'t>(cx: &mut Context<'_>, items: Vec<&'t [u8]>, options: &Options<'_>) -> Result<Vec<&'t [u8]>, Error> {
+    let mut weighted = Vec::new();
+    for item in items {
+        let weight = options.by.map(|pattern| resolve(cx, pattern, item)).transpose()?;
+        cx.spend(SORTING_STEPS + (item.len() + weight.iter().flatten().map(Bytes::len).sum::<usize>()) as u64 / 8)?;
+        weighted.push(match options.is_alphabetic {
+            true => (0.0, weight.flatten(), item),
+            false => {
+                let text = weight.as_ref().map_or(Some(item), |weight| weight.as_deref());
+                let score = text.map_or(Some(0.0), number::lenient_double);
+                let score = score.ok_or(error::fixed("ERR One or more scores can't be converted into double"))?;
+                (score + 0.0, None, item)
+            }
+        });
+    }
+    // Items with equal alphabetic weights keep their order. All other ties are decided by the items.
+    let keeps_ties = options.is_alphabetic && options.by.is_some();
+    weighted.sort_by(|one, other| {
+        let order = one.0.total_cmp(&other.0).then_with(|| {
+            if keeps_ties {
+                one.1.cmp(&other.1)
+            } else {
+                one.2.cmp(other.2)
+            }
+        });
+        if options.is_descending { order.reverse() } else { order }
+    });
+    Ok(weighted.into_iter().map(|(_, _, item)| item).collect())
+}
+
+/// The value that a pattern names for an item: `#` is the item, `a*b` a string, and `a*b->field` a field of a hash.
+fn resolve(cx: &mut Context<'_>, pattern: &[u8], item: &[u8]) -> Result<Option<Bytes>, Error> {
+    if pattern == b"#" {
+        return cx.spend_reply(item.len()).map(|()| Some(Bytes::copy_from_slice(item)));
+    }
+    cx.spend(4 + (pattern.len() + item.len()) as u64 / 8)?;
+    let Some(star) = pattern.iter().position(|byte| *byte == b'*') else {
+        return Ok(None);
+    };
+    let rest = &pattern[star + 1..];
+    let (suffix, field) = match rest.windows(2).position(|pair| pair == b"->") {
+        Some(arrow) if arrow + 2 < rest.len() => (&rest[..arrow], Some(&rest[arrow + 2..])),
+        _ => (rest, None),
+    };
+    let key = match cx.key(&[&pattern[..star], item, suffix].concat().into()) {
+        Err(error) if error == error::KEY_LENGTH => return Ok(None),
+        key => key?,
+    };
+    let value = match (cx.get(&key)?.map(|found| found.value), field) {
+        (Some(Value::String(value)), None) => Some(value),
+        (Some(Value::Collection { kind, elements }), Some(field)) if kind == Kind::Hash as u8 => elements.get(field),
+        _ => None,
+    };
+    let value = value.map(Bytes::copy_from_slice);
+    cx.spend_reply(value.as_ref().map_or(0, Bytes::len)).map(|()| value)
+}

@@ -1,0 +1,359 @@
+//! Sorted sets: commands on single members, and pops. [`ranges`] has the commands on ranges, and [`algebra`] those on
+//! several sets.
+
+mod algebra;
+mod ranges;
+
+use super::common::End::{self, First, Last};
+use super::common::{self, MultiPop, element, lookup};
+use super::scan;
+use crate::context::{Context, Key, LOOKUP_STEPS};
+use crate::error::{self, Error};
+use crate::event::Event;
+use crate::layout::Kind::SortedSet;
+use crate::layout::sorted_set::{decode, decode_score, encode_score, member_subkey, score_subkey};
+use crate::number;
+use crate::reply::{Protocol, Reply};
+use crate::table::{self, BLOCKING, Keys, ONE_KEY, READ, Spec, WRITE, is, spec};
+use algebra::Operation::{Difference, Intersection, Union};
+use bytes::Bytes;
+use ranges::By::{Lex, Rank, Score};
+use std::ops::Range;
+use synod_engine::kv::Tree;
+
+const ENDS: [&str; 2] = ["min", "max"];
+/// Steps for printing a score.
+const SCORE_STEPS: u64 = 20;
+
+#[rustfmt::skip]
+pub(super) static COMMANDS: &[Spec] = &[
+    spec("bzmpop", -5, WRITE | BLOCKING, Keys::Counted(2), bzmpop, "Pops members from the first sorted set that exists, or waits for one"),
+    spec("bzpopmax", -3, WRITE | BLOCKING, Keys::Range(1, -2, 1), |cx, args| blocking_pop(cx, args, Last), "Pops the member with the highest score, or waits for one"),
+    spec("bzpopmin", -3, WRITE | BLOCKING, Keys::Range(1, -2, 1), |cx, args| blocking_pop(cx, args, First), "Pops the member with the lowest score, or waits for one"),
+    spec("zadd", -4, WRITE, ONE_KEY, |cx, args| add(cx, args, false), "Adds members or changes their scores"),
+    spec("zcard", 2, READ, ONE_KEY, |cx, args| common::length(cx, &args[0], SortedSet), "Counts the members"),
+    spec("zcount", 4, READ, ONE_KEY, |cx, args| ranges::count(cx, args, Score), "Counts the members in a range of scores"),
+    spec("zdiff", -3, READ, Keys::Counted(1), |cx, args| algebra::combine(cx, args, Difference), "Returns the members of the first sorted set that no other has"),
+    spec("zdiffstore", -4, WRITE, Keys::IntoCounted, |cx, args| algebra::store(cx, args, Difference), "Stores the difference of sorted sets"),
+    spec("zincrby", 4, WRITE, ONE_KEY, |cx, args| add(cx, args, true), "Adds to the score of a member"),
+    spec("zinter", -3, READ, Keys::Counted(1), |cx, args| algebra::combine(cx, args, Intersection), "Returns the intersection of sorted sets"),
+    spec("zintercard", -3, READ, Keys::Counted(1), algebra::zintercard, "Counts the members of an intersection"),
+    spec("zinterstore", -4, WRITE, Keys::IntoCounted, |cx, args| algebra::store(cx, args, Intersection), "Stores the intersection of sorted sets"),
+    spec("zlexcount", 4, READ, ONE_KEY, |cx, args| ranges::count(cx, args, Lex), "Counts the members in a lexicographic range"),
+    spec("zmpop", -4, WRITE, Keys::Counted(1), |cx, args| multi_pop(cx, &MultiPop::parse(args, ENDS)?), "Pops members from the first sorted set that exists"),
+    spec("zmscore", -3, READ, ONE_KEY, zmscore, "Returns the scores of several members"),
+    spec("zpopmax", -2, WRITE, ONE_KEY, |cx, args| pop(cx, args, Last), "Removes and returns the members with the highest scores"),
+    spec("zpopmin", -2, WRITE, ONE_KEY, |cx, args| pop(cx, args, First), "Removes and returns the members with the lowest scores"),
+    spec("zrandmember", -2, READ, ONE_KEY, zrandmember, "Returns random members"),
+    spec("zrange", -4, READ, ONE_KEY, |cx, args| ranges::range(cx, args, None), "Returns a range of members"),
+    spec("zrangebylex", -4, READ, ONE_KEY, |cx, args| ranges::range(cx, args, Some((Lex, First))), "Returns a lexicographic range"),
+    spec("zrangebyscore", -4, READ, ONE_KEY, |cx, args| ranges::range(cx, args, Some((Score, First))), "Returns a range of scores"),
+    spec("zrangestore", -5, WRITE, Keys::Into { target: 1, first: 2, last: 2 }, ranges::zrangestore, "Stores a range of members"),
+    spec("zrank", 3, READ, ONE_KEY, |cx, args| rank(cx, args, First), "Returns the rank of a member"),
+    spec("zrem", -3, WRITE, ONE_KEY, zrem, "Removes members"),
+    spec("zremrangebylex", 4, WRITE, ONE_KEY, |cx, args| ranges::remove(cx, args, Lex, Event::Zremrangebylex), "Removes a lexicographic range"),
+    spec("zremrangebyrank", 4, WRITE, ONE_KEY, |cx, args| ranges::remove(cx, args, Rank, Event::Zremrangebyrank), "Removes a range of ranks"),
+    spec("zremrangebyscore", 4, WRITE, ONE_KEY, |cx, args| ranges::remove(cx, args, Score, Event::Zremrangebyscore), "Removes a range of scores"),
+    spec("zrevrange", -4, READ, ONE_KEY, |cx, args| ranges::range(cx, args, Some((Rank, Last))), "Returns a range of ranks in descending order"),
+    spec("zrevrangebylex", -4, READ, ONE_KEY, |cx, args| ranges::range(cx, args, Some((Lex, Last))), "Returns a lexicographic range in descending order"),
+    spec("zrevrangebyscore", -4, READ, ONE_KEY, |cx, args| ranges::range(cx, args, Some((Score, Last))), "Returns a range of scores in descending order"),
+    spec("zrevrank", 3, READ, ONE_KEY, |cx, args| rank(cx, args, Last), "Returns the rank of a member in descending order"),
+    spec("zscan", -3, READ, ONE_KEY, |cx, args| scan::collection(cx, args, SortedSet), "Returns the members page by page"),
+    spec("zscore", 3, READ, ONE_KEY, zscore, "Returns the score of a member"),
+    spec("zunion", -3, READ, Keys::Counted(1), |cx, args| algebra::combine(cx, args, Union), "Returns the union of sorted sets"),
+    spec("zunionstore", -4, WRITE, Keys::IntoCounted, |cx, args| algebra::store(cx, args, Union), "Stores the union of sorted sets"),
+];
+
+/// A member with its score.
+type Scored<'t> = (&'t [u8], f64);
+
+/// The elements of a sorted set. Its ranks are those of the members in the order of their scores.
+struct Members(Tree);
+
+impl Members {
+    fn open(cx: &mut Context<'_>, name: &Bytes) -> Result<(Key, Members), Error> {
+        common::open(cx, name, SortedSet).map(|(key, elements)| (key, Members(elements)))
+    }
+
+    fn of(cx: &mut Context<'_>, key: &Key) -> Result<Members, Error> {
+        cx.elements(key, SortedSet).map(Members)
+    }
+
+    fn len(&self) -> usize {
+        self.0.len() / 2
+    }
+
+    fn score(&self, cx: &mut Context<'_>, member: &[u8]) -> Result<Option<f64>, Error> {
+        Ok(lookup(cx, &self.0, &member_subkey(member))?.map(decode_score))
+    }
+
+    /// The number of members that come before this one.
+    fn rank(&self, score: f64, member: &[u8]) -> usize {
+        self.0.rank(&score_subkey(score, member)) - self.len()
+    }
+
+    fn at(&self, rank: usize) -> Scored<'_> {
+        decode(element(&self.0, self.len() + rank))
+    }
+
+    fn walk(&self, ranks: Range<usize>, from: End) -> impl Iterator<Item = Scored<'_>> {
+        from.walk(&self.0, self.len() + ranks.start..self.len() + ranks.end)
+            .map(decode)
+    }
+
+    /// Removes the members with these ranks, and the key if none is left.
+    fn remove(self, cx: &mut Context<'_>, key: &Key, ranks: Range<usize>, event: Event) -> Result<(), Error> {
+        let length = self.len();
+        if ranks.is_empty() {
+            return Ok(());
+        }
+        cx.notify(key, event)?;
+        if ranks.len() == length {
+            return cx.delete(key);
+        }
+        let mut by_member = Vec::new();
+        for (member, _) in self.walk(ranks.clone(), First) {
+            cx.spend(LOOKUP_STEPS)?;
+            cx.spend_bytes(member.len())?;
+            by_member.push(self.0.rank(&member_subkey(member)));
+        }
+        drop(self);
+        cx.cut(key, length + ranks.start..length + ranks.end)?;
+        common::cut_each(cx, key, by_member)
+    }
+}
+
+/// Writes a member into both indexes. An earlier score must have been removed.
+fn insert(cx: &mut Context<'_>, key: &Key, (member, score): Scored<'_>) -> Result<(), Error> {
+    cx.insert(key, &member_subkey(member), &encode_score(score))?;
+    cx.insert(key, &score_subkey(score, member), b"")
+}
+
+fn store(cx: &mut Context<'_>, name: &Bytes, members: &[Scored<'_>], event: Event) -> Result<Reply, Error> {
+    common::store(cx, name, (SortedSet, event), members.len(), &mut |cx, key| {
+        members.iter().try_for_each(|member| insert(cx, key, *member))
+    })
+}
+
+fn pairs(cx: &mut Context<'_>, members: &mut dyn Iterator<Item = Scored<'_>>) -> Result<Vec<(Reply, Reply)>, Error> {
+    let pair = |(member, score)| {
+        cx.spend(SCORE_STEPS)?;
+        Ok((cx.bulk(member)?, Reply::Double(score)))
+    };
+    members.map(pair).collect()
+}
+
+fn members_reply(
+    cx: &mut Context<'_>,
+    members: &mut dyn Iterator<Item = Scored<'_>>,
+    with_scores: bool,
+) -> Result<Reply, Error> {
+    match with_scores {
+        true => Ok(Reply::pairs(pairs(cx, members)?, cx.protocol)),
+        false => cx.bulks(&mut members.map(|(member, _)| member)).map(Reply::Array),
+    }
+}
+
+/// The options of ZADD.
+#[derive(Default)]
+struct AddOptions {
+    only_new: bool,
+    only_existing: bool,
+    only_greater: bool,
+    only_less: bool,
+    counts_changes: bool,
+    is_increment: bool,
+}
+
+impl AddOptions {
+    /// Reads the options at the start of `words`, and returns the pairs of score and member after them.
+    fn parse(mut words: &[Bytes], is_increment: bool) -> Result<(AddOptions, &[[Bytes; 2]]), Error> {
+        let mut options = AddOptions {
+            is_increment,
+            ..AddOptions::default()
+        };
+        while let Some((word, rest)) = words.split_first() {
+            *match word {
+                _ if is(word, "nx") => &mut options.only_new,
+                _ if is(word, "xx") => &mut options.only_existing,
+                _ if is(word, "gt") => &mut options.only_greater,
+                _ if is(word, "lt") => &mut options.only_less,
+                _ if is(word, "ch") => &mut options.counts_changes,
+                _ if is(word, "incr") => &mut options.is_increment,
+                _ => break,
+            } = true;
+            words = rest;
+        }
+        let (pairs @ [_, ..], []) = words.as_chunks() else {
+            return Err(error::SYNTAX);
+        };
+        let conflict = if options.only_new && options.only_existing {
+            "ERR XX and NX options at the same time are not compatible"
+        } else if u8::from(options.only_new) + u8::from(options.only_greater) + u8::from(options.only_less) > 1 {
+            "ERR GT, LT, and/or NX options at the same time are not compatible"
+        } else if options.is_increment && pairs.len() > 1 {
+            "ERR INCR option supports a single increment-element pair"
+        } else {
+            return Ok((options, pairs));
+        };
+        Err(error::fixed(conflict))
+    }
+
+    /// The score that a member gets; `None`: the options forbid the change.
+    fn new_score(&self, old: Option<f64>, given: f64) -> Result<Option<f64>, Error> {
+        let Some(old) = old else {
+            return Ok((!self.only_existing).then_some(given));
+        };
+        if self.only_new {
+            return Ok(None);
+        }
+        let new = if self.is_increment { old + given } else { given };
+        if new.is_nan() {
+            return Err(error::fixed("ERR resulting score is not a number (NaN)"));
+        }
+        Ok((!(self.only_greater && new <= old || self.only_less && new >= old)).then_some(new))
+    }
+}
+
+fn add(cx: &mut Context<'_>, args: &[Bytes], is_increment: bool) -> Result<Reply, Error> {
+    let (options, pairs) = AddOptions::parse(&args[1..], is_increment)?;
+    let scores: Vec<f64> = pairs
+        .iter()
+        .map(|[score, _]| number::double(score))
+        .collect::<Result<_, _>>()?;
+    let key = cx.key(&args[0])?;
+    let (mut added, mut changed, mut last) = (0, 0, None);
+    for ([_, member], given) in pairs.iter().zip(scores) {
+        let members = Members::of(cx, &key)?;
+        let (length, old) = (members.len(), members.score(cx, member)?);
+        last = options.new_score(old, given)?;
+        let Some(new) = last.filter(|new| Some(*new) != old) else {
+            continue;
+        };
+        let old_rank = old.map(|old| length + members.rank(old, member));
+        drop(members);
+        match old_rank {
+            Some(rank) => cx.cut(&key, rank..rank + 1)?,
+            None if length == 0 => cx.create(&key, SortedSet)?,
+            None => {}
+        }
+        insert(cx, &key, (member, new))?;
+        added += usize::from(old.is_none());
+        changed += 1;
+    }
+    if changed > 0 {
+        cx.notify(
+            &key,
+            if options.is_increment {
+                Event::Zincr
+            } else {
+                Event::Zadd
+            },
+        )?;
+    }
+    Ok(match options.is_increment {
+        true => last.map_or(Reply::Null, Reply::Double),
+        false => Reply::count(if options.counts_changes { changed } else { added }),
+    })
+}
+
+fn zrem(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let key = cx.key(&args[0])?;
+    let mut removed = 0;
+    for member in &args[1..] {
+        let score = Members::of(cx, &key)?.score(cx, member)?;
+        if let Some(score) = score {
+            common::remove(cx, &key, SortedSet, &score_subkey(score, member))?;
+            common::remove(cx, &key, SortedSet, &member_subkey(member))?;
+            removed += 1;
+        }
+    }
+    if removed > 0 {
+        common::finish_removal(cx, &key, SortedSet, Event::Zrem)?;
+    }
+    Ok(Reply::count(removed))
+}
+
+fn zscore(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let (_, members) = Members::open(cx, &args[0])?;
+    Ok(members.score(cx, &args[1])?.map_or(Reply::Null, Reply::Double))
+}
+
+fn zmscore(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let (_, members) = Members::open(cx, &args[0])?;
+    let scores = args[1..]
+        .iter()
+        .map(|member| Ok(members.score(cx, member)?.map_or(Reply::Null, Reply::Double)));
+    scores.collect::<Result<_, _>>().map(Reply::Array)
+}
+
+fn rank(cx: &mut Context<'_>, args: &[Bytes], from: End) -> Result<Reply, Error> {
+    let (_, members) = Members::open(cx, &args[0])?;
+    let rank = members.score(cx, &args[1])?.map(|score| members.rank(score, &args[1]));
+    Ok(rank.map_or(Reply::Null, |rank| {
+        Reply::count(if from == First { rank } else { members.len() - 1 - rank })
+    }))
+}
+
+fn zrandmember(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let arguments = common::sample_arguments(&args[1..], "withscores")?;
+    let (_, members) = Members::open(cx, &args[0])?;
+    let ranks = common::sample(cx, members.len(), arguments.map_or(1, |(count, _)| count))?;
+    let mut chosen = ranks.into_iter().map(|rank| members.at(rank));
+    match arguments {
+        None => chosen.next().map_or(Ok(Reply::Null), |(member, _)| cx.bulk(member)),
+        Some((_, with_scores)) => members_reply(cx, &mut chosen, with_scores),
+    }
+}
+
+fn pop_up_to(cx: &mut Context<'_>, key: &Key, end: End, count: usize) -> Result<Vec<(Reply, Reply)>, Error> {
+    let members = Members::of(cx, key)?;
+    let ranks = end.take(0..members.len(), count);
+    let popped = pairs(cx, &mut members.walk(ranks.clone(), end))?;
+    members.remove(
+        cx,
+        key,
+        ranks,
+        if end == First { Event::Zpopmin } else { Event::Zpopmax },
+    )?;
+    Ok(popped)
+}
+
+fn pop(cx: &mut Context<'_>, args: &[Bytes], end: End) -> Result<Reply, Error> {
+    if args.len() > 2 {
+        return Err(error::SYNTAX);
+    }
+    let count = common::pop_count(args.get(1))?;
+    let key = cx.key(&args[0])?;
+    let popped = pop_up_to(cx, &key, end, count.unwrap_or(1))?;
+    // Without a count, the reply is flat in both protocols.
+    Ok(Reply::pairs(
+        popped,
+        if count.is_some() { cx.protocol } else { Protocol::Resp2 },
+    ))
+}
+
+fn blocking_pop(cx: &mut Context<'_>, args: &[Bytes], end: End) -> Result<Reply, Error> {
+    let Some((name, key)) = common::first_present(cx, common::before_timeout(args)?, SortedSet)? else {
+        return Ok(common::or_block(cx, args, Reply::NullArray));
+    };
+    let popped = pop_up_to(cx, &key, end, 1)?.into_iter().flat_map(<[Reply; 2]>::from);
+    Ok(Reply::Array(
+        std::iter::once(Reply::Bulk(name.clone())).chain(popped).collect(),
+    ))
+}
+
+fn multi_pop(cx: &mut Context<'_>, pop: &MultiPop<'_>) -> Result<Reply, Error> {
+    let Some((name, key)) = common::first_present(cx, pop.keys, SortedSet)? else {
+        return Ok(Reply::NullArray);
+    };
+    // The pairs are nested in both protocols.
+    let popped = Reply::pairs(pop_up_to(cx, &key, pop.end, pop.count)?, Protocol::Resp3);
+    Ok(Reply::Array(vec![Reply::Bulk(name.clone()), popped]))
+}
+
+fn bzmpop(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let pop = MultiPop::parse(&args[1..], ENDS)?;
+    table::timeout_ms(&args[0])?;
+    multi_pop(cx, &pop).map(|reply| common::or_block(cx, args, reply))
+}

@@ -1,0 +1,174 @@
+//! XINFO.
+
+use super::groups::{self, Consumer, GroupHandle, History};
+use super::{ITEM_STEPS, Stream, id_reply};
+use crate::commands::common::End::{self, First, Last};
+use crate::commands::common::lookup;
+use crate::context::Context;
+use crate::error::{self, Error};
+use crate::layout::stream::{self as layout, GROUP, Group, Id, Pending};
+use crate::number;
+use crate::reply::Reply;
+use crate::table::is;
+use bytes::Bytes;
+
+/// The default length of each list in XINFO STREAM FULL.
+const FULL_COUNT: usize = 10;
+
+type Fields = Vec<(&'static str, Reply)>;
+
+fn open(cx: &mut Context<'_>, name: &Bytes) -> Result<Stream, Error> {
+    Stream::open(cx, name)?.1.ok_or(error::NO_SUCH_KEY)
+}
+
+fn unsigned(number: u64) -> Reply {
+    Reply::count(number as usize)
+}
+
+/// A map with named fields, within the budget.
+fn map(cx: &mut Context<'_>, fields: Fields) -> Result<Reply, Error> {
+    cx.spend(ITEM_STEPS * fields.len() as u64)
+        .map(|()| Reply::fields(fields))
+}
+
+fn all_groups(stream: &Stream) -> impl ExactSizeIterator<Item = (&[u8], Group)> {
+    stream
+        .0
+        .prefix(&[GROUP])
+        .map(|(subkey, value)| (&subkey[1..], Group::decode(value)))
+}
+
+fn position(history: &History, group: Group) -> [(&'static str, Reply); 3] {
+    [
+        ("last-delivered-id", id_reply(group.last_id)),
+        ("entries-read", group.entries_read.map_or(Reply::Null, unsigned)),
+        ("lag", history.lag(group).map_or(Reply::Null, Reply::Number)),
+    ]
+}
+
+pub(super) fn consumers(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let handle = GroupHandle::of_subcommand(cx, args, error::NO_SUCH_KEY)?;
+    let stream = handle.stream(cx)?;
+    let mut described = Vec::new();
+    for Consumer { name, seen_ms, owned } in stream.consumers(cx, handle.name)? {
+        let idle = unsigned(cx.unix_ms().saturating_sub(seen_ms));
+        let fields = vec![
+            ("name", cx.bulk(name)?),
+            ("pending", Reply::count(owned.len())),
+            ("idle", idle),
+        ];
+        described.push(map(cx, fields)?);
+    }
+    Ok(Reply::Array(described))
+}
+
+pub(super) fn groups(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let stream = open(cx, &args[0])?;
+    let (history, mut described) = (History::of(&stream), Vec::new());
+    let count = |prefix: Vec<u8>| Reply::count(stream.0.prefix_ranks(&prefix).len());
+    for (name, group) in all_groups(&stream) {
+        let mut fields = vec![
+            ("name", cx.bulk(name)?),
+            ("consumers", count(layout::consumers_prefix(name))),
+            ("pending", count(layout::pending_prefix(name))),
+        ];
+        fields.extend(position(&history, group));
+        described.push(map(cx, fields)?);
+    }
+    Ok(Reply::Array(described))
+}
+
+pub(super) fn stream(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let stream = open(cx, &args[0])?;
+    let full_count = match &args[1..] {
+        [] => None,
+        [full] if is(full, "full") => Some(FULL_COUNT),
+        [full, name, count] if is(full, "full") && is(name, "count") => Some(match number::integer(count)? {
+            0 => usize::MAX,
+            count => count.try_into().unwrap_or(FULL_COUNT),
+        }),
+        _ => return Err(groups::subcommand_syntax("XINFO", "STREAM")),
+    };
+    let (counters, entries) = (stream.counters(), stream.entries());
+    // There is no radix tree, but clients expect its fields. These are its sizes in Redis if entries are small.
+    let blocks = entries.len().div_ceil(100);
+    let mut fields = vec![
+        ("length", Reply::count(entries.len())),
+        ("radix-tree-keys", Reply::count(blocks)),
+        ("radix-tree-nodes", Reply::count(blocks + 1)),
+        ("last-generated-id", id_reply(counters.last_id)),
+        ("max-deleted-entry-id", id_reply(counters.max_deleted_id)),
+        ("entries-added", unsigned(counters.entries_added)),
+        (
+            "recorded-first-entry-id",
+            id_reply(stream.id_at(First).unwrap_or_default()),
+        ),
+    ];
+    if let Some(count) = full_count {
+        fields.push((
+            "entries",
+            Reply::Array(stream.entry_replies(cx, entries, First, count)?),
+        ));
+        let groups = all_groups(&stream).map(|(name, group)| full_group(cx, &stream, name, group, count));
+        fields.push(("groups", Reply::Array(groups.collect::<Result<_, _>>()?)));
+    } else {
+        let mut entry = |end: End| {
+            Ok(stream
+                .entry_replies(cx, entries.clone(), end, 1)?
+                .pop()
+                .unwrap_or(Reply::Null))
+        };
+        let groups = Reply::count(all_groups(&stream).len());
+        fields.extend([
+            ("groups", groups),
+            ("first-entry", entry(First)?),
+            ("last-entry", entry(Last)?),
+        ]);
+    }
+    map(cx, fields)
+}
+
+fn full_group(cx: &mut Context<'_>, stream: &Stream, name: &[u8], group: Group, count: usize) -> Result<Reply, Error> {
+    let prefix = layout::pending_prefix(name);
+    let list = |cx: &mut Context<'_>, ranks, with_owner: bool| {
+        let mut items = Vec::new();
+        for id in stream
+            .0
+            .ranks(ranks)
+            .take(count)
+            .map(|(subkey, _)| Id::of_subkey(subkey))
+        {
+            cx.spend(ITEM_STEPS)?;
+            let pending = Pending::decode(lookup(cx, &stream.0, &id.subkey(&prefix))?.unwrap_or_default());
+            let mut item = vec![
+                id_reply(id),
+                unsigned(pending.delivered_ms),
+                unsigned(pending.deliveries),
+            ];
+            if with_owner {
+                item.insert(1, cx.bulk(pending.owner)?);
+            }
+            items.push(Reply::Array(item));
+        }
+        Ok(Reply::Array(items))
+    };
+    let mut consumers = Vec::new();
+    for Consumer { name, seen_ms, owned } in stream.consumers(cx, name)? {
+        let fields = vec![
+            ("name", cx.bulk(name)?),
+            ("seen-time", unsigned(seen_ms)),
+            ("pel-count", Reply::count(owned.len())),
+            ("pending", list(cx, owned, false)?),
+        ];
+        consumers.push(map(cx, fields)?);
+    }
+    let pending = stream.0.prefix_ranks(&prefix);
+    let mut fields = vec![("name", cx.bulk(name)?)];
+    fields.extend(position(&History::of(stream), group));
+    fields.extend([
+        ("pel-count", Reply::count(pending.len())),
+        ("pending", list(cx, pending, true)?),
+    ]);
+    fields.push(("consumers", Reply::Array(consumers)));
+    map(cx, fields)
+}

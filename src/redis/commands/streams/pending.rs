@@ -1,0 +1,266 @@
+//! Entries that a group has delivered and that are not yet acknowledged: XACK, XPENDING, XCLAIM and XAUTOCLAIM.
+
+use super::groups::{self, GroupHandle};
+use super::{ITEM_STEPS, entry_reply, id_reply, ids};
+use crate::commands::common::{self, End};
+use crate::context::Context;
+use crate::error::{self, Error};
+use crate::layout::stream::{self as layout, Group, Id, Pending};
+use crate::number;
+use crate::reply::Reply;
+use crate::table::is;
+use bytes::Bytes;
+
+/// XAUTOCLAIM examines at most this many pending entries for each that it is asked for.
+const ATTEMPTS_PER_ENTRY: usize = 10;
+
+/// The group that the first two arguments name.
+fn open<'a>(cx: &mut Context<'_>, args: &'a [Bytes]) -> Result<(GroupHandle<'a>, Group), Error> {
+    GroupHandle::open(cx, &args[0], &args[1])?.ok_or_else(|| groups::no_group(&args[0], &args[1], ""))
+}
+
+fn idle_ms(cx: &Context<'_>, pending: &Pending<'_>) -> u64 {
+    cx.unix_ms().saturating_sub(pending.delivered_ms)
+}
+
+pub(super) fn xack(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let Some((handle, _)) = GroupHandle::open(cx, &args[0], &args[1])? else {
+        return Ok(Reply::Number(0));
+    };
+    let mut acknowledged = 0;
+    for id in ids::all(&args[2..])? {
+        acknowledged += usize::from(handle.remove_pending(cx, id)?);
+    }
+    Ok(Reply::count(acknowledged))
+}
+
+pub(super) fn xpending(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let (min_idle_ms, rest) = match &args[2..] {
+        [] => return summary(cx, args),
+        rest if !(3..=6).contains(&rest.len()) => return Err(error::SYNTAX),
+        [name, idle, rest @ ..] if is(name, "idle") => (number::integer(idle)?.max(0) as u64, rest),
+        rest => (0, rest),
+    };
+    let [start, end, count, consumer @ ..] = rest else {
+        return Err(error::SYNTAX);
+    };
+    let count = number::integer(count)?.max(0) as usize;
+    let (first, last) = (ids::interval_start(start)?, ids::interval_end(end)?);
+    let (handle, _) = open(cx, args)?;
+    let stream = handle.stream(cx)?;
+    let owned = consumer
+        .first()
+        .map(|consumer| layout::owned_prefix(handle.name, consumer));
+    let mut items = Vec::new();
+    for (subkey, _) in stream
+        .0
+        .ranks(stream.ranks(owned.as_ref().unwrap_or(&handle.pending_prefix), first, last))
+    {
+        if items.len() == count {
+            break;
+        }
+        let id = Id::of_subkey(subkey);
+        if let Some(pending) = handle
+            .pending(cx, &stream, id)?
+            .filter(|pending| idle_ms(cx, pending) >= min_idle_ms)
+        {
+            cx.spend(ITEM_STEPS)?;
+            let [idle, deliveries] =
+                [idle_ms(cx, &pending), pending.deliveries].map(|count| Reply::count(count as usize));
+            items.push(Reply::Array(vec![
+                id_reply(id),
+                cx.bulk(pending.owner)?,
+                idle,
+                deliveries,
+            ]));
+        }
+    }
+    Ok(Reply::Array(items))
+}
+
+/// The number of pending entries, their lowest and highest id, and the number that each consumer has.
+fn summary(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let (handle, _) = open(cx, args)?;
+    let stream = handle.stream(cx)?;
+    let ranks = stream.0.prefix_ranks(&handle.pending_prefix);
+    let [first, last] = [End::First, End::Last].map(|end| {
+        let outermost = end.walk(&stream.0, ranks.clone()).next();
+        outermost.map_or(Reply::Null, |(subkey, _)| id_reply(Id::of_subkey(subkey)))
+    });
+    let mut owners = Vec::new();
+    for consumer in stream
+        .consumers(cx, handle.name)?
+        .iter()
+        .filter(|consumer| !consumer.owned.is_empty())
+    {
+        owners.push(Reply::Array(vec![
+            cx.bulk(consumer.name)?,
+            Reply::text(consumer.owned.len().to_string()),
+        ]));
+    }
+    let owners = if ranks.is_empty() {
+        Reply::NullArray
+    } else {
+        Reply::Array(owners)
+    };
+    Ok(Reply::Array(vec![Reply::count(ranks.len()), first, last, owners]))
+}
+
+/// A consumer that takes over pending entries.
+struct Claim<'a> {
+    handle: GroupHandle<'a>,
+    consumer: &'a [u8],
+    min_idle_ms: u64,
+    delivered_ms: u64,
+    /// RETRYCOUNT.
+    deliveries: Option<u64>,
+    /// FORCE: also take entries that are not pending.
+    is_forced: bool,
+    /// JUSTID, which does not count as a delivery.
+    is_only_id: bool,
+    claimed: Vec<Reply>,
+    /// Ids that were pending, but whose entries have been removed.
+    deleted: Vec<Reply>,
+}
+
+impl<'a> Claim<'a> {
+    fn new(cx: &Context<'_>, handle: GroupHandle<'a>, consumer: &'a [u8], min_idle_ms: i64) -> Claim<'a> {
+        Claim {
+            handle,
+            consumer,
+            min_idle_ms: min_idle_ms.max(0) as u64,
+            delivered_ms: cx.unix_ms(),
+            deliveries: None,
+            is_forced: false,
+            is_only_id: false,
+            claimed: Vec::new(),
+            deleted: Vec::new(),
+        }
+    }
+
+    fn take(&mut self, cx: &mut Context<'_>, id: Id) -> Result<(), Error> {
+        let stream = self.handle.stream(cx)?;
+        let Some(fields) = stream.fields(cx, id)? else {
+            drop(stream);
+            if self.handle.remove_pending(cx, id)? {
+                self.deleted.push(id_reply(id));
+            }
+            return Ok(());
+        };
+        let earlier = match self.handle.pending(cx, &stream, id)? {
+            Some(pending) if idle_ms(cx, &pending) >= self.min_idle_ms => pending.deliveries,
+            None if self.is_forced => 1,
+            _ => return Ok(()),
+        };
+        self.claimed.push(if self.is_only_id {
+            id_reply(id)
+        } else {
+            entry_reply(cx, id, fields)?
+        });
+        drop(stream);
+        if self.claimed.len() == 1 {
+            self.handle.touch_consumer(cx, self.consumer)?;
+        }
+        let deliveries = self
+            .deliveries
+            .unwrap_or(earlier.saturating_add(u64::from(!self.is_only_id)));
+        self.handle.set_pending(
+            cx,
+            id,
+            Pending {
+                delivered_ms: self.delivered_ms,
+                deliveries,
+                owner: self.consumer,
+            },
+        )
+    }
+}
+
+fn integer_argument(word: &[u8], what: &str, command: &str) -> Result<i64, Error> {
+    number::parse(word).ok_or_else(|| Error::new(format!("ERR Invalid {what} argument for {command}")))
+}
+
+pub(super) fn xclaim(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let (handle, group) = open(cx, args)?;
+    let mut claim = Claim::new(
+        cx,
+        handle,
+        &args[2],
+        integer_argument(&args[3], "min-idle-time", "XCLAIM")?,
+    );
+    let wanted: Vec<Id> = args[4..].iter().map_while(|word| ids::strict(word).ok()).collect();
+    let (now, mut last_id) = (cx.unix_ms(), Id::ZERO);
+    let past = |time: i64| u64::try_from(time).map_or(now, |time| time.min(now));
+    let mut options = &args[4 + wanted.len()..];
+    while let [name, rest @ ..] = options {
+        options = rest;
+        match rest {
+            _ if is(name, "force") => claim.is_forced = true,
+            _ if is(name, "justid") => claim.is_only_id = true,
+            [value, rest @ ..] if is(name, "idle") => {
+                let idle = integer_argument(value, "IDLE option", "XCLAIM")?;
+                (claim.delivered_ms, options) = (past((now as i64).saturating_sub(idle)), rest);
+            }
+            [value, rest @ ..] if is(name, "time") => {
+                (claim.delivered_ms, options) = (past(integer_argument(value, "TIME option", "XCLAIM")?), rest);
+            }
+            [value, rest @ ..] if is(name, "retrycount") => {
+                (claim.deliveries, options) = (
+                    integer_argument(value, "RETRYCOUNT option", "XCLAIM")?.try_into().ok(),
+                    rest,
+                );
+            }
+            [value, rest @ ..] if is(name, "lastid") => (last_id, options) = (ids::strict(value)?, rest),
+            _ => {
+                return Err(Error::new(format!(
+                    "ERR Unrecognized XCLAIM option '{}'",
+                    error::quoted(name, 0)
+                )));
+            }
+        }
+    }
+    if last_id > group.last_id {
+        claim.handle.save(cx, Group { last_id, ..group })?;
+    }
+    wanted.into_iter().try_for_each(|id| claim.take(cx, id))?;
+    Ok(Reply::Array(claim.claimed))
+}
+
+pub(super) fn xautoclaim(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let min_idle_ms = integer_argument(&args[3], "min-idle-time", "XAUTOCLAIM")?;
+    let first = ids::interval_start(&args[4])?;
+    let (mut count, mut is_only_id, mut options) = (100, false, &args[5..]);
+    loop {
+        match options {
+            [] => break,
+            [name, value, rest @ ..] if is(name, "count") => {
+                (count, options) = (common::at_least(value, 1, "COUNT must be > 0")?, rest);
+                if count > i64::MAX as usize / 16 {
+                    return Err(error::fixed("ERR COUNT must be > 0"));
+                }
+            }
+            [name, rest @ ..] if is(name, "justid") => (is_only_id, options) = (true, rest),
+            _ => return Err(error::SYNTAX),
+        }
+    }
+    let (handle, _) = open(cx, args)?;
+    let stream = handle.stream(cx)?;
+    let ranks = stream.ranks(&handle.pending_prefix, first, Id::MAX);
+    let mut candidates = stream.0.ranks(ranks).map(|(subkey, _)| Id::of_subkey(subkey));
+    let mut claim = Claim {
+        is_only_id,
+        ..Claim::new(cx, handle, &args[2], min_idle_ms)
+    };
+    for id in candidates.by_ref().take(count * ATTEMPTS_PER_ENTRY) {
+        claim.take(cx, id)?;
+        if claim.claimed.len() + claim.deleted.len() == count {
+            break;
+        }
+    }
+    let cursor = id_reply(candidates.next().unwrap_or_default());
+    Ok(Reply::Array(vec![
+        cursor,
+        Reply::Array(claim.claimed),
+        Reply::Array(claim.deleted),
+    ]))
+}

@@ -1,0 +1,228 @@
+//! XREAD and XREADGROUP, as single attempts.
+
+use super::groups::{self, GroupHandle, History};
+use super::{ENTRIES, Stream, entry_reply, id_reply, ids};
+use crate::commands::common::End::First;
+use crate::context::Context;
+use crate::error::{self, Error};
+use crate::layout::stream::{self as layout, Id, Pending};
+use crate::number;
+use crate::reply::{Protocol, Reply};
+use crate::table::is;
+use bytes::Bytes;
+
+struct Request<'a> {
+    /// The group and the consumer.
+    member: Option<(&'a Bytes, &'a Bytes)>,
+    count: usize,
+    may_block: bool,
+    /// Without NOACK.
+    needs_ack: bool,
+    names: &'a [Bytes],
+    ids: &'a [Bytes],
+}
+
+impl<'a> Request<'a> {
+    fn parse(mut words: &'a [Bytes], is_group_read: bool) -> Result<Request<'a>, Error> {
+        let only_for_groups = |option: &str| match is_group_read {
+            true => Ok(()),
+            false => Err(Error::new(format!(
+                "ERR The {option} option is only supported by XREADGROUP. You called XREAD instead."
+            ))),
+        };
+        let mut request = Request {
+            member: None,
+            count: usize::MAX,
+            may_block: false,
+            needs_ack: true,
+            names: &[],
+            ids: &[],
+        };
+        loop {
+            match words {
+                [name, timeout, rest @ ..] if is(name, "block") => match number::parse(timeout) {
+                    Some(0..) => (request.may_block, words) = (true, rest),
+                    Some(_) => return Err(error::fixed("ERR timeout is negative")),
+                    None => return Err(error::fixed("ERR timeout is not an integer or out of range")),
+                },
+                [name, count, rest @ ..] if is(name, "count") => {
+                    let count = number::integer(count)?;
+                    (request.count, words) = (if count > 0 { count as usize } else { usize::MAX }, rest);
+                }
+                [name, group, consumer, rest @ ..] if is(name, "group") => {
+                    only_for_groups("GROUP")?;
+                    (request.member, words) = (Some((group, consumer)), rest);
+                }
+                [name, rest @ ..] if is(name, "noack") => {
+                    only_for_groups("NOACK")?;
+                    (request.needs_ack, words) = (false, rest);
+                }
+                [name, streams @ ..] if is(name, "streams") && !streams.is_empty() => {
+                    if streams.len() % 2 == 1 {
+                        let text =
+                            "ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified.";
+                        return Err(error::fixed(text));
+                    }
+                    (request.names, request.ids) = streams.split_at(streams.len() / 2);
+                    return Ok(request);
+                }
+                _ => return Err(error::SYNTAX),
+            }
+        }
+    }
+}
+
+/// The reply for streams and their entries.
+fn reply(cx: &Context<'_>, found: Vec<(Reply, Reply)>) -> Reply {
+    match cx.protocol {
+        _ if found.is_empty() => Reply::NullArray,
+        Protocol::Resp2 => Reply::Array(
+            found
+                .into_iter()
+                .map(|(name, entries)| Reply::Array(vec![name, entries]))
+                .collect(),
+        ),
+        Protocol::Resp3 => Reply::Map(found),
+    }
+}
+
+pub(super) fn xread(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let request = Request::parse(args, false)?;
+    let (mut found, mut positions) = (Vec::new(), Vec::new());
+    for (name, id) in request.names.iter().zip(request.ids) {
+        let key = cx.key(name)?;
+        let stream = Stream::of(cx, &key)?;
+        let after = match &id[..] {
+            b"$" => stream.counters().last_id,
+            b">" => {
+                let text = "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.";
+                return Err(error::fixed(text));
+            }
+            id => ids::strict(id)?,
+        };
+        positions.push(after);
+        let entries = stream.entry_replies(cx, stream.ranks_after(ENTRIES, after), First, request.count)?;
+        if !entries.is_empty() {
+            found.push((Reply::Bulk(name.clone()), Reply::Array(entries)));
+        }
+    }
+    if found.is_empty() && request.may_block {
+        let before_ids = args[..args.len() - positions.len()].iter().cloned();
+        cx.blocked = Some(
+            before_ids
+                .chain(positions.iter().map(|id| id.to_string().into()))
+                .collect(),
+        );
+    }
+    Ok(reply(cx, found))
+}
+
+pub(super) fn xreadgroup(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let request = Request::parse(args, true)?;
+    let (group, consumer) = request
+        .member
+        .ok_or(error::fixed("ERR Missing GROUP option for XREADGROUP"))?;
+    let mut reads = Vec::new();
+    for (name, id) in request.names.iter().zip(request.ids) {
+        let opened = GroupHandle::open(cx, name, group)?;
+        let (handle, _) = opened.ok_or_else(|| groups::no_group(name, group, " in XREADGROUP with GROUP option"))?;
+        let after = match &id[..] {
+            b">" => Id::MAX,
+            b"$" => {
+                return Err(error::fixed(
+                    "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this \
+                     consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID would just return \
+                     an empty result set.",
+                ));
+            }
+            id => ids::strict(id)?,
+        };
+        reads.push((name, handle, after));
+    }
+    let mut found = Vec::new();
+    for (name, handle, after) in reads {
+        let entries = match after {
+            Id::MAX => deliver_new(cx, &handle, consumer, &request)?,
+            _ => deliver_again(cx, &handle, consumer, after, request.count)?,
+        };
+        if after != Id::MAX || !entries.is_empty() {
+            handle.touch_consumer(cx, consumer)?;
+            found.push((Reply::Bulk(name.clone()), Reply::Array(entries)));
+        }
+    }
+    if found.is_empty() && request.may_block {
+        cx.blocked = Some(args.to_vec());
+    }
+    Ok(reply(cx, found))
+}
+
+/// Delivers entries that the group has not read yet.
+fn deliver_new(
+    cx: &mut Context<'_>,
+    handle: &GroupHandle<'_>,
+    owner: &[u8],
+    request: &Request<'_>,
+) -> Result<Vec<Reply>, Error> {
+    let stream = handle.stream(cx)?;
+    let mut group = stream.group(handle.name).unwrap_or_default();
+    let ranks = First.take(stream.ranks_after(ENTRIES, group.last_id), request.count);
+    if ranks.is_empty() {
+        return Ok(Vec::new());
+    }
+    let (history, mut entries) = (History::of(&stream), Vec::new());
+    for (subkey, fields) in stream.0.ranks(ranks) {
+        let id = Id::of_subkey(subkey);
+        entries.push(entry_reply(cx, id, fields)?);
+        history.advance(&mut group, id);
+        if request.needs_ack {
+            handle.set_pending(
+                cx,
+                id,
+                Pending {
+                    delivered_ms: cx.unix_ms(),
+                    deliveries: 1,
+                    owner,
+                },
+            )?;
+        }
+    }
+    handle.save(cx, group)?;
+    Ok(entries)
+}
+
+/// Delivers the consumer's own pending entries again.
+fn deliver_again(
+    cx: &mut Context<'_>,
+    handle: &GroupHandle<'_>,
+    owner: &[u8],
+    after: Id,
+    count: usize,
+) -> Result<Vec<Reply>, Error> {
+    let stream = handle.stream(cx)?;
+    let ranks = First.take(
+        stream.ranks_after(&layout::owned_prefix(handle.name, owner), after),
+        count,
+    );
+    let mut entries = Vec::new();
+    for id in stream.0.ranks(ranks).map(|(subkey, _)| Id::of_subkey(subkey)) {
+        let Some(fields) = stream.fields(cx, id)? else {
+            entries.push(Reply::Array(vec![id_reply(id), Reply::NullArray]));
+            continue;
+        };
+        entries.push(entry_reply(cx, id, fields)?);
+        let deliveries = handle
+            .pending(cx, &stream, id)?
+            .map_or(0, |old| old.deliveries)
+            .saturating_add(1);
+        handle.set_pending(
+            cx,
+            id,
+            Pending {
+                delivered_ms: cx.unix_ms(),
+                deliveries,
+                owner,
+            },
+        )?;
+    }
+    Ok(entries)
+}
