@@ -180,6 +180,7 @@ fn code_words(code: Code) -> &'static str {
         Code::TooEarly => "the client's reading of log time is wrong",
         Code::Forbidden => "this user may not do that",
         Code::Refused => "the cluster has refused the change",
+        Code::WrongType => "the key holds a collection, such as a list or a hash",
         Code::Other => "the node refused for a reason that this version does not know",
     }
 }

@@ -59,6 +59,9 @@ pub trait View {
     /// Takes steps from the unit's budget.
     fn spend(&mut self, steps: u64) -> Result<(), Stop>;
 
+    /// The steps that are left of the unit's budget.
+    fn steps_left(&self) -> u64;
+
     /// Begins a unit with a fresh budget. Fails with [`Stop::Later`] if the turn has no time left.
     fn begin_unit(&mut self) -> Result<(), Stop>;
 

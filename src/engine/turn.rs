@@ -175,6 +175,11 @@ impl<F: Files> Turn<F> {
         &self.machine
     }
 
+    /// See [`Machine::set_executor`].
+    pub fn set_executor(&mut self, executor: Box<dyn crate::program::Executor>) {
+        self.machine.set_executor(executor);
+    }
+
     /// The state of this node's files as the last turn left it.
     pub fn storage_status(&self) -> StorageStatus {
         StorageStatus {

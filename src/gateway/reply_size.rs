@@ -1,6 +1,7 @@
 //! How much memory the reply to a request can take, and how much it does take.
 
 use crate::limits::{ANSWER_BYTES_MAX, ANSWER_HEAD_BYTES};
+use synod_proto::kv::elements::elements_bytes;
 use synod_proto::kv::query::PAGE_BYTES_MAX;
 use synod_proto::kv::{Action, ActionAnswer, Answer, Done, KeyChange, Op, Previous, txn};
 use synod_proto::wire::{Outcome, Reply, RequestOp, Served, nodes};
@@ -28,6 +29,9 @@ pub(crate) fn answer_size(op: &RequestOp) -> AnswerSize<'_> {
     match op {
         RequestOp::Get { key } | RequestOp::GetStale { key, .. } => AnswerSize::Value(key),
         RequestOp::Query(_) | RequestOp::QueryStale { .. } => AnswerSize::Bytes(PAGE_BYTES_MAX),
+        RequestOp::Elements { .. } => AnswerSize::Bytes(txn::ANSWER_BYTES_MAX),
+        // Most replies are small, and nothing tells the others apart before the program runs.
+        RequestOp::ReadProgram(_) | RequestOp::ReplyPart { .. } => SMALL,
         RequestOp::Write(op) | RequestOp::WriteOnce { op, .. } => match op {
             Op::Put {
                 key,
@@ -44,7 +48,9 @@ pub(crate) fn answer_size(op: &RequestOp) -> AnswerSize<'_> {
                 AnswerSize::Bytes(txn::ANSWER_BYTES_MAX)
             }
             Op::Txn(txn) => AnswerSize::Bytes(ANSWER_HEAD_BYTES + txn.actions().count() * size_of::<ActionAnswer>()),
-            Op::Put { .. } | Op::Del { .. } | Op::Open | Op::Close => SMALL,
+            Op::Put { .. } | Op::Del { .. } | Op::Open | Op::Close | Op::Load(_) | Op::Program(_) | Op::Effects(_) => {
+                SMALL
+            }
             // It may return any earlier answer of the client.
             Op::Settle => AnswerSize::Bytes(txn::ANSWER_BYTES_MAX),
         },
@@ -66,7 +72,10 @@ pub(crate) fn answer_bytes(reply: &Reply) -> usize {
             } => Some(found),
             Answer::Txn(answer) => return ANSWER_HEAD_BYTES + answer.memory_bytes(),
             Answer::Page(page) => return ANSWER_HEAD_BYTES + page.memory_bytes(),
-            Answer::Written { .. }
+            Answer::Program(reply) => return ANSWER_HEAD_BYTES + reply.len(),
+            Answer::Elements(page) => return ANSWER_HEAD_BYTES + elements_bytes(&page.elements),
+            Answer::ReplyLost
+            | Answer::Written { .. }
             | Answer::Opened { .. }
             | Answer::Closed
             | Answer::NotFound
@@ -83,7 +92,7 @@ pub(crate) fn answer_bytes(reply: &Reply) -> usize {
             let changes = changes.changes.iter().map(KeyChange::memory_bytes);
             return ANSWER_HEAD_BYTES + changes.sum::<usize>();
         }
-        Outcome::Done(Served::Status(_) | Served::Compacted { .. } | Served::Unwatched)
+        Outcome::Done(Served::Status(_) | Served::Compacted { .. } | Served::Unwatched | Served::ReplyPart { .. })
         | Outcome::NotDone { .. }
         | Outcome::Unknown { .. } => None,
     };

@@ -15,7 +15,13 @@ pub(crate) fn of_request<'a, E>(op: &'a RequestOp, check: &mut dyn FnMut(Right<'
     check(Right::User)?;
     match op {
         RequestOp::Write(op) | RequestOp::WriteOnce { op, valid_until: _ } => of_write(op, check),
-        RequestOp::Get { key } | RequestOp::GetStale { key, at_least: _ } => check(Right::Read(key)),
+        RequestOp::Get { key }
+        | RequestOp::GetStale { key, at_least: _ }
+        | RequestOp::Elements {
+            key,
+            version: _,
+            rank: _,
+        } => check(Right::Read(key)),
         RequestOp::Query(query) | RequestOp::QueryStale { query, at_least: _ } => match query {
             Query::Keys(keys) => keys.iter().try_for_each(|key| check(Right::Read(key))),
             Query::Range(range) | Query::Changes { range, after: _ } => check(Right::ReadRange(range)),
@@ -23,6 +29,8 @@ pub(crate) fn of_request<'a, E>(op: &'a RequestOp, check: &mut dyn FnMut(Right<'
         RequestOp::Watch { range, after: _ } => check(Right::ReadRange(range)),
         // Private parts of the status are left out for users who are no admins.
         RequestOp::Status | RequestOp::Nodes | RequestOp::Unwatch { request_id: _ } => Ok(()),
+        // A program carries its user's grants, and checks them at each access. No client's frame decodes to one.
+        RequestOp::ReadProgram(_) | RequestOp::ReplyPart { offset: _ } => Ok(()),
         RequestOp::Members(_) if !op.has_effect() => Ok(()),
         RequestOp::FinishUpgrade | RequestOp::Members(_) => check(Right::Admin),
     }
@@ -32,7 +40,8 @@ fn of_write<'a, E>(op: &'a Op, check: &mut dyn FnMut(Right<'a>) -> Result<(), E>
     match op {
         // The answer to a settled write may show a value.
         Op::Open | Op::Settle => check(Right::WriteSome),
-        Op::Close => Ok(()),
+        Op::Close | Op::Program(_) | Op::Effects(_) => Ok(()),
+        Op::Load(load) => check(Right::Write(&load.key)),
         Op::Put {
             key,
             value: _,

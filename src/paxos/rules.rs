@@ -57,6 +57,9 @@ pub struct Rules {
     /// The record of a client stays for a while after its last write could run. Otherwise a late copy of a write that ran
     /// is answered with "too late", and the client does it again.
     pub keep_client_records: bool,
+    /// The effects of a program apply only to the state that its leader expected. Otherwise a pop that a new leader recovers
+    /// after another entry removes an element that nobody received.
+    pub effects_need_their_base: bool,
     /// The version of the protocol in force rises only while every member knows the new one. Otherwise a node of an older
     /// build cannot apply the log any more.
     pub upgrade_with_all: bool,
@@ -111,7 +114,7 @@ type Switch = fn(&mut Rules) -> &mut bool;
 
 /// All rules by name, in the order of lessons: promises, votes, learning, reads, clients, lost state, members,
 /// liveness.
-const SWITCHES: [(&str, Switch); 28] = [
+const SWITCHES: [(&str, Switch); 29] = [
     ("sync-before-promise", |rules| &mut rules.sync_before_promise),
     ("promise-survives-restart", |rules| &mut rules.promise_survives_restart),
     ("use-ballots-once", |rules| &mut rules.use_ballots_once),
@@ -127,6 +130,7 @@ const SWITCHES: [(&str, Switch); 28] = [
     ("wait-for-leases", |rules| &mut rules.wait_for_leases),
     ("run-writes-once", |rules| &mut rules.run_writes_once),
     ("keep-client-records", |rules| &mut rules.keep_client_records),
+    ("effects-need-their-base", |rules| &mut rules.effects_need_their_base),
     ("watch-without-gaps", |rules| &mut rules.watch_without_gaps),
     ("permit-by-present-file", |rules| &mut rules.permit_by_present_file),
     ("lock-from-sending", |rules| &mut rules.lock_from_sending),
@@ -159,6 +163,7 @@ impl Rules {
         wait_for_leases: true,
         run_writes_once: true,
         keep_client_records: true,
+        effects_need_their_base: true,
         watch_without_gaps: true,
         permit_by_present_file: true,
         lock_from_sending: true,

@@ -72,16 +72,19 @@ impl Fixture {
         // Flags do not allow port 0, so the free ports are requested here.
         config.listen = "127.0.0.1:0".into();
         config.debug = DebugListen::At("127.0.0.1:0".into());
-        let mut node = Node::start(config).expect("the node starts");
-        let address = node.local_address().expect("it listens");
-        let debug = node.server().address(synod::node::Port::Debug).expect("it listens");
         let is_over = Arc::new(AtomicBool::new(false));
         let ends = Arc::clone(&is_over);
+        let (started, addresses) = std::sync::mpsc::channel();
         let thread = std::thread::spawn(move || {
+            let mut node = Node::start(config).expect("the node starts");
+            let address = node.local_address().expect("it listens");
+            let debug = node.server().address(synod::node::Port::Debug).expect("it listens");
+            started.send((address, debug)).expect("the test waits");
             while !ends.load(Ordering::Relaxed) {
                 node.turn().expect("nothing that comes in ends a node");
             }
         });
+        let (address, debug) = addresses.recv().expect("the node starts");
         let fixture = Fixture {
             address,
             debug,

@@ -266,6 +266,9 @@ fn of_op(op: &Op) -> String {
     match op {
         Op::Open | Op::Close => format!("{} session", op.name()),
         Op::Settle => "settle".into(),
+        Op::Program(program) => format!("program {}", text(program)),
+        Op::Effects(effects) => format!("effects={} base={}", effects.iter().count(), effects.base),
+        Op::Load(load) => format!("load {}", text(&load.key)),
         Op::Txn(txn) => {
             let conditions = txn.conditions.iter().map(|condition| {
                 let test = match &condition.test {

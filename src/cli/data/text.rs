@@ -99,6 +99,7 @@ fn answer(reply: &Reply, answer: &Answer, revision: u64, is_raw: bool) -> Vec<u8
             print_error("the write did not run, and never will");
             Vec::new()
         }
+        Answer::Program(_) | Answer::ReplyLost | Answer::Elements(_) => Vec::new(), // no data command asks for these
         Answer::Version(version) => format!("the cluster uses version {version} of the protocol\n").into_bytes(),
     }
 }

@@ -88,6 +88,7 @@ fn apply(command: Command, state: &mut State, now: LogTime) -> Outcome {
         Applied::Refused(Refusal::NumberForgotten) => Code::NumberForgotten,
         Applied::Refused(Refusal::NumberReused) => Code::NumberReused,
         Applied::Refused(Refusal::TooLate) => Code::TooLate,
+        Applied::Refused(Refusal::WrongType) => Code::WrongType,
     };
     refuse(code)
 }

@@ -3,7 +3,8 @@
 //! The actions run against the store and the changes of the actions before them. The store itself changes only at the
 //! end (`Store::commit_all`), after the client's record has reserved space for the answer.
 
-use super::command::{VALUE_BYTES_MAX, Versioned};
+use super::collection::Collection;
+use super::command::{Refusal, VALUE_BYTES_MAX, Versioned};
 use super::decimal;
 use super::expiry::Expiry;
 use super::store::Store;
@@ -25,6 +26,8 @@ const PREFETCHED_ACTIONS: usize = 64;
 pub(super) struct Clock {
     /// Log time.
     pub log_time: LogTime,
+    /// The entry's stamp, which may be below log time.
+    pub stamp: LogTime,
     /// Unix time in milliseconds, as the entry states it.
     pub unix_ms: u64,
 }
@@ -36,6 +39,8 @@ pub(super) type Changes<'a> = BTreeMap<&'a [u8], Option<NewValue<'a>>>;
 #[derive(Debug)]
 pub(super) struct NewValue<'a> {
     pub(super) value: Cow<'a, [u8]>,
+    /// The collection that the key keeps, in place of a value, when only its expiry changes.
+    pub(super) collection: Option<Collection>,
     pub(super) expiry: Option<Expiry>,
     /// An earlier action removed the key, so it counts as created now, also if the store has it.
     pub(super) is_new: bool,
@@ -44,6 +49,7 @@ pub(super) struct NewValue<'a> {
 /// A key as an action finds it.
 struct Current<'r> {
     value: &'r [u8],
+    collection: Option<&'r Collection>,
     expiry: Option<Expiry>,
 }
 
@@ -59,9 +65,16 @@ struct Run<'s, 'a> {
 }
 
 impl Store {
-    /// Decides a transaction: its answer and its changes.
-    pub(super) fn decide_txn<'a, B: AsRef<[u8]>>(&self, txn: &'a Txn<B>, clock: Clock) -> (TxnAnswer, Changes<'a>) {
-        let held = txn.conditions.iter().all(|condition| self.holds(condition));
+    /// Decides a transaction: its answer and its changes. It is refused if it would read the value of a collection.
+    pub(super) fn decide_txn<'a, B: AsRef<[u8]>>(
+        &self,
+        txn: &'a Txn<B>,
+        clock: Clock,
+    ) -> Result<(TxnAnswer, Changes<'a>), Refusal> {
+        let mut held = true;
+        for condition in &txn.conditions {
+            held = held && self.holds(condition)?;
+        }
         let actions = if held { &txn.then } else { &txn.otherwise };
         let mut run = Run {
             store: self,
@@ -76,32 +89,45 @@ impl Store {
                 self.prefetch_keys(together.iter().map(|action| action.key().as_ref()));
             }
             for action in together {
+                if self.collections() > 0 && run.reads_collection(action) {
+                    return Err(Refusal::WrongType);
+                }
                 run.index = answers.len();
                 answers.push(run.action(action).unwrap_or_else(ActionAnswer::Failed));
             }
         }
-        (TxnAnswer { held, answers }, run.changes)
+        Ok((TxnAnswer { held, answers }, run.changes))
     }
 
-    fn holds<B: AsRef<[u8]>>(&self, condition: &Condition<B>) -> bool {
-        let current = self.get(condition.key.as_ref());
-        match &condition.test {
-            Test::Absent => current.is_none(),
-            Test::Exists => current.is_some(),
-            Test::Value(value) => current.is_some_and(|current| *current.value() == *value.as_ref()),
-            Test::Version(version) => current.is_some_and(|current| current.version() == *version),
-        }
+    fn holds<B: AsRef<[u8]>>(&self, condition: &Condition<B>) -> Result<bool, Refusal> {
+        let key = condition.key.as_ref();
+        Ok(match &condition.test {
+            Test::Absent => self.get(key).is_none(),
+            Test::Exists => self.get(key).is_some(),
+            Test::Value(value) => self
+                .get_string(key)?
+                .is_some_and(|current| *current.value() == *value.as_ref()),
+            Test::Version(version) => self.get(key).is_some_and(|current| current.version() == *version),
+        })
     }
 }
 
 impl<'a> Run<'_, 'a> {
+    fn reads_collection<B: AsRef<[u8]>>(&self, action: &Action<B>) -> bool {
+        let is_blind = matches!(action, Action::Put { .. } | Action::Del { .. } | Action::Expire { .. });
+        !is_blind
+            && self
+                .current(action.key().as_ref())
+                .is_some_and(|current| current.collection.is_some())
+    }
+
     fn action<B: AsRef<[u8]>>(&mut self, action: &'a Action<B>) -> Result<ActionAnswer, ActionError> {
         let key = action.key().as_ref();
         match action {
             Action::Get { .. } => self.get(key),
             Action::Put { value, ttl, .. } => {
                 match self.expiry(key, *ttl) {
-                    Ok(expiry) => self.set(key, Cow::Borrowed(value.as_ref()), expiry),
+                    Ok(expiry) => self.set(key, Cow::Borrowed(value.as_ref()), None, expiry),
                     Err(Past) => self.remove(key),
                 }
                 Ok(ActionAnswer::Done)
@@ -164,8 +190,8 @@ impl<'a> Run<'_, 'a> {
         };
         match self.expiry(key, ttl) {
             Ok(expiry) => {
-                let value = current.value.to_vec();
-                self.set(key, Cow::Owned(value), expiry);
+                let (value, collection) = (current.value.to_vec(), current.collection.cloned());
+                self.set(key, Cow::Owned(value), collection, expiry);
             }
             Err(Past) => self.remove(key),
         }
@@ -200,7 +226,7 @@ impl<'a> Run<'_, 'a> {
             return Err(ActionError::TooLarge);
         }
         let length = value.len() as u64;
-        self.set(key, Cow::Owned(value), self.kept(key));
+        self.set(key, Cow::Owned(value), None, self.kept(key));
         Ok(ActionAnswer::Length(length))
     }
 
@@ -209,10 +235,12 @@ impl<'a> Run<'_, 'a> {
         match self.changes.get(key) {
             Some(changed) => changed.as_ref().map(|new| Current {
                 value: &new.value,
+                collection: new.collection.as_ref(),
                 expiry: new.expiry,
             }),
             None => self.store.get(key).map(|stored| Current {
                 value: stored.value(),
+                collection: stored.collection(),
                 expiry: stored.expiry(),
             }),
         }
@@ -222,8 +250,15 @@ impl<'a> Run<'_, 'a> {
         self.current(key).map_or(otherwise, |current| current.value)
     }
 
-    fn set(&mut self, key: &'a [u8], value: Cow<'a, [u8]>, expiry: Option<Expiry>) {
-        let new = |is_new| Some(NewValue { value, expiry, is_new });
+    fn set(&mut self, key: &'a [u8], value: Cow<'a, [u8]>, collection: Option<Collection>, expiry: Option<Expiry>) {
+        let new = |is_new| {
+            Some(NewValue {
+                value,
+                collection,
+                expiry,
+                is_new,
+            })
+        };
         match self.changes.entry(key) {
             Entry::Vacant(unchanged) => {
                 unchanged.insert(new(false));
@@ -241,17 +276,9 @@ impl<'a> Run<'_, 'a> {
 
     /// When a key expires that this action changes.
     fn expiry(&self, key: &[u8], ttl: Ttl) -> Result<Option<Expiry>, Past> {
-        let after = |ms: u64| {
-            let time = self.clock.log_time.0.saturating_add(ms);
-            Some(Expiry::new(LogTime(time), self.index))
-        };
-        match ttl {
-            Ttl::Never => Ok(None),
-            Ttl::Keep => Ok(self.kept(key)),
-            Ttl::After(ms) => Ok(after(ms)),
-            Ttl::At(unix_ms) if unix_ms <= self.clock.unix_ms => Err(Past),
-            Ttl::At(unix_ms) => Ok(after(unix_ms - self.clock.unix_ms)),
-        }
+        let kept = matches!(ttl, Ttl::Keep).then(|| self.kept(key)).flatten();
+        let deadline = self.clock.deadline(ttl, kept.map(Expiry::time))?;
+        Ok(deadline.map(|time| Expiry::new(time, self.index)))
     }
 
     /// The present expiry of the key, with the number of this action (`expire-in-order`).
@@ -262,7 +289,21 @@ impl<'a> Run<'_, 'a> {
 }
 
 /// The key would expire in the past, so it is removed.
-struct Past;
+pub(super) struct Past;
+
+impl Clock {
+    /// When a key with this TTL expires. `kept`: when it did so far.
+    pub(super) fn deadline(self, ttl: Ttl, kept: Option<LogTime>) -> Result<Option<LogTime>, Past> {
+        let after = |ms: u64| Some(LogTime(self.log_time.0.saturating_add(ms)));
+        match ttl {
+            Ttl::Never => Ok(None),
+            Ttl::Keep => Ok(kept),
+            Ttl::After(ms) => Ok(after(ms)),
+            Ttl::At(unix_ms) if unix_ms <= self.unix_ms => Err(Past),
+            Ttl::At(unix_ms) => Ok(after(unix_ms - self.unix_ms)),
+        }
+    }
+}
 
 /// A number as this store writes it: without a plus, spaces or leading zeros.
 fn whole_number(text: &[u8]) -> Option<i64> {

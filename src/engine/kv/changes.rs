@@ -23,6 +23,7 @@ pub struct Recorded {
     key: Key,
     value: Option<Bytes>,
     has_expired: bool,
+    is_by_program: bool,
 }
 
 /// Recent changes in the order of their revisions.
@@ -63,7 +64,7 @@ impl Recorded {
         &self.key
     }
 
-    /// The new value; `None`: the key was removed.
+    /// The new value, which is empty for a collection; `None`: the key was removed.
     pub fn value(&self) -> Option<&Bytes> {
         self.value.as_ref()
     }
@@ -71,6 +72,11 @@ impl Recorded {
     /// Whether the key was removed because its time to live was over.
     pub fn has_expired(&self) -> bool {
         self.has_expired
+    }
+
+    /// Whether it is the effect of a program, which reports its own events.
+    pub fn is_by_program(&self) -> bool {
+        self.is_by_program
     }
 
     /// Its memory without the value.
@@ -106,6 +112,7 @@ impl Changes {
             key,
             value,
             has_expired: false,
+            is_by_program: false,
         };
         self.bytes += change.head_bytes();
         self.recent.push_back(change);
@@ -118,6 +125,13 @@ impl Changes {
     pub(super) fn note_expiry(&mut self) {
         if let Some(last) = self.recent.back_mut() {
             last.has_expired = true;
+        }
+    }
+
+    /// The last change came from a program.
+    pub(super) fn note_program(&mut self) {
+        if let Some(last) = self.recent.back_mut() {
+            last.is_by_program = true;
         }
     }
 

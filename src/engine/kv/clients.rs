@@ -143,6 +143,17 @@ impl Clients {
         }
     }
 
+    /// Whether [`Clients::admit`] would not run this number at `now` or later: it has run, is settled, or is too late.
+    pub(crate) fn is_decided(&self, (id, until): (u128, LogTime), number: u64, now: LogTime) -> bool {
+        let replies = self.records.get(id).map(|client| &client.replies);
+        now > until || replies.is_some_and(|replies| number < replies.low() || replies.find(number).is_some())
+    }
+
+    /// Whether the table has a place for a write of client `id`.
+    pub(crate) fn has_place_for(&self, id: u128) -> bool {
+        self.bytes < REPLIES_BYTES_MAX && (self.records.len() < CLIENTS_MAX || self.records.get(id).is_some())
+    }
+
     fn insert(&mut self, id: u128, until: LogTime, slot: Slot) {
         let client = Client {
             changed_in: slot,

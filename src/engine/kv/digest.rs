@@ -13,7 +13,7 @@ use super::command::{
     Answer, Applied, Command, Done, Expect, Op, Previous, Refusal, SessionRef, Stamp, ValueRef, Versioned, Writer,
 };
 use super::expiry::Expiry;
-use super::item::{ClientHead, SessionHead, Summary};
+use super::item::{ClientHead, CollectionHead, ItemRef, SessionHead, Summary};
 use super::timeline::TIMELINE_VERSION;
 use super::txn::{Action, ActionAnswer, Condition, Test, Ttl, Txn, TxnAnswer};
 use synod_paxos::ids::LogTime;
@@ -148,6 +148,7 @@ impl Digest {
             Applied::Refused(Refusal::Busy) => return self.word(3),
             Applied::Refused(Refusal::NumberReused) => return self.word(4),
             Applied::Refused(Refusal::TooLate) => return self.word(5),
+            Applied::Refused(Refusal::WrongType) => return self.word(6),
         };
         self.done(done);
     }
@@ -174,6 +175,9 @@ impl Digest {
             Answer::Page(_) => 21, // only reads have this answer
             Answer::Never => 22,
             Answer::Version(_) => 23,
+            Answer::Program(_) => 24,
+            Answer::ReplyLost => 25,
+            Answer::Elements(_) => 26, // only reads have this answer
         });
         self.word(done.slot.0);
         self.word(done.revision);
@@ -318,6 +322,21 @@ impl Digest {
                 self.txn(txn);
             }
             Op::Settle => self.word(7),
+            Op::Load(load) => {
+                self.word(10 | u64::from(load.is_first) << 8 | u64::from(load.kind) << 16);
+                self.bytes(load.key.as_ref());
+                self.ttl(load.ttl);
+                for (subkey, value) in &load.elements {
+                    self.word(of_element(subkey.as_ref(), value.as_ref()));
+                }
+            }
+            Op::Program(_) => self.word(8), // never in the log
+            Op::Effects(effects) => {
+                self.word(9 | u64::from(effects.is_conditional) << 8);
+                self.word(effects.base.0);
+                self.bytes(effects.encoded.as_ref());
+                self.bytes(effects.reply.as_ref().map_or(b"", AsRef::as_ref));
+            }
         }
     }
 }
@@ -333,6 +352,48 @@ pub(crate) fn of_key(key: &[u8], found: ValueRef<'_>, expiry: Option<Expiry>) ->
         digest.word(expiry.word());
     }
     digest.value()
+}
+
+/// The part of a collection whose elements have this `sum` of [`of_element`].
+pub(super) fn of_collection(key: &[u8], head: &CollectionHead, sum: u64) -> u64 {
+    let mut digest = Digest::default();
+    digest.bytes(key);
+    let expiry = head.expiry.map_or(0, Expiry::word);
+    for word in [head.kind.into(), head.created, head.version, expiry, head.elements] {
+        digest.word(word);
+    }
+    // An odd factor ties the elements to this key, and still lets a reader add them one by one.
+    (digest.value() | 1).wrapping_mul(sum.wrapping_add(1))
+}
+
+/// The digest of an element, whichever collection has it.
+pub(super) fn of_element(subkey: &[u8], value: &[u8]) -> u64 {
+    let mut digest = Digest::default();
+    digest.bytes(subkey);
+    digest.bytes(value);
+    digest.value()
+}
+
+/// Computes the parts of the keys and elements of a snapshot, in its order.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct DataParts {
+    /// The part of the last collection without its elements.
+    factor: u64,
+}
+
+impl DataParts {
+    /// The part of the next item; 0 if it is neither a key nor an element.
+    pub(super) fn next(&mut self, item: ItemRef<'_>) -> u64 {
+        match item {
+            ItemRef::Key { key, value, expiry } => of_key(key, value, expiry),
+            ItemRef::Collection { key, head } => {
+                self.factor = of_collection(key, &head, 0);
+                self.factor
+            }
+            ItemRef::Element { subkey, value } => self.factor.wrapping_mul(of_element(subkey, value)),
+            ItemRef::Configuration(_) | ItemRef::Session(_) | ItemRef::Client(_) | ItemRef::Reply { .. } => 0,
+        }
+    }
 }
 
 /// The part of a configuration.
@@ -377,6 +438,9 @@ pub(crate) fn of_reply(id: u128, number: u64, valid_until: Option<LogTime>, done
     if let Some(carried) = done.answer.carried() {
         digest.bytes(&carried.value);
     }
+    if let Answer::Program(reply) = &done.answer {
+        digest.bytes(reply);
+    }
     if let Answer::Txn(txn) = &done.answer {
         let carried = txn.answers.iter().filter_map(ActionAnswer::carried);
         carried.for_each(|carried| digest.bytes(&carried.value));
@@ -399,6 +463,7 @@ pub(super) fn content_of(sum: u64, summary: &Summary) -> u64 {
         digest.word(timeline.unix_ms);
         digest.word(timeline.guarded_until.0);
         digest.word(timeline.is_restored.into());
+        digest.word(timeline.floor.0);
     }
     digest.value()
 }

@@ -1,7 +1,9 @@
-//! The items of a snapshot: configurations, sessions, clients, their kept replies, and keys; and the summary of a snapshot.
+//! The items of a snapshot: configurations, sessions, clients, their kept replies, keys and elements; and the
+//! summary of a snapshot.
 //!
 //! Not here: how a state is cut into items ([`super::state`]) and loaded from them ([`super::snapshot`]).
 
+use super::collection::Collection;
 use super::command::{Done, SessionRef, ValueRef, Versioned};
 use super::expiry::Expiry;
 use super::timeline::Timeline;
@@ -40,7 +42,7 @@ pub struct Summary {
     pub clients: u64,
     /// The version of the protocol in force.
     pub version: u16,
-    /// Bytes of all keys and values.
+    /// Bytes of all keys, values and elements.
     pub bytes: u64,
     /// Ballot and dates, from version 3 on.
     pub timeline: Timeline,
@@ -95,6 +97,33 @@ pub struct SessionHead {
     pub replies: usize,
 }
 
+/// A collection without its key and its elements.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CollectionHead {
+    /// Its type tag.
+    pub kind: u8,
+    /// See [`ValueRef::created`].
+    pub created: u64,
+    /// See [`ValueRef::version`].
+    pub version: u64,
+    /// When the key expires; `None`: never.
+    pub expiry: Option<Expiry>,
+    /// Number of elements. They follow.
+    pub elements: u64,
+}
+
+impl CollectionHead {
+    pub(super) fn of(collection: &Collection, revisions: ValueRef<'_>, expiry: Option<Expiry>) -> CollectionHead {
+        CollectionHead {
+            kind: collection.kind(),
+            created: revisions.created,
+            version: revisions.version,
+            expiry,
+            elements: collection.elements().len() as u64,
+        }
+    }
+}
+
 /// One item of a state that is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ItemRef<'a> {
@@ -121,6 +150,20 @@ pub enum ItemRef<'a> {
         value: ValueRef<'a>,
         /// When the key expires; `None`: never.
         expiry: Option<Expiry>,
+    },
+    /// A key that holds a collection; its elements follow.
+    Collection {
+        /// The key.
+        key: &'a [u8],
+        /// Its type, revisions and size.
+        head: CollectionHead,
+    },
+    /// An element of the preceding collection, in the order of the subkeys.
+    Element {
+        /// The subkey.
+        subkey: &'a [u8],
+        /// Its value.
+        value: &'a [u8],
     },
 }
 
@@ -151,6 +194,20 @@ pub enum Item {
         /// When the key expires; `None`: never.
         expiry: Option<Expiry>,
     },
+    /// See [`ItemRef::Collection`].
+    Collection {
+        /// The key.
+        key: Box<[u8]>,
+        /// Its type, revisions and size.
+        head: CollectionHead,
+    },
+    /// See [`ItemRef::Element`].
+    Element {
+        /// The subkey.
+        subkey: Box<[u8]>,
+        /// Its value.
+        value: Box<[u8]>,
+    },
 }
 
 /// The digest of the content differs from the stated one.
@@ -163,6 +220,11 @@ pub struct Mismatch {
 }
 
 impl Item {
+    /// Whether it is a part of the map, which a restore keeps.
+    pub fn is_data(&self) -> bool {
+        matches!(self, Item::Key { .. } | Item::Collection { .. } | Item::Element { .. })
+    }
+
     /// Borrows the item.
     pub fn as_ref(&self) -> ItemRef<'_> {
         match self {
@@ -178,6 +240,8 @@ impl Item {
                 valid_until: *valid_until,
                 done,
             },
+            Item::Collection { key, head } => ItemRef::Collection { key, head: *head },
+            Item::Element { subkey, value } => ItemRef::Element { subkey, value },
             Item::Key { key, value, expiry } => ItemRef::Key {
                 key,
                 value: value.view(),
@@ -202,6 +266,11 @@ impl ItemRef<'_> {
                 number,
                 valid_until,
                 done: done.clone(),
+            },
+            ItemRef::Collection { key, head } => Item::Collection { key: key.into(), head },
+            ItemRef::Element { subkey, value } => Item::Element {
+                subkey: subkey.into(),
+                value: value.into(),
             },
             ItemRef::Key { key, value, expiry } => Item::Key {
                 key: key.into(),

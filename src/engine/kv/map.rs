@@ -210,14 +210,14 @@ impl<K: Ord + Hash + Clone, V> OrderedMap<K, V> {
     }
 
     /// Frees a part of a map that is no longer used. Returns whether anything is left. Afterwards only further calls of
-    /// this function are allowed.
-    pub(super) fn discard(&mut self, keys: usize) -> bool {
+    /// this function are allowed. `free` takes each value.
+    pub(super) fn discard(&mut self, keys: usize, free: &mut dyn FnMut(V)) -> bool {
         self.index.pop(); // one shard for each call, since all of them would take long
         for _ in 0..keys {
             if self.order.pop_first().is_none() {
                 return false;
             }
-            drop(self.entries.pop());
+            self.entries.pop().into_iter().for_each(|(_, value)| free(value));
         }
         true
     }
@@ -436,9 +436,12 @@ mod tests {
     #[test]
     fn a_map_of_no_use_is_freed_in_parts() {
         let mut map = map_of(0..10);
-        assert!(map.discard(4) && map.discard(4), "there are two left");
+        assert!(
+            map.discard(4, &mut drop) && map.discard(4, &mut drop),
+            "there are two left"
+        );
         assert_eq!((map.len(), map.entries.len()), (2, 2));
-        assert!(!map.discard(4));
+        assert!(!map.discard(4, &mut drop));
         assert!(map.is_empty() && map.entries.chunks.is_empty());
     }
 }

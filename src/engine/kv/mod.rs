@@ -8,6 +8,9 @@
 //! * `store`: the map with its revisions. `expiry`: when keys expire. `changes`: the last changes. `pages`: the
 //!   answers to queries.
 //! * `actions`: what transactions do to the map. `decimal`: sums of decimal numbers.
+//! * `draft`: what effects do to a key. `staged`: how they enter the map. `notices`: their messages and events.
+//!   `collection`: a value with elements.
+//! * `overlay`: the effects of a leader's open entries. `run`: the view of a program.
 //! * [`clients`]: writes that run exactly once. [`session`]: the same for version 1 of the protocol. `records`: the
 //!   table that both are. `replies`: the numbers and kept replies of one client.
 //! * [`state`]: all of this, applied entry by entry.
@@ -16,21 +19,29 @@
 //! * `usage`: the memory that the quota counts.
 //! * `digest`: the digests that replicas compare.
 //! * [`snapshot`]: the state as of one slot, read while later slots are applied. [`item`]: its parts.
+//!   `cut`: the map's share of it.
 
 mod actions;
 mod changes;
 pub mod clients;
+mod collection;
+mod cut;
 pub mod decimal;
 pub(crate) mod digest;
+mod draft;
 mod expiry;
 pub mod item;
 mod key;
 mod map;
+mod notices;
+mod overlay;
 mod pages;
 mod records;
 mod replies;
+mod run;
 pub mod session;
 pub mod snapshot;
+mod staged;
 pub mod state;
 mod store;
 mod stored;
@@ -46,9 +57,15 @@ pub mod testing;
 mod tests;
 
 pub use changes::Recorded;
+pub use collection::Collection;
 pub use expiry::Expiry;
+pub use notices::{Notice, What};
+pub use overlay::Overlay;
+pub(crate) use pages::Filled;
+pub use run::{Access, Ran, Run, SpaceCheck, Terms};
 pub use state::State;
 pub use stored::Stored;
 pub use synod_proto::kv::*;
 pub use timeline::{REVISION_GAP, TIMELINE_VERSION, Timeline};
 pub use tree::{Garbage, Range as TreeRange, Tree};
+pub use usage::key_usage;

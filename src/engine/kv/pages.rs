@@ -23,6 +23,17 @@ struct Filling {
     skipped: u64,
     /// The first expiry among its keys.
     first_expiry: Option<LogTime>,
+    /// The first key whose value was asked for, and that holds a collection.
+    collection: Option<Bytes>,
+}
+
+/// A page, and what decides whether it may be sent.
+pub(crate) struct Filled {
+    pub(crate) page: Page,
+    /// When its first key expires.
+    pub(crate) first_expiry: Option<LogTime>,
+    /// The first key whose value was asked for, and that holds a collection. The page shows an empty value for it.
+    pub(crate) collection: Option<Bytes>,
 }
 
 impl Filling {
@@ -33,6 +44,7 @@ impl Filling {
             bytes_max,
             skipped: 0,
             first_expiry: None,
+            collection: None,
         }
     }
 
@@ -59,7 +71,16 @@ impl Filling {
             return;
         }
         let value = match content {
-            RangeContent::Values => stored.to_versioned(),
+            RangeContent::Values => self.value_of(key, stored),
+            RangeContent::Tagged => Versioned {
+                value: match stored.collection() {
+                    Some(collection) => vec![1, collection.kind()],
+                    None => [&[0], stored.value()].concat(),
+                }
+                .into(),
+                created: stored.created(),
+                version: stored.version(),
+            },
             RangeContent::Keys | RangeContent::Count => Versioned {
                 value: Bytes::new(),
                 created: stored.created(),
@@ -73,6 +94,13 @@ impl Filling {
         });
     }
 
+    fn value_of(&mut self, key: &[u8], stored: &Stored) -> Versioned {
+        if stored.collection().is_some() && self.collection.is_none() {
+            self.collection = Some(Bytes::copy_from_slice(key));
+        }
+        stored.to_versioned()
+    }
+
     fn push_entry(&mut self, entry: Entry) {
         self.bytes += ENTRY_HEAD_BYTES + entry.key.len() + entry.value.value.len();
         self.page.entries.push(entry);
@@ -82,12 +110,11 @@ impl Filling {
 impl State {
     /// The first page of the answer to `query`. `now`: the node's reading of log time, for the remaining times to live.
     pub fn query(&self, query: &Query, now: LogTime) -> Page {
-        self.query_page(query, now, PAGE_BYTES).0
+        self.query_page(query, now, PAGE_BYTES).page
     }
 
-    /// As [`State::query`], with pages that end when they reach `bytes_max`. Also returns when the first key of the page
-    /// expires.
-    pub(crate) fn query_page(&self, query: &Query, now: LogTime, bytes_max: usize) -> (Page, Option<LogTime>) {
+    /// As [`State::query`], with pages that end when they reach `bytes_max`.
+    pub(crate) fn query_page(&self, query: &Query, now: LogTime, bytes_max: usize) -> Filled {
         let now = now.max(self.log_time());
         let mut filling = Filling::new(bytes_max);
         match query {
@@ -95,7 +122,11 @@ impl State {
             Query::Range(range) => self.query_range(range, now, &mut filling),
             Query::Changes { range, after } => self.query_changes(range, *after, now, &mut filling),
         }
-        (filling.page, filling.first_expiry)
+        Filled {
+            page: filling.page,
+            first_expiry: filling.first_expiry,
+            collection: filling.collection,
+        }
     }
 
     /// A due key that is not removed yet is no change, so this query must wait until there is none
@@ -132,9 +163,10 @@ impl State {
             }
             if let Some(stored) = self.visible(key) {
                 filling.count(stored);
+                let value = filling.value_of(key, stored);
                 filling.push_entry(Entry {
                     key: key.clone(),
-                    value: stored.to_versioned(),
+                    value,
                     ttl_ms: stored.ttl_ms(now),
                 });
             }

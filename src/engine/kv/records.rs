@@ -142,7 +142,7 @@ impl<R: Record> Records<R> {
 
     /// Frees a part of a table that is no longer used. Returns whether anything is left.
     pub(super) fn discard(&mut self, records: usize) -> bool {
-        self.by_id.discard(records)
+        self.by_id.discard(records, &mut drop)
     }
 
     /// Keeps the old version of a record that is about to change, if the snapshot has not read it yet.

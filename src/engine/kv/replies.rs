@@ -139,12 +139,8 @@ impl Replies {
         Verdict::New
     }
 
-    /// Keeps the reply of a new write. Returns its size.
-    ///
-    /// # Errors
-    /// [`Refusal::Busy`] if there is no space.
-    pub(super) fn keep(&mut self, number: u64, mark: Mark, done: &Done) -> Result<usize, Refusal> {
-        let bytes = reply_bytes(done);
+    /// Whether there is space for the reply of a new write.
+    pub(super) fn has_space(&self, number: u64, mark: Mark, done: &Done) -> bool {
         let limits = match mark {
             Mark::Fingerprint(_) => SESSION_LIMITS,
             Mark::ValidUntil(_) => CLIENT_LIMITS,
@@ -154,9 +150,18 @@ impl Replies {
         } else {
             limits.kept_bytes - limits.lowest_reserve
         };
-        if self.bytes + bytes > limit {
+        self.bytes + reply_bytes(done) <= limit
+    }
+
+    /// Keeps the reply of a new write. Returns its size.
+    ///
+    /// # Errors
+    /// [`Refusal::Busy`] if there is no space.
+    pub(super) fn keep(&mut self, number: u64, mark: Mark, done: &Done) -> Result<usize, Refusal> {
+        if !self.has_space(number, mark, done) {
             return Err(Refusal::Busy);
         }
+        let bytes = reply_bytes(done);
         let place = self.kept.partition_point(|kept| kept.number < number);
         let kept = Kept {
             number,
@@ -238,7 +243,7 @@ pub(super) fn fingerprint<B: AsRef<[u8]>>(op: &Op<B>) -> NonZeroU32 {
         hasher.update(bytes);
     };
     match op {
-        Op::Open | Op::Close | Op::Txn(_) | Op::Settle => {}
+        Op::Open | Op::Close | Op::Txn(_) | Op::Settle | Op::Program(_) | Op::Effects(_) | Op::Load(_) => {}
         Op::Put {
             key,
             value,
@@ -283,6 +288,7 @@ pub(super) fn reply_bytes(done: &Done) -> usize {
     REPLY_OVERHEAD_BYTES
         + match &done.answer {
             Answer::Txn(txn) => txn.answers.iter().map(answer_bytes).sum(),
+            Answer::Program(reply) => reply.len(),
             answer => value_bytes(answer.carried()),
         }
 }

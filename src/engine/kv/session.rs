@@ -328,6 +328,11 @@ pub(super) fn changed(sum: u64, before: u64, after: u64) -> u64 {
 }
 
 impl Admitted<'_> {
+    /// Whether [`Admitted::keep`] takes a reply of this size.
+    pub(super) fn has_space(&self, number: u64, done: &Done) -> bool {
+        self.replies.has_space(number, self.mark, done)
+    }
+
     /// Keeps the reply of a write that is about to run, for its repeats.
     ///
     /// # Errors

@@ -1,8 +1,8 @@
 //! A snapshot of the state as of one slot, taken in slices while later slots are applied.
 //!
 //! [`State::begin_snapshot`] fixes the slot. [`State::next_of_snapshot`] gives the items: configurations, sessions by id,
-//! each with its replies, then clients in the same way, then keys. `super::store` and [`super::session`] keep what changes
-//! before it was given (copy on write).
+//! each with its replies, then clients in the same way, then keys, each collection with its elements.
+//! `super::store` and [`super::session`] keep what changes before it was given (copy on write).
 //! [`Loader`] builds a state from the items. Invariants:
 //! * `snapshot-is-one-slot`: The items are the state as of the slot in the summary, whatever is applied meanwhile.
 //!   Their digest is compared with the digest that the state had then, when they are given and when they are loaded.
@@ -11,14 +11,15 @@
 //! Not here: bytes (`wire::state`), files (`storage::snapshot`).
 
 use super::clients::Clients;
-use super::command::{Done, ValueRef, Versioned};
-use super::digest::{self, content_of};
+use super::collection::Collection;
+use super::command::{Done, ValueRef};
+use super::digest::{self, DataParts, content_of};
 use super::expiry::Expiry;
-use super::item::{ClientHead, Item, Mismatch, SessionHead, Summary};
+use super::item::{ClientHead, CollectionHead, Item, Mismatch, SessionHead, Summary};
 use super::key::Key;
 use super::session::Sessions;
 use super::state::State;
-use super::store::Store;
+use super::store::{Store, stored};
 use super::stored::Stored;
 use std::fmt;
 use std::sync::Arc;
@@ -36,7 +37,7 @@ pub enum LoadError {
     Order,
     /// More or fewer items than the summary states.
     Count {
-        /// `keys`, `sessions` or `replies`.
+        /// Such as `keys`, `sessions` or `replies`.
         what: &'static str,
         /// The stated number.
         stated: u64,
@@ -66,6 +67,8 @@ pub struct Loader {
     open: Option<(Owner, usize)>,
     /// Keys that are not inserted yet.
     keys: Vec<(Key, Stored)>,
+    /// The last collection, while elements are missing.
+    collection: Option<(Box<[u8]>, CollectionHead, Collection)>,
     /// Keys that the store reserves space for.
     keys_expected: usize,
     rules: Rules,
@@ -84,6 +87,9 @@ pub struct Checker {
     /// The last session or client, the number of its replies that are missing, and the number of its last reply.
     open: Option<(Owner, usize, Option<u64>)>,
     last_key: Option<Box<[u8]>>,
+    parts: DataParts,
+    /// The number of missing elements of the last collection, and its last subkey.
+    elements: (u64, Option<Box<[u8]>>),
 }
 
 impl Loader {
@@ -98,6 +104,7 @@ impl Loader {
             configurations: Configurations::default(),
             open: None,
             keys: Vec::new(),
+            collection: None,
             keys_expected: 0,
             rules,
         }
@@ -121,6 +128,12 @@ impl Loader {
     /// [`LoadError::Order`], [`LoadError::Count`]. The loader must not be used after one.
     pub fn add(&mut self, item: Item) -> Result<(), LoadError> {
         match item {
+            Item::Element { subkey, value } => self.add_element(&subkey, &value),
+            _ if self.collection.is_some() => Err(LoadError::Order),
+            Item::Collection { key, head } => {
+                self.collection = Some((key, head, Collection::new(head.kind)));
+                self.close_collection()
+            }
             Item::Configuration(configuration) => self.add_configuration(configuration),
             Item::Session(head) => self.add_session(&head),
             Item::Client(head) => self.add_client(&head),
@@ -129,7 +142,7 @@ impl Loader {
                 valid_until,
                 done,
             } => self.add_reply(number, valid_until, done),
-            Item::Key { key, value, expiry } => self.add_key(&key, value.view(), expiry),
+            Item::Key { key, value, expiry } => self.add_key(&key, value.view(), None, expiry),
         }
     }
 
@@ -176,17 +189,45 @@ impl Loader {
         if is_loaded { Ok(()) } else { Err(LoadError::Order) }
     }
 
-    fn add_key(&mut self, key: &[u8], value: ValueRef<'_>, expiry: Option<Expiry>) -> Result<(), LoadError> {
+    fn add_element(&mut self, subkey: &[u8], value: &[u8]) -> Result<(), LoadError> {
+        let (_, _, collection) = self.collection.as_mut().ok_or(LoadError::Order)?;
+        if collection.elements().last().is_some_and(|(last, _)| last >= subkey) {
+            return Err(LoadError::Order);
+        }
+        collection.insert(subkey, value);
+        self.close_collection()
+    }
+
+    /// Adds the last collection if it has all its elements.
+    fn close_collection(&mut self) -> Result<(), LoadError> {
+        let complete = self
+            .collection
+            .take_if(|(_, head, collection)| collection.elements().len() as u64 == head.elements);
+        let Some((key, head, collection)) = complete else {
+            return Ok(());
+        };
+        let revisions = ValueRef {
+            value: b"",
+            created: head.created,
+            version: head.version,
+        };
+        self.add_key(&key, revisions, Some(collection), head.expiry)
+    }
+
+    fn add_key(
+        &mut self,
+        key: &[u8],
+        value: ValueRef<'_>,
+        collection: Option<Collection>,
+        expiry: Option<Expiry>,
+    ) -> Result<(), LoadError> {
         self.close_replies()?;
         let is_behind = self.last_key().is_none_or(|last| last < key);
         let is_sane = value.created <= value.version && value.version <= self.summary.revision;
         if !is_behind || !is_sane {
             return Err(LoadError::Order);
         }
-        self.keys.push((
-            key.into(),
-            Stored::new(value, expiry, digest::of_key(key, value, expiry)),
-        ));
+        self.keys.push((key.into(), stored(key, value, collection, expiry)));
         if self.keys.len() == KEYS_TOGETHER {
             self.insert_keys();
         }
@@ -264,6 +305,8 @@ impl Checker {
             bytes: 0,
             open: None,
             last_key: None,
+            parts: DataParts::default(),
+            elements: (0, None),
         }
     }
 
@@ -272,7 +315,14 @@ impl Checker {
     /// # Errors
     /// [`LoadError::Order`]. The checker must not be used after one.
     pub fn add(&mut self, item: &Item) -> Result<(), LoadError> {
+        self.sum = self.sum.wrapping_add(self.parts.next(item.as_ref()));
         let is_in_place = match item {
+            Item::Element { subkey, value } => self.add_element(subkey, value),
+            _ if self.elements.0 > 0 => false,
+            Item::Collection { key, head } => {
+                self.elements = (head.elements, None);
+                self.add_key(key, 0, (head.created, head.version))
+            }
             Item::Configuration(configuration) => {
                 self.sum = self.sum.wrapping_add(digest::of_configuration(configuration));
                 let is_first = self.open.is_none() && self.last_key.is_none();
@@ -291,7 +341,7 @@ impl Checker {
                 valid_until,
                 done,
             } => self.add_reply(*number, *valid_until, done),
-            Item::Key { key, value, expiry } => self.add_key(key, value, *expiry),
+            Item::Key { key, value, .. } => self.add_key(key, value.value.len(), (value.created, value.version)),
         };
         if is_in_place { Ok(()) } else { Err(LoadError::Order) }
     }
@@ -317,14 +367,21 @@ impl Checker {
         is_behind && is_of_owner && self.last_key.is_none()
     }
 
-    fn add_key(&mut self, key: &[u8], value: &Versioned, expiry: Option<Expiry>) -> bool {
+    fn add_element(&mut self, subkey: &[u8], value: &[u8]) -> bool {
+        let (left, last) = &mut self.elements;
+        let is_in_place = *left > 0 && last.as_deref().is_none_or(|last| last < subkey);
+        (*left, *last) = (left.saturating_sub(1), Some(subkey.into()));
+        self.bytes += (subkey.len() + value.len()) as u64;
+        is_in_place
+    }
+
+    fn add_key(&mut self, key: &[u8], value_bytes: usize, (created, version): (u64, u64)) -> bool {
         let is_behind = self.last_key.as_ref().is_none_or(|last| **last < *key);
         let has_all_replies = self.open.is_none_or(|(_, left, _)| left == 0);
-        let is_sane = value.created <= value.version && value.version <= self.summary.revision;
+        let is_sane = created <= version && version <= self.summary.revision;
         self.last_key = Some(key.into());
         self.keys += 1;
-        self.bytes += (key.len() + value.value.len()) as u64;
-        self.sum = self.sum.wrapping_add(digest::of_key(key, value.view(), expiry));
+        self.bytes += (key.len() + value_bytes) as u64;
         is_behind && has_all_replies && is_sane
     }
 

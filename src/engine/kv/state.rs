@@ -17,10 +17,16 @@
 use super::actions::{Changes, Clock};
 use super::changes::Recorded;
 use super::clients::Clients;
-use super::command::{Answer, Applied, Command, Done, EntryContent, Op, Refusal, SessionRef, Stamp, Versioned, Writer};
-use super::digest::{self, Digest, content_of};
+use super::collection::Collection;
+use super::command::{
+    Answer, Applied, Command, Done, EntryContent, Op, Previous, Refusal, SessionRef, Stamp, Versioned, Writer,
+};
+use super::digest::{self, DataParts, Digest, content_of};
+use super::effect::Effects;
+use super::elements::Load;
 use super::item::{ItemRef, Mismatch, Position, Summary};
-use super::session::{Admission, SessionView, Sessions};
+use super::notices::{Notice, Notices};
+use super::session::{Admission, Admitted, SessionView, Sessions};
 use super::store::{Change, Store};
 use super::stored::Stored;
 use super::timeline::{TIMELINE_VERSION, Timeline, revision_after_restore};
@@ -38,6 +44,9 @@ pub(crate) const EXPIRED_KEYS_MAX: u64 = 500;
 /// No further key expires in an entry after the values of this many bytes.
 const EXPIRED_BYTES_MAX: usize = 16 << 20;
 
+/// Nodes of the trees of removed collections that a turn frees: about a millisecond.
+const FREED_NODES_MAX: usize = 4096;
+
 /// A snapshot that is being read.
 #[derive(Clone, Debug)]
 struct Cut {
@@ -46,6 +55,7 @@ struct Cut {
     configurations: Configurations,
     /// Sum of the digests of all items read so far.
     sum: u64,
+    parts: DataParts,
 }
 
 /// The replicated state.
@@ -68,10 +78,12 @@ pub struct State {
     clock: LogTime,
     /// The snapshot that is being read.
     cut: Option<Cut>,
+    notices: Notices,
 }
 
 /// What a write does once its answer has a place.
-enum Effect<'a> {
+enum Effect<'a, B> {
+    Load(&'a Load<B>),
     One(Change<'a>),
     Many(Changes<'a>),
 }
@@ -103,6 +115,7 @@ impl State {
             rules,
             expired_keys: 0,
             clock: LogTime(0),
+            notices: Notices::default(),
             cut: None,
         }
     }
@@ -141,6 +154,7 @@ impl State {
         let stamp = stamp.into();
         if self.is_void(stamp) {
             self.advance_slot(slot);
+            self.timeline.floor = slot;
             return self.digest.void();
         }
         match content {
@@ -172,6 +186,7 @@ impl State {
         self.begin_entry(slot, stamp, unix_ms);
         let clock = Clock {
             log_time: self.log_time,
+            stamp: stamp.time,
             unix_ms,
         };
         let mut index = 0;
@@ -223,7 +238,7 @@ impl State {
         self.advance_slot(slot);
         self.log_time = self.log_time.max(stamp.time);
         self.digest.stamp(stamp);
-        if self.timeline.advance(stamp) {
+        if self.timeline.advance(slot, stamp) {
             let revision = revision_after_restore(self.store.revision(), unix_ms);
             self.store.set_revision(revision);
             self.digest.word(revision);
@@ -252,7 +267,11 @@ impl State {
 
     /// `due-keys-are-absent`: removes the due keys that `op` names, ahead of their turn.
     fn expire_keys_of<B: AsRef<[u8]>>(&mut self, op: &Op<B>) {
-        for key in op.keys().map(AsRef::as_ref) {
+        let effects = match op {
+            Op::Effects(effects) => Some(effects.iter().filter_map(|effect| effect.changed_key())),
+            _ => None,
+        };
+        for key in op.keys().map(AsRef::as_ref).chain(effects.into_iter().flatten()) {
             if self.store.get(key).is_some_and(|stored| stored.is_due(self.log_time)) {
                 self.digest.key_expired(key);
                 self.store.expire(key);
@@ -292,7 +311,7 @@ impl State {
     }
 
     /// The entry of `key`, unless it counts as absent.
-    pub(super) fn visible(&self, key: &[u8]) -> Option<&Stored> {
+    pub fn visible(&self, key: &[u8]) -> Option<&Stored> {
         self.store.get(key).filter(|stored| !self.hides(stored))
     }
 
@@ -317,9 +336,17 @@ impl State {
         self.store.prefetch_keys(keys.take(PREFETCHED_COMMANDS));
     }
 
-    /// The value of `key`.
+    /// The value of `key`, which is empty for a collection.
     pub fn get(&self, key: &[u8]) -> Option<Versioned> {
         self.visible(key).map(Stored::to_versioned)
+    }
+
+    /// The collection at `key`, if it holds one.
+    pub fn collection(&self, key: &[u8]) -> Option<&Collection> {
+        if self.store.collections() == 0 {
+            return None;
+        }
+        self.visible(key)?.collection()
     }
 
     /// Length of the value at `key`; 0 if there is none.
@@ -340,6 +367,23 @@ impl State {
     /// The changes of the map after `revision`, in order; `None`: this node has forgotten some of them.
     pub fn changes_after(&self, revision: u64) -> Option<impl ExactSizeIterator<Item = &Recorded>> {
         self.store.changed_after(revision)
+    }
+
+    /// The messages and events after `slot`, in order; `None`: this node has forgotten some of them. It keeps those of
+    /// the present turn.
+    pub fn notices_after(&self, slot: Slot) -> Option<impl ExactSizeIterator<Item = &Notice>> {
+        self.notices.after(slot)
+    }
+
+    /// A turn begins: frees a part of the memory that is no longer needed.
+    pub(crate) fn on_turn(&mut self) {
+        self.notices.on_turn();
+        self.store.free_garbage(FREED_NODES_MAX);
+    }
+
+    /// Whether the next turn has memory to free.
+    pub(crate) fn has_garbage(&self) -> bool {
+        self.store.has_garbage()
     }
 
     /// The lowest revision for which [`State::changes_after`] has an answer.
@@ -485,6 +529,7 @@ impl State {
             summary,
             configurations: self.configurations.clone(),
             sum: 0,
+            parts: DataParts::default(),
         });
         summary
     }
@@ -518,11 +563,8 @@ impl State {
         {
             return Ok(true);
         }
-        let sum = &mut cut.sum;
         let mut counted = |item: ItemRef<'_>| {
-            if let ItemRef::Key { key, value, expiry } = item {
-                *sum = sum.wrapping_add(digest::of_key(key, value, expiry));
-            }
+            cut.sum = cut.sum.wrapping_add(cut.parts.next(item));
             give(item)
         };
         if self.store.next_of_cut(bytes_max, &mut counted) {
@@ -582,6 +624,7 @@ impl State {
             rules,
             expired_keys: 0,
             clock: LogTime::default(),
+            notices: Notices::beginning_after(summary.slot),
             cut: None,
         }
     }
@@ -614,11 +657,61 @@ impl State {
                 })
             }
             (Op::Close, Writer::Client { .. }) => Applied::Refused(Refusal::SessionExpired),
-            (Op::Put { .. } | Op::Del { .. } | Op::Cas { .. } | Op::Txn(_) | Op::Settle, _) => {
+            (Op::Put { .. } | Op::Del { .. } | Op::Cas { .. } | Op::Txn(_) | Op::Settle | Op::Load(_), _) => {
                 return self.write(command, at, clock);
             }
+            (Op::Effects(effects), _) => self.run_effects(command, effects, at, clock),
+            (Op::Program(_), _) => unreachable!("no entry decodes to a program"),
         };
         (effect, None)
+    }
+
+    /// `effects-need-their-base`. The client's record decides first, so a repeat gets the kept reply.
+    fn run_effects<B: AsRef<[u8]>>(
+        &mut self,
+        command: &Command<B>,
+        effects: &Effects<B>,
+        at: Position,
+        clock: Clock,
+    ) -> Applied {
+        if self.has_expiry_backlog() {
+            self.expire_keys_of(&command.op);
+        }
+        // With a stamp below log time, the program may have used a key that has expired since.
+        let is_expected = effects.base >= self.timeline.floor && clock.stamp == clock.log_time;
+        let is_valid = self.has_timeline() && (is_expected || !self.rules.effects_need_their_base);
+        let mut done = Done {
+            slot: at.slot,
+            revision: 0,
+            answer: match &effects.reply {
+                Some(reply) => Answer::Program(Bytes::copy_from_slice(reply.as_ref())),
+                None => Answer::ReplyLost,
+            },
+        };
+        let admitted = admit(&mut self.sessions, &mut self.clients, command, at, clock, self.rules);
+        let client = match admitted {
+            Ok(client) if is_valid && client.has_space(command.number, &done) => client,
+            not_run => {
+                let applied = not_run.map_or_else(|(applied, _)| applied, |_| Applied::Refused(Refusal::Busy));
+                // Later programs of this leader have seen these effects.
+                if self.has_timeline() && !effects.encoded.as_ref().is_empty() {
+                    self.timeline.floor = at.slot;
+                }
+                return applied;
+            }
+        };
+        let latest = self.store.apply_effects(effects, clock.log_time);
+        if let Some(latest) = latest.filter(|_| effects.is_conditional) {
+            self.timeline.guard(latest);
+        }
+        done.revision = self.store.revision();
+        client
+            .keep(command.number, &done)
+            .expect("there is space for the reply");
+        effects
+            .iter()
+            .for_each(|effect| self.notices.push(at.slot, done.revision, effect));
+        Applied::Done(done)
     }
 
     fn write<B: AsRef<[u8]>>(
@@ -631,31 +724,34 @@ impl State {
             self.expire_keys_of(&command.op);
         }
         let has_timeline = self.has_timeline();
-        let admission = match command.writer {
-            Writer::Session(session) => self.sessions.admit(session, command, at, self.log_time, self.rules),
-            Writer::Client { id, valid_until } => {
-                let write = (id, valid_until);
-                self.clients.admit(write, command, at.slot, self.log_time, self.rules)
-            }
+        let client = match admit(&mut self.sessions, &mut self.clients, command, at, clock, self.rules) {
+            Ok(client) => client,
+            Err(not_run) => return not_run,
         };
-        let client = match admission {
-            Admission::Run(client) => client,
-            Admission::Repeat(done) => return (Applied::Done(done), None),
-            Admission::Reuse(done) => return (Applied::Done(done), Some(Refusal::SessionExpired)),
-            Admission::Refused(refusal) => return (Applied::Refused(refusal), None),
-        };
-        let (answer, effect) = match &command.op {
-            Op::Settle => (Answer::Never, Effect::One(Change::Nothing)),
+        let decided = match &command.op {
+            Op::Settle => Ok((Answer::Never, Effect::One(Change::Nothing))),
+            Op::Load(load) if self.store.takes_load(load) => Ok((
+                Answer::Written {
+                    previous: Previous::NotAsked,
+                },
+                Effect::Load(load),
+            )),
+            Op::Load(_) => Ok((Answer::NotFound, Effect::One(Change::Nothing))),
             Op::Txn(txn) => {
-                let (answer, changes) = self.store.decide_txn(txn, clock);
-                (Answer::Txn(answer), Effect::Many(changes))
+                let decided = self.store.decide_txn(txn, clock);
+                decided.map(|(answer, changes)| (Answer::Txn(answer), Effect::Many(changes)))
             }
-            op => {
-                let (answer, change) = self.store.decide(op);
-                (answer, Effect::One(change))
-            }
+            op => self
+                .store
+                .decide(op)
+                .map(|(answer, change)| (answer, Effect::One(change))),
+        };
+        let (answer, effect) = match decided {
+            Ok(decided) => decided,
+            Err(refusal) => return (Applied::Refused(refusal), None),
         };
         let revision = match &effect {
+            Effect::Load(_) => self.store.revision() + 1,
             Effect::One(change) => self.store.revision_after(*change),
             Effect::Many(changes) => self.store.revision() + u64::from(!changes.is_empty()),
         };
@@ -668,6 +764,7 @@ impl State {
             return (Applied::Refused(refusal), None);
         }
         match effect {
+            Effect::Load(load) => self.store.commit_load(load, clock),
             Effect::One(change) => self.store.commit(change),
             Effect::Many(changes) => {
                 if has_timeline && matches!(&command.op, Op::Txn(txn) if !txn.conditions.is_empty()) {
@@ -678,5 +775,27 @@ impl State {
             }
         }
         (Applied::Done(done), None)
+    }
+}
+
+/// The record that will keep the reply of a write, or the result of a write that does not run, as [`State::run`] returns
+/// it.
+fn admit<'r, B: AsRef<[u8]>>(
+    sessions: &'r mut Sessions,
+    clients: &'r mut Clients,
+    command: &Command<B>,
+    at: Position,
+    clock: Clock,
+    rules: Rules,
+) -> Result<Admitted<'r>, (Applied, Option<Refusal>)> {
+    let admission = match command.writer {
+        Writer::Session(session) => sessions.admit(session, command, at, clock.log_time, rules),
+        Writer::Client { id, valid_until } => clients.admit((id, valid_until), command, at.slot, clock.log_time, rules),
+    };
+    match admission {
+        Admission::Run(client) => Ok(client),
+        Admission::Repeat(done) => Err((Applied::Done(done), None)),
+        Admission::Reuse(done) => Err((Applied::Done(done), Some(Refusal::SessionExpired))),
+        Admission::Refused(refusal) => Err((Applied::Refused(refusal), None)),
     }
 }

@@ -1,7 +1,7 @@
 //! The ordered map with its revisions. Invariants:
 //! * `revision-counts-changes`: The revision rises by one with each command that changed a key and with each key that
 //!   expired, and never otherwise. A transaction counts if an action has set or removed a key, also if a later one undid
-//!   it.
+//!   it. A program may take several revisions ([`super::staged`]).
 //! * `version-never-repeats`: `created <= version <= revision` for every key. Every command that changes a key takes a
 //!   new revision, so no two of them leave the same version, also after a deletion.
 //!
@@ -9,26 +9,26 @@
 //! In between, the session decides whether it can keep the answer ([`super::session`]).
 //!
 //! While a snapshot is written, [`Store::commit`] keeps the old version of each key that it changes before the snapshot
-//! has reached it (`MapCut`).
+//! has reached it ([`super::cut`]).
 //!
 //! Not here: sessions and repeated writes; the actions of transactions ([`super::actions`]).
 
-use super::actions::{Changes, NewValue};
+use super::actions::Changes;
 use super::changes::{Changes as RecentChanges, Recorded};
-use super::command::{Answer, Command, Expect, Op, Previous, ValueRef};
+use super::collection::Collection;
+use super::command::{Answer, Command, Expect, Op, Previous, Refusal, ValueRef};
+use super::cut::MapCut;
 use super::digest;
+use super::draft::{Content, Draft};
 use super::expiry::{Expiries, Expiry};
-use super::item::ItemRef;
+use super::item::{CollectionHead, ItemRef};
 use super::key::Key;
 use super::map::{OrderedMap, Place};
 use super::stored::Stored;
+use super::tree::Garbage;
 use bytes::Bytes;
-use std::collections::BTreeMap;
 use std::ops::Bound;
 use synod_paxos::ids::LogTime;
-
-/// The number of bytes that a skipped key counts in a slice of a snapshot, so that no slice skips too many keys.
-const SKIP_BYTES: usize = 64;
 
 /// Keys and values, with the revisions of each key and of the whole map.
 #[derive(Clone, Debug, Default)]
@@ -38,21 +38,21 @@ pub(super) struct Store {
     /// Not part of the replicated state.
     recent: RecentChanges,
     revision: u64,
-    /// Size of all keys and values.
-    bytes: u64,
-    /// The sum of [`digest::of_key`] over all keys.
-    content: u64,
+    totals: Totals,
     cut: Option<MapCut>,
+    /// Large collections that are no longer used.
+    garbage: Garbage,
 }
 
-/// A snapshot of the map that is being read. Keys up to `passed` were read. `kept` has the old versions of later keys
-/// that have changed since: at most the whole old map.
-#[derive(Clone, Debug)]
-struct MapCut {
-    /// The store's revision at the beginning. Keys with a higher version have changed since.
-    revision: u64,
-    passed: Option<Key>,
-    kept: BTreeMap<Key, Stored>,
+/// Sums over all keys.
+#[derive(Clone, Copy, Debug, Default)]
+struct Totals {
+    /// Size of the keys, values and elements.
+    bytes: u64,
+    collections: u64,
+    elements: u64,
+    /// The sum of their digests.
+    content: u64,
 }
 
 /// The change that a decided command will make. Borrows from the command.
@@ -150,12 +150,22 @@ impl Store {
 
     /// Bytes of all keys and values.
     pub(super) fn bytes(&self) -> u64 {
-        self.bytes
+        self.totals.bytes
+    }
+
+    /// Number of keys that hold a collection.
+    pub(super) fn collections(&self) -> u64 {
+        self.totals.collections
+    }
+
+    /// Number of the elements of all collections.
+    pub(super) fn elements(&self) -> u64 {
+        self.totals.elements
     }
 
     /// The digest of the map, whatever its history.
     pub(super) fn content(&self) -> u64 {
-        self.content
+        self.totals.content
     }
 
     /// Loses one revision, like a memory error (fault injection).
@@ -173,8 +183,8 @@ impl Store {
 
     /// Decides a put, del or cas: its answer and its change. Must be called when the command is applied, not when it is
     /// proposed.
-    pub(super) fn decide<'a, B: AsRef<[u8]>>(&self, op: &'a Op<B>) -> (Answer, Change<'a>) {
-        match op {
+    pub(super) fn decide<'a, B: AsRef<[u8]>>(&self, op: &'a Op<B>) -> Result<(Answer, Change<'a>), Refusal> {
+        Ok(match op {
             // A plain put ignores the present value, so only the commit searches for the key.
             Op::Put {
                 key,
@@ -187,7 +197,7 @@ impl Store {
                 value,
                 if_absent,
                 want_previous,
-            } => match self.get(key.as_ref()) {
+            } => match self.get_string(key.as_ref())? {
                 Some(current) if *if_absent => (
                     Answer::Exists {
                         current: current.to_versioned(),
@@ -197,6 +207,7 @@ impl Store {
                 current => (written(current, *want_previous), Change::set(key, value)),
             },
             Op::Del { key, want_previous } => match self.get(key.as_ref()) {
+                Some(current) if *want_previous && current.collection().is_some() => return Err(Refusal::WrongType),
                 None => (Answer::NotFound, Change::Nothing),
                 current => (written(current, *want_previous), Change::Remove { key: key.as_ref() }),
             },
@@ -205,7 +216,7 @@ impl Store {
                 expect,
                 value,
                 want_previous,
-            } => match self.get(key.as_ref()) {
+            } => match self.get_string(key.as_ref())? {
                 Some(current) if is_met(expect, current) => {
                     (written(Some(current), *want_previous), Change::set(key, value))
                 }
@@ -216,9 +227,17 @@ impl Store {
                     Change::Nothing,
                 ),
             },
-            Op::Open | Op::Close | Op::Settle | Op::Txn(_) => {
+            Op::Open | Op::Close | Op::Settle | Op::Txn(_) | Op::Program(_) | Op::Effects(_) | Op::Load(_) => {
                 unreachable!("{} is not a single change of the store", op.name())
             }
+        })
+    }
+
+    /// The value of `key`, for a request that reads it.
+    pub(super) fn get_string(&self, key: &[u8]) -> Result<Option<&Stored>, Refusal> {
+        match self.get(key) {
+            Some(stored) if stored.collection().is_some() => Err(Refusal::WrongType),
+            stored => Ok(stored),
         }
     }
 
@@ -242,7 +261,7 @@ impl Store {
         self.revision = self.revision_after(change);
         match change {
             Change::Nothing => {}
-            Change::Set { key, value } => self.set(key, value, None, false),
+            Change::Set { key, value } => self.set(key, value, None, None, false),
             Change::Remove { key } => {
                 let is_removed = self.remove(key);
                 assert!(is_removed, "a removal was decided for a key that is there");
@@ -255,11 +274,62 @@ impl Store {
         self.revision += u64::from(!changes.is_empty());
         for (key, change) in changes {
             match change {
-                Some(NewValue { value, expiry, is_new }) => self.set(key, value, *expiry, *is_new),
+                Some(new) => self.set(key, &new.value, new.collection.clone(), new.expiry, new.is_new),
                 // A transaction may create a key and remove it.
                 None => drop(self.remove(key)),
             }
         }
+    }
+
+    /// A draft of `key`, which must be followed by [`Store::commit_draft`]. A collection is moved out of the map, so that
+    /// changing it copies nothing, unless a snapshot needs it.
+    pub(super) fn lend(&mut self, key: &[u8]) -> Option<Draft> {
+        let stored = self.map.get_mut(key)?;
+        if stored.collection().is_none() || self.cut.as_ref().is_some_and(|cut| cut.needs(key, stored)) {
+            return Some(Draft::of(stored));
+        }
+        self.totals.subtract(key, stored);
+        let content = Content::Collection(stored.take_collection()?);
+        self.totals.add(key, stored);
+        let deadline = stored.expiry().map(Expiry::time);
+        Some(Draft { content, deadline })
+    }
+
+    /// Makes one change of a program or a load. `None` removes the key. `is_new`: as in [`Store::set`].
+    pub(super) fn commit_draft(
+        &mut self,
+        key: &[u8],
+        changed: Option<(Content, Option<Expiry>)>,
+        is_new: bool,
+        takes_revision: bool,
+    ) {
+        self.revision += u64::from(takes_revision);
+        match changed {
+            Some((Content::String(value), expiry)) => self.set(key, &value, None, expiry, is_new),
+            Some((Content::Collection(collection), expiry)) => self.set(key, b"", Some(collection), expiry, is_new),
+            None if self.remove(key) => {}
+            // The program created the key and removed it. A transaction that watches it must notice that.
+            None => self.recent.push(self.revision, key.into(), None),
+        }
+    }
+
+    /// The last change came from a program.
+    pub(super) fn note_program(&mut self) {
+        self.recent.note_program();
+    }
+
+    /// Frees a collection that is no longer used: at once, or by [`Store::free_garbage`].
+    pub(super) fn retire(&mut self, collection: Collection) {
+        collection.retire(&mut self.garbage);
+    }
+
+    /// Frees up to `nodes_max` nodes of the trees of large collections. Returns whether any are left.
+    pub(super) fn free_garbage(&mut self, nodes_max: usize) -> bool {
+        self.garbage.free(nodes_max)
+    }
+
+    pub(super) fn has_garbage(&self) -> bool {
+        !self.garbage.is_empty()
     }
 
     /// Removes the first key that has expired at `now`. It is passed to `note` before. Returns the size of its value.
@@ -285,16 +355,22 @@ impl Store {
             return false;
         };
         self.recent.push(self.revision, key.into(), None);
-        self.bytes -= (key.len() + old.value().len()) as u64;
-        self.content = self.content.wrapping_sub(old.digest());
+        self.totals.subtract(key, &old);
         if !self.expiries.is_empty() {
             self.unlist(&old);
             self.note_moved(place);
         }
-        if let Some(cut) = &mut self.cut {
-            cut.keep(key, old);
-        }
+        self.release(key, old);
         true
+    }
+
+    /// Keeps the old version of a key for a snapshot, or frees it.
+    fn release(&mut self, key: &[u8], old: Stored) {
+        if let Some(cut) = self.cut.as_mut().filter(|cut| cut.needs(key, &old)) {
+            cut.keep(key, old);
+        } else if let Some(collection) = old.into_collection() {
+            self.retire(collection);
+        }
     }
 
     /// Removes a key that has changed, or is gone, from the list of keys that expire.
@@ -314,22 +390,20 @@ impl Store {
         }
     }
 
-    /// Sets a key. `is_new`: the key counts as created now, also if it existed before.
-    fn set(&mut self, key: &[u8], value: &[u8], expiry: Option<Expiry>, is_new: bool) {
+    /// Sets a key to `collection`, or else to `value`. `is_new`: the key counts as created now, also if it existed before.
+    fn set(&mut self, key: &[u8], value: &[u8], collection: Option<Collection>, expiry: Option<Expiry>, is_new: bool) {
         let version = self.revision;
         let mut new = ValueRef {
             value,
             created: version,
             version,
         };
-        self.bytes += value.len() as u64;
         let Some(place) = self.map.find(key) else {
-            let digest = digest::of_key(key, new, expiry);
-            self.bytes += key.len() as u64;
-            self.content = self.content.wrapping_add(digest);
+            let stored = stored(key, new, collection, expiry);
+            self.totals.add(key, &stored);
             let key = Key::from(key);
             self.recent.push(version, key.clone(), Some(value));
-            let place = self.map.insert(key, Stored::new(new, expiry, digest));
+            let place = self.map.insert(key, stored);
             if let Some(expiry) = expiry {
                 self.expiries.set(expiry, version, place);
             }
@@ -340,90 +414,51 @@ impl Store {
         if !is_new {
             new.created = present.created();
         }
-        let digest = digest::of_key(key, new, expiry);
-        self.content = self.content.wrapping_sub(present.digest()).wrapping_add(digest);
-        self.bytes -= present.value().len() as u64;
+        self.totals.subtract(key, present);
         if let Some(before) = present.expiry() {
             self.expiries.remove(before, present.version());
         }
         if let Some(expiry) = expiry {
             self.expiries.set(expiry, version, place);
         }
-        if let Some(cut) = &mut self.cut {
-            cut.keep(key, std::mem::replace(present, Stored::new(new, expiry, digest)));
-        } else {
-            present.replace(new, expiry, digest);
+        if self.cut.is_none() && collection.is_none() && present.collection().is_none() {
+            present.replace(new, expiry, digest::of_key(key, new, expiry));
+            return self.totals.add(key, present);
         }
+        let old = std::mem::replace(present, stored(key, new, collection, expiry));
+        self.totals.add(key, present);
+        self.release(key, old);
     }
 
     /// Begins a snapshot of the present map. Ends an earlier one.
     pub(super) fn begin_cut(&mut self) {
-        self.cut = Some(MapCut {
-            revision: self.revision,
-            passed: None,
-            kept: BTreeMap::new(),
-        });
+        self.end_cut();
+        self.cut = Some(MapCut::new(self.revision));
     }
 
-    /// Passes the next keys of the snapshot to `give`, in order, until the sizes that it returns reach `bytes_max`.
-    /// Returns whether there are more.
+    /// See [`MapCut::next`]. The snapshot ends after its last item.
     pub(super) fn next_of_cut(&mut self, bytes_max: usize, give: &mut dyn FnMut(ItemRef<'_>) -> usize) -> bool {
         let Some(cut) = &mut self.cut else { return false };
-        let from = cut.passed.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
-        let mut present = self.map.range::<[u8]>((from, Bound::Unbounded)).peekable();
-        let mut last: Option<Key> = None;
-        let mut bytes = 0;
-        let is_done = loop {
-            if bytes >= bytes_max {
-                break false;
-            }
-            let kept = cut.kept.first_key_value();
-            let is_kept = match (present.peek(), kept) {
-                (None, None) => break true,
-                (Some((key, _)), Some((kept, _))) => kept <= *key,
-                (present, _) => present.is_none(),
-            };
-            if is_kept && let Some((key, value)) = cut.kept.pop_first() {
-                present.next_if(|(present, _)| **present == key);
-                bytes += give(ItemRef::Key {
-                    key: &key,
-                    value: value.view(),
-                    expiry: value.expiry(),
-                });
-                last = Some(key);
-            } else if let Some((key, stored)) = present.next() {
-                let (value, expiry) = (stored.view(), stored.expiry());
-                let is_of_cut = value.version <= cut.revision;
-                bytes += if is_of_cut {
-                    give(ItemRef::Key { key, value, expiry })
-                } else {
-                    SKIP_BYTES
-                };
-                if bytes >= bytes_max {
-                    last = Some(key.clone());
-                }
-            }
-        };
-        if is_done {
+        let has_more = cut.next(&self.map, &mut self.garbage, bytes_max, give);
+        if !has_more {
             self.cut = None;
-        } else if last.is_some() {
-            cut.passed = last;
         }
-        !is_done
+        has_more
     }
 
     /// Ends a snapshot early.
     pub(super) fn end_cut(&mut self) {
-        self.cut = None;
+        if let Some(cut) = self.cut.take() {
+            cut.retire(&mut self.garbage);
+        }
     }
 
     /// Loads keys from a snapshot.
     pub(super) fn load(&mut self, keys: impl Iterator<Item = (Key, Stored)>) {
-        let (bytes, content, expiries) = (&mut self.bytes, &mut self.content, &mut self.expiries);
+        let (totals, expiries) = (&mut self.totals, &mut self.expiries);
         let first = self.map.len();
         self.map.extend(keys.enumerate().map(|(at, (key, value))| {
-            *bytes += (key.len() + value.value().len()) as u64;
-            *content = content.wrapping_add(value.digest());
+            totals.add(&key, &value);
             if let Some(expiry) = value.expiry() {
                 expiries.set(expiry, value.version(), (first + at) as Place);
             }
@@ -449,18 +484,46 @@ impl Store {
 
     /// Frees a part of a store that is no longer used. Returns whether anything is left.
     pub(super) fn discard(&mut self, keys: usize) -> bool {
-        self.expiries.discard(keys) || self.map.discard(keys)
+        let garbage = &mut self.garbage;
+        if garbage.free(keys) {
+            return true;
+        }
+        let mut free = |stored: Stored| stored.into_collection().into_iter().for_each(|old| old.retire(garbage));
+        self.expiries.discard(keys) || self.map.discard(keys, &mut free) || self.has_garbage()
     }
 }
 
-impl MapCut {
-    /// Keeps the old version of a key if the snapshot contains it and has not read it yet.
-    fn keep(&mut self, key: &[u8], old: Stored) {
-        let is_written = self.passed.as_deref().is_some_and(|passed| key <= passed);
-        if !is_written && old.version() <= self.revision {
-            self.kept.insert(key.into(), old);
-        }
+impl Totals {
+    fn add(&mut self, key: &[u8], stored: &Stored) {
+        let (bytes, elements) = stored.size();
+        self.bytes += key.len() as u64 + bytes;
+        self.collections += u64::from(stored.collection().is_some());
+        self.elements += elements;
+        self.content = self.content.wrapping_add(stored.digest());
     }
+
+    fn subtract(&mut self, key: &[u8], stored: &Stored) {
+        let (bytes, elements) = stored.size();
+        self.bytes -= key.len() as u64 + bytes;
+        self.collections -= u64::from(stored.collection().is_some());
+        self.elements -= elements;
+        self.content = self.content.wrapping_sub(stored.digest());
+    }
+}
+
+/// The map's entry for `collection`, or else for the string in `value`, with its digest.
+pub(super) fn stored(
+    key: &[u8],
+    value: ValueRef<'_>,
+    collection: Option<Collection>,
+    expiry: Option<Expiry>,
+) -> Stored {
+    let Some(collection) = collection else {
+        return Stored::new(value, expiry, digest::of_key(key, value, expiry));
+    };
+    let head = CollectionHead::of(&collection, value, expiry);
+    let digest = digest::of_collection(key, &head, collection.sum());
+    Stored::of_collection(collection, &head, digest)
 }
 
 fn is_met(expect: &Expect<impl AsRef<[u8]>>, current: &Stored) -> bool {
@@ -514,7 +577,7 @@ mod tests {
     }
 
     fn run(store: &mut Store, op: &Op) -> Answer {
-        let (answer, change) = store.decide(op);
+        let (answer, change) = store.decide(op).expect("the key holds a string");
         store.commit(change);
         answer
     }
@@ -600,7 +663,7 @@ mod tests {
     fn a_decision_that_is_not_committed_changes_nothing() {
         let mut store = store_with(Some("a"));
         let op = put("k", "b");
-        let (_, change) = store.decide(&op);
+        let (_, change) = store.decide(&op).expect("the key holds a string");
         assert_eq!(store.revision_after(change), 8);
         assert_eq!(at_k(&store), Some(versioned("a", 5, 7)));
         store.commit(Change::Nothing);

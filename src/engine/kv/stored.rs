@@ -9,8 +9,11 @@
 //! * Replacing a small value by one of the same length reads nothing of the old bytes, if neither expires.
 //! * Reading a large value does not copy it.
 
+use super::collection::Collection;
 use super::command::{ValueRef, Versioned};
 use super::expiry::Expiry;
+use super::item::{CollectionHead, ItemRef};
+use crate::program::{Found, Value};
 use bytes::Bytes;
 use std::fmt;
 use synod_paxos::ids::LogTime;
@@ -36,7 +39,7 @@ pub struct Stored {
 
 const _: () = assert!(size_of::<Stored>() == 32, "a word more is a word for each key");
 
-/// The length of the value alone determines the variant.
+/// The length of a string alone determines the variant. A collection is always large.
 #[derive(Clone)]
 enum Block {
     /// The version, the expiry if the key has one, and the value.
@@ -50,7 +53,9 @@ struct Large {
     version: u64,
     /// 0 if the key does not expire.
     expiry: u64,
+    /// Empty in a collection.
     value: Bytes,
+    collection: Option<Collection>,
 }
 
 impl Stored {
@@ -60,6 +65,70 @@ impl Stored {
             block: Block::new(of, expiry),
             created: with_mark(of.created, expiry),
             digest,
+        }
+    }
+
+    /// A key that holds `collection`. `digest`: as in [`Stored::new`].
+    pub(super) fn of_collection(collection: Collection, head: &CollectionHead, digest: u64) -> Stored {
+        Stored {
+            block: Block::Large(Box::new(Large {
+                version: head.version,
+                expiry: head.expiry.map_or(0, Expiry::word),
+                value: Bytes::new(),
+                collection: Some(collection),
+            })),
+            created: with_mark(head.created, head.expiry),
+            digest,
+        }
+    }
+
+    /// The collection, if the key holds one.
+    pub fn collection(&self) -> Option<&Collection> {
+        match &self.block {
+            Block::Small(_) => None,
+            Block::Large(large) => large.collection.as_ref(),
+        }
+    }
+
+    /// Takes the collection out, and leaves an empty string.
+    pub(super) fn take_collection(&mut self) -> Option<Collection> {
+        match &mut self.block {
+            Block::Small(_) => None,
+            Block::Large(large) => large.collection.take(),
+        }
+    }
+
+    pub(super) fn into_collection(mut self) -> Option<Collection> {
+        self.take_collection()
+    }
+
+    /// Bytes of the string or of all elements, and the number of elements.
+    pub(super) fn size(&self) -> (u64, u64) {
+        match self.collection().map(Collection::elements) {
+            Some(elements) => (elements.bytes(), elements.len() as u64),
+            None => (self.value().len() as u64, 0),
+        }
+    }
+
+    /// The key as a program sees it.
+    pub fn found(&self) -> Found<'_> {
+        Found {
+            value: self
+                .collection()
+                .map_or_else(|| Value::String(self.value()), Value::from),
+            deadline: self.expiry().map(Expiry::time),
+        }
+    }
+
+    /// The key's item in a snapshot. The elements of a collection must follow it.
+    pub(super) fn item<'a>(&'a self, key: &'a [u8]) -> ItemRef<'a> {
+        let (value, expiry) = (self.view(), self.expiry());
+        match self.collection() {
+            Some(collection) => ItemRef::Collection {
+                key,
+                head: CollectionHead::of(collection, value, expiry),
+            },
+            None => ItemRef::Key { key, value, expiry },
         }
     }
 
@@ -77,7 +146,7 @@ impl Stored {
         }
     }
 
-    /// The bytes of the value.
+    /// The bytes of the value; none for a collection.
     pub fn value(&self) -> &[u8] {
         match &self.block {
             Block::Small(block) if self.created & EXPIRES == 0 => &block[WORD_BYTES..],
@@ -166,6 +235,7 @@ impl Block {
                 version: of.version,
                 expiry: expiry.map_or(0, Expiry::word),
                 value: Bytes::copy_from_slice(of.value),
+                collection: None,
             })),
             None => Block::Small([&version, of.value].concat().into()),
             Some(expiry) => Block::Small([&version, &expiry.word().to_be_bytes(), of.value].concat().into()),

@@ -2,6 +2,8 @@
 
 use super::command::{Applied, Command, Done, EntryContent, Expect, Op, Versioned, Writer};
 use super::state::State;
+use super::{Overlay, Run, TIMELINE_VERSION, Terms};
+use crate::program::View;
 use bytes::Bytes;
 use synod_paxos::ids::LogTime;
 
@@ -58,6 +60,49 @@ impl ClientLog {
         };
         self.state.apply_entry(slot, self.now, &content, &mut applied);
         applied
+    }
+}
+
+/// A state of version 3 that programs change, one entry each. It dereferences to its [`ClientLog`].
+pub struct Programs(ClientLog);
+
+impl Default for Programs {
+    fn default() -> Programs {
+        Programs::new()
+    }
+}
+
+impl Programs {
+    pub fn new() -> Programs {
+        let mut log = ClientLog::new();
+        log.state.raise_version(TIMELINE_VERSION);
+        Programs(log)
+    }
+
+    /// Runs `unit` at the present time, and applies its effects unless it has met a bound. It may also end its unit and
+    /// begin others, as an executor does.
+    pub fn run<T>(&mut self, unit: impl FnOnce(&mut dyn View) -> T) -> T {
+        let terms = Terms::after(&self.state, self.now, self.unix_ms);
+        let mut run = Run::new(&self.state, Overlay::default(), terms);
+        let result = unit(&mut run);
+        run.end_unit().ok();
+        let effects = run.finish().effects(self.state.applied(), Some(Bytes::new()));
+        self.write(Op::Effects(Box::new(effects)));
+        result
+    }
+}
+
+impl std::ops::Deref for Programs {
+    type Target = ClientLog;
+
+    fn deref(&self) -> &ClientLog {
+        &self.0
+    }
+}
+
+impl std::ops::DerefMut for Programs {
+    fn deref_mut(&mut self) -> &mut ClientLog {
+        &mut self.0
     }
 }
 
@@ -120,7 +165,7 @@ pub fn with_previous(mut op: Op) -> Op {
         Op::Put { want_previous, .. } | Op::Del { want_previous, .. } | Op::Cas { want_previous, .. } => {
             *want_previous = true;
         }
-        Op::Open | Op::Close | Op::Txn(_) | Op::Settle => {}
+        Op::Open | Op::Close | Op::Txn(_) | Op::Settle | Op::Program(_) | Op::Effects(_) | Op::Load(_) => {}
     }
     op
 }

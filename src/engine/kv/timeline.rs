@@ -3,12 +3,14 @@
 //!   an earlier leader created takes effect after the barrier of a later one.
 //! * `restore-raises-revision`: The first stamped entry of a restored cluster raises the revision above all that earlier
 //!   clusters with the same data have reached.
+//! * `effects-need-their-base`: The effects of a program apply only if its base is at least the floor. The floor rises to
+//!   the last slot after which everything is as the leader of the newest entry expected.
 //!
 //! Not here: how a leader stamps entries and counts downtime (`machine::log_time`).
 
 use super::command::Stamp;
 use synod_paxos::Ballot;
-use synod_paxos::ids::LogTime;
+use synod_paxos::ids::{LogTime, Slot};
 
 /// The first version of the protocol whose entries carry a ballot and dates.
 pub const TIMELINE_VERSION: u16 = 3;
@@ -31,6 +33,8 @@ pub struct Timeline {
     pub guarded_until: LogTime,
     /// The state comes from a backup, and its revision is not raised yet.
     pub is_restored: bool,
+    /// The lowest base whose effects apply.
+    pub floor: Slot,
 }
 
 impl Timeline {
@@ -50,8 +54,12 @@ impl Timeline {
         stamp.ballot < self.ballot
     }
 
-    /// Takes the stamp of an entry that is not void. Returns whether it is the first stamped entry after a restore.
-    pub(super) fn advance(&mut self, stamp: Stamp) -> bool {
+    /// Takes the stamp of the entry in `slot`, which is not void. Returns whether it is the first stamped entry after a
+    /// restore.
+    pub(super) fn advance(&mut self, slot: Slot, stamp: Stamp) -> bool {
+        if stamp.ballot != self.ballot {
+            self.floor = Slot(slot.0 - 1); // its leader may have expected other entries before it
+        }
         self.ballot = stamp.ballot;
         if stamp.latest_unix_ms == 0 {
             return false;

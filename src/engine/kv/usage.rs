@@ -5,19 +5,27 @@
 //! Not here: which quota counts, and which writes are refused (`machine::quota`).
 
 use super::command::{Op, VALUE_BYTES_MAX};
+use super::elements::elements_bytes;
 use super::replies::{ACTION_OVERHEAD_BYTES, REPLY_OVERHEAD_BYTES};
 use super::state::State;
+use super::tree::Tree;
 use super::txn::Action;
+use crate::program::Value;
 
 /// Memory of a key beside its name and value: the map's entry, its indexes, and the allocator's overhead.
 pub(crate) const KEY_OVERHEAD_BYTES: u64 = 160;
+/// Further memory of a key that holds a collection: its head, and the root of its tree.
+const COLLECTION_OVERHEAD_BYTES: u64 = 192;
+const ELEMENT_OVERHEAD_BYTES: u64 = Tree::ELEMENT_OVERHEAD_BYTES;
 /// Longest result of an addition, in text.
 const NUMBER_BYTES_MAX: usize = 40;
 
 impl State {
-    /// Bytes of keys, values and kept replies, and `KEY_OVERHEAD_BYTES` for each key.
+    /// Bytes of keys, values and kept replies, and an overhead for each key and element.
     pub fn usage(&self) -> u64 {
-        self.bytes() + KEY_OVERHEAD_BYTES * self.keys() as u64 + self.kept_reply_bytes()
+        let elements = ELEMENT_OVERHEAD_BYTES * self.store().elements();
+        let collections = COLLECTION_OVERHEAD_BYTES * self.store().collections();
+        self.bytes() + KEY_OVERHEAD_BYTES * self.keys() as u64 + elements + collections + self.kept_reply_bytes()
     }
 
     /// The most that `op` adds to [`State::usage`], whichever writes run before it. The exception is a value that its
@@ -32,6 +40,13 @@ impl State {
                 key, value, if_absent, ..
             } => new_key(key, value.len()).max(repeated(key, *if_absent)),
             Op::Cas { key, value, .. } => new_key(key, value.len()).max(repeated(key, true)),
+            Op::Load(load) => {
+                let overhead = COLLECTION_OVERHEAD_BYTES + ELEMENT_OVERHEAD_BYTES * load.elements.len() as u64;
+                new_key(&load.key, elements_bytes(&load.elements)) + overhead
+            }
+            // The leader measures the growth of a program when it runs.
+            Op::Program(_) => 0,
+            Op::Effects(effects) => effects.reply.as_ref().map_or(0, |reply| reply.len() as u64),
             Op::Txn(txn) => {
                 let branch = |actions: &[Action]| actions.iter().map(|action| self.action_growth_max(action)).sum();
                 u64::max(branch(&txn.then), branch(&txn.otherwise))
@@ -52,6 +67,17 @@ impl State {
             }
         };
         growth + ACTION_OVERHEAD_BYTES as u64
+    }
+}
+
+/// The share of a key in [`State::usage`]. A copy of a collection counts in full, since it may come to share nothing.
+pub fn key_usage(key: &[u8], value: Value<'_>) -> u64 {
+    match value {
+        Value::String(value) => new_key(key, value.len()),
+        Value::Collection { elements, .. } => {
+            let overhead = COLLECTION_OVERHEAD_BYTES + ELEMENT_OVERHEAD_BYTES * elements.len() as u64;
+            new_key(key, 0) + elements.bytes() + overhead
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::quota::Quota;
 use crate::kv::query::PAGE_BYTES;
+use crate::program::UNIT_STEPS;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
@@ -327,6 +328,8 @@ pub struct Settings {
     pub disk_reserve: u64,
     /// Memory limit for the replicated state.
     pub quota: Quota,
+    /// Most steps of one unit of a program.
+    pub unit_steps: u64,
     /// Most bytes of applied entries in memory, for peers that catch up.
     pub cache_bytes: usize,
     /// Most bytes of entries in one part of a promise, and in one message to a peer that catches up. One entry always
@@ -402,6 +405,7 @@ impl Settings {
             request_timeout: Duration::from_secs(5),
             progress_every: Duration::from_millis(50),
             quota: Quota::NONE,
+            unit_steps: UNIT_STEPS,
             alpha: ALPHA,
             promote_after: Duration::from_secs(3),
             prefer_after: Duration::from_secs(10),

@@ -8,7 +8,7 @@
 //! * `apply-without-holes`: Entries are applied in slot order without gaps. One that cannot be applied stops the node.
 
 use super::agreement::Agreement;
-use super::clients::{Clients, Requester, check, delayed_forward, not_done, not_founded, not_member, reply};
+use super::clients::{Clients, NextEntry, Requester, check, delayed_forward, not_done, not_founded, not_member, reply};
 use super::identity::{Identity, Origin, Records};
 use super::io::{Effect, Input, Note, RequestId, Settings};
 use super::log_time::{Demand, Stamps, Timekeeper};
@@ -21,6 +21,7 @@ use super::vote_wait::VoteWait;
 use super::watches::Watches;
 use super::{apply_guard, translate};
 use crate::kv::{Applied, EntryContent, State};
+use crate::program::Executor;
 use synod_paxos::message::HeartbeatId;
 use synod_paxos::time::{Boottime, Time};
 use synod_paxos::{Entry, EntryKind, Health, Membership, Message, NodeId, Outbox, Output, Replica, Role, Slot};
@@ -96,6 +97,11 @@ impl Machine {
             restored: Slot::ZERO,
             log_proves: Slot::ZERO,
         }
+    }
+
+    /// Sets what runs programs. Without it, this node refuses them, but still applies their effects.
+    pub fn set_executor(&mut self, executor: Box<dyn Executor>) {
+        self.clients.runner.set_executor(executor);
     }
 
     /// Takes one record of the disk back: all of them, in log order, before [`Machine::start`].
@@ -350,7 +356,8 @@ impl Machine {
             self.time.on_suspend();
         }
         self.is_pausing = false;
-        self.clients.reads.on_turn();
+        self.clients.on_turn(now, unix_ms);
+        self.state.on_turn();
         if self.identity.note_log(self.state.version(), self.log_time(now)) {
             self.refuse_older_builds(effects);
         }
@@ -380,6 +387,14 @@ impl Machine {
         if request.op == RequestOp::Nodes {
             let list = Outcome::Done(Served::Nodes(self.node_list(now)));
             return reply(requester, list, &agreement, effects);
+        }
+        if let RequestOp::ReplyPart { offset } = request.op {
+            return reply(
+                requester,
+                self.clients.writes.reply_part(requester, offset),
+                &agreement,
+                effects,
+            );
         }
         if let RequestOp::Watch { .. } | RequestOp::Unwatch { .. } = request.op {
             return self.on_watch(now, requester, request, effects);
@@ -450,9 +465,8 @@ impl Machine {
         let agreement = Agreement::of(&self.replica, &self.identity);
         let (time, state) = (&self.time, &self.state);
         let clocks = || (time.read_clock(state), time.estimate(now, state));
-        self.clients
-            .reads
-            .answer(&agreement, state, clocks, &mut self.out, effects);
+        let Clients { reads, runner, .. } = &mut self.clients;
+        reads.answer(&agreement, (state, runner), clocks, &mut self.out, effects);
         self.answer_stale_reads(now, effects);
     }
 
@@ -597,8 +611,14 @@ impl Machine {
         while let Some(stamps) = self.stamps_for_batch() {
             let agreement = Agreement::of(&self.replica, &self.identity);
             let (state, limit) = (&self.state, self.quota_limit());
-            let quota = QuotaCheck { state, limit };
-            let Some(batch) = self.clients.writes.next_batch(now, stamps, quota, &agreement, effects) else {
+            let next = NextEntry {
+                slot: self.replica.first_open(),
+                stamps,
+                quota: QuotaCheck { state, limit },
+                has_disk_space: self.replica.has_room_at_quorum(self.clients.disk_space_for_data()),
+            };
+            let Clients { writes, runner, .. } = &mut self.clients;
+            let Some(batch) = writes.next_batch(now, &next, runner, &agreement, effects) else {
                 return;
             };
             let slot = self
@@ -652,10 +672,10 @@ impl Machine {
         !self.is_halted && !self.is_pausing && self.replica.has_to_apply()
     }
 
-    /// Whether work is left to the next turn, which should follow at once: entries to apply, pages to answer, or changes
-    /// to report.
+    /// Whether work is left to the next turn, which should follow at once: entries to apply, pages to answer, programs to
+    /// run, changes to report, or memory to free.
     pub(crate) fn is_pausing(&self) -> bool {
-        self.is_pausing || self.clients.reads.is_pausing() || self.watches.has_more()
+        self.is_pausing || self.clients.is_pausing() || self.watches.has_more() || self.state.has_garbage()
     }
 
     /// Applies what is chosen, and replies to the clients that wait for it. This is not part of [`Machine::step`], so
@@ -693,7 +713,10 @@ impl Machine {
                         batch.answer_all(&self.members_outcome(now), &agreement, effects);
                     }
                     Some(applied) => {
-                        batch.on_applied((&entry, content.commands()), applied, &self.state, &agreement, effects);
+                        let results = ((&entry, content.commands()), applied);
+                        self.clients
+                            .writes
+                            .answer(batch, results, &self.state, &agreement, effects);
                     }
                     None => batch.give_up(&agreement, effects),
                 }

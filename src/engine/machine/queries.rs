@@ -4,7 +4,7 @@ use super::agreement::Agreement;
 use super::identity::Identity;
 use super::io::Input;
 use super::machine::Machine;
-use crate::kv::State;
+use crate::kv::{Overlay, Run, State};
 use std::sync::Arc;
 use synod_paxos::time::Time;
 use synod_paxos::{Incarnation, LogTime, NodeId, Replica};
@@ -44,6 +44,12 @@ impl Machine {
     /// This node's estimate of the leader's log clock.
     pub fn log_time(&self, now: Time) -> LogTime {
         self.time.estimate(now, &self.state)
+    }
+
+    /// A view of the applied state whose effects go nowhere, to try whether a program would succeed.
+    pub fn scratch(&self, now: Time) -> Run<'_> {
+        let terms = self.clients.runner.terms(&self.state, self.log_time(now));
+        Run::new(&self.state, Overlay::default(), terms)
     }
 
     /// Agreement, to read.

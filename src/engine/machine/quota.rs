@@ -63,10 +63,18 @@ impl QuotaCheck<'_> {
     /// # Errors
     /// The detail of its refusal.
     pub(super) fn admit(&self, op: &Op, pending: u64) -> Result<u64, String> {
-        let (growth, (limit, node)) = (self.state.growth_max(op), self.limit);
-        let used = self.state.usage() + pending;
-        if used + growth <= limit || !op.adds_data() {
-            return Ok(growth);
+        let growth = self.state.growth_max(op);
+        if op.adds_data() {
+            self.check(growth, pending)?;
+        }
+        Ok(growth)
+    }
+
+    /// As [`QuotaCheck::admit`], for a write that adds `growth` bytes of data.
+    pub(super) fn check(&self, growth: u64, pending: u64) -> Result<(), String> {
+        let (used, (limit, node)) = (self.state.usage() + pending, self.limit);
+        if used + growth <= limit {
+            return Ok(());
         }
         let [limit, used, growth] = [limit, used, growth].map(round_size);
         Err(format!(

@@ -19,7 +19,7 @@ use super::error::{Damage, DamageKind, Failure, OpenError};
 use super::files::{File, Files};
 use super::snapshot::{Header, SnapshotReader, SnapshotWriter, TRAILER_BYTES, publish, temporary_name};
 use crate::kv::digest::Digest;
-use crate::kv::item::{Item, Summary};
+use crate::kv::item::Summary;
 use crate::kv::snapshot::Checker;
 use crate::kv::{REVISION_GAP, TIMELINE_VERSION};
 use crc32fast::Hasher;
@@ -67,7 +67,7 @@ pub fn prove_with_min_revision<F: File>(file: F, path: &str, min_revision: u64) 
         let at = reader.at();
         let checked = match reader.next_block()? {
             Some(block) => block.for_each(|item| {
-                let is_key = matches!(item, Item::Key { .. });
+                let is_key = item.is_data();
                 let alone = if is_key { keys.add(&item) } else { Ok(()) };
                 all.add(&item).and(alone).map_err(|error| error.to_string())
             }),
@@ -169,7 +169,7 @@ fn write_keys<F: File, Fs: Files>(file: F, path: &str, proven: &Proven, files: &
         let Some(block) = reader.next_block()? else { break };
         let mut failed: Option<Failure> = None;
         let given = block.for_each(|item| {
-            if matches!(item, Item::Key { .. }) {
+            if item.is_data() {
                 writer.add(item.as_ref());
             }
             if writer.room() == 0

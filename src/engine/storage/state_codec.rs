@@ -1,11 +1,14 @@
 //! Layout of the replicated state in a snapshot: a sequence of items, in the blocks of the file.
 //!
-//! `kind u8`, then by kind: a configuration, a session or client, a reply kept for the preceding one, or a key with its
-//! value. The order is that of [`crate::kv::snapshot`]. Format 1 of snapshots has no clients and no keys that expire. Not here: blocks,
-//! header and trailer of the file ([`crate::storage::snapshot`]).
+//! `kind u8`, then by kind: a configuration, a session or client, a reply kept for the preceding one, a key with its
+//! value, a collection, or an element of the preceding one. The order is that of [`crate::kv::snapshot`]. Format 1 of
+//! snapshots has no clients and no keys that expire, and only format 3 has collections.
+//!
+//! Not here: blocks, header and trailer of the file ([`crate::storage::snapshot`]).
 
 use crate::kv::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
-use crate::kv::item::{ClientHead, Item, ItemRef, Position, SessionHead};
+use crate::kv::effect::ELEMENT_BYTES_MAX;
+use crate::kv::item::{ClientHead, CollectionHead, Item, ItemRef, Position, SessionHead};
 use crate::kv::session::IN_FLIGHT_MAX;
 use crate::kv::txn::ANSWER_BYTES_MAX;
 use crate::kv::{Done, Expiry, SessionRef};
@@ -21,6 +24,8 @@ const KIND_CLIENT: u8 = 4;
 const KIND_CLIENT_REPLY: u8 = 5;
 const KIND_EXPIRING_KEY: u8 = 6;
 const KIND_CONFIGURATION: u8 = 7;
+const KIND_COLLECTION: u8 = 8;
+const KIND_ELEMENT: u8 = 9;
 
 /// Upper bound on the bytes of an item: the reply to a transaction, and its other fields.
 pub(crate) const ITEM_BYTES_MAX: usize = ANSWER_BYTES_MAX + 128;
@@ -29,6 +34,8 @@ const _: () = assert!(
     KEY_BYTES_MAX + VALUE_BYTES_MAX + 128 <= ITEM_BYTES_MAX,
     "a key and a value of maximum length fit"
 );
+
+const _: () = assert!(ELEMENT_BYTES_MAX + 128 <= ITEM_BYTES_MAX, "an element fits");
 
 /// Bytes of the shortest item with a key. It bounds the number of keys in a given number of bytes.
 pub(crate) const KEY_ITEM_BYTES_MIN: usize = 23;
@@ -73,6 +80,14 @@ pub fn put_item(item: ItemRef<'_>, bytes: &mut Vec<u8>) -> usize {
             out.u64(done.revision);
             put_answer(&done.answer, &mut out);
         }
+        ItemRef::Collection { key, head } => put_collection(key, &head, &mut out),
+        ItemRef::Element { subkey, value } => {
+            out.u8(KIND_ELEMENT);
+            for part in [subkey, value] {
+                out.length32(part.len());
+                out.slice(part);
+            }
+        }
         ItemRef::Key { key, value, expiry } => {
             out.u8(if expiry.is_some() { KIND_EXPIRING_KEY } else { KIND_KEY });
             out.length16(key.len());
@@ -84,6 +99,20 @@ pub fn put_item(item: ItemRef<'_>, bytes: &mut Vec<u8>) -> usize {
         }
     }
     bytes.len() - before
+}
+
+fn put_collection(key: &[u8], head: &CollectionHead, out: &mut Writer<'_>) {
+    out.u8(KIND_COLLECTION);
+    out.length16(key.len());
+    out.slice(key);
+    out.u8(head.kind);
+    out.u64(head.created);
+    out.u64(head.version);
+    out.flag(head.expiry.is_some());
+    if let Some(expiry) = head.expiry {
+        out.u64(expiry.word());
+    }
+    out.u64(head.elements);
 }
 
 fn put_session(head: &SessionHead, out: &mut Writer<'_>) {
@@ -111,6 +140,11 @@ pub fn take_item(from: &mut Reader<'_>) -> Result<Item, DecodeError> {
         KIND_CLIENT_REPLY => take_reply(from, true),
         KIND_KEY => take_key(from, false),
         KIND_EXPIRING_KEY => take_key(from, true),
+        KIND_COLLECTION => take_collection(from),
+        KIND_ELEMENT => Ok(Item::Element {
+            subkey: take_part(from, "subkey")?,
+            value: take_part(from, "element value")?,
+        }),
         byte => Err(DecodeError::Unknown {
             field: "item kind",
             byte,
@@ -133,14 +167,39 @@ fn take_reply(from: &mut Reader<'_>, is_of_client: bool) -> Result<Item, DecodeE
     })
 }
 
-fn take_key(from: &mut Reader<'_>, expires: bool) -> Result<Item, DecodeError> {
+fn take_name(from: &mut Reader<'_>) -> Result<Box<[u8]>, DecodeError> {
     let length = usize::from(from.u16("key length")?);
     if length == 0 || length > KEY_BYTES_MAX {
         let (field, value) = ("key length", length as u64);
         return Err(DecodeError::OutOfRange { field, value });
     }
+    from.slice(length, "key").map(Box::from)
+}
+
+fn take_part(from: &mut Reader<'_>, field: &'static str) -> Result<Box<[u8]>, DecodeError> {
+    let length = from.u32(field)?;
+    from.slice(length as usize, field).map(Box::from)
+}
+
+fn take_collection(from: &mut Reader<'_>) -> Result<Item, DecodeError> {
+    Ok(Item::Collection {
+        key: take_name(from)?,
+        head: CollectionHead {
+            kind: from.u8("collection kind")?,
+            created: from.count("created")?,
+            version: from.count("version")?,
+            expiry: match from.flag("expires")? {
+                true => Some(Expiry::from_word(from.u64("expiry")?)),
+                false => None,
+            },
+            elements: from.count("element count")?,
+        },
+    })
+}
+
+fn take_key(from: &mut Reader<'_>, expires: bool) -> Result<Item, DecodeError> {
     Ok(Item::Key {
-        key: from.slice(length, "key")?.into(),
+        key: take_name(from)?,
         value: take_versioned(from)?,
         expiry: match expires {
             true => Some(Expiry::from_word(from.u64("expiry")?)),

@@ -94,13 +94,17 @@ impl RequestKind {
     pub fn of(op: &RequestOp) -> Option<RequestKind> {
         match op {
             RequestOp::Write(_) | RequestOp::WriteOnce { .. } => Some(RequestKind::Write),
-            RequestOp::Get { .. } | RequestOp::GetStale { .. } | RequestOp::Query(_) | RequestOp::QueryStale { .. } => {
-                Some(RequestKind::Read)
-            }
+            RequestOp::Get { .. }
+            | RequestOp::GetStale { .. }
+            | RequestOp::Query(_)
+            | RequestOp::QueryStale { .. }
+            | RequestOp::Elements { .. }
+            | RequestOp::ReadProgram(_) => Some(RequestKind::Read),
             RequestOp::Status
             | RequestOp::FinishUpgrade
             | RequestOp::Members(_)
             | RequestOp::Nodes
+            | RequestOp::ReplyPart { .. }
             | RequestOp::Watch { .. }
             | RequestOp::Unwatch { .. } => None,
         }

@@ -127,7 +127,7 @@ impl Session for BinarySession {
     fn on_reply(&mut self, context: &mut Context<'_>, request: u64, mut reply: Reply) {
         if self.is_version_1
             && let Outcome::NotDone {
-                code: code @ Code::Forbidden,
+                code: code @ (Code::Forbidden | Code::WrongType),
                 ..
             } = &mut reply.outcome
         {

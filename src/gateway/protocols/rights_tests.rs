@@ -69,7 +69,15 @@ fn next_write(last: Option<&Op>) -> Option<Op> {
         },
         Some(Op::Cas { .. }) => Op::Settle,
         Some(Op::Settle) => Op::Txn(Box::default()),
-        Some(Op::Txn(_)) => return None,
+        Some(Op::Txn(_)) => Op::Load(Box::new(synod_proto::kv::Load {
+            key,
+            kind: 1,
+            is_first: true,
+            ttl: Ttl::Never,
+            elements: Vec::new(),
+        })),
+        // No client's frame decodes to a program or to effects.
+        Some(Op::Load(_) | Op::Program(_) | Op::Effects(_)) => return None,
     })
 }
 
@@ -121,7 +129,13 @@ fn next_request(last: Option<&RequestOp>) -> Option<RequestOp> {
             after: 1,
         },
         Some(RequestOp::Watch { .. }) => RequestOp::Unwatch { request_id: 1 },
-        Some(RequestOp::Unwatch { .. }) => RequestOp::Status,
+        Some(RequestOp::Unwatch { .. }) => RequestOp::Elements {
+            key,
+            version: 0,
+            rank: 0,
+        },
+        Some(RequestOp::Elements { .. }) => RequestOp::Status,
+        Some(RequestOp::ReadProgram(_) | RequestOp::ReplyPart { .. }) => unreachable!("only nodes send it"),
         Some(RequestOp::Status) => RequestOp::Nodes,
         Some(RequestOp::Nodes) => RequestOp::FinishUpgrade,
         Some(RequestOp::FinishUpgrade) => members(MembersOp::List),
@@ -177,7 +191,14 @@ fn names_keys(op: &RequestOp) -> bool {
 fn changes_keys(op: &RequestOp) -> bool {
     op.write().is_some_and(|op| match op {
         Op::Txn(txn) => txn.may_write(),
-        Op::Open | Op::Settle | Op::Put { .. } | Op::Del { .. } | Op::Cas { .. } => true,
+        Op::Open
+        | Op::Settle
+        | Op::Put { .. }
+        | Op::Del { .. }
+        | Op::Cas { .. }
+        | Op::Load(_)
+        | Op::Program(_)
+        | Op::Effects(_) => true,
         Op::Close => false,
     })
 }

@@ -52,7 +52,8 @@ pub struct Lesson {
     overlook: &'static [&'static str],
 }
 
-/// Every lesson, in the order of [`Rules::names`]. The rule `lease-from-sending` has none: a script shows it.
+/// Every lesson, in the order of [`Rules::names`]. The rules `lease-from-sending` and `effects-need-their-base` have
+/// none: scripts show them.
 pub const LESSONS: [Lesson; 27] = [
     Lesson {
         name: "sync-before-promise",
@@ -633,7 +634,7 @@ mod tests {
     #[test]
     fn every_rule_except_one_of_leases_has_a_lesson_in_the_same_order() {
         let names: Vec<&str> = LESSONS.iter().map(|lesson| lesson.name).collect();
-        let taught = Rules::names().filter(|name| *name != "lease-from-sending");
+        let taught = Rules::names().filter(|name| !["lease-from-sending", "effects-need-their-base"].contains(name));
         assert_eq!(names, taught.collect::<Vec<_>>());
         for lesson in &LESSONS {
             let judged = lesson.overlook.iter().chain([&lesson.shows]);

@@ -150,6 +150,9 @@ pub(super) fn operation(wanted: &RequestOp) -> String {
         RequestOp::GetStale { key, .. } => format!("get {} (stale)", shown(key)),
         RequestOp::Status => "status".into(),
         RequestOp::Nodes => "nodes".into(),
+        RequestOp::Elements { key, .. } => format!("elements of {}", shown(key)),
+        RequestOp::ReadProgram(_) => "a read-only program".into(),
+        RequestOp::ReplyPart { .. } => "the next part of a reply".into(),
         RequestOp::Watch { range, after } => {
             format!(
                 "watch {} to {} after revision {after}",
@@ -190,6 +193,9 @@ fn op(op: &Op) -> String {
     match op {
         Op::Txn(of) => txn(of),
         Op::Settle => "settle".into(),
+        Op::Program(_) => "a program".into(),
+        Op::Effects(effects) => format!("{} effects after slot {}", effects.iter().count(), effects.base),
+        Op::Load(load) => format!("load {} elements into {}", load.elements.len(), shown(&load.key)),
         Op::Open => "open a session".into(),
         Op::Close => "close the session".into(),
         Op::Put {
@@ -252,6 +258,7 @@ fn served(served: &Served) -> String {
         }
         Served::Compacted { after } => format!("only changes after revision {after} are remembered"),
         Served::Unwatched => "the watch has ended".into(),
+        Served::ReplyPart { .. } => "a part of a reply".into(),
     }
 }
 
@@ -274,6 +281,9 @@ fn answer(done: &Done) -> String {
         Answer::Txn(answer) if answer.held => format!("done in slot {slot}"),
         Answer::Txn(_) => format!("done in slot {slot}: the conditions did not hold"),
         Answer::Page(page) => format!("{} keys (slot {slot})", page.count),
+        Answer::Program(_) => format!("done in slot {slot}"),
+        Answer::ReplyLost => format!("done in slot {slot}, and its reply is lost"),
+        Answer::Elements(page) => format!("{} elements (slot {slot})", page.elements.len()),
         Answer::Never => format!("never runs, since slot {slot}"),
         Answer::Version(version) => format!("version {version} since slot {slot}"),
     }

@@ -203,6 +203,9 @@ fn open_of(op: &RequestOp) -> Option<Open> {
         | RequestOp::FinishUpgrade
         | RequestOp::Members(_)
         | RequestOp::Nodes
+        | RequestOp::Elements { .. }
+        | RequestOp::ReadProgram(_)
+        | RequestOp::ReplyPart { .. }
         | RequestOp::Unwatch { .. } => return None,
     };
     Some(Open {
@@ -238,7 +241,7 @@ fn open_of_write(op: &Op) -> Option<Open> {
             (Function::Txn, Value::Null, forms::of_txn(&txn))
         }
         Op::Txn(txn) => (Function::Txn, Value::Null, forms::of_txn(txn)),
-        Op::Open | Op::Close | Op::Settle => return None,
+        Op::Open | Op::Close | Op::Settle | Op::Program(_) | Op::Effects(_) | Op::Load(_) => return None,
     };
     Some(Open {
         function,

@@ -1,5 +1,7 @@
 //! Commands of clients, and their answers.
 
+use super::effect::Effects;
+use super::elements::{ElementPage, Load};
 use super::query::Page;
 use super::txn::{Action, Txn, TxnAnswer};
 use bytes::Bytes;
@@ -155,6 +157,12 @@ pub enum Op<B = Bytes> {
     /// Version 2: decides a write whose outcome the client does not know. The command has the write's number. If the
     /// write ran, this returns its answer. If not, it never will.
     Settle,
+    /// Version 3: a program, which the leader runs. Only nodes send one, and the log has [`Op::Effects`] in its place.
+    Program(B),
+    /// Version 3: what a program did. Only in the log.
+    Effects(Box<Effects<B>>),
+    /// Version 3: adds elements to a collection.
+    Load(Box<Load<B>>),
 }
 
 /// The expectation of a `cas`.
@@ -247,6 +255,12 @@ pub enum Answer {
     Never,
     /// The cluster now uses this version of the protocol.
     Version(u16),
+    /// The reply of a program.
+    Program(Bytes),
+    /// The program ran. Its reply was too large to be kept, and the attempt that ran it has not received it.
+    ReplyLost,
+    /// Elements of a collection.
+    Elements(Box<ElementPage>),
 }
 
 /// A command that was refused when it was applied. It had no effect, and the refusal is not kept. It settles this
@@ -264,6 +278,8 @@ pub enum Refusal {
     NumberReused,
     /// The time until which the write could run has passed. It has not run, and never will.
     TooLate,
+    /// The command would read the value of a collection.
+    WrongType,
 }
 
 /// The result of one command.
@@ -315,24 +331,26 @@ impl ValueRef<'_> {
 
 impl<B> Op<B> {
     /// Whether it may store new data. The others are those that free a full disk or a full quota, and renewals.
+    /// A program counts among them: the leader decides for each of its units when it runs.
     pub fn adds_data(&self) -> bool {
         match self {
-            Op::Put { .. } | Op::Cas { .. } => true,
+            Op::Put { .. } | Op::Cas { .. } | Op::Load(_) => true,
             Op::Txn(txn) => txn.adds_data(),
-            Op::Open | Op::Close | Op::Del { .. } | Op::Settle => false,
+            Op::Open | Op::Close | Op::Del { .. } | Op::Settle | Op::Program(_) | Op::Effects(_) => false,
         }
     }
 
     /// The key of the operation, if it has one. Of a transaction: that of its first action.
     pub fn key(&self) -> Option<&B> {
         match self {
-            Op::Open | Op::Close | Op::Settle => None,
+            Op::Open | Op::Close | Op::Settle | Op::Program(_) | Op::Effects(_) => None,
             Op::Put { key, .. } | Op::Del { key, .. } | Op::Cas { key, .. } => Some(key),
+            Op::Load(load) => Some(&load.key),
             Op::Txn(txn) => txn.then.first().map(Action::key),
         }
     }
 
-    /// Every key that the operation tests, reads or writes. A key may occur more than once.
+    /// Every key that the operation tests, reads or writes, unless it is of a program. A key may occur more than once.
     pub fn keys(&self) -> impl Iterator<Item = &B> {
         let (single, txn) = match self {
             Op::Txn(txn) => (None, Some(txn)),
@@ -355,6 +373,9 @@ impl<B> Op<B> {
             Op::Cas { .. } => "cas",
             Op::Txn(_) => "txn",
             Op::Settle => "settle",
+            Op::Program(_) => "program",
+            Op::Effects(_) => "effects",
+            Op::Load(_) => "load",
         }
     }
 }
@@ -376,7 +397,10 @@ impl Answer {
             | Answer::Txn(_)
             | Answer::Page(_)
             | Answer::Never
-            | Answer::Version(_) => None,
+            | Answer::Version(_)
+            | Answer::Program(_)
+            | Answer::ReplyLost
+            | Answer::Elements(_) => None,
         }
     }
 }

@@ -1,12 +1,14 @@
 //! Commands of clients, and their answers.
 //!
 //! * [`command`]: single writes, and what log entries contain. [`txn`]: transactions. [`query`]: reads of several keys.
+//! * [`effect`]: what programs change. [`elements`]: export and import of collections.
 //!
 //! Not here: their effect on the state (`synod_engine::kv`).
 
 mod builders;
 pub mod command;
 pub mod effect;
+pub mod elements;
 pub mod query;
 pub mod txn;
 
@@ -15,5 +17,6 @@ pub use command::{
     Versioned, Writer,
 };
 pub use effect::{Deadline, Effect, EffectError, Effects};
+pub use elements::{ElementPage, Load};
 pub use query::{Entry, KeyChange, KeyChanges, Page, Query, Range, RangeContent};
 pub use txn::{Action, ActionAnswer, ActionError, Condition, Test, Ttl, Txn, TxnAnswer};

@@ -52,13 +52,16 @@ pub struct Range {
 /// What a range returns of each key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RangeContent {
-    /// Keys with their values.
+    /// Keys with their values. The request is refused if one is a collection.
     #[default]
     Values,
     /// Keys; the values are empty.
     Keys,
     /// Only the number of keys.
     Count,
+    /// Version 3: keys with their values, each after one more byte. That is 0 before a string. A collection has 1 and its
+    /// kind, and no elements.
+    Tagged,
 }
 
 /// A part of the answer to a query.

@@ -5,6 +5,7 @@
 
 use super::bytes::{DecodeError, Field, Reader, Writer};
 use super::command::{put_key, put_value, take_key, take_value};
+use super::elements::{put_element_page, take_element_page};
 use super::frame::STATUS_BYTES_MAX;
 use super::hello::ADDRESS_BYTES_MAX;
 use super::message::WORDS_BYTES_MAX;
@@ -29,6 +30,7 @@ const SERVED_CHANGES: u8 = 6;
 const SERVED_COMPACTED: u8 = 7;
 const SERVED_UNWATCHED: u8 = 8;
 const SERVED_MEMBERS: u8 = 9;
+const SERVED_REPLY_PART: u8 = 10;
 
 const ANSWER_OPENED: u8 = 1;
 const ANSWER_CLOSED: u8 = 2;
@@ -41,6 +43,9 @@ const ANSWER_TXN: u8 = 8;
 const ANSWER_PAGE: u8 = 9;
 const ANSWER_NEVER: u8 = 10;
 const ANSWER_VERSION: u8 = 11;
+const ANSWER_PROGRAM: u8 = 12;
+const ANSWER_REPLY_LOST: u8 = 13;
+const ANSWER_ELEMENTS: u8 = 14;
 
 /// Bytes of the shortest entry of a page.
 const ENTRY_BYTES_MIN: usize = 2 + 8 + 8 + 4 + 1;
@@ -171,6 +176,11 @@ fn put_served(served: &Served, out: &mut Writer<'_>) {
             out.u64(*after);
         }
         Served::Unwatched => out.u8(SERVED_UNWATCHED),
+        Served::ReplyPart { offset, part } => {
+            out.u8(SERVED_REPLY_PART);
+            out.u32(*offset);
+            put_value(part, out);
+        }
         Served::Members(view) => {
             out.u8(SERVED_MEMBERS);
             view.put(out);
@@ -201,6 +211,10 @@ fn take_served(from: &mut Reader<'_>) -> Result<Served, DecodeError> {
             after: from.count("after")?,
         },
         SERVED_UNWATCHED => Served::Unwatched,
+        SERVED_REPLY_PART => Served::ReplyPart {
+            offset: from.u32("offset")?,
+            part: take_value(from, "part")?,
+        },
         SERVED_MEMBERS => Served::Members(Box::new(Field::take(from, "members")?)),
         byte => return Err(DecodeError::Unknown { field: "served", byte }),
     })
@@ -291,6 +305,15 @@ pub fn put_answer(answer: &Answer, out: &mut Writer<'_>) {
             put_page(page, out);
         }
         Answer::Never => out.u8(ANSWER_NEVER),
+        Answer::Elements(page) => {
+            out.u8(ANSWER_ELEMENTS);
+            put_element_page(page, out);
+        }
+        Answer::Program(reply) => {
+            out.u8(ANSWER_PROGRAM);
+            put_value(reply, out);
+        }
+        Answer::ReplyLost => out.u8(ANSWER_REPLY_LOST),
         Answer::Version(version) => {
             out.u8(ANSWER_VERSION);
             out.u16(*version);
@@ -319,6 +342,9 @@ pub fn take_answer(from: &mut Reader<'_>) -> Result<Answer, DecodeError> {
         ANSWER_TXN => Answer::Txn(take_txn_answer(from)?),
         ANSWER_PAGE => Answer::Page(take_page(from)?.into()),
         ANSWER_NEVER => Answer::Never,
+        ANSWER_PROGRAM => Answer::Program(take_value(from, "reply")?),
+        ANSWER_REPLY_LOST => Answer::ReplyLost,
+        ANSWER_ELEMENTS => Answer::Elements(take_element_page(from)?.into()),
         ANSWER_VERSION => Answer::Version(from.u16("version")?),
         byte => return Err(DecodeError::Unknown { field: "answer", byte }),
     })

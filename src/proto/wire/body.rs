@@ -26,7 +26,7 @@ pub const BATCH_HEAD_BYTES: usize = BODY_HEAD_BYTES + 4;
 const UNIX_TIME_BYTES: usize = 8;
 /// Bytes of the ballot and the two dates in an entry of format 3.
 const ORIGIN_BYTES: usize = 10 + 2 * UNIX_TIME_BYTES;
-/// Bytes of the largest legal command: a `cas` with a key and two values of maximum length.
+/// Bytes of the largest command of a client: a `cas` with a key and two values of maximum length.
 pub const COMMAND_BYTES_MAX: usize = command::COMMAND_BYTES_MIN + 2 + KEY_BYTES_MAX + 2 * (4 + VALUE_BYTES_MAX) + 2;
 /// Longest body accepted from the network or the disk. Any legal command fits, and so does the largest batch.
 pub const BODY_BYTES_MAX: usize = 3 << 20;
@@ -104,6 +104,17 @@ impl Batch {
         command::put_decodable(command, &mut self.body)?;
         self.count += 1;
         Ok(())
+    }
+
+    /// Bytes of the body so far.
+    pub fn bytes(&self) -> usize {
+        self.body.len()
+    }
+
+    /// The commands that were appended since the body had `bytes` bytes.
+    pub fn commands_since(&self, bytes: usize) -> impl Iterator<Item = Command<&[u8]>> {
+        let mut from = Reader::copying(&self.body[bytes.max(self.count_at + 4)..]);
+        std::iter::from_fn(move || command::take_command(&mut from).ok())
     }
 
     /// Finishes the entry.

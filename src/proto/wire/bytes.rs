@@ -74,7 +74,7 @@ pub trait Field: Sized {
 }
 
 /// A byte string taken from a reader, either shared or borrowed.
-pub trait ByteString<'a>: Sized {
+pub trait ByteString<'a>: AsRef<[u8]> + Sized {
     /// The next `count` bytes.
     ///
     /// # Errors

@@ -6,6 +6,8 @@
 //! would close the client's connection.
 
 use super::bytes::{ByteString, COUNT_MAX, DecodeError, Field, Reader, Writer};
+use super::effect::{put_effects, take_effects};
+use super::elements::{load_bytes, put_load, take_load};
 use super::txn::{put_txn, take_txn, txn_bytes};
 use super::{Request, RequestOp};
 use crate::kv::{Command, Expect, Op, Query, Range, RangeContent, SessionRef, Writer as Author};
@@ -23,6 +25,9 @@ const OP_DEL: u8 = 4;
 const OP_CAS: u8 = 5;
 const OP_TXN: u8 = 6;
 const OP_SETTLE: u8 = 7;
+/// Only in a batch.
+const OP_EFFECTS: u8 = 8;
+const OP_LOAD: u8 = 9;
 /// Added to the op of a client of version 2.
 const OP_OF_CLIENT: u8 = 0x80;
 // Ops of requests that are not proposed, so they never occur in a batch.
@@ -36,6 +41,11 @@ const OP_NODES: u8 = 22;
 const OP_WATCH: u8 = 23;
 const OP_UNWATCH: u8 = 24;
 const OP_MEMBERS: u8 = 25;
+const OP_ELEMENTS: u8 = 26;
+// Ops that only a node may forward, because a program carries the rights of its user.
+const OP_PROGRAM: u8 = 32;
+const OP_READ_PROGRAM: u8 = 33;
+const OP_REPLY_PART: u8 = 34;
 
 const QUERY_KEYS: u8 = 1;
 const QUERY_RANGE: u8 = 2;
@@ -44,6 +54,7 @@ const QUERY_CHANGES: u8 = 3;
 const CONTENT_VALUES: u8 = 1;
 const CONTENT_KEYS: u8 = 2;
 const CONTENT_COUNT: u8 = 3;
+const CONTENT_TAGGED: u8 = 4;
 
 const FLAG_WANT_PREVIOUS: u8 = 1;
 const FLAG_IF_ABSENT: u8 = 2;
@@ -57,6 +68,9 @@ pub(super) fn encoded_bytes(op: &Op) -> usize {
         + match op {
             Op::Open | Op::Close | Op::Settle => 0,
             Op::Txn(txn) => txn_bytes(txn),
+            Op::Load(load) => load_bytes(load),
+            Op::Program(program) => 4 + program.len(),
+            Op::Effects(effects) => effects.encoded_bytes(),
             Op::Put { key, value, .. } => 1 + 2 + key.len() + 4 + value.len(),
             Op::Del { key, .. } => 1 + 2 + key.len(),
             Op::Cas { key, expect, value, .. } => {
@@ -100,7 +114,10 @@ fn take_after<'a, B: ByteString<'a>>(head: &Head, from: &mut Reader<'a>) -> Resu
         writer: head.author(byte),
         number: head.number,
         low: head.low,
-        op: take_op(byte, from)?,
+        op: match byte {
+            _ if byte == OP_OF_CLIENT | OP_EFFECTS => Op::Effects(Box::new(take_effects(from)?)),
+            _ => take_op(byte, from)?,
+        },
     })
 }
 
@@ -174,6 +191,18 @@ fn put_op(op: &Op, bit: u8, out: &mut Writer<'_>) {
         Op::Open => out.u8(bit | OP_OPEN),
         Op::Close => out.u8(bit | OP_CLOSE),
         Op::Settle => out.u8(bit | OP_SETTLE),
+        Op::Load(load) => {
+            out.u8(bit | OP_LOAD);
+            put_load(load, out);
+        }
+        Op::Program(program) => {
+            out.u8(bit | OP_PROGRAM);
+            put_value(program, out);
+        }
+        Op::Effects(effects) => {
+            out.u8(bit | OP_EFFECTS);
+            put_effects(effects, out);
+        }
         Op::Txn(txn) => {
             out.u8(bit | OP_TXN);
             put_txn(txn, out);
@@ -216,6 +245,7 @@ fn take_op<'a, B: ByteString<'a>>(byte: u8, from: &mut Reader<'a>) -> Result<Op<
         OP_OPEN if !is_of_client => Op::Open,
         OP_CLOSE if !is_of_client => Op::Close,
         OP_TXN if is_of_client => Op::Txn(Box::new(take_txn(from)?)),
+        OP_LOAD if is_of_client => Op::Load(Box::new(take_load(from)?)),
         OP_SETTLE if is_of_client => Op::Settle,
         OP_PUT => {
             let flags = take_flags(from, FLAG_WANT_PREVIOUS | FLAG_IF_ABSENT)?;
@@ -316,6 +346,20 @@ pub(super) fn put_request(request: &Request, out: &mut Writer<'_>) {
             at_least.put(out);
             put_key(key, out);
         }
+        RequestOp::Elements { key, version, rank } => {
+            out.u8(OP_ELEMENTS);
+            put_key(key, out);
+            out.u64(*version);
+            out.u64(*rank);
+        }
+        RequestOp::ReadProgram(program) => {
+            out.u8(OP_READ_PROGRAM);
+            put_value(program, out);
+        }
+        RequestOp::ReplyPart { offset } => {
+            out.u8(OP_REPLY_PART);
+            out.u32(*offset);
+        }
         RequestOp::Status => out.u8(OP_STATUS),
         RequestOp::Query(query) => {
             out.u8(OP_QUERY);
@@ -344,7 +388,8 @@ pub(super) fn put_request(request: &Request, out: &mut Writer<'_>) {
     }
 }
 
-pub(super) fn take_request(from: &mut Reader<'_>) -> Result<Request, DecodeError> {
+/// `is_forwarded`: it comes from a node, and not from a client (`programs-come-from-nodes`).
+pub(super) fn take_request(from: &mut Reader<'_>, is_forwarded: bool) -> Result<Request, DecodeError> {
     let deadline_ms = from.u32("deadline_ms")?;
     let head = Head::take(from)?;
     let mut session = head.session();
@@ -370,11 +415,23 @@ pub(super) fn take_request(from: &mut Reader<'_>) -> Result<Request, DecodeError
         OP_UNWATCH => RequestOp::Unwatch {
             request_id: from.u64("request id")?,
         },
+        OP_ELEMENTS => RequestOp::Elements {
+            key: take_key(from)?,
+            version: from.u64("version")?,
+            rank: from.u64("rank")?,
+        },
+        OP_READ_PROGRAM if is_forwarded => RequestOp::ReadProgram(take_value(from, "program")?),
+        OP_REPLY_PART if is_forwarded => RequestOp::ReplyPart {
+            offset: from.u32("offset")?,
+        },
         byte if byte & OP_OF_CLIENT != 0 => {
             session.opened = Slot::ZERO;
             RequestOp::WriteOnce {
                 valid_until: LogTime(head.word),
-                op: take_op(byte, from)?,
+                op: match byte & !OP_OF_CLIENT {
+                    OP_PROGRAM if is_forwarded => Op::Program(take_value(from, "program")?),
+                    _ => take_op(byte, from)?,
+                },
             }
         }
         byte => RequestOp::Write(take_op(byte, from)?),
@@ -415,6 +472,7 @@ fn put_range(range: &Range, out: &mut Writer<'_>) {
         RangeContent::Values => CONTENT_VALUES,
         RangeContent::Keys => CONTENT_KEYS,
         RangeContent::Count => CONTENT_COUNT,
+        RangeContent::Tagged => CONTENT_TAGGED,
     });
     out.flag(range.reverse);
 }
@@ -444,6 +502,7 @@ fn take_range(from: &mut Reader<'_>) -> Result<Range, DecodeError> {
             CONTENT_VALUES => RangeContent::Values,
             CONTENT_KEYS => RangeContent::Keys,
             CONTENT_COUNT => RangeContent::Count,
+            CONTENT_TAGGED => RangeContent::Tagged,
             byte => return Err(DecodeError::Unknown { field: "content", byte }),
         },
         reverse: from.flag("reverse")?,

@@ -7,6 +7,7 @@ use super::bytes::{ByteString, DecodeError, Field, Reader, Writer};
 use super::command::{put_key, put_value, take_key, take_value};
 use crate::kv::effect::{Deadline, EFFECTS_BYTES_MAX, Effect, EffectError, Effects};
 use crate::kv::txn::ANSWER_BYTES_MAX;
+use bytes::Bytes;
 use std::ops::Range;
 use synod_paxos::{LogTime, Slot};
 
@@ -43,6 +44,11 @@ impl EffectWriter {
     /// The encoded effects.
     pub fn as_bytes(&self) -> &[u8] {
         &self.bytes
+    }
+
+    /// Takes the encoded effects.
+    pub fn finish(self) -> Bytes {
+        self.bytes.into()
     }
 
     /// Drops the effects after the first `length` bytes, where one must end.
@@ -203,10 +209,7 @@ pub(super) fn put_effects(effects: &Effects<impl AsRef<[u8]>>, out: &mut Writer<
     }
 }
 
-pub(super) fn take_effects<'a, B>(from: &mut Reader<'a>) -> Result<Effects<B>, DecodeError>
-where
-    B: ByteString<'a> + AsRef<[u8]>,
-{
+pub(super) fn take_effects<'a, B: ByteString<'a>>(from: &mut Reader<'a>) -> Result<Effects<B>, DecodeError> {
     let base = Slot::take(from, "base")?;
     let is_conditional = from.flag("conditional")?;
     let encoded: B = take_at_most(from, EFFECTS_BYTES_MAX, "effects")?;

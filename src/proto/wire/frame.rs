@@ -493,11 +493,11 @@ fn take_body(frame_type: FrameType, from: &mut Reader<'_>) -> Result<Frame, Deco
         FrameType::SnapshotChunk => Frame::Transfer(transfer::take_chunk(from)?),
         FrameType::Forward => Frame::Forward {
             principal: take_principal(from)?,
-            request: command::take_request(from)?,
+            request: command::take_request(from, true)?,
             heartbeat: agreement::take_optional(from, |from| HeartbeatId::take(from, "heartbeat"))?,
         },
         FrameType::ForwardReply => Frame::ForwardReply(answer::take_reply(from)?),
-        FrameType::Request => Frame::Request(command::take_request(from)?),
+        FrameType::Request => Frame::Request(command::take_request(from, false)?),
         FrameType::Debug => {
             let length = usize::from(from.u16("line length")?);
             let line = take_text(length, DEBUG_LINE_BYTES_MAX, "line length", from)?;

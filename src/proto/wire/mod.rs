@@ -7,7 +7,8 @@
 //!   [`record`] (contents of the write-ahead log), [`nodes`] (the members, for clients), [`members`] (changing
 //!   them), [`secret`] (of a user).
 //! * Bytes: [`bytes`](mod@bytes) (fields), [`frame`] (framing), [`body`] (entries), and the layouts of messages:
-//!   `agreement` (between nodes), `command`, `txn` and `answer` (from and to clients), [`transfer`]
+//!   `agreement` (between nodes), `command`, `txn` and `answer` (from and to clients), [`effect`] (of programs),
+//!   [`transfer`]
 //!   (sending snapshots to a node that is behind).
 
 mod agreement;
@@ -17,6 +18,7 @@ pub mod bytes;
 mod command;
 mod configuration;
 pub mod effect;
+mod elements;
 pub mod frame;
 pub mod hello;
 pub mod members;

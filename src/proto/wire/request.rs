@@ -5,9 +5,13 @@ use super::members::{MembersRequest, MembersView};
 use super::nodes::NodeList;
 use super::txn::txn_bytes;
 use crate::kv::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
+use crate::kv::effect::PROGRAM_BYTES_MAX;
+use crate::kv::elements::{ELEMENTS_BYTES_MAX, ELEMENTS_MAX, elements_bytes};
 use crate::kv::query::KEYS_MAX;
 use crate::kv::txn::{ACTIONS_MAX, TTL_MS_MAX, TXN_BYTES_MAX};
-use crate::kv::{Action, Done, Expect, KeyChanges, Op, Query, Range, SessionRef, Test, Ttl, Txn, Versioned, Writer};
+use crate::kv::{
+    Action, Done, Expect, KeyChanges, Op, Query, Range, RangeContent, SessionRef, Test, Ttl, Txn, Versioned, Writer,
+};
 use bytes::Bytes;
 use std::sync::Arc;
 use synod_paxos::{LogTime, NodeId, Slot};
@@ -100,6 +104,20 @@ pub enum RequestOp {
     Unwatch { request_id: u64 },
     /// Version 3: lists or changes the members.
     Members(Box<MembersRequest>),
+    /// Version 3: linearizable read of the elements of a collection, from `rank` on. The answer is `NotFound` if the key is
+    /// absent, or if the replying node no longer has this version of it.
+    Elements {
+        key: Bytes,
+        /// The version in the first page; 0 to ask for the first page.
+        version: u64,
+        rank: u64,
+    },
+    /// Version 3: a read-only program, which runs like a linearizable read. An empty one only waits like a read. Only
+    /// nodes send one.
+    ReadProgram(Bytes),
+    /// Version 3: asks for the rest of a reply that began with [`Served::ReplyPart`], under the same relay number. Only
+    /// nodes send one.
+    ReplyPart { offset: u32 },
 }
 
 /// The outcome of a request, and the location of the leader.
@@ -167,6 +185,13 @@ pub enum Served {
     Unwatched,
     /// The members after a [`RequestOp::Members`].
     Members(Box<MembersView>),
+    /// To a node that forwarded a program: a part of a large reply. [`Served::Done`] with an empty reply follows the last.
+    ReplyPart {
+        /// Where the part begins in the reply.
+        offset: u32,
+        /// Its bytes.
+        part: Bytes,
+    },
 }
 
 /// Why a request was not done, or why its outcome is unknown. Each code belongs to one class, in all versions.
@@ -217,6 +242,8 @@ pub enum Code {
     Forbidden,
     /// A change of members or leader is not possible now. The detail says why, and what to do.
     Refused,
+    /// The request would read the value of a key that holds a collection.
+    WrongType,
     /// A refusal that only a later version knows. Never sent.
     Other,
 }
@@ -237,6 +264,9 @@ impl RequestOp {
             RequestOp::Watch { .. } => "watch",
             RequestOp::Unwatch { .. } => "unwatch",
             RequestOp::Members(_) => "members",
+            RequestOp::Elements { .. } => "elements",
+            RequestOp::ReadProgram(_) => "read_program",
+            RequestOp::ReplyPart { .. } => "reply_part",
         }
     }
 
@@ -256,6 +286,17 @@ impl RequestOp {
     /// The lowest version of the protocol that has this operation.
     pub fn version(&self) -> u16 {
         match self {
+            _ if matches!(self.write(), Some(Op::Program(_) | Op::Effects(_) | Op::Load(_))) => 3,
+            RequestOp::Query(Query::Range(range) | Query::Changes { range, .. })
+            | RequestOp::QueryStale {
+                query: Query::Range(range) | Query::Changes { range, .. },
+                ..
+            }
+            | RequestOp::Watch { range, .. }
+                if range.content == RangeContent::Tagged =>
+            {
+                3
+            }
             RequestOp::Write(Op::Txn(_) | Op::Settle) => 2,
             RequestOp::Write(_) | RequestOp::Get { .. } | RequestOp::GetStale { .. } | RequestOp::Status => 1,
             RequestOp::WriteOnce { .. }
@@ -265,7 +306,10 @@ impl RequestOp {
             | RequestOp::Nodes
             | RequestOp::Watch { .. }
             | RequestOp::Unwatch { .. } => 2,
-            RequestOp::Members(_) => 3,
+            RequestOp::Members(_)
+            | RequestOp::Elements { .. }
+            | RequestOp::ReadProgram(_)
+            | RequestOp::ReplyPart { .. } => 3,
         }
     }
 
@@ -280,7 +324,7 @@ impl RequestOp {
 
 impl Code {
     /// Every code, ordered by byte.
-    pub const ALL: [Code; 22] = [
+    pub const ALL: [Code; 23] = [
         Code::NotLeader,
         Code::NoLeader,
         Code::NoQuorum,
@@ -303,6 +347,7 @@ impl Code {
         Code::TooEarly,
         Code::Forbidden,
         Code::Refused,
+        Code::WrongType,
     ];
 
     /// The byte of the code: its position in [`Code::ALL`], from 1.
@@ -344,6 +389,7 @@ impl Code {
             Code::TooEarly => "too_early",
             Code::Forbidden => "forbidden",
             Code::Refused => "refused",
+            Code::WrongType => "wrong_type",
             Code::Other => "other",
         }
     }
@@ -366,6 +412,7 @@ impl Code {
                 | Code::NumberReused
                 | Code::Forbidden
                 | Code::Refused
+                | Code::WrongType
         )
     }
 }
@@ -454,9 +501,14 @@ impl RequestOp {
     /// As [`Request::check`].
     pub fn check(&self) -> Result<(), (Code, String)> {
         match self {
-            RequestOp::Status | RequestOp::FinishUpgrade | RequestOp::Nodes | RequestOp::Unwatch { .. } => Ok(()),
+            RequestOp::Status
+            | RequestOp::FinishUpgrade
+            | RequestOp::Nodes
+            | RequestOp::Unwatch { .. }
+            | RequestOp::ReplyPart { .. } => Ok(()),
+            RequestOp::ReadProgram(program) => check_program(program),
             RequestOp::Members(request) => request.check().map_err(|detail| (Code::BadRequest, detail)),
-            RequestOp::Get { key } => check_key(key),
+            RequestOp::Get { key } | RequestOp::Elements { key, .. } => check_key(key),
             RequestOp::GetStale { key, at_least } => check_key(key).and_then(|()| check_counter("slot", at_least.0)),
             RequestOp::Write(op) | RequestOp::WriteOnce { op, .. } => check_op(op),
             RequestOp::Query(query) => check_query(query),
@@ -551,6 +603,14 @@ fn check_op(op: &Op) -> Result<(), (Code, String)> {
     match op {
         Op::Open | Op::Close | Op::Settle => Ok(()),
         Op::Txn(txn) => check_txn(txn),
+        Op::Load(load) => {
+            check_key(&load.key)?;
+            check_ttl(load.ttl)?;
+            check_count("elements", load.elements.len(), ELEMENTS_MAX)?;
+            check_count("bytes of elements", elements_bytes(&load.elements), ELEMENTS_BYTES_MAX)
+        }
+        Op::Program(program) => check_program(program),
+        Op::Effects(_) => Err((Code::BadRequest, "only a leader creates effects".into())),
         Op::Put { key, value, .. } => check_key(key).and_then(|()| check_value(value)),
         Op::Del { key, .. } => check_key(key),
         Op::Cas { key, expect, value, .. } => {
@@ -561,6 +621,10 @@ fn check_op(op: &Op) -> Result<(), (Code, String)> {
             check_value(value)
         }
     }
+}
+
+fn check_program(program: &[u8]) -> Result<(), (Code, String)> {
+    check_count("bytes of commands", program.len(), PROGRAM_BYTES_MAX)
 }
 
 fn check_key(key: &Bytes) -> Result<(), (Code, String)> {

@@ -198,14 +198,14 @@ fn take_action<'a, B: ByteString<'a>>(from: &mut Reader<'a>) -> Result<Action<B>
     })
 }
 
-fn ttl_bytes(ttl: Ttl) -> usize {
+pub(super) fn ttl_bytes(ttl: Ttl) -> usize {
     match ttl {
         Ttl::Never | Ttl::Keep => 1,
         Ttl::After(_) | Ttl::At(_) => 9,
     }
 }
 
-fn put_ttl(ttl: Ttl, out: &mut Writer<'_>) {
+pub(super) fn put_ttl(ttl: Ttl, out: &mut Writer<'_>) {
     let (tag, ms) = match ttl {
         Ttl::Never => (TTL_NEVER, None),
         Ttl::After(ms) => (TTL_AFTER, Some(ms)),
@@ -218,7 +218,7 @@ fn put_ttl(ttl: Ttl, out: &mut Writer<'_>) {
     }
 }
 
-fn take_ttl(from: &mut Reader<'_>) -> Result<Ttl, DecodeError> {
+pub(super) fn take_ttl(from: &mut Reader<'_>) -> Result<Ttl, DecodeError> {
     Ok(match from.u8("ttl")? {
         TTL_NEVER => Ttl::Never,
         TTL_AFTER => Ttl::After(from.count("ttl")?),

@@ -3,8 +3,8 @@
 use super::{as_object, id, session, versioned};
 use crate::command::render::{action_json, json as served_json, put_bytes};
 use crate::kv::{
-    Action, Answer, Command, Condition, Done, EntryContent, Expect, Op, Previous, Query, Range, RangeContent, Test,
-    Ttl, Writer,
+    Action, Answer, Command, Condition, Deadline, Done, Effect, EntryContent, Expect, Op, Previous, Query, Range,
+    RangeContent, Test, Ttl, Writer,
 };
 use crate::paxos::{Ballot, Configuration, Entry, EntryKind, Member, MemberRole};
 use crate::wire::{Outcome, Reply, Request, RequestOp, body};
@@ -85,6 +85,18 @@ fn op<B: AsRef<[u8]>>(of: &Op<B>) -> Map<String, Value> {
     }
     match of {
         Op::Open | Op::Close | Op::Settle => {}
+        Op::Program(program) => put_bytes(&mut fields, "program", program.as_ref()),
+        Op::Effects(effects) => {
+            fields.insert("base".into(), effects.base.0.into());
+            fields.insert("conditional".into(), effects.is_conditional.into());
+            fields.insert("effects".into(), effects.iter().map(effect).collect());
+            if let Some(reply) = &effects.reply {
+                put_bytes(&mut fields, "reply", reply.as_ref());
+            }
+        }
+        Op::Load(load) => fields.extend(as_object(
+            json!({ "kind": load.kind, "first": load.is_first, "elements": load.elements.len() }),
+        )),
         Op::Txn(txn) => {
             fields.insert("conditions".into(), txn.conditions.iter().map(condition).collect());
             fields.insert("then".into(), txn.then.iter().map(action).collect());
@@ -157,6 +169,40 @@ fn action<B: AsRef<[u8]>>(of: &Action<B>) -> Value {
     Value::Object(fields)
 }
 
+fn effect(of: Effect<'_>) -> Value {
+    let expires = |deadline| match deadline {
+        Deadline::Never => json!({}),
+        Deadline::At(time) => json!({ "expires_ms": time.0 }),
+        Deadline::Keep => json!({ "keep_ttl": true }),
+    };
+    let (name, strings, numbers) = match of {
+        Effect::Put { key, value, deadline } => ("put", vec![("key", key), ("value", value)], expires(deadline)),
+        Effect::Write { key, offset, part } => {
+            ("write", vec![("key", key), ("part", part)], json!({ "offset": offset }))
+        }
+        Effect::SetDeadline { key, deadline } => ("set_deadline", vec![("key", key)], expires(deadline)),
+        Effect::Remove { key } => ("remove", vec![("key", key)], json!({})),
+        Effect::Copy { from, to } => ("copy", vec![("key", to), ("from", from)], json!({})),
+        Effect::Create { key, kind } => ("create", vec![("key", key)], json!({ "kind": kind })),
+        Effect::Insert { key, subkey, value } => (
+            "insert",
+            vec![("key", key), ("subkey", subkey), ("value", value)],
+            json!({}),
+        ),
+        Effect::Cut { key, rank, count } => ("cut", vec![("key", key)], json!({ "rank": rank, "count": count })),
+        Effect::Publish { channel, message } => {
+            ("publish", vec![("channel", channel), ("message", message)], json!({}))
+        }
+        Effect::Event { key, code } => ("event", vec![("key", key)], json!({ "code": code })),
+    };
+    let mut fields = as_object(json!({ "effect": name }));
+    for (name, bytes) in strings {
+        put_bytes(&mut fields, name, bytes);
+    }
+    fields.extend(as_object(numbers));
+    Value::Object(fields)
+}
+
 /// A kept reply. The answers to reads are never kept.
 pub(super) fn done_fields(done: &Done) -> Value {
     let (name, carried) = match &done.answer {
@@ -173,6 +219,9 @@ pub(super) fn done_fields(done: &Done) -> Value {
         Answer::Txn(_) => ("txn", None),
         Answer::Page(_) => ("page", None),
         Answer::Never => ("never", None),
+        Answer::Program(_) => ("program", None),
+        Answer::ReplyLost => ("reply_lost", None),
+        Answer::Elements(_) => ("elements", None),
         Answer::Version(_) => ("version", None),
     };
     let mut fields = as_object(json!({
@@ -180,6 +229,9 @@ pub(super) fn done_fields(done: &Done) -> Value {
     }));
     if let Some(carried) = carried {
         fields.insert("carries".into(), versioned(carried));
+    }
+    if let Answer::Program(reply) = &done.answer {
+        put_bytes(&mut fields, "reply", reply);
     }
     if let Answer::Txn(txn) = &done.answer {
         fields.insert("held".into(), txn.held.into());
@@ -196,6 +248,7 @@ fn put_range(fields: &mut Map<String, Value>, range: &Range) {
         RangeContent::Values => "values",
         RangeContent::Keys => "keys",
         RangeContent::Count => "count",
+        RangeContent::Tagged => "tagged",
     };
     fields.insert("content".into(), content.into());
     fields.insert("reverse".into(), range.reverse.into());
@@ -233,6 +286,17 @@ pub(super) fn request(of: &Request) -> Value {
         }
         RequestOp::FinishUpgrade => as_object(json!({ "op": "finish_upgrade" })),
         RequestOp::Nodes => as_object(json!({ "op": "nodes" })),
+        RequestOp::Elements { key, version, rank } => {
+            let mut fields = as_object(json!({ "op": "elements", "version": version, "rank": rank }));
+            put_bytes(&mut fields, "key", key);
+            fields
+        }
+        RequestOp::ReadProgram(program) => {
+            let mut fields = as_object(json!({ "op": "read_program" }));
+            put_bytes(&mut fields, "program", program);
+            fields
+        }
+        RequestOp::ReplyPart { offset } => as_object(json!({ "op": "reply_part", "offset": offset })),
         RequestOp::Members(request) => {
             as_object(json!({ "op": "members", "config": request.config, "request": request.op.to_string() }))
         }

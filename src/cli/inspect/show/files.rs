@@ -96,6 +96,23 @@ pub(super) fn item(of: &Item) -> (&'static str, Value) {
             fields.extend(as_object(done_fields(done)));
             Value::Object(fields)
         }),
+        Item::Collection { key, head } => ("COLLECTION", {
+            let mut fields = Map::new();
+            put_bytes(&mut fields, "key", key);
+            fields.extend(as_object(json!({
+                "kind": head.kind, "created": head.created, "version": head.version, "elements": head.elements,
+            })));
+            if let Some(expiry) = head.expiry {
+                fields.insert("expires_ms".into(), expiry.time().0.into());
+            }
+            Value::Object(fields)
+        }),
+        Item::Element { subkey, value } => ("ELEMENT", {
+            let mut fields = Map::new();
+            put_bytes(&mut fields, "subkey", subkey);
+            put_bytes(&mut fields, "value", value);
+            Value::Object(fields)
+        }),
         Item::Key { key, value, expiry } => ("KEY", {
             let mut fields = Map::new();
             put_bytes(&mut fields, "key", key);

@@ -10,16 +10,21 @@
 //!
 //! Not here: rounds of confirmation and leases (`paxos`), whether this node serves clients at all (`machine`).
 
+mod elements;
+mod large_replies;
+mod programs;
 mod read_index;
 mod read_queue;
 mod reads;
 mod relays;
 mod reply;
+mod runner;
 #[cfg(test)]
 mod tests;
 mod write_queue;
 mod writes;
 
+pub(super) use programs::NextEntry;
 pub use read_index::ReadIndexCounts;
 pub(super) use reads::Reads;
 pub use reply::{QUEUE_WAIT_MAX, busy_for};
@@ -32,11 +37,12 @@ use super::io::{Effect, Input, RESERVE_FOR_VOTES, Settings};
 use crate::kv::{Command, Op, SessionRef, State};
 use read_queue::{Lookup, Read};
 use relays::{Relay, Relays};
+use runner::Runner;
 use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_paxos::{Entry, EntryKind, NodeId, Outbox, Role, Slot};
 use synod_proto::wire::hello::{FEATURE_CLOCKS, FEATURE_READ_POSITIONS};
-use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp};
+use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Served};
 use write_queue::{QueuedWrite, request_bytes};
 use writes::Writes;
 
@@ -52,6 +58,7 @@ const FEW_READS: usize = 4;
 pub(super) struct Clients {
     pub(super) writes: Writes,
     pub(super) reads: Reads,
+    pub(super) runner: Runner,
     relays: Relays,
     /// When deadlines are checked next; `None` while nothing waits.
     sweep_at: Option<Time>,
@@ -82,6 +89,7 @@ impl Clients {
         Clients {
             writes: Writes::new(settings),
             reads: Reads::new(settings),
+            runner: Runner::new(settings),
             relays: Relays::new(settings.start),
             sweep_at: None,
             role: Role::Follower,
@@ -91,6 +99,18 @@ impl Clients {
             queue_bytes: settings.queue_bytes,
             disk_reserve: settings.disk_reserve,
         }
+    }
+
+    /// A turn begins. `unix_ms`: this node's wall clock.
+    pub(super) fn on_turn(&mut self, now: Time, unix_ms: u64) {
+        self.reads.on_turn(now);
+        self.writes.programs.on_turn();
+        self.runner.on_turn(unix_ms);
+    }
+
+    /// Whether reads or programs are left to the next turn, because others have taken enough of this one.
+    pub(super) fn is_pausing(&self) -> bool {
+        self.reads.is_pausing() || self.writes.programs.is_pausing()
     }
 
     /// A request of a client, at this node or forwarded by a peer. It is queued, forwarded or refused.
@@ -154,6 +174,11 @@ impl Clients {
         Some(reserve + (self.writes.queue().bytes() + request_bytes(request)) as u64)
     }
 
+    /// The same for a unit of a program that adds data.
+    pub(super) fn disk_space_for_data(&self) -> u64 {
+        self.disk_reserve + self.writes.queue().bytes() as u64
+    }
+
     /// At the leader a write waits for the turn's batch, and a read for the turn's round. A stale read waits for its
     /// slot, at any node.
     fn queue(
@@ -181,10 +206,13 @@ impl Clients {
                 self.reads.push_stale(read(requester, what, deadline), at_least);
             }
             _ if self.is_full(bytes) => return Err(not_done(Code::Busy)),
-            RequestOp::Get { key } => self.reads.push(read(requester, Lookup::Key(key), deadline)),
-            RequestOp::Query(query) => {
-                let what = Lookup::Query(Box::new(query));
-                self.reads.push(read(requester, what, deadline));
+            op @ (RequestOp::Get { .. }
+            | RequestOp::Query(_)
+            | RequestOp::Elements { .. }
+            | RequestOp::ReadProgram(_)) => {
+                if let Ok(what) = Lookup::try_from(op) {
+                    self.reads.push(read(requester, what, deadline));
+                }
             }
             RequestOp::Write(Op::Open) if !state.has_place_for_session(request.session.id) => {
                 return Err(reply::no_place_for_session());
@@ -208,6 +236,7 @@ impl Clients {
             | RequestOp::FinishUpgrade
             | RequestOp::Members(_)
             | RequestOp::Nodes
+            | RequestOp::ReplyPart { .. }
             | RequestOp::Watch { .. }
             | RequestOp::Unwatch { .. } => {}
         }
@@ -231,11 +260,14 @@ impl Clients {
         let Some(to) = agreement.reachable_leader() else {
             return Err(not_done(agreement.why_no_leader()));
         };
-        if has_read_index(to, agreement)
-            && let Some(what) = lookup(&request.op)
-        {
-            self.reads.push(read(requester, what, deadline));
-            return Ok(());
+        if has_read_index(to, agreement) {
+            match Lookup::try_from(request.op) {
+                Ok(what) => {
+                    self.reads.push(read(requester, what, deadline));
+                    return Ok(());
+                }
+                Err(op) => request.op = op,
+            }
         }
         // The leader would close the connection, and all requests on it would be lost.
         if agreement.identity.version_of(to).unwrap_or(1) < request.op.version() {
@@ -258,8 +290,18 @@ impl Clients {
 
     /// The leader's reply to a forwarded request.
     pub(super) fn on_forward_reply(&mut self, from: NodeId, relay: u64, reply: Reply, effects: &mut Vec<Effect>) {
-        if let Some(relay) = self.relays.take(from, relay) {
-            effects.push(Effect::Reply { id: relay.id, reply });
+        if let Outcome::Done(Served::ReplyPart { offset, part }) = &reply.outcome {
+            let next = self.relays.add_part(from, relay, *offset, part);
+            effects.extend(next.map(|(id, offset)| Effect::Forward {
+                id,
+                to: from,
+                relay,
+                request: Request::without_session(RequestOp::ReplyPart { offset }),
+                heartbeat: None,
+            }));
+        } else if let Some(relay) = self.relays.take(from, relay) {
+            let (id, reply) = (relay.id, relay.complete(reply));
+            effects.push(Effect::Reply { id, reply });
         }
     }
 
@@ -297,10 +339,7 @@ impl Clients {
                 session: SessionRef::default(),
                 number: 0,
                 low: 0,
-                op: match what {
-                    Lookup::Key(key) => RequestOp::Get { key },
-                    Lookup::Query(query) => RequestOp::Query(*query),
-                },
+                op: what.into(),
             };
             if let Err(refusal) = self.forward(now, requester, request, deadline, agreement, effects) {
                 reply(requester, refusal, agreement, effects);
@@ -345,6 +384,7 @@ impl Clients {
         if before == self.role {
             return;
         }
+        self.writes.programs.reset();
         match self.role {
             Role::Leader(_) => {
                 self.reads.restart();
@@ -455,15 +495,6 @@ fn read(requester: Requester, what: Lookup, deadline: Time) -> Read {
         requester,
         what,
         deadline,
-    }
-}
-
-/// What a linearizable read asks for.
-fn lookup(op: &RequestOp) -> Option<Lookup> {
-    match op {
-        RequestOp::Get { key } => Some(Lookup::Key(key.clone())),
-        RequestOp::Query(query) => Some(Lookup::Query(Box::new(query.clone()))),
-        _ => None,
     }
 }
 

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use std::collections::VecDeque;
 use synod_paxos::time::Time;
 use synod_paxos::{LogTime, Slot};
+use synod_proto::wire::RequestOp;
 
 #[derive(Debug)]
 pub(super) struct Read {
@@ -29,6 +30,38 @@ pub(super) enum Lookup {
     Key(Bytes),
     /// Boxed, so that reads of one key stay small.
     Query(Box<Query>),
+    /// Key, version and rank.
+    Elements(Box<(Bytes, u64, u64)>),
+    Program(Box<Bytes>),
+}
+
+impl TryFrom<RequestOp> for Lookup {
+    /// The operation is no linearizable read.
+    type Error = RequestOp;
+
+    fn try_from(op: RequestOp) -> Result<Lookup, RequestOp> {
+        match op {
+            RequestOp::Get { key } => Ok(Lookup::Key(key)),
+            RequestOp::Query(query) => Ok(Lookup::Query(query.into())),
+            RequestOp::Elements { key, version, rank } => Ok(Lookup::Elements((key, version, rank).into())),
+            RequestOp::ReadProgram(program) => Ok(Lookup::Program(program.into())),
+            op => Err(op),
+        }
+    }
+}
+
+impl From<Lookup> for RequestOp {
+    fn from(what: Lookup) -> RequestOp {
+        match what {
+            Lookup::Key(key) => RequestOp::Get { key },
+            Lookup::Query(query) => RequestOp::Query(*query),
+            Lookup::Elements(asked) => {
+                let (key, version, rank) = *asked;
+                RequestOp::Elements { key, version, rank }
+            }
+            Lookup::Program(program) => RequestOp::ReadProgram(*program),
+        }
+    }
 }
 
 /// A read with what it waits for.
@@ -147,7 +180,7 @@ impl ReadQueue {
         let ready = confirmed.chain(indexed.map(|waiting| &waiting.read));
         ready.map_while(|read| match &read.what {
             Lookup::Key(key) => Some(&**key),
-            Lookup::Query(_) => None,
+            Lookup::Query(_) | Lookup::Elements(_) | Lookup::Program(_) => None,
         })
     }
 

@@ -5,13 +5,17 @@
 //! leader's clock. It cannot just leave the key out, because the next leader's clock may be behind, and the key would be
 //! back. So it waits until an applied entry has reached that time. Reads of other keys do not wait.
 
+use super::elements::Exports;
 use super::read_index::{PENDING_MAX, PendingReadIndex, ReadIndexCounts, ReadIndexRequest};
 use super::read_queue::{Lookup, Read, ReadIndex, ReadQueue};
-use super::reply::{Requester, not_done, reply};
+use super::reply::{Requester, not_done, refuse, reply, wrong_type};
+use super::runner::{End, Runner};
+use crate::kv::elements::elements_bytes;
 use crate::kv::query::{PAGE_BYTES, PAGE_KEYS_MAX};
-use crate::kv::{Answer, Done, Query, State};
+use crate::kv::{Access, Answer, Done, Filled, Overlay, Page, Query, State, Terms};
 use crate::machine::agreement::Agreement;
 use crate::machine::io::{Effect, Settings};
+use bytes::Bytes;
 use std::cell::LazyCell;
 use std::time::Duration;
 use synod_paxos::message::ReadPositionId;
@@ -25,6 +29,8 @@ use synod_proto::wire::{Code, Outcome, Served};
 const WORK_MAX: usize = 4 * PAGE_KEYS_MAX;
 /// Bytes of values that take as long as a key.
 const BYTES_PER_KEY: usize = PAGE_BYTES / PAGE_KEYS_MAX;
+/// Steps of a program that take as long as a key.
+const STEPS_PER_KEY: u64 = 25;
 
 /// All reads that wait at this node, and at a leader the read index requests of other nodes.
 #[derive(Debug)]
@@ -36,6 +42,7 @@ pub(in crate::machine) struct Reads {
     pending: PendingReadIndex,
     index_counts: ReadIndexCounts,
     by_lease: u64,
+    exports: Exports,
     /// Work that queries may still take in this turn, in keys.
     work_left: usize,
     /// Pause before a read index request is sent again.
@@ -53,6 +60,7 @@ impl Reads {
             pending: PendingReadIndex::default(),
             index_counts: ReadIndexCounts::default(),
             by_lease: 0,
+            exports: Exports::default(),
             work_left: WORK_MAX,
             // As long as before an ACCEPT is sent again: over TCP little is lost without the connection.
             resend_after: settings.heartbeat * 2,
@@ -74,7 +82,8 @@ impl Reads {
     }
 
     /// A turn begins.
-    pub(in crate::machine) fn on_turn(&mut self) {
+    pub(super) fn on_turn(&mut self, now: Time) {
+        self.exports.on_turn(now);
         self.work_left = WORK_MAX;
     }
 
@@ -163,7 +172,7 @@ impl Reads {
     pub(in crate::machine) fn answer(
         &mut self,
         agreement: &Agreement<'_>,
-        state: &State,
+        (state, runner): (&State, &mut Runner),
         clocks: impl Fn() -> (Option<LogTime>, LogTime),
         out: &mut Outbox,
         effects: &mut Vec<Effect>,
@@ -195,8 +204,9 @@ impl Reads {
         while self.work_left > 0
             && let Some((read, clock)) = self.queue.next_ready(confirmed, state.applied(), || clocks.0)
         {
-            match self.look_up(&read.what, state, clock, || clocks.1) {
-                Some(done) => reply(read.requester, Outcome::Done(Served::Done(done)), agreement, effects),
+            match self.look_up(&read.what, (state, runner), clock, || clocks.1) {
+                Some(Ok(done)) => reply(read.requester, Outcome::Done(Served::Done(done)), agreement, effects),
+                Some(Err(refusal)) => reply(read.requester, refusal, agreement, effects),
                 None => {
                     let slot = state.applied().next();
                     self.queue.defer(read, ReadIndex { slot, clock });
@@ -209,22 +219,56 @@ impl Reads {
     fn look_up(
         &mut self,
         what: &Lookup,
-        state: &State,
+        (state, runner): (&State, &mut Runner),
         clock: Option<LogTime>,
         log_time: impl FnOnce() -> LogTime,
-    ) -> Option<Done> {
+    ) -> Option<Result<Done, Outcome>> {
+        let is_due = |key| clock.is_some_and(|clock| state.is_due_by(key, clock));
         match what {
-            Lookup::Key(key) if clock.is_some_and(|clock| state.is_due_by(key, clock)) => None,
-            Lookup::Key(key) => Some(state.read(key)),
+            Lookup::Key(key) if is_due(key) => None,
+            Lookup::Key(key) => Some(check_string(state, key).map(|()| state.read(key))),
             // The changes must include the removal of every key that other pages no longer show.
             Lookup::Query(query) if matches!(**query, Query::Changes { .. }) && state.has_expiry_backlog() => None,
             Lookup::Query(query) => {
-                let (done, first_expiry) = page(state, query, log_time(), self.page_bytes);
-                self.work_left = self.work_left.saturating_sub(work_of(query, &done));
-                let is_due = first_expiry.zip(clock).is_some_and(|(expiry, clock)| expiry <= clock);
+                let filled = state.query_page(query, log_time(), self.page_bytes);
+                self.work_left = self.work_left.saturating_sub(work_of(query, &filled.page));
+                let is_due = filled
+                    .first_expiry
+                    .zip(clock)
+                    .is_some_and(|(expiry, clock)| expiry <= clock);
                 // The page had room for nothing but due keys. Clients would take an empty page for the end of the range.
-                let is_hollow = matches!(&done.answer, Answer::Page(page) if page.count == 0 && page.next.is_some());
-                (!is_due && !is_hollow).then_some(done)
+                let is_hollow = filled.page.count == 0 && filled.page.next.is_some();
+                (!is_due && !is_hollow).then(|| page_done(state, filled))
+            }
+            Lookup::Elements(asked) if is_due(&asked.0) => None,
+            Lookup::Elements(asked) => {
+                let (key, version, rank) = &**asked;
+                let answer = self
+                    .exports
+                    .page((key, *version, *rank), state, log_time(), self.page_bytes);
+                let count = match &answer {
+                    Some(Answer::Elements(page)) => work_in(page.elements.len(), elements_bytes(&page.elements)),
+                    _ => 1,
+                };
+                self.work_left = self.work_left.saturating_sub(count);
+                let no_collection = || refuse(Code::WrongType, "the key holds a string".into());
+                Some(answer.map(|answer| done(state, answer)).ok_or_else(no_collection))
+            }
+            Lookup::Program(program) if program.is_empty() => Some(Ok(done(state, Answer::Program(Bytes::new())))),
+            Lookup::Program(program) => {
+                let terms = Terms {
+                    seed: runner.seed(),
+                    turn_steps: self.work_left as u64 * STEPS_PER_KEY,
+                    access: Access::Read { clock },
+                    ..runner.terms(state, log_time())
+                };
+                let (end, ran) = runner.run(program, state, Overlay::default(), terms);
+                self.work_left = self.work_left.saturating_sub((ran.steps / STEPS_PER_KEY) as usize);
+                match end {
+                    End::Reply(reply) => Some(Ok(done(state, Answer::Program(reply)))),
+                    End::Later => None,
+                    End::Failed(refusal) => Some(Err(refusal)),
+                }
             }
         }
     }
@@ -255,18 +299,22 @@ impl Reads {
         let age_ms = age().map_or(u32::MAX, |age| u32::try_from(age.as_millis() + 1).unwrap_or(u32::MAX));
         for read in ready {
             let served = match &read.what {
-                Lookup::Key(key) => Served::Stale {
+                Lookup::Key(key) => check_string(state, key).map(|()| Served::Stale {
                     slot: state.applied(),
                     revision: state.revision(),
                     age_ms,
                     found: state.get(key),
-                },
-                Lookup::Query(query) => Served::StaleDone {
-                    done: page(state, query, log_time, self.page_bytes).0,
-                    age_ms,
-                },
+                }),
+                Lookup::Query(query) => page_done(state, state.query_page(query, log_time, self.page_bytes))
+                    .map(|done| Served::StaleDone { done, age_ms }),
+                Lookup::Elements(_) | Lookup::Program(_) => unreachable!("no stale read asks for this"),
             };
-            reply(read.requester, Outcome::Done(served), agreement, effects);
+            reply(
+                read.requester,
+                served.map_or_else(|refusal| refusal, Outcome::Done),
+                agreement,
+                effects,
+            );
         }
     }
 
@@ -318,15 +366,18 @@ impl Reads {
 }
 
 /// The work that a query has taken, in keys. A range or a list of changes may have gone through more keys than it shows.
-fn work_of(query: &Query, done: &Done) -> usize {
+fn work_of(query: &Query, page: &Page) -> usize {
     let Query::Keys(keys) = query else {
         return PAGE_KEYS_MAX;
     };
-    let bytes = match &done.answer {
-        Answer::Page(page) => page.entries.iter().map(|entry| entry.value.value.len()).sum(),
-        _ => 0,
-    };
-    keys.len().max(bytes / BYTES_PER_KEY)
+    work_in(
+        keys.len(),
+        page.entries.iter().map(|entry| entry.value.value.len()).sum(),
+    )
+}
+
+fn work_in(keys: usize, bytes: usize) -> usize {
+    keys.max(bytes / BYTES_PER_KEY)
 }
 
 /// Whether a stale read waits until the due keys are removed. A range or a list of changes could be misleading until then.
@@ -334,13 +385,22 @@ fn waits_for_backlog(what: &Lookup, state: &State) -> bool {
     matches!(what, Lookup::Query(query) if !matches!(**query, Query::Keys(_))) && state.has_expiry_backlog()
 }
 
-/// The answer to a query, and when the first key in it expires.
-fn page(state: &State, query: &Query, log_time: LogTime, bytes_max: usize) -> (Done, Option<LogTime>) {
-    let (page, first_expiry) = state.query_page(query, log_time, bytes_max);
-    let done = Done {
+/// Refuses to show a collection as an empty string.
+fn check_string(state: &State, key: &[u8]) -> Result<(), Outcome> {
+    state.collection(key).map_or(Ok(()), |_| Err(wrong_type(key)))
+}
+
+fn page_done(state: &State, filled: Filled) -> Result<Done, Outcome> {
+    match filled.collection {
+        Some(key) => Err(wrong_type(&key)),
+        None => Ok(done(state, Answer::Page(filled.page.into()))),
+    }
+}
+
+fn done(state: &State, answer: Answer) -> Done {
+    Done {
         slot: state.applied(),
         revision: state.revision(),
-        answer: Answer::Page(page.into()),
-    };
-    (done, first_expiry)
+        answer,
+    }
 }

@@ -2,11 +2,13 @@
 
 use super::reply::not_done;
 use super::write_queue::request_bytes;
+use crate::kv::effect::PROGRAM_REPLY_BYTES_MAX;
+use crate::kv::{Answer, Done};
 use crate::machine::io::RequestId;
 use std::collections::BTreeMap;
 use synod_paxos::time::Time;
 use synod_paxos::{NodeId, Start};
-use synod_proto::wire::{Code, Outcome, Request};
+use synod_proto::wire::{Code, Outcome, Reply, Request, Served};
 
 /// A request that this node forwarded.
 #[derive(Debug)]
@@ -16,6 +18,8 @@ pub(super) struct Relay {
     pub(super) deadline: Time,
     is_write: bool,
     bytes: usize,
+    /// The parts of a large reply so far.
+    parts: Vec<u8>,
 }
 
 /// All relays in flight, by this node's own numbers.
@@ -55,6 +59,7 @@ impl Relays {
             deadline,
             is_write: request.op.has_effect(),
             bytes: request_bytes(request),
+            parts: Vec::new(),
         };
         self.bytes += relay.bytes;
         self.in_flight.insert(self.last, relay);
@@ -69,6 +74,17 @@ impl Relays {
         let relay = self.in_flight.remove(&number)?;
         self.bytes -= relay.bytes;
         Some(relay)
+    }
+
+    /// Adds a part of a large reply. Returns the client's request and the offset to ask for, unless the part is not the
+    /// expected one.
+    pub(super) fn add_part(&mut self, from: NodeId, number: u64, offset: u32, part: &[u8]) -> Option<(RequestId, u32)> {
+        let relay = self.in_flight.get_mut(&number).filter(|relay| relay.to == from)?;
+        if offset as usize != relay.parts.len() || relay.parts.len() + part.len() > PROGRAM_REPLY_BYTES_MAX {
+            return None;
+        }
+        relay.parts.extend_from_slice(part);
+        Some((relay.id, relay.parts.len() as u32))
     }
 
     /// Takes every relay that `is_taken`.
@@ -89,6 +105,19 @@ impl Relays {
 }
 
 impl Relay {
+    /// The leader's last reply, with the parts that came before it.
+    pub(super) fn complete(self, mut reply: Reply) -> Reply {
+        if let Outcome::Done(Served::Done(Done {
+            answer: Answer::Program(bytes),
+            ..
+        })) = &mut reply.outcome
+            && bytes.is_empty()
+        {
+            *bytes = self.parts.into();
+        }
+        reply
+    }
+
     /// The outcome of a relay whose answer will not come. It was sent: a write is unknown, a read had no effect.
     pub(super) fn lost(&self, code: Code) -> Outcome {
         match code {

@@ -22,6 +22,8 @@ use synod_proto::wire::{Code, Outcome, Reply, Request};
 /// before it, is accepted in any case.
 pub const QUEUE_WAIT_MAX: Duration = Duration::from_millis(200);
 
+const WRONG_TYPE: &str = "a key holds a collection, such as a list or a hash: read it through the Redis port";
+
 /// The sender of a request, which gets the reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::machine) enum Requester {
@@ -68,6 +70,13 @@ pub fn busy_for(wait: Duration) -> Outcome {
     }
 }
 
+/// Refuses to read the value of `key`, which holds a collection.
+pub(super) fn wrong_type(key: &[u8]) -> Outcome {
+    let shown = key[..key.len().min(128)].escape_ascii();
+    let words = format!("\"{shown}\" holds a collection, such as a list or a hash: read it through the Redis port");
+    refuse(Code::WrongType, words)
+}
+
 /// Refuses OPEN: one more session would end another that may still be in use.
 pub(super) fn no_place_for_session() -> Outcome {
     let minutes = IDLE_EXPIRY_MS / 60_000;
@@ -102,6 +111,7 @@ fn refused_to_client<B>(refusal: Refusal, command: &Command<B>) -> Outcome {
             format!("number {number} was used for another write: does a forked process use its parent's client?"),
         ),
         Refusal::TooLate => (Code::TooLate, String::new()),
+        Refusal::WrongType => (Code::WrongType, WRONG_TYPE.into()),
         Refusal::NumberForgotten => (
             Code::NumberForgotten,
             format!("number {number} is settled, or its time has passed for too long to know whether it ran"),
@@ -110,6 +120,7 @@ fn refused_to_client<B>(refusal: Refusal, command: &Command<B>) -> Outcome {
             Code::Busy,
             format!("number {number} is {IN_FLIGHT_MAX} or more above the lowest whose reply is awaited, {low}"),
         ),
+        Refusal::Busy if matches!(command.op, Op::Effects(_)) => (Code::Busy, "the program must run again".into()),
         Refusal::Busy | Refusal::SessionExpired => (Code::Busy, "too many replies are kept for clients".into()),
     };
     refuse(code, detail)
@@ -119,6 +130,7 @@ fn refused_to_client<B>(refusal: Refusal, command: &Command<B>) -> Outcome {
 fn refused_in_session(refusal: Refusal, number: u64, session: Option<SessionView>) -> Outcome {
     let low = session.map_or(0, |session| session.low);
     let (code, detail) = match refusal {
+        Refusal::WrongType => (Code::WrongType, WRONG_TYPE.into()),
         Refusal::SessionExpired if session.is_some() => (
             Code::SessionExpired,
             format!("number {number} was used for another write: does a forked process use its parent's session?"),

@@ -103,11 +103,16 @@ impl Node {
 
     fn propose(&mut self) -> ProposedBatch {
         let (state, limit) = (&State::new(), (u64::MAX, OWN));
-        let quota = QuotaCheck { state, limit };
+        let next = NextEntry {
+            slot: Slot(1),
+            stamps: (LogTime(1).into(), None),
+            quota: QuotaCheck { state, limit },
+            has_disk_space: true,
+        };
         let batch = self.with(|clients, agreement, effects| {
             clients
                 .writes
-                .next_batch(NOW, (LogTime(1).into(), None), quota, agreement, effects)
+                .next_batch(NOW, &next, &mut clients.runner, agreement, effects)
         });
         batch.expect("a write waits")
     }
@@ -155,9 +160,13 @@ fn a_follower_forwards_a_write_and_reads_at_the_index_that_the_leader_sends() {
     let answer = |node: &mut Node| {
         let (state, mut out) = (State::under(synod_paxos::rules::Rules::KEPT, 1), Outbox::default());
         node.with(|clients, agreement, effects| {
-            clients
-                .reads
-                .answer(agreement, &state, || (None, LogTime(0)), &mut out, effects)
+            clients.reads.answer(
+                agreement,
+                (&state, &mut clients.runner),
+                || (None, LogTime(0)),
+                &mut out,
+                effects,
+            )
         });
         node.outcomes()
     };
@@ -234,7 +243,11 @@ fn a_batch_is_unknown_if_another_entry_was_chosen_in_its_slot() {
         };
         let applied = vec![Applied::Refused(crate::kv::Refusal::SessionExpired)];
         let state = State::under(synod_paxos::rules::Rules::KEPT, 1);
-        node.with(|_, agreement, effects| batch.on_applied((&chosen, &commands), applied, &state, agreement, effects));
+        node.with(|clients, agreement, effects| {
+            clients
+                .writes
+                .answer(batch, ((&chosen, &commands), applied), &state, agreement, effects)
+        });
         let unknown = node.outcomes().into_iter().find_map(|outcome| match outcome {
             Outcome::Unknown { code } => Some(code),
             _ => None,

@@ -1,6 +1,7 @@
 //! Writes that wait to be proposed.
 
 use super::reply::Requester;
+use crate::kv::elements::elements_bytes;
 use crate::kv::{Command, Expect, Op, Query};
 use bytes::Bytes;
 use std::collections::VecDeque;
@@ -51,6 +52,18 @@ impl WriteQueue {
         self.queue.push_back(write);
     }
 
+    /// Puts back the write that was taken last.
+    pub(super) fn push_front(&mut self, write: QueuedWrite) {
+        self.bytes += write.bytes;
+        self.queue.push_front(write);
+    }
+
+    pub(super) fn begins_with_program(&self) -> bool {
+        self.queue
+            .front()
+            .is_some_and(|first| matches!(first.command.op, Op::Program(_)))
+    }
+
     /// The next write, if it fits into `free_bytes` or `is_first` in its batch: one command always fits.
     pub(super) fn pop_fitting(&mut self, free_bytes: usize, is_first: bool) -> Option<QueuedWrite> {
         let next = self.queue.front()?;
@@ -90,12 +103,14 @@ impl WriteQueue {
 pub(super) fn request_bytes(request: &Request) -> usize {
     let payload = match &request.op {
         RequestOp::Write(op) | RequestOp::WriteOnce { op, .. } => op_bytes(op),
-        RequestOp::Get { key } | RequestOp::GetStale { key, .. } => key.len(),
+        RequestOp::Get { key } | RequestOp::GetStale { key, .. } | RequestOp::Elements { key, .. } => key.len(),
+        RequestOp::ReadProgram(program) => program.len(),
         RequestOp::Query(query) | RequestOp::QueryStale { query, .. } => query_bytes(query),
         RequestOp::Members(_) => synod_proto::wire::members::VIEW_BYTES_MAX,
         RequestOp::Status
         | RequestOp::FinishUpgrade
         | RequestOp::Nodes
+        | RequestOp::ReplyPart { .. }
         | RequestOp::Watch { .. }
         | RequestOp::Unwatch { .. } => 0, // replied to at once
     };
@@ -113,6 +128,9 @@ fn op_bytes(op: &Op) -> usize {
     match op {
         Op::Open | Op::Close | Op::Settle => 0,
         Op::Txn(txn) => txn.memory_bytes(),
+        Op::Program(program) => program.len(),
+        Op::Effects(effects) => effects.encoded_bytes(),
+        Op::Load(load) => load.key.len() + elements_bytes(&load.elements) + size_of_val(load.elements.as_slice()),
         Op::Put { key, value, .. } => key.len() + value.len(),
         Op::Del { key, .. } => key.len(),
         Op::Cas {

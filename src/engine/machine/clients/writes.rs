@@ -4,18 +4,20 @@
 //! * `entries-decode`: A leader proposes only commands that it has decoded. The Redis and debug ports build their
 //!   requests without the request decoder, and a chosen entry that cannot be decoded stops every node.
 
+use super::large_replies::{HELD_BYTES_MAX, LargeReplies};
+use super::programs::{NextEntry, Prepared, Programs};
 use super::reply::{Requester, check_valid_until, not_done, refuse, refused, reply};
+use super::runner::Runner;
 use super::write_queue::{QueuedWrite, WriteQueue};
-use crate::kv::{Applied, Command, State};
+use crate::kv::{Answer, Applied, Command, Op, State};
 use crate::machine::agreement::Agreement;
 use crate::machine::io::{Effect, Settings};
-use crate::machine::log_time::Stamps;
-use crate::machine::quota::QuotaCheck;
+use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_paxos::{Entry, EntryKind, Role, Slot};
-use synod_proto::wire::body::Batch;
+use synod_proto::wire::body::{Batch, command_bytes};
 use synod_proto::wire::{Code, DecodeError, Outcome, Served};
 
 /// Maximum number of requesters waiting for one change of version or members.
@@ -26,6 +28,8 @@ const CHANGE_WAITERS_MAX: usize = 1_000;
 pub(in crate::machine) struct Writes {
     queue: WriteQueue,
     proposed: BTreeMap<Slot, ProposedBatch>,
+    pub(super) programs: Programs,
+    large_replies: LargeReplies,
     /// For these see [`Settings`].
     window_slots: u64,
     window_bytes: usize,
@@ -40,7 +44,27 @@ pub(in crate::machine) struct ProposedBatch {
     pub(super) waiters: Vec<Waiter>,
     /// The most that its writes add to the usage, bytes.
     pub(super) growth: u64,
+    /// The replies that are too large for the entry, by the index of their command.
+    pub(super) large_replies: BTreeMap<usize, Bytes>,
 }
+
+/// A batch that is being formed.
+struct Forming<'a> {
+    next: &'a NextEntry<'a>,
+    batch: Batch,
+    waiters: Vec<Waiter>,
+    /// The size of its commands, as the queue counts it.
+    bytes: usize,
+    /// The most that the open entries add to the usage, and the same for this one.
+    open_growth: u64,
+    growth: u64,
+    /// Bytes of the large replies that are held for other entries.
+    held_bytes: usize,
+    large_replies: BTreeMap<usize, Bytes>,
+}
+
+/// An entry that was applied with its commands, and their results.
+type Results<'a> = ((&'a Entry, &'a [Command<&'a [u8]>]), Vec<Applied>);
 
 /// The requester of one command of a batch.
 #[derive(Debug)]
@@ -55,6 +79,8 @@ impl Writes {
         Writes {
             queue: WriteQueue::default(),
             proposed: BTreeMap::new(),
+            programs: Programs::default(),
+            large_replies: LargeReplies::default(),
             window_slots: settings.window_slots,
             window_bytes: settings.window_bytes,
             batch_bytes: settings.batch_bytes,
@@ -71,7 +97,7 @@ impl Writes {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.queue.is_empty() && self.proposed.is_empty()
+        self.queue.is_empty() && self.proposed.is_empty() && self.large_replies.is_empty()
     }
 
     /// Queues a write.
@@ -95,7 +121,8 @@ impl Writes {
     /// Whether another batch can be proposed. Batches that are chosen and wait for an earlier slot to be applied count
     /// as open: while a new leader fetches such slots, the memory of waiting requests stays bounded.
     pub(in crate::machine) fn can_propose(&self, agreement: &Agreement<'_>) -> bool {
-        matches!(agreement.role, Role::Leader(_)) && !self.queue.is_empty() && self.has_window(agreement)
+        let is_waiting = self.queue.begins_with_program() && !self.programs.can_run();
+        matches!(agreement.role, Role::Leader(_)) && !self.queue.is_empty() && !is_waiting && self.has_window(agreement)
     }
 
     /// Whether writes are queued, and a batch has room for more.
@@ -118,53 +145,55 @@ impl Writes {
     pub(in crate::machine) fn next_batch(
         &mut self,
         now: Time,
-        (stamp, unix_ms): Stamps,
-        quota: QuotaCheck<'_>,
+        next: &NextEntry<'_>,
+        runner: &mut Runner,
         agreement: &Agreement<'_>,
         effects: &mut Vec<Effect>,
     ) -> Option<ProposedBatch> {
-        let bytes_max = self.batch_bytes;
-        let mut batch = Batch::new(stamp, unix_ms, self.queue.bytes().min(bytes_max));
-        let (mut waiters, mut bytes) = (Vec::new(), 0);
-        let (open_growth, mut growth) = (self.proposed.values().map(|open| open.growth).sum::<u64>(), 0);
-        while let Some(write) = self
-            .queue
-            .pop_fitting(bytes_max.saturating_sub(bytes), waiters.is_empty())
-        {
-            if now >= write.deadline {
-                reply(write.requester, not_done(Code::Expired), agreement, effects);
-                continue;
-            }
-            // Its client may have lost the connection and be reading to learn the outcome (`uncertain-write-is-decided`).
-            if now.since(write.since) > self.queued_max {
-                reply(write.requester, not_done(Code::Busy), agreement, effects);
-                continue;
-            }
-            // Every check comes before the push: a command in the batch must have a waiter.
-            let pushed = check_valid_until(&write.command, stamp.time).and_then(|()| {
-                let most = quota
-                    .admit(&write.command.op, open_growth + growth)
-                    .map_err(over_quota)?;
-                batch.try_push(&write.command).map_err(undecodable)?;
-                Ok(most)
-            });
-            match pushed {
-                Ok(most) => growth += most,
-                Err(refusal) => {
-                    reply(write.requester, refusal, agreement, effects);
-                    continue;
+        let (stamp, unix_ms) = next.stamps;
+        let held = self.proposed.values().flat_map(|open| open.large_replies.values());
+        let mut forming = Forming {
+            next,
+            batch: Batch::new(stamp, unix_ms, self.queue.bytes().min(self.batch_bytes)),
+            waiters: Vec::new(),
+            bytes: 0,
+            open_growth: self.proposed.values().map(|open| open.growth).sum(),
+            growth: 0,
+            held_bytes: held.map(Bytes::len).sum::<usize>() + self.large_replies.bytes(),
+            large_replies: BTreeMap::new(),
+        };
+        self.programs.begin_batch(stamp.ballot);
+        while let Some(write) = self.queue.pop_fitting(
+            self.batch_bytes.saturating_sub(forming.bytes),
+            forming.waiters.is_empty(),
+        ) {
+            let added = if now >= write.deadline {
+                Err(not_done(Code::Expired))
+            } else if now.since(write.since) > self.queued_max {
+                // Its client may have lost the connection and be reading to learn the outcome (`uncertain-write-is-decided`).
+                Err(not_done(Code::Busy))
+            } else {
+                forming.add(&write, &mut self.programs, runner)
+            };
+            match added {
+                Ok(true) => {}
+                Ok(false) => {
+                    self.queue.push_front(write);
+                    break;
                 }
+                Err(refusal) => reply(write.requester, refusal, agreement, effects),
             }
-            bytes += write.bytes;
-            waiters.push(Waiter {
-                requester: Some(write.requester),
-                deadline: write.deadline,
-            });
         }
-        (!waiters.is_empty()).then(|| ProposedBatch {
-            entry: batch.seal(),
-            waiters,
-            growth,
+        if forming.waiters.is_empty() {
+            return None;
+        }
+        let entry = forming.batch.seal();
+        self.programs.end_batch(next.slot, &entry);
+        Some(ProposedBatch {
+            entry,
+            waiters: forming.waiters,
+            growth: forming.growth,
+            large_replies: forming.large_replies,
         })
     }
 
@@ -175,8 +204,16 @@ impl Writes {
 
     /// A change of version or members was proposed in `slot`.
     pub(in crate::machine) fn on_change_proposed(&mut self, slot: Slot, entry: Entry) {
-        let (waiters, growth) = (Vec::new(), 0);
-        self.proposed.insert(slot, ProposedBatch { entry, waiters, growth });
+        let (waiters, growth, large_replies) = (Vec::new(), 0, BTreeMap::new());
+        self.proposed.insert(
+            slot,
+            ProposedBatch {
+                entry,
+                waiters,
+                growth,
+                large_replies,
+            },
+        );
     }
 
     /// Adds a requester that waits for the proposed change of this kind. Returns false if there is none, or if too many
@@ -201,7 +238,50 @@ impl Writes {
 
     /// Takes the batch that this node proposed in `slot`, once the slot is applied.
     pub(in crate::machine) fn take_proposed(&mut self, slot: Slot) -> Option<ProposedBatch> {
+        self.programs.on_applied(slot);
         self.proposed.remove(&slot)
+    }
+
+    /// `done-after-apply`: answers the requesters of a batch whose slot was applied as `chosen`. Another leader's entry
+    /// may have been chosen in that slot: then the outcome of this batch is unknown.
+    pub(in crate::machine) fn answer(
+        &mut self,
+        mut batch: ProposedBatch,
+        ((chosen, commands), applied): Results<'_>,
+        state: &State,
+        agreement: &Agreement<'_>,
+        effects: &mut Vec<Effect>,
+    ) {
+        if batch.entry != *chosen {
+            return batch.give_up(agreement, effects);
+        }
+        if let (EntryKind::Version, Some(Applied::Done(done))) = (chosen.kind, applied.first()) {
+            return batch.answer_all(&Outcome::Done(Served::Done(done.clone())), agreement, effects);
+        }
+        assert_eq!(
+            batch.waiters.len(),
+            applied.len(),
+            "done-after-apply: one outcome for each command of a batch"
+        );
+        for (index, (waiter, applied)) in batch.waiters.into_iter().zip(applied).enumerate() {
+            let Some(requester) = waiter.requester else { continue };
+            let outcome = match (applied, batch.large_replies.remove(&index)) {
+                // If another copy ran, in an earlier slot, this reply is not the true one.
+                (Applied::Done(done), Some(reply))
+                    if done.answer == Answer::ReplyLost && done.slot == state.applied() =>
+                {
+                    self.large_replies.begin(requester, done, reply, waiter.deadline)
+                }
+                (Applied::Done(done), _) => Outcome::Done(Served::Done(done)),
+                (Applied::Refused(refusal), _) => refused(refusal, &commands[index], state),
+            };
+            reply(requester, outcome, agreement, effects);
+        }
+    }
+
+    /// The next part of a large reply that a peer fetches.
+    pub(in crate::machine) fn reply_part(&mut self, requester: Requester, offset: u32) -> Outcome {
+        self.large_replies.part(requester, offset)
     }
 
     /// Gives up the batches that phase 1 did not find. Their slots are free again, and the next batch may take one of
@@ -237,8 +317,54 @@ impl Writes {
 
     /// Takes the requesters of proposed writes whose deadline has passed. The writes stay proposed.
     pub(super) fn take_expired_proposed(&mut self, now: Time) -> Vec<Requester> {
+        self.large_replies.drop_expired(now);
         let batches = self.proposed.values_mut();
         batches.flat_map(|batch| batch.take_expired(now)).collect()
+    }
+}
+
+impl Forming<'_> {
+    /// Adds a write, or what takes the place of a program. Returns false if it must wait for a later batch. Every check
+    /// comes before the push: a command in the batch must have a waiter.
+    fn add(&mut self, write: &QueuedWrite, programs: &mut Programs, runner: &mut Runner) -> Result<bool, Outcome> {
+        let (command, pending) = (&write.command, self.open_growth + self.growth);
+        check_valid_until(command, self.next.stamps.0.time)?;
+        if let Op::Program(program) = &command.op {
+            if self.held_bytes >= HELD_BYTES_MAX {
+                return Err(refuse(Code::Busy, "large replies fill their memory".into()));
+            }
+            let (op, growth, large_reply) =
+                match programs.prepare((command, program), (&self.batch, self.next), pending, runner) {
+                    Prepared::Propose {
+                        op,
+                        growth,
+                        large_reply,
+                    } => (op, growth, large_reply),
+                    Prepared::Wait => return Ok(false),
+                    Prepared::Refuse(refusal) => return Err(refusal),
+                };
+            self.growth += growth + self.next.quota.state.growth_max(&op);
+            let command = Command { op, ..*command };
+            self.batch
+                .try_push(&command)
+                .expect("entries-decode: the request and its effects were checked");
+            self.bytes += command_bytes(&command);
+            if let Some(reply) = large_reply {
+                self.held_bytes += reply.len();
+                self.large_replies.insert(self.waiters.len(), reply);
+            }
+        } else {
+            let growth = self.next.quota.admit(&command.op, pending).map_err(over_quota)?;
+            programs.on_native_write(&self.batch);
+            self.batch.try_push(command).map_err(undecodable)?;
+            self.growth += growth;
+            self.bytes += write.bytes;
+        }
+        self.waiters.push(Waiter {
+            requester: Some(write.requester),
+            deadline: write.deadline,
+        });
+        Ok(true)
     }
 }
 
@@ -254,37 +380,6 @@ fn undecodable(error: DecodeError) -> Outcome {
 }
 
 impl ProposedBatch {
-    /// `done-after-apply`: answers the requesters of a batch whose slot was applied as `chosen`. Another leader's entry
-    /// may have been chosen in that slot: then the outcome of this batch is unknown.
-    pub(in crate::machine) fn on_applied(
-        self,
-        (chosen, commands): (&Entry, &[Command<&[u8]>]),
-        applied: Vec<Applied>,
-        state: &State,
-        agreement: &Agreement<'_>,
-        effects: &mut Vec<Effect>,
-    ) {
-        if self.entry != *chosen {
-            return self.give_up(agreement, effects);
-        }
-        if let (EntryKind::Version, Some(Applied::Done(done))) = (chosen.kind, applied.first()) {
-            return self.answer_all(&Outcome::Done(Served::Done(done.clone())), agreement, effects);
-        }
-        assert_eq!(
-            self.waiters.len(),
-            applied.len(),
-            "done-after-apply: one outcome for each command of a batch"
-        );
-        for (index, (waiter, applied)) in self.waiters.into_iter().zip(applied).enumerate() {
-            let Some(requester) = waiter.requester else { continue };
-            let outcome = match applied {
-                Applied::Done(done) => Outcome::Done(Served::Done(done)),
-                Applied::Refused(refusal) => refused(refusal, &commands[index], state),
-            };
-            reply(requester, outcome, agreement, effects);
-        }
-    }
-
     /// Number of its writes.
     pub(in crate::machine) fn writes(&self) -> usize {
         self.waiters.len()

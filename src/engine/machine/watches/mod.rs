@@ -550,7 +550,7 @@ fn change_bytes(change: &Recorded, content: RangeContent) -> usize {
 fn key_change(change: &Recorded, range: &Range) -> KeyChange {
     let value = change.value().map(|value| match range.content {
         RangeContent::Values => value.clone(),
-        RangeContent::Keys | RangeContent::Count => Bytes::new(),
+        RangeContent::Keys | RangeContent::Count | RangeContent::Tagged => Bytes::new(),
     });
     KeyChange {
         revision: change.revision(),

@@ -86,6 +86,7 @@ impl Header {
             out.u64(timeline.unix_ms);
             timeline.guarded_until.put(&mut out);
             out.flag(timeline.is_restored);
+            timeline.floor.put(&mut out);
             out.u64(self.taken_unix_ms);
         }
         let crc = crc32fast::hash(&bytes);
@@ -104,7 +105,7 @@ impl Header {
         let more = match self.format() {
             FORMAT_1 => 0,
             FORMAT_2 => 8 + 2,
-            _ => 8 + 2 + 10 + 8 + 8 + 1 + 8,
+            _ => 8 + 2 + 10 + 8 + 8 + 1 + 8 + 8,
         };
         HEADER_PREFIX_BYTES + 8 + 8 * 8 + 8 + 1 + 2 * self.members.len() + more + 4
     }
@@ -143,6 +144,7 @@ impl Header {
                 unix_ms: from.count("unix time")?,
                 guarded_until: LogTime::take(&mut from, "guarded until")?,
                 is_restored: from.flag("restored")?,
+                floor: Slot::take(&mut from, "floor")?,
             };
             taken_unix_ms = from.count("taken")?;
         }

@@ -90,7 +90,7 @@ pub fn json(served: &Served) -> Value {
         Served::Compacted { after } => {
             object.insert("after".into(), (*after).into());
         }
-        Served::Unwatched => {}
+        Served::Unwatched | Served::ReplyPart { .. } => {}
         Served::Status(text) => return serde_json::from_str(text).unwrap_or_else(|_| json!({ "text": text })),
     }
     Value::Object(object)
@@ -153,7 +153,11 @@ fn put_answer(object: &mut Map<String, Value>, answer: &Answer) {
             object.insert("answers".into(), answer.answers.iter().map(action_json).collect());
         }
         Answer::Page(page) => put_page(object, page, true),
-        Answer::Never => {}
+        Answer::Never | Answer::ReplyLost => {}
+        Answer::Program(reply) => put_bytes(object, "reply", reply),
+        Answer::Elements(page) => {
+            object.insert("elements".into(), page.elements.len().into());
+        }
         Answer::Version(version) => {
             object.insert("protocol".into(), (*version).into());
         }

@@ -71,7 +71,7 @@ pub fn lines(served: &Served) -> Vec<String> {
         Served::Members(view) => vec![format!("config {}", view.config)],
         Served::Changes(changes) => changes.changes.iter().map(change_line).collect(),
         Served::Compacted { after } => vec![format!("after {after}")],
-        Served::Unwatched => Vec::new(),
+        Served::Unwatched | Served::ReplyPart { .. } => Vec::new(),
     }
 }
 
@@ -142,6 +142,9 @@ fn answer_lines(answer: &Answer) -> Vec<String> {
         Answer::Txn(answer) => txn_lines(answer),
         Answer::Page(page) => page_lines(page, true),
         Answer::Never => vec!["never".into()],
+        Answer::Program(reply) => vec![format!("reply {}", quote(reply))],
+        Answer::ReplyLost => vec!["reply lost".into()],
+        Answer::Elements(page) => vec![format!("elements {}", page.elements.len())],
         Answer::Version(version) => vec![format!("protocol {version}")],
     }
 }

@@ -245,7 +245,8 @@ fn keys_of(op: &RequestOp) -> Option<(&[u8], usize)> {
             };
             Some((key, keys))
         }
-        RequestOp::Get { key } | RequestOp::GetStale { key, .. } => Some((key, 1)),
+        RequestOp::Get { key } | RequestOp::GetStale { key, .. } | RequestOp::Elements { key, .. } => Some((key, 1)),
+        RequestOp::ReadProgram(_) => Some((&[], 0)),
         RequestOp::Query(query) | RequestOp::QueryStale { query, .. } => match query {
             Query::Keys(keys) => Some((keys.first().map_or(&[][..], |key| key), keys.len())),
             Query::Range(_) | Query::Changes { .. } => Some((&[], 0)),
@@ -254,6 +255,7 @@ fn keys_of(op: &RequestOp) -> Option<(&[u8], usize)> {
         | RequestOp::FinishUpgrade
         | RequestOp::Members(_)
         | RequestOp::Nodes
+        | RequestOp::ReplyPart { .. }
         | RequestOp::Watch { .. }
         | RequestOp::Unwatch { .. } => None,
     }

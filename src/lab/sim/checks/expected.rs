@@ -7,6 +7,7 @@
 //! Not here: which writes run, and that none runs twice (`replies`).
 
 mod actions;
+mod effects;
 mod queries;
 
 use bytes::Bytes;
@@ -18,7 +19,10 @@ use synod_proto::kv::{Answer, Done, EntryContent, Expect, Op, Previous, Stamp, V
 /// One value of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Item {
+    /// Empty in a collection.
     value: Bytes,
+    /// Its kind and elements.
+    collection: Option<(u8, BTreeMap<Bytes, Bytes>)>,
     created: u64,
     version: u64,
     /// When it expires, and the number of the action that said so.
@@ -96,6 +100,8 @@ impl Expected {
         let answer = match op {
             Op::Open | Op::Close => unreachable!("{} changes no key", op.name()),
             Op::Settle => Answer::Never,
+            Op::Program(_) | Op::Load(_) => unreachable!("no simulated entry has a {}", op.name()),
+            Op::Effects(effects) => self.effects(effects),
             Op::Txn(txn) => Answer::Txn(self.txn(txn)),
             Op::Put {
                 key,
@@ -145,6 +151,7 @@ impl Expected {
         let before = self.present.get(key).cloned();
         let item = value.map(|value| Item {
             value: value.clone(),
+            collection: None,
             created: before.as_ref().map_or(self.revision, |before| before.created),
             version: self.revision,
             expiry: None,

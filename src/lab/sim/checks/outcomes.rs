@@ -37,7 +37,7 @@ pub(in crate::sim) fn name_of(op: &Op) -> Option<Bytes> {
             Some(Action::Get { key }) if !key.starts_with(lock::PREFIX.as_bytes()) => Some(key.clone()),
             _ => None,
         },
-        Op::Del { .. } | Op::Open | Op::Close | Op::Settle => None,
+        Op::Del { .. } | Op::Open | Op::Close | Op::Settle | Op::Program(_) | Op::Effects(_) | Op::Load(_) => None,
     }
 }
 

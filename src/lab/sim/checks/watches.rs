@@ -72,7 +72,7 @@ impl Expected {
             key: key.clone(),
             value: value.as_ref().map(|value| match range.content {
                 RangeContent::Values => value.clone(),
-                RangeContent::Keys | RangeContent::Count => Default::default(),
+                RangeContent::Keys | RangeContent::Count | RangeContent::Tagged => Default::default(),
             }),
         });
         shown.collect()

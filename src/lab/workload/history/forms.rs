@@ -269,7 +269,7 @@ fn of_range(range: &Range) -> Value {
         object["reverse"] = json!(true);
     }
     match range.content {
-        RangeContent::Values => {}
+        RangeContent::Values | RangeContent::Tagged => {}
         RangeContent::Keys => object["only"] = json!("keys"),
         RangeContent::Count => object["only"] = json!("count"),
     }

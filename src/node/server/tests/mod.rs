@@ -70,14 +70,12 @@ impl OneNode {
             ..Config::new(NodeId(1), [vec![own], others].concat())
         };
         change(&mut config);
-        let mut node = Node::start(config).unwrap();
-        let (address, debug) = (
-            node.local_address().unwrap(),
-            node.server().address(Port::Debug).unwrap(),
-        );
-        let http = node.server().address(Port::Http).unwrap();
         let (errands, inbox) = mpsc::channel::<Option<Errand>>();
+        let (started, addresses) = mpsc::channel();
         let thread = std::thread::spawn(move || {
+            let mut node = Node::start(config).unwrap();
+            let [debug, http] = [Port::Debug, Port::Http].map(|port| node.server().address(port).unwrap());
+            started.send((node.local_address().unwrap(), debug, http)).unwrap();
             loop {
                 match inbox.try_recv() {
                     Ok(Some(errand)) => errand(&mut node),
@@ -87,6 +85,7 @@ impl OneNode {
                 node.turn().unwrap();
             }
         });
+        let (address, debug, http) = addresses.recv().unwrap();
         OneNode {
             address,
             debug,

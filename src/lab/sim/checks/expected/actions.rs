@@ -104,6 +104,7 @@ impl Expected {
         let version = self.revision + 1;
         Some(Item {
             value,
+            collection: None,
             created: before.map_or(version, |before| before.created),
             version,
             expiry,

@@ -1,0 +1,65 @@
+//! A collection: the value of a key that is a type tag and an ordered map of byte strings.
+//!
+//! It keeps the sum of its elements' digests, so the digest of the state depends neither on the shape of the tree nor on
+//! the order in which the elements came.
+//!
+//! Not here: the map itself (`tree`), and what the tags and subkeys mean (`synod-redis`).
+
+use super::digest;
+use super::tree::{Garbage, Tree};
+
+/// A collection with more elements is freed over several turns.
+const DROPPED_AT_ONCE_MAX: usize = 1024;
+
+/// A type tag and an ordered map. Clones take constant time.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Collection {
+    kind: u8,
+    elements: Tree,
+    /// The sum of [`digest::of_element`] over all elements.
+    sum: u64,
+}
+
+impl Collection {
+    /// A collection without elements.
+    pub(super) fn new(kind: u8) -> Collection {
+        Collection {
+            kind,
+            ..Collection::default()
+        }
+    }
+
+    /// The tag that it was created with.
+    pub fn kind(&self) -> u8 {
+        self.kind
+    }
+
+    /// Subkeys and their values.
+    pub fn elements(&self) -> &Tree {
+        &self.elements
+    }
+
+    pub(super) fn sum(&self) -> u64 {
+        self.sum
+    }
+
+    pub(super) fn insert(&mut self, subkey: &[u8], value: &[u8]) {
+        let sum = &mut self.sum;
+        *sum = sum.wrapping_add(digest::of_element(subkey, value));
+        let replaced = |old: &[u8]| *sum = sum.wrapping_sub(digest::of_element(subkey, old));
+        self.elements.insert_with(subkey, value, replaced);
+    }
+
+    pub(super) fn cut(&mut self, rank: usize, count: usize) {
+        let sum = &mut self.sum;
+        let removed = |subkey: &[u8], value: &[u8]| *sum = sum.wrapping_sub(digest::of_element(subkey, value));
+        self.elements.cut(rank, count, removed);
+    }
+
+    /// Drops it, or leaves that to `garbage` if it is large.
+    pub(super) fn retire(self, garbage: &mut Garbage) {
+        if self.elements.len() > DROPPED_AT_ONCE_MAX {
+            garbage.push(self.elements);
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! What an effect does to its key.
+//!
+//! `effects-have-one-meaning`: [`apply`] is the only function that interprets effects. The leader's overlay and every
+//! node's state both use it, so they agree. It skips an effect that does not fit, and never panics.
+//!
+//! Not here: where drafts are kept ([`super::overlay`] at the leader, [`super::staged`] while an entry is applied).
+
+use super::collection::Collection;
+use super::effect::{Deadline, Effect};
+use super::stored::Stored;
+use crate::program::{Found, Value};
+use bytes::{Bytes, BytesMut};
+use synod_paxos::LogTime;
+
+/// A key that effects are changing. It has no revisions yet.
+#[derive(Clone, Debug)]
+pub(super) struct Draft {
+    pub(super) content: Content,
+    pub(super) deadline: Option<LogTime>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Content {
+    String(Bytes),
+    Collection(Collection),
+}
+
+/// Keys that effects can change.
+pub(super) trait Drafts {
+    /// The key, unless it is absent or due.
+    fn find(&self, key: &[u8]) -> Option<Found<'_>>;
+
+    /// A copy of a key that [`Drafts::find`] finds.
+    fn copy(&self, key: &[u8]) -> Option<Draft>;
+
+    /// A key that [`Drafts::find`] finds, to change it in place.
+    fn edit(&mut self, key: &[u8]) -> Option<&mut Draft>;
+
+    /// Replaces or removes a key.
+    fn set(&mut self, key: &[u8], draft: Option<Draft>);
+}
+
+/// Applies `effect`, which has passed [`Effect::check`].
+pub(super) fn apply(effect: Effect<'_>, keys: &mut dyn Drafts) {
+    let Some(key) = effect.changed_key() else { return };
+    let found = keys.find(key);
+    let kept = found.and_then(|found| found.deadline);
+    let resolve = |deadline| match deadline {
+        Deadline::Never => None,
+        Deadline::At(time) => Some(time),
+        Deadline::Keep => kept,
+    };
+    let new = |content, deadline| Some(Draft { content, deadline });
+    match (effect, found.map(|found| found.value)) {
+        (Effect::Put { value, deadline, .. }, _) => {
+            let value = Bytes::copy_from_slice(value);
+            keys.set(key, new(Content::String(value), resolve(deadline)));
+        }
+        (Effect::Write { offset, part, .. }, None) => {
+            keys.set(key, new(Content::String(written(Bytes::new(), offset, part)), None));
+        }
+        (Effect::Write { offset, part, .. }, Some(Value::String(_))) => {
+            if let Some(Content::String(value)) = keys.edit(key).map(|draft| &mut draft.content) {
+                *value = written(std::mem::take(value), offset, part);
+            }
+        }
+        (Effect::SetDeadline { deadline, .. }, Some(_)) => {
+            if let Some(draft) = keys.edit(key) {
+                draft.deadline = resolve(deadline);
+            }
+        }
+        (Effect::Remove { .. }, Some(_)) => keys.set(key, None),
+        (Effect::Copy { from, .. }, _) => {
+            if let Some(copy) = keys.find(from).and_then(|_| keys.copy(from)) {
+                keys.set(key, Some(copy));
+            }
+        }
+        (Effect::Create { kind, .. }, _) => keys.set(key, new(Content::Collection(Collection::new(kind)), None)),
+        (Effect::Insert { subkey, value, .. }, Some(Value::Collection { .. })) => {
+            if let Some(Content::Collection(collection)) = keys.edit(key).map(|draft| &mut draft.content) {
+                collection.insert(subkey, value);
+            }
+        }
+        (Effect::Cut { rank, count, .. }, Some(Value::Collection { elements, .. })) => {
+            let count = count.min((elements.len() as u64).saturating_sub(rank));
+            if count > 0
+                && let Some(Content::Collection(collection)) = keys.edit(key).map(|draft| &mut draft.content)
+            {
+                collection.cut(rank as usize, count as usize);
+            }
+        }
+        (
+            Effect::Write { .. }
+            | Effect::SetDeadline { .. }
+            | Effect::Remove { .. }
+            | Effect::Insert { .. }
+            | Effect::Cut { .. }
+            | Effect::Publish { .. }
+            | Effect::Event { .. },
+            _,
+        ) => {}
+    }
+}
+
+/// `value` with `part` at `offset`. Copies `value` only if it is shared.
+fn written(value: Bytes, offset: u32, part: &[u8]) -> Bytes {
+    let mut value = BytesMut::from(value);
+    let (start, end) = (offset as usize, offset as usize + part.len());
+    value.resize(value.len().max(end), 0);
+    value[start..end].copy_from_slice(part);
+    value.freeze()
+}
+
+impl Draft {
+    /// A copy of a stored key.
+    pub(super) fn of(stored: &Stored) -> Draft {
+        Draft {
+            content: match stored.collection() {
+                Some(collection) => Content::Collection(collection.clone()),
+                None => Content::String(stored.to_versioned().value),
+            },
+            deadline: stored.found().deadline,
+        }
+    }
+
+    pub(super) fn found(&self) -> Found<'_> {
+        Found {
+            value: match &self.content {
+                Content::String(value) => Value::String(value),
+                Content::Collection(collection) => collection.into(),
+            },
+            deadline: self.deadline,
+        }
+    }
+}
+
+impl<'a> From<&'a Collection> for Value<'a> {
+    fn from(collection: &'a Collection) -> Value<'a> {
+        Value::Collection {
+            kind: collection.kind(),
+            elements: collection.elements(),
+        }
+    }
+}
+
+impl Found<'_> {
+    /// Whether its deadline has passed at `now`.
+    pub(super) fn is_due(&self, now: LogTime) -> bool {
+        self.deadline.is_some_and(|deadline| deadline <= now)
+    }
+}

@@ -1,0 +1,100 @@
+//! The messages and events of the last programs, for this node's subscribers.
+//!
+//! They are not part of the replicated state: a node that starts, or installs a snapshot, begins anew.
+//!
+//! `publish-once`: A notice is added when its effect is applied, and never for a repeat or a copy that was refused.
+
+use super::effect::Effect;
+use bytes::Bytes;
+use std::collections::VecDeque;
+use synod_paxos::Slot;
+
+/// Most memory of the notices, bytes. Only a turn that catches up adds so much.
+const NOTICES_BYTES_MAX: usize = 64 << 20;
+/// Memory of the notices that are kept after their turn, bytes.
+const KEPT_BYTES: usize = 256 << 10;
+
+/// A message or an event.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Notice {
+    /// The slot of its program.
+    pub slot: Slot,
+    /// The store's revision after its program.
+    pub revision: u64,
+    /// What it says.
+    pub what: What,
+}
+
+/// What a [`Notice`] says.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the names say it")]
+pub enum What {
+    /// See [`Effect::Publish`].
+    Message { channel: Bytes, message: Bytes },
+    /// See [`Effect::Event`].
+    Event { key: Bytes, code: u8 },
+}
+
+/// Recent notices in the order of the log.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Notices {
+    recent: VecDeque<Notice>,
+    bytes: usize,
+    /// All notices after this slot are here.
+    complete_after: Slot,
+}
+
+impl Notices {
+    pub(super) fn beginning_after(slot: Slot) -> Notices {
+        Notices {
+            complete_after: slot,
+            ..Notices::default()
+        }
+    }
+
+    /// Adds the notice of `effect`, if it has one.
+    pub(super) fn push(&mut self, slot: Slot, revision: u64, effect: Effect<'_>) {
+        let copy = Bytes::copy_from_slice;
+        let what = match effect {
+            Effect::Publish { channel, message } => What::Message {
+                channel: copy(channel),
+                message: copy(message),
+            },
+            Effect::Event { key, code } => What::Event { key: copy(key), code },
+            _ => return,
+        };
+        let notice = Notice { slot, revision, what };
+        self.bytes += notice.bytes();
+        self.recent.push_back(notice);
+        self.forget(NOTICES_BYTES_MAX);
+    }
+
+    /// A turn begins, so the subscribers have all notices so far.
+    pub(super) fn on_turn(&mut self) {
+        self.forget(KEPT_BYTES);
+    }
+
+    fn forget(&mut self, bytes_max: usize) {
+        while self.bytes > bytes_max
+            && let Some(first) = self.recent.pop_front()
+        {
+            self.bytes -= first.bytes();
+            self.complete_after = first.slot;
+        }
+    }
+
+    pub(super) fn after(&self, slot: Slot) -> Option<impl ExactSizeIterator<Item = &Notice>> {
+        let first = self.recent.partition_point(|notice| notice.slot <= slot);
+        (slot >= self.complete_after).then(|| self.recent.range(first..))
+    }
+}
+
+impl Notice {
+    fn bytes(&self) -> usize {
+        size_of::<Notice>()
+            + match &self.what {
+                What::Message { channel, message } => channel.len() + message.len(),
+                What::Event { key, .. } => key.len(),
+            }
+    }
+}

@@ -1,0 +1,102 @@
+//! What a leader expects of its open entries: the keys as their programs left them, and the keys that their native writes
+//! may change.
+//!
+//! A program sees the applied state through the overlay, so it can run while earlier entries are open. A key leaves when
+//! the entry of its last change is applied.
+//!
+//! Not here: a running program ([`super::run`]), and why the expectation holds (`machine::clients::programs`).
+
+use super::command::Op;
+use super::draft::Draft;
+use super::key::Key;
+use super::txn::Action;
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound;
+use synod_paxos::Slot;
+
+/// The expected changes of the entries after the applied state.
+#[derive(Debug, Default)]
+pub struct Overlay {
+    pub(super) keys: BTreeMap<Key, Pending>,
+    /// Keys that an open native write may change, each with the last slot that has one.
+    marks: BTreeMap<Key, Slot>,
+    /// The keys of both maps, with each slot that put them there. Each list is ascending.
+    changed: VecDeque<(Slot, Key)>,
+    marked: VecDeque<(Slot, Key)>,
+}
+
+/// A key that a program of an open entry has changed.
+#[derive(Clone, Debug)]
+pub(super) struct Pending {
+    /// `None`: it is removed.
+    pub(super) draft: Option<Draft>,
+    /// The slot of its last change.
+    pub(super) slot: Slot,
+}
+
+impl Overlay {
+    /// Whether nothing is expected.
+    pub fn is_empty(&self) -> bool {
+        self.keys.is_empty() && self.marks.is_empty()
+    }
+
+    /// `programs-wait-for-native-writes`: marks the keys that `op`, which is proposed in `slot`, may change.
+    pub fn mark(&mut self, slot: Slot, op: &Op<impl AsRef<[u8]>>) {
+        match op {
+            Op::Put { key, .. } | Op::Del { key, .. } | Op::Cas { key, .. } => self.mark_key(slot, key.as_ref()),
+            Op::Load(load) => self.mark_key(slot, load.key.as_ref()),
+            Op::Txn(txn) => {
+                let writes = txn.actions().filter(|action| !matches!(action, Action::Get { .. }));
+                writes.for_each(|action| self.mark_key(slot, action.key().as_ref()));
+            }
+            Op::Open | Op::Close | Op::Settle | Op::Program(_) | Op::Effects(_) => {}
+        }
+    }
+
+    fn mark_key(&mut self, slot: Slot, key: &[u8]) {
+        let key = Key::from(key);
+        if self.marks.insert(key.clone(), slot) != Some(slot) {
+            self.marked.push_back((slot, key));
+        }
+    }
+
+    /// The last open slot with a native write that may change `key`.
+    pub(super) fn mark_of(&self, key: &[u8]) -> Option<Slot> {
+        self.marks.get(key).copied()
+    }
+
+    /// The first marked key within the bounds, and its slot.
+    pub(super) fn first_mark(&self, bounds: (Bound<&[u8]>, Bound<&[u8]>)) -> Option<(&[u8], Slot)> {
+        let (key, slot) = self.marks.range::<[u8], _>(bounds).next()?;
+        Some((key, *slot))
+    }
+
+    /// Sets a key, and returns what the overlay had for it.
+    pub(super) fn insert(&mut self, key: Key, pending: Pending) -> Option<Pending> {
+        let slot = pending.slot;
+        let before = self.keys.insert(key.clone(), pending);
+        if before.as_ref().is_none_or(|before| before.slot != slot) {
+            self.changed.push_back((slot, key));
+        }
+        before
+    }
+
+    /// Forgets what the state shows by itself, now that it has applied `applied`.
+    pub fn on_applied(&mut self, applied: Slot) {
+        while let Some(key) = pop_applied(&mut self.changed, applied) {
+            if self.keys.get(&key).is_some_and(|pending| pending.slot <= applied) {
+                self.keys.remove(&key);
+            }
+        }
+        while let Some(key) = pop_applied(&mut self.marked, applied) {
+            if self.marks.get(&key).is_some_and(|slot| *slot <= applied) {
+                self.marks.remove(&key);
+            }
+        }
+    }
+}
+
+fn pop_applied(keys: &mut VecDeque<(Slot, Key)>, applied: Slot) -> Option<Key> {
+    keys.front().filter(|(slot, _)| *slot <= applied)?;
+    keys.pop_front().map(|(_, key)| key)
+}

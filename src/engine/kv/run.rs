@@ -1,0 +1,498 @@
+//! A running program's view: the applied state, seen through an overlay that takes the program's effects. Invariants:
+//! * `programs-wait-for-native-writes`: A program reads no key that an open native write may change, and scans past none.
+//! * `units-are-bounded`: A unit that exceeds its steps, its bytes of effects or the quota has no effect. Once it has met
+//!   such a bound, every later call fails too, so no script can catch the error and go on.
+
+use super::command::Command;
+use super::draft::{self, Draft, Drafts};
+use super::effect::{EFFECTS_BYTES_MAX, Effect, Effects};
+use super::key::Key;
+use super::overlay::{Overlay, Pending};
+use super::state::State;
+use super::stored::Stored;
+use super::usage::key_usage;
+use crate::program::{BYTES_PER_STEP, Found, Stop, UNIT_STEPS, Value, View, Visitor};
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use synod_paxos::{LogTime, Slot};
+use synod_proto::wire::effect::EffectWriter;
+
+// Costs in steps. Those of effects include the work of every node that applies them.
+const UNIT_COST: u64 = 50;
+const LOOKUP_COST: u64 = 15;
+const SCANNED_KEY_COST: u64 = 10;
+const EFFECT_COST: u64 = 50;
+const CHANGED_KEY_COST: u64 = 100;
+const CUT_ELEMENT_COST: u64 = 4;
+
+/// Decides whether a program may add this many bytes to the usage.
+pub type SpaceCheck<'a> = dyn Fn(u64) -> Result<(), Stop> + 'a;
+
+/// The circumstances in which a program runs.
+#[derive(Clone, Copy)]
+pub struct Terms<'a> {
+    /// The slot of the entry that will hold its effects.
+    pub slot: Slot,
+    /// The log time: for a program that may write, the stamp of that entry.
+    pub now: LogTime,
+    /// The Unix time in milliseconds.
+    pub unix_ms: u64,
+    /// The seed of its random numbers.
+    pub seed: u64,
+    /// The budget of each unit.
+    pub unit_steps: u64,
+    /// No further unit begins after this many steps.
+    pub turn_steps: u64,
+    /// Whether it may write.
+    pub access: Access<'a>,
+}
+
+/// Whether a program may write, and which keys are due for it.
+#[derive(Clone, Copy)]
+pub enum Access<'a> {
+    /// Keys that are due at [`Terms::now`] are absent, as they will be when the entry is applied.
+    Write(&'a SpaceCheck<'a>),
+    /// `reads-wait-for-expiry`: it waits if it meets a key that is due by the leader's clock, and not yet by the log.
+    Read {
+        /// The leader's clock; `None` before version 3 of the protocol.
+        clock: Option<LogTime>,
+    },
+}
+
+/// The [`View`] of one program.
+pub struct Run<'a> {
+    keys: Keys<'a>,
+    terms: Terms<'a>,
+    meter: Meter,
+    random: fastrand::Rng,
+    effects: EffectWriter,
+    /// Bytes of the effects before this unit.
+    unit_start: usize,
+    is_conditional: bool,
+    growth: u64,
+}
+
+/// What a program has left.
+#[derive(Debug)]
+pub struct Ran {
+    /// The overlay with its effects.
+    pub overlay: Overlay,
+    /// The encoded effects of its finished units.
+    pub encoded: Bytes,
+    /// See [`View::mark_conditional`].
+    pub is_conditional: bool,
+    /// The most that they add to the usage, bytes.
+    pub growth: u64,
+    /// The steps that it took.
+    pub steps: u64,
+    /// If it stopped with [`Stop::Later`]: it need not run again before this slot is applied.
+    pub waits_for: Slot,
+}
+
+/// The keys of the state and of the overlay.
+struct Keys<'a> {
+    state: &'a State,
+    overlay: Overlay,
+    slot: Slot,
+    /// Keys that are due at this time are absent.
+    absent_by: LogTime,
+    /// The keys that this unit has changed, and what the overlay had for them before.
+    undo: BTreeMap<Key, Option<Pending>>,
+}
+
+/// Counts steps, and remembers why a unit must end.
+struct Meter {
+    unit_steps: u64,
+    /// Steps of the program, and their number when this unit began.
+    spent: u64,
+    spent_before: u64,
+    /// Keys that are due at this time, and not absent, make the program wait for the next slot.
+    waits_by: Option<(LogTime, Slot)>,
+    stopped: Option<Stop>,
+    waits_for: Slot,
+}
+
+impl Ran {
+    /// What the log holds of the program, which ran after slot `base`.
+    pub fn effects(&self, base: Slot, reply: Option<Bytes>) -> Effects {
+        Effects {
+            base,
+            is_conditional: self.is_conditional,
+            encoded: self.encoded.clone(),
+            reply,
+        }
+    }
+}
+
+impl Terms<'_> {
+    /// The seed for the program of `command`. A checker that runs it again gets the same numbers.
+    pub fn seed_of<B>(command: &Command<B>) -> u64 {
+        command.writer.id() as u64 ^ command.number.rotate_left(32)
+    }
+
+    /// Terms for a program that may write after `state`, with the default budget and unlimited space.
+    pub fn after(state: &State, now: LogTime, unix_ms: u64) -> Terms<'static> {
+        Terms {
+            slot: state.applied().next(),
+            now: now.max(state.log_time()),
+            unix_ms,
+            seed: state.digest(),
+            unit_steps: UNIT_STEPS,
+            turn_steps: u64::MAX,
+            access: Access::Write(&|_| Ok(())),
+        }
+    }
+}
+
+impl<'a> Run<'a> {
+    /// Begins a program on `state` and `overlay`.
+    pub fn new(state: &'a State, overlay: Overlay, terms: Terms<'a>) -> Run<'a> {
+        let (absent_by, clock) = match terms.access {
+            Access::Write(_) => (terms.now, None),
+            Access::Read { clock } if state.has_timeline() => (state.log_time(), clock),
+            Access::Read { .. } => (LogTime(0), None),
+        };
+        Run {
+            keys: Keys {
+                state,
+                overlay,
+                slot: terms.slot,
+                absent_by,
+                undo: BTreeMap::new(),
+            },
+            terms,
+            meter: Meter {
+                unit_steps: terms.unit_steps,
+                spent: 0,
+                spent_before: 0,
+                waits_by: clock.map(|clock| (clock, state.applied().next())),
+                stopped: None,
+                waits_for: Slot::ZERO,
+            },
+            random: fastrand::Rng::with_seed(terms.seed),
+            effects: EffectWriter::default(),
+            unit_start: 0,
+            is_conditional: false,
+            growth: 0,
+        }
+    }
+
+    /// Ends the program. A unit that has not ended is undone.
+    pub fn finish(mut self) -> Ran {
+        self.undo_unit();
+        Ran {
+            overlay: self.keys.overlay,
+            encoded: self.effects.finish(),
+            is_conditional: self.is_conditional,
+            growth: self.growth,
+            steps: self.meter.spent,
+            waits_for: self.meter.waits_for,
+        }
+    }
+
+    /// Charges for an access to `key`, and checks that no open native write may change it.
+    fn touch(&mut self, key: &[u8], steps: u64) -> Result<(), Stop> {
+        self.meter.spend(steps + steps_for(key.len()))?;
+        match self.keys.overlay.mark_of(key) {
+            Some(slot) => Err(self.meter.wait_for(slot)),
+            None => Ok(()),
+        }
+    }
+
+    /// The steps of `effect` that depend on the present values.
+    fn cost(&self, effect: Effect<'_>, key: &[u8]) -> u64 {
+        let value_of = |key| self.keys.find(key).map(|found| found.value);
+        // The state copies and hashes a whole string, whichever part of it changes.
+        let string_steps = |key| match value_of(key) {
+            Some(Value::String(value)) => 2 * steps_for(value.len()),
+            _ => 0,
+        };
+        let is_first = !self.keys.undo.contains_key(key);
+        let work = match effect {
+            Effect::Copy { from, .. } => string_steps(from),
+            Effect::Write { offset, .. } if is_first => string_steps(key).max(2 * steps_for(offset as usize)),
+            Effect::Write { offset, .. } => (2 * steps_for(offset as usize)).saturating_sub(string_steps(key)),
+            Effect::SetDeadline { .. } if is_first => string_steps(key),
+            Effect::Cut { rank, count, .. } => match value_of(key) {
+                Some(Value::Collection { elements, .. }) if !elements.is_empty() => {
+                    let length = elements.len() as u64;
+                    let each = CUT_ELEMENT_COST + steps_for((elements.bytes() / length) as usize);
+                    count.min(length.saturating_sub(rank)) * each
+                }
+                _ => 0,
+            },
+            _ => 0,
+        };
+        work + if is_first { CHANGED_KEY_COST } else { 0 }
+    }
+
+    /// By how many bytes this unit has raised the usage.
+    fn unit_growth(&self) -> u64 {
+        let Keys { state, overlay, .. } = &self.keys;
+        let usage = |key: &[u8], pending: Option<&Pending>| {
+            let found = match pending {
+                Some(pending) => pending.draft.as_ref().map(Draft::found),
+                None => state.store().get(key).map(Stored::found),
+            };
+            let found = found.filter(|found| !found.is_due(self.keys.absent_by));
+            found.map_or(0, |found| key_usage(key, found.value))
+        };
+        let (mut before, mut after) = (0, 0);
+        for (key, old) in &self.keys.undo {
+            before += usage(key, old.as_ref());
+            after += usage(key, overlay.keys.get(key));
+        }
+        after.saturating_sub(before)
+    }
+
+    /// Whether one of the absent keys was removed after its revision. They take one pass over the recent changes.
+    fn any_removed(&mut self, absent: &BTreeMap<&[u8], u64>) -> Result<bool, Stop> {
+        let Some(oldest) = absent.values().min() else {
+            return Ok(false);
+        };
+        let Some(mut changes) = self.keys.state.changes_after(*oldest) else {
+            return Ok(true);
+        };
+        self.meter.spend(2 * changes.len() as u64)?;
+        Ok(changes.any(|change| absent.get(change.key()).is_some_and(|after| change.revision() > *after)))
+    }
+}
+
+impl View for Run<'_> {
+    fn now(&self) -> LogTime {
+        self.terms.now
+    }
+
+    fn unix_ms(&self) -> u64 {
+        self.terms.unix_ms
+    }
+
+    fn random(&mut self) -> u64 {
+        self.random.u64(..)
+    }
+
+    fn get(&mut self, key: &[u8]) -> Result<Option<Found<'_>>, Stop> {
+        self.touch(key, LOOKUP_COST)?;
+        let found = self.keys.find(key);
+        found.map_or(Ok(()), |found| self.meter.check_deadline(found))?;
+        Ok(found)
+    }
+
+    fn scan(&mut self, bounds: (Bound<&[u8]>, Bound<&[u8]>), visit: &mut Visitor<'_>) -> Result<(), Stop> {
+        self.meter.spend(LOOKUP_COST)?;
+        if is_empty(bounds) {
+            return Ok(());
+        }
+        let (keys, meter) = (&self.keys, &mut self.meter);
+        let mark = keys.overlay.first_mark(bounds);
+        let mut stored = keys.state.store().range(bounds).peekable();
+        let mut pending = keys.overlay.keys.range::<[u8], _>(bounds).peekable();
+        loop {
+            let is_first = |(key, _): &(&Key, _)| stored.peek().is_none_or(|(other, _)| ***key <= **other);
+            let (key, found) = if let Some((key, pending)) = pending.next_if(is_first) {
+                stored.next_if(|(other, _)| **other == **key);
+                (&**key, pending.draft.as_ref().map(Draft::found))
+            } else if let Some((key, stored)) = stored.next() {
+                (key, Some(stored.found()))
+            } else {
+                break;
+            };
+            if mark.is_some_and(|(marked, _)| marked <= key) {
+                break;
+            }
+            meter.spend(SCANNED_KEY_COST)?;
+            if let Some(found) = found.filter(|found| !found.is_due(keys.absent_by)) {
+                meter.check_deadline(found)?;
+                if visit(key, found).is_break() {
+                    return Ok(());
+                }
+            }
+        }
+        mark.map_or(Ok(()), |(_, slot)| Err(meter.wait_for(slot)))
+    }
+
+    fn any_changed(&mut self, keys: &[(Bytes, u64)]) -> Result<bool, Stop> {
+        let state = self.keys.state;
+        let mut absent = BTreeMap::new();
+        for (key, revision) in keys {
+            self.touch(key, LOOKUP_COST)?;
+            // The client's node is ahead of this one. Without open entries, this node cannot be the leader any more.
+            let is_ahead = *revision > state.revision();
+            if is_ahead && state.applied().next() < self.terms.slot {
+                return Err(self.meter.wait_for(state.applied().next()));
+            }
+            if is_ahead || self.keys.overlay.keys.contains_key(&**key) {
+                return Ok(true);
+            }
+            match state.store().get(key) {
+                Some(stored) if stored.version() > *revision || stored.is_due(self.keys.absent_by) => return Ok(true),
+                Some(stored) => self.meter.check_deadline(stored.found())?,
+                None => {
+                    let oldest = absent.entry(&**key).or_insert(*revision);
+                    *oldest = *revision.min(oldest);
+                }
+            }
+        }
+        self.any_removed(&absent)
+    }
+
+    fn emit(&mut self, effect: Effect<'_>) -> Result<(), Stop> {
+        self.meter.spend(EFFECT_COST)?;
+        if let Access::Read { .. } = self.terms.access {
+            return Err(Stop::ReadOnly);
+        }
+        effect.check().map_err(Stop::Invalid)?;
+        if let Effect::Copy { from, .. } = effect {
+            self.touch(from, 0)?;
+        }
+        if let Some(key) = effect.changed_key() {
+            self.touch(key, self.cost(effect, key))?;
+        }
+        let before = self.effects.as_bytes().len();
+        self.effects.push(effect).map_err(Stop::Invalid)?;
+        let after = self.effects.as_bytes().len();
+        if after > EFFECTS_BYTES_MAX {
+            // Without the units before it, this one may fit.
+            let stop = if self.unit_start > 0 {
+                Stop::Later
+            } else {
+                Stop::EffectBytes
+            };
+            return Err(self.meter.stop(stop));
+        }
+        self.meter.spend(4 * steps_for(after - before))?;
+        draft::apply(effect, &mut self.keys);
+        Ok(())
+    }
+
+    fn mark_conditional(&mut self) {
+        self.is_conditional = true;
+    }
+
+    fn spend(&mut self, steps: u64) -> Result<(), Stop> {
+        self.meter.spend(steps)
+    }
+
+    fn steps_left(&self) -> u64 {
+        self.meter.left()
+    }
+
+    fn begin_unit(&mut self) -> Result<(), Stop> {
+        self.undo_unit();
+        let meter = &mut self.meter;
+        if meter.spent >= self.terms.turn_steps || meter.stopped == Some(Stop::Later) {
+            return Err(meter.stop(Stop::Later));
+        }
+        meter.stopped = None;
+        meter.spent += UNIT_COST;
+        meter.spent_before = meter.spent;
+        Ok(())
+    }
+
+    fn end_unit(&mut self) -> Result<(), Stop> {
+        let growth = self.unit_growth();
+        let checked = match (&self.meter.stopped, self.terms.access) {
+            (Some(stop), _) => Err(stop.clone()),
+            (None, Access::Write(has_space)) if growth > 0 => has_space(self.growth + growth),
+            (None, _) => Ok(()),
+        };
+        if checked.is_ok() {
+            self.growth += growth;
+            self.unit_start = self.effects.as_bytes().len();
+            self.keys.undo.clear();
+        }
+        self.undo_unit();
+        checked
+    }
+
+    fn undo_unit(&mut self) {
+        if self.effects.as_bytes().len() > self.unit_start {
+            self.effects.truncate(self.unit_start);
+        }
+        let Keys { overlay, undo, .. } = &mut self.keys;
+        while let Some((key, before)) = undo.pop_first() {
+            match before {
+                Some(pending) => overlay.keys.insert(key, pending),
+                None => overlay.keys.remove(&key),
+            };
+        }
+    }
+}
+
+impl Drafts for Keys<'_> {
+    fn find(&self, key: &[u8]) -> Option<Found<'_>> {
+        let found = match self.overlay.keys.get(key) {
+            Some(pending) => pending.draft.as_ref().map(Draft::found),
+            None => self.state.store().get(key).map(Stored::found),
+        };
+        found.filter(|found| !found.is_due(self.absent_by))
+    }
+
+    fn copy(&self, key: &[u8]) -> Option<Draft> {
+        match self.overlay.keys.get(key) {
+            Some(pending) => pending.draft.clone(),
+            None => self.state.store().get(key).map(Draft::of),
+        }
+    }
+
+    fn edit(&mut self, key: &[u8]) -> Option<&mut Draft> {
+        if !self.undo.contains_key(key) {
+            self.set(key, self.copy(key));
+        }
+        self.overlay.keys.get_mut(key)?.draft.as_mut()
+    }
+
+    fn set(&mut self, key: &[u8], draft: Option<Draft>) {
+        let (key, slot) = (Key::from(key), self.slot);
+        let before = self.overlay.insert(key.clone(), Pending { draft, slot });
+        self.undo.entry(key).or_insert(before);
+    }
+}
+
+impl Meter {
+    fn left(&self) -> u64 {
+        self.unit_steps - (self.spent - self.spent_before)
+    }
+
+    fn spend(&mut self, steps: u64) -> Result<(), Stop> {
+        if let Some(stop) = &self.stopped {
+            return Err(stop.clone());
+        }
+        // Work is charged before it is done, so work that exceeds the budget takes no time from the turn.
+        if steps > self.left() {
+            return Err(self.stop(Stop::Steps(self.unit_steps)));
+        }
+        self.spent += steps;
+        Ok(())
+    }
+
+    fn stop(&mut self, stop: Stop) -> Stop {
+        self.stopped.insert(stop).clone()
+    }
+
+    fn wait_for(&mut self, slot: Slot) -> Stop {
+        self.waits_for = self.waits_for.max(slot);
+        self.stop(Stop::Later)
+    }
+
+    fn check_deadline(&mut self, found: Found<'_>) -> Result<(), Stop> {
+        match self.waits_by {
+            Some((clock, slot)) if found.is_due(clock) => Err(self.wait_for(slot)),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn steps_for(bytes: usize) -> u64 {
+    (bytes / BYTES_PER_STEP) as u64
+}
+
+/// Whether no key is within the bounds. A `BTreeMap` panics at such bounds.
+fn is_empty(bounds: (Bound<&[u8]>, Bound<&[u8]>)) -> bool {
+    match bounds {
+        (Bound::Included(start), Bound::Included(end)) => start > end,
+        (Bound::Included(start) | Bound::Excluded(start), Bound::Included(end) | Bound::Excluded(end)) => start >= end,
+        _ => false,
+    }
+}

@@ -1,0 +1,130 @@
+//! Applies the effects of one program, or a load of elements, to the store.
+//!
+//! The effects first change drafts. Only the final value of each key gets a version, so a watch sees no intermediate one.
+//!
+//! `effects-split-revisions`: A program takes a new revision after every 1,024 keys, and before their values exceed what
+//! a watch can report at once. [`Expiry`] has only eleven bits to order the keys of one revision. Reads still see all of
+//! a program or none of it.
+
+use super::actions::Clock;
+use super::collection::Collection;
+use super::command::VALUE_BYTES_MAX;
+use super::draft::{self, Content, Draft, Drafts};
+use super::effect::Effects;
+use super::elements::Load;
+use super::expiry::Expiry;
+use super::key::Key;
+use super::store::Store;
+use super::stored::Stored;
+use super::txn::ACTIONS_MAX;
+use crate::program::Found;
+use std::collections::BTreeMap;
+use synod_paxos::LogTime;
+
+/// Most bytes of keys and strings in one revision, unless it has one key.
+const REVISION_BYTES_MAX: usize = 2 * VALUE_BYTES_MAX;
+
+struct Staged<'s> {
+    store: &'s mut Store,
+    now: LogTime,
+    keys: BTreeMap<Key, Staging>,
+}
+
+#[derive(Default)]
+struct Staging {
+    draft: Option<Draft>,
+    /// An effect removed the key, so it counts as created now, also if the store has it.
+    was_removed: bool,
+}
+
+impl Store {
+    /// Applies `effects` at log time `now`. Returns the latest deadline of the keys that they changed.
+    pub(super) fn apply_effects(&mut self, effects: &Effects<impl AsRef<[u8]>>, now: LogTime) -> Option<LogTime> {
+        let mut staged = Staged {
+            store: self,
+            now,
+            keys: BTreeMap::new(),
+        };
+        effects.iter().for_each(|effect| draft::apply(effect, &mut staged));
+        let (mut index, mut bytes, mut latest) = (0, 0, None);
+        for (key, Staging { draft, was_removed }) in staged.keys {
+            let size = key.len()
+                + match draft.as_ref().map(|draft| &draft.content) {
+                    Some(Content::String(value)) => value.len(),
+                    Some(Content::Collection(_)) | None => 0,
+                };
+            if index == ACTIONS_MAX || bytes + size > REVISION_BYTES_MAX {
+                (index, bytes) = (0, 0);
+            }
+            let changed = draft.map(|Draft { content, deadline }| {
+                latest = latest.max(deadline);
+                (content, deadline.map(|time| Expiry::new(time, index)))
+            });
+            self.commit_draft(&key, changed, was_removed, index == 0);
+            self.note_program();
+            (index, bytes) = (index + 1, bytes + size);
+        }
+        latest
+    }
+
+    /// Whether `load` changes its key. It does not if it continues a collection that is gone.
+    pub(super) fn takes_load(&self, load: &Load<impl AsRef<[u8]>>) -> bool {
+        let present = self.get(load.key.as_ref()).and_then(Stored::collection);
+        load.is_first || present.is_some_and(|collection| collection.kind() == load.kind)
+    }
+
+    /// Applies a load that the store [takes](Store::takes_load).
+    pub(super) fn commit_load(&mut self, load: &Load<impl AsRef<[u8]>>, clock: Clock) {
+        let key = load.key.as_ref();
+        let kept = self.get(key).and_then(|stored| stored.found().deadline);
+        let Ok(deadline) = clock.deadline(load.ttl, kept) else {
+            return self.commit_draft(key, None, false, true);
+        };
+        let mut collection = match (!load.is_first)
+            .then(|| self.lend(key))
+            .flatten()
+            .map(|draft| draft.content)
+        {
+            Some(Content::Collection(collection)) => collection,
+            _ => Collection::new(load.kind),
+        };
+        for (subkey, value) in &load.elements {
+            collection.insert(subkey.as_ref(), value.as_ref());
+        }
+        let expiry = deadline.map(|time| Expiry::new(time, 0));
+        self.commit_draft(key, Some((Content::Collection(collection), expiry)), false, true);
+    }
+}
+
+impl Drafts for Staged<'_> {
+    fn find(&self, key: &[u8]) -> Option<Found<'_>> {
+        let found = match self.keys.get(key) {
+            Some(staging) => staging.draft.as_ref().map(Draft::found),
+            None => self.store.get(key).map(Stored::found),
+        };
+        found.filter(|found| !found.is_due(self.now))
+    }
+
+    fn copy(&self, key: &[u8]) -> Option<Draft> {
+        match self.keys.get(key) {
+            Some(staging) => staging.draft.clone(),
+            None => self.store.get(key).map(Draft::of),
+        }
+    }
+
+    fn edit(&mut self, key: &[u8]) -> Option<&mut Draft> {
+        if !self.keys.contains_key(key) {
+            let (draft, was_removed) = (self.store.lend(key), false);
+            self.keys.insert(key.into(), Staging { draft, was_removed });
+        }
+        self.keys.get_mut(key)?.draft.as_mut()
+    }
+
+    fn set(&mut self, key: &[u8], draft: Option<Draft>) {
+        let staging = self.keys.entry(key.into()).or_default();
+        staging.was_removed |= draft.is_none();
+        if let Some(Content::Collection(old)) = std::mem::replace(&mut staging.draft, draft).map(|old| old.content) {
+            self.store.retire(old);
+        }
+    }
+}

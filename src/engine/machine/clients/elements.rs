@@ -1,0 +1,112 @@
+//! Pages of the elements of a collection, for export.
+//!
+//! All pages show one version. The node keeps a clone of the collection while a client reads it, which costs memory only
+//! for what changes meanwhile. A client whose version is gone gets `not_found`, and begins again.
+
+use crate::kv::elements::{ELEMENTS_BYTES_MAX, ELEMENTS_MAX, ElementPage};
+use crate::kv::{Answer, Collection, Garbage, State};
+use bytes::Bytes;
+use std::collections::VecDeque;
+use std::time::Duration;
+use synod_paxos::LogTime;
+use synod_paxos::time::Time;
+
+/// Most clones. A further one replaces the one that was unused for longest.
+const CLONES_MAX: usize = 16;
+/// A clone is dropped after this time without a request.
+const CLONE_IDLE: Duration = Duration::from_secs(30);
+/// Nodes of the trees of dropped clones that a turn frees.
+const FREED_NODES_MAX: usize = 1024;
+
+/// The collections that clients are reading.
+#[derive(Debug, Default)]
+pub(super) struct Exports {
+    /// The one that was used last is at the end.
+    clones: VecDeque<Export>,
+    garbage: Garbage,
+    now: Time,
+}
+
+#[derive(Debug)]
+struct Export {
+    key: Bytes,
+    version: u64,
+    deadline: Option<LogTime>,
+    collection: Collection,
+    used_at: Time,
+}
+
+impl Exports {
+    pub(super) fn on_turn(&mut self, now: Time) {
+        self.now = now;
+        let is_surplus = |clones: &VecDeque<Export>| {
+            clones.len() > CLONES_MAX
+                || clones
+                    .front()
+                    .is_some_and(|first| now.since(first.used_at) > CLONE_IDLE)
+        };
+        while is_surplus(&self.clones)
+            && let Some(export) = self.clones.pop_front()
+        {
+            self.garbage.push(export.collection.elements().clone());
+        }
+        self.garbage.free(FREED_NODES_MAX);
+    }
+
+    /// The elements of `version` of `key` from `rank` on; the version 0 is the present one. `None`: the key holds a string.
+    pub(super) fn page(
+        &mut self,
+        (key, version, rank): (&Bytes, u64, u64),
+        state: &State,
+        log_time: LogTime,
+        bytes_max: usize,
+    ) -> Option<Answer> {
+        let present = state
+            .visible(key)
+            .filter(|stored| version == 0 || stored.version() == version);
+        let wanted = present.map_or(version, |stored| stored.version());
+        let place = self
+            .clones
+            .iter()
+            .position(|clone| clone.version == wanted && clone.key == *key);
+        let mut export = match (place.and_then(|place| self.clones.remove(place)), present) {
+            (Some(export), _) => export,
+            (None, None) => return Some(Answer::NotFound),
+            (None, Some(stored)) => Export {
+                key: Bytes::copy_from_slice(key),
+                version: wanted,
+                deadline: stored.found().deadline,
+                collection: stored.collection()?.clone(),
+                used_at: self.now,
+            },
+        };
+        let page = export.page(usize::try_from(rank).unwrap_or(usize::MAX), log_time, bytes_max);
+        if (page.elements.len() as u64) < page.total || place.is_some() {
+            export.used_at = self.now;
+            self.clones.push_back(export);
+        }
+        Some(Answer::Elements(Box::new(page)))
+    }
+}
+
+impl Export {
+    fn page(&self, rank: usize, log_time: LogTime, bytes_max: usize) -> ElementPage {
+        let all = self.collection.elements();
+        let (mut elements, mut bytes) = (Vec::new(), 0);
+        for (subkey, value) in all.ranks(rank..rank.saturating_add(ELEMENTS_MAX)) {
+            let size = subkey.len() + value.len();
+            if bytes >= bytes_max || bytes + size > ELEMENTS_BYTES_MAX {
+                break;
+            }
+            bytes += size;
+            elements.push((Bytes::copy_from_slice(subkey), Bytes::copy_from_slice(value)));
+        }
+        ElementPage {
+            kind: self.collection.kind(),
+            version: self.version,
+            ttl_ms: self.deadline.map(|deadline| deadline.0.saturating_sub(log_time.0)),
+            total: all.len() as u64,
+            elements,
+        }
+    }
+}

@@ -1,0 +1,241 @@
+//! Programs at a leader: each runs while its entry is formed, on the applied state and an overlay of the open entries.
+//!
+//! The leader only predicts the state before the entry. If the prediction was wrong, the effects do not apply
+//! (`effects-need-their-base`, in `kv::timeline`), the client's node gets `busy`, and it repeats the same number.
+//! Invariants:
+//! * `done-after-apply`: A program is answered only after its entry is applied, even if it changed nothing. The overlay
+//!   that it has seen may never be chosen.
+//! * `programs-make-progress`: A program that must wait stays first in the queue, so no new native write can mark its keys
+//!   again. None runs while open effects are known not to apply, or for a number that would not run.
+//!
+//! Not here: the view that a program gets (`kv::run`), and replies that the log does not keep (`large_replies`).
+
+use super::reply::refuse;
+use super::runner::{End, Runner};
+use crate::kv::effect::EFFECTS_BYTES_MAX;
+use crate::kv::txn::ANSWER_BYTES_MAX;
+use crate::kv::{Access, Command, Op, Overlay, Terms, Writer};
+use crate::machine::log_time::Stamps;
+use crate::machine::quota::QuotaCheck;
+use crate::program::Stop;
+use bytes::Bytes;
+use std::collections::{BTreeMap, VecDeque};
+use synod_paxos::{Ballot, Entry, Slot};
+use synod_proto::wire::body::{self, BODY_BYTES_MAX, Batch};
+use synod_proto::wire::{Code, Outcome};
+
+/// A turn begins no further unit after this many steps, about 10 ms.
+const TURN_STEPS: u64 = 1_000_000;
+/// Upper bound on the bytes of a command beside its effects and its reply.
+const COMMAND_HEAD_BYTES: usize = 128;
+/// A program runs only in a batch up to this size, so that its effects always fit.
+const BATCH_BYTES_MAX: usize = BODY_BYTES_MAX - EFFECTS_BYTES_MAX - COMMAND_HEAD_BYTES;
+
+/// What the leader of one ballot expects of its open entries.
+#[derive(Debug, Default)]
+pub(super) struct Programs {
+    ballot: Ballot,
+    overlay: Overlay,
+    /// Open entries whose native writes have not marked their keys. They do only when a program arrives.
+    unmarked: VecDeque<(Slot, Entry)>,
+    /// The same for the batch that is being formed: its size before the first such write.
+    unmarked_from: Option<usize>,
+    /// The programs in open entries, in order, and their slots by client and number.
+    open: VecDeque<Open>,
+    slots: BTreeMap<(u128, u64), Slot>,
+    /// The first program in the queue runs again once this slot is applied.
+    waits_for: Option<Slot>,
+    /// Steps that programs have taken in this turn.
+    steps: u64,
+}
+
+#[derive(Debug)]
+struct Open {
+    slot: Slot,
+    base: Slot,
+    number: (u128, u64),
+}
+
+/// The entry that is being formed.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::machine) struct NextEntry<'a> {
+    pub(in crate::machine) slot: Slot,
+    pub(in crate::machine) stamps: Stamps,
+    pub(in crate::machine) quota: QuotaCheck<'a>,
+    /// Whether the disks of a quorum have space for writes that add data.
+    pub(in crate::machine) has_disk_space: bool,
+}
+
+/// What becomes of a program.
+pub(super) enum Prepared {
+    /// The command that takes its place.
+    Propose {
+        op: Op,
+        /// The most that its effects add to the usage, bytes.
+        growth: u64,
+        /// Its reply, if the command does not have it.
+        large_reply: Option<Bytes>,
+    },
+    /// It stays first in the queue, and the batch ends.
+    Wait,
+    Refuse(Outcome),
+}
+
+impl Programs {
+    /// Forgets the open entries: this node has lost its ballot.
+    pub(super) fn reset(&mut self) {
+        *self = Programs::default();
+    }
+
+    pub(super) fn on_turn(&mut self) {
+        self.steps = 0;
+    }
+
+    /// Whether programs have taken enough of this turn.
+    pub(super) fn is_pausing(&self) -> bool {
+        self.steps >= TURN_STEPS
+    }
+
+    /// Whether the first program in the queue may run now.
+    pub(super) fn can_run(&self) -> bool {
+        self.waits_for.is_none() && !self.is_pausing()
+    }
+
+    /// A batch of `ballot` is begun.
+    pub(super) fn begin_batch(&mut self, ballot: Ballot) {
+        if self.ballot != ballot {
+            self.reset();
+            self.ballot = ballot;
+        }
+        self.unmarked_from = None;
+    }
+
+    /// A native write is about to join `batch`.
+    pub(super) fn on_native_write(&mut self, batch: &Batch) {
+        self.unmarked_from.get_or_insert(batch.bytes());
+    }
+
+    /// The batch has become the entry of `slot`.
+    pub(super) fn end_batch(&mut self, slot: Slot, entry: &Entry) {
+        if self.unmarked_from.take().is_some() {
+            self.unmarked.push_back((slot, entry.clone()));
+        }
+    }
+
+    pub(super) fn on_applied(&mut self, applied: Slot) {
+        self.overlay.on_applied(applied);
+        self.waits_for.take_if(|slot| *slot <= applied);
+        let count = self.unmarked.partition_point(|(slot, _)| *slot <= applied);
+        self.unmarked.drain(..count);
+        let count = self.open.partition_point(|open| open.slot <= applied);
+        for open in self.open.drain(..count) {
+            self.slots.remove(&open.number);
+        }
+    }
+
+    /// Runs the program of `command`, which will join `batch`. `pending`: the most that the writes before it add to the
+    /// usage.
+    pub(super) fn prepare(
+        &mut self,
+        (command, program): (&Command, &Bytes),
+        (batch, next): (&Batch, &NextEntry<'_>),
+        pending: u64,
+        runner: &mut Runner,
+    ) -> Prepared {
+        let (state, (stamp, unix_ms)) = (next.quota.state, next.stamps);
+        let Writer::Client { id, valid_until } = command.writer else {
+            return Prepared::Refuse(refuse(Code::BadRequest, "a session cannot run a program".into()));
+        };
+        let number = (id, command.number);
+        if !self.can_run() || batch.bytes() > BATCH_BYTES_MAX {
+            return Prepared::Wait;
+        }
+        // An open copy may still fail, and a `Settle` after it would then end the number for good.
+        if let Some(slot) = self.slots.get(&number) {
+            return self.wait_for(*slot);
+        }
+        if state
+            .clients()
+            .is_decided((id, valid_until), command.number, stamp.time)
+        {
+            let (op, growth, large_reply) = (Op::Settle, 0, None);
+            return Prepared::Propose {
+                op,
+                growth,
+                large_reply,
+            };
+        }
+        if !state.clients().has_place_for(id) {
+            return Prepared::Refuse(refuse(Code::Busy, "too many replies are kept for clients".into()));
+        }
+        if let (Some(first), Some(last)) = (self.open.front(), self.open.back())
+            && first.base < state.timeline().floor
+        {
+            return self.wait_for(last.slot);
+        }
+        self.mark_native_writes(batch, next.slot);
+        let has_space = |growth| match next.has_disk_space {
+            true => next.quota.check(growth, pending).map_err(Stop::OverQuota),
+            false => Err(Stop::DiskFull),
+        };
+        let terms = Terms {
+            slot: next.slot,
+            unix_ms: unix_ms.unwrap_or(0),
+            seed: Terms::seed_of(command),
+            turn_steps: TURN_STEPS - self.steps,
+            access: Access::Write(&has_space),
+            ..runner.terms(state, stamp.time)
+        };
+        let (end, ran) = runner.run(program, state, std::mem::take(&mut self.overlay), terms);
+        let mut effects = ran.effects(state.applied(), None);
+        self.overlay = ran.overlay;
+        self.steps = self.steps.saturating_add(ran.steps);
+        let mut large_reply = None;
+        match end {
+            End::Reply(reply) => {
+                let bytes = batch.bytes() + COMMAND_HEAD_BYTES + effects.encoded.len() + reply.len();
+                match reply.len() <= ANSWER_BYTES_MAX && bytes <= BODY_BYTES_MAX {
+                    true => effects.reply = Some(reply),
+                    false => large_reply = Some(reply),
+                }
+            }
+            // The overlay has the effects of the finished units, so the log must have them too.
+            _ if !effects.encoded.is_empty() => {}
+            End::Later if ran.waits_for > state.applied() => return self.wait_for(ran.waits_for),
+            End::Later => {
+                self.steps = TURN_STEPS;
+                return Prepared::Wait;
+            }
+            End::Failed(refusal) => return Prepared::Refuse(refusal),
+        }
+        let (slot, base) = (next.slot, effects.base);
+        self.open.push_back(Open { slot, base, number });
+        self.slots.insert(number, slot);
+        let (op, growth) = (Op::Effects(Box::new(effects)), ran.growth);
+        Prepared::Propose {
+            op,
+            growth,
+            large_reply,
+        }
+    }
+
+    fn wait_for(&mut self, slot: Slot) -> Prepared {
+        self.waits_for = Some(slot);
+        Prepared::Wait
+    }
+
+    fn mark_native_writes(&mut self, batch: &Batch, slot: Slot) {
+        for (slot, entry) in self.unmarked.drain(..) {
+            let content = body::content::<&[u8]>(&entry).expect("entries-decode: this node has checked its entry");
+            content
+                .commands()
+                .iter()
+                .for_each(|command| self.overlay.mark(slot, &command.op));
+        }
+        if let Some(bytes) = self.unmarked_from.take() {
+            batch
+                .commands_since(bytes)
+                .for_each(|command| self.overlay.mark(slot, &command.op));
+        }
+    }
+}

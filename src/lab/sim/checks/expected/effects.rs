@@ -1,0 +1,91 @@
+//! What effects do to the plain store.
+
+use super::{Expected, Item};
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use synod_paxos::LogTime;
+use synod_proto::kv::{Answer, Deadline, Effect, Effects};
+
+/// The keys that a program has changed. `None`: removed.
+type Changed = BTreeMap<Bytes, Option<Item>>;
+
+impl Expected {
+    /// Applies the effects of a program. The simulated ones change too little to need a second revision.
+    pub(super) fn effects(&mut self, effects: &Effects) -> Answer {
+        let mut changed = Changed::new();
+        for effect in effects.iter() {
+            if let Some(key) = effect.changed_key()
+                && let Some(item) = self.after(effect, key, &changed)
+            {
+                changed.insert(Bytes::copy_from_slice(key), item);
+            }
+        }
+        self.revision += u64::from(!changed.is_empty());
+        for (index, (key, item)) in changed.into_iter().enumerate() {
+            let item = item.map(|item| Item {
+                version: self.revision,
+                expiry: item.expiry.map(|(time, _)| (time, index)),
+                ..item
+            });
+            self.set(&key, item);
+        }
+        effects.reply.clone().map_or(Answer::ReplyLost, Answer::Program)
+    }
+
+    /// `key` after `effect`; `None` if the effect does not fit.
+    fn after(&self, effect: Effect<'_>, key: &[u8], changed: &Changed) -> Option<Option<Item>> {
+        let stored = |key: &[u8]| changed.get(key).map_or(self.present.get(key), Option::as_ref);
+        let live = |key: &[u8]| stored(key).filter(|item| item.expiry.is_none_or(|(time, _)| time > self.log_time));
+        let empty = Item {
+            value: Bytes::new(),
+            collection: None,
+            created: stored(key).map_or(self.revision + 1, |item| item.created),
+            version: 0,
+            expiry: None,
+        };
+        let expiry = |deadline| match deadline {
+            Deadline::Never => None,
+            Deadline::At(time) => Some::<(LogTime, usize)>((time, 0)),
+            Deadline::Keep => live(key).and_then(|item| item.expiry),
+        };
+        let mut item = live(key).cloned();
+        match effect {
+            Effect::Put { value, deadline, .. } => {
+                let (value, expiry) = (Bytes::copy_from_slice(value), expiry(deadline));
+                item = Some(Item { value, expiry, ..empty });
+            }
+            Effect::Write { offset, part, .. } => {
+                let item = Some(item.get_or_insert(empty)).filter(|item| item.collection.is_none())?;
+                let (mut value, start) = (item.value.to_vec(), offset as usize);
+                value.resize(value.len().max(start + part.len()), 0);
+                value[start..start + part.len()].copy_from_slice(part);
+                item.value = value.into();
+            }
+            Effect::SetDeadline { deadline, .. } => item.as_mut()?.expiry = expiry(deadline),
+            Effect::Remove { .. } => drop(item.take()?),
+            Effect::Copy { from, .. } => {
+                let created = empty.created;
+                item = Some(Item {
+                    created,
+                    ..live(from)?.clone()
+                });
+            }
+            Effect::Create { kind, .. } => {
+                let collection = Some((kind, BTreeMap::new()));
+                item = Some(Item { collection, ..empty });
+            }
+            Effect::Insert { subkey, value, .. } => {
+                let (_, elements) = item.as_mut()?.collection.as_mut()?;
+                elements.insert(Bytes::copy_from_slice(subkey), Bytes::copy_from_slice(value));
+            }
+            Effect::Cut { rank, count, .. } => {
+                let (_, elements) = item.as_mut()?.collection.as_mut()?;
+                let (before, mut ranks) = (elements.len(), 0..);
+                elements.retain(|_, _| ranks.next().is_some_and(|at| at < rank || at - rank >= count));
+                (elements.len() < before).then_some(())?;
+            }
+            Effect::Publish { .. } | Effect::Event { .. } => return None,
+        }
+        Some(item)
+    }
+}

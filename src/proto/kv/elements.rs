@@ -1,0 +1,50 @@
+//! Reading and writing a whole collection in parts, for export and import (version 3).
+//!
+//! Elements are raw subkeys and values. Their meaning depends on the collection's kind (`docs/file-formats.md`).
+
+use super::txn::Ttl;
+use bytes::Bytes;
+
+/// Most elements in one [`Load`] or [`ElementPage`].
+pub const ELEMENTS_MAX: usize = 10_000;
+/// Most bytes of the subkeys and values in one [`Load`] or [`ElementPage`]. Any element fits.
+pub const ELEMENTS_BYTES_MAX: usize = super::effect::ELEMENT_BYTES_MAX;
+
+/// A write that adds elements to a collection. `B`: as in [`Command`](super::Command).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Load<B = Bytes> {
+    /// The key.
+    pub key: B,
+    /// The collection's type tag.
+    pub kind: u8,
+    /// Whether a new collection replaces the key. Otherwise the key must hold a collection of this kind, or the answer is
+    /// [`Answer::NotFound`](super::Answer::NotFound).
+    pub is_first: bool,
+    /// When the key expires.
+    pub ttl: Ttl,
+    /// Subkeys and their values, in any order.
+    pub elements: Vec<(B, B)>,
+}
+
+/// Consecutive elements of one version of a collection.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ElementPage {
+    /// The collection's type tag.
+    pub kind: u8,
+    /// The version of its key. The request for the next page names it.
+    pub version: u64,
+    /// Remaining time to live in milliseconds; `None`: the key does not expire.
+    pub ttl_ms: Option<u64>,
+    /// Number of all its elements.
+    pub total: u64,
+    /// Subkeys and their values, in order.
+    pub elements: Vec<(Bytes, Bytes)>,
+}
+
+/// Bytes of the subkeys and values.
+pub fn elements_bytes<B: AsRef<[u8]>>(elements: &[(B, B)]) -> usize {
+    let lengths = elements
+        .iter()
+        .map(|(subkey, value)| subkey.as_ref().len() + value.as_ref().len());
+    lengths.sum()
+}
