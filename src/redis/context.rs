@@ -8,6 +8,7 @@ use crate::database;
 use crate::error::{self, Error};
 use crate::event::Event;
 use crate::layout::Kind;
+use crate::lua::Scripts;
 use crate::program::Program;
 use crate::reply::{Protocol, Reply};
 use crate::table::{self, Spec};
@@ -31,6 +32,7 @@ pub const LOOKUP_STEPS: u64 = 25;
 #[derive(Debug, Default)]
 pub(crate) struct Caches {
     pub(crate) cursors: Cursors,
+    pub(crate) scripts: Scripts,
 }
 
 /// The state that the commands of one unit share.
@@ -166,6 +168,11 @@ impl<'a> Context<'a> {
         self.view
             .spend(steps)
             .map_err(|stop| remember(&mut self.halt, stop.into()))
+    }
+
+    /// What remains of the unit's budget.
+    pub fn steps_left(&self) -> u64 {
+        self.view.steps_left()
     }
 
     /// Takes the steps for copying or comparing this many bytes.

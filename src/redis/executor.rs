@@ -2,6 +2,7 @@
 
 use crate::context::{Caches, Context, Halt};
 use crate::error::{self, Error};
+use crate::lua::Clocks;
 use crate::program::{Body, Outcome, Program, Unit};
 use crate::reply::{Protocol, Reply};
 use crate::table;
@@ -33,6 +34,13 @@ impl program::Executor for Executor {
 }
 
 impl Executor {
+    /// With `clocks`, a script is also charged for the time that it takes. A real node needs that; the simulator does not.
+    pub fn new(clocks: Option<Clocks>) -> Executor {
+        let mut executor = Executor::default();
+        executor.caches.scripts.clocks = clocks;
+        executor
+    }
+
     /// Runs units until one must wait or ends the program. Returns the outcomes of those that ran.
     pub fn run_program(&mut self, program: &Program, view: &mut dyn View) -> Vec<Outcome> {
         let mut outcomes = Vec::with_capacity(program.units.len());
@@ -64,7 +72,7 @@ impl Executor {
         let ended = view.begin_unit().map_err(Halt::from).and_then(|()| {
             let ran = catch_unwind(AssertUnwindSafe(|| run_body(program, unit, &mut self.caches, view)));
             let ran = ran.unwrap_or_else(|_| {
-                self.caches = Caches::default();
+                *self = Executor::new(self.caches.scripts.clocks);
                 Err(Halt::Failed(Error::new(
                     "ERR nothing was done: internal error, see the log of the node",
                 )))

@@ -9,7 +9,7 @@
 //!
 //! 1. [`program`]: units, their outcomes, and the encoding of both. [`executor`] runs them.
 //! 2. [`context`]: what a command can do. It applies the [`database`] prefix, the user's [`rights`] and the budget.
-//! 3. [`table`] finds a command, and `commands` implements them, one module for each type.
+//! 3. [`table`] finds a command, and `commands` implements them, one module for each type. [`lua`] runs scripts.
 //! 4. [`layout`]: how each type is stored in an ordered map. This is a data format.
 //! 5. [`reply`], [`error`], [`event`], [`number`] and [`glob`]: replies, error texts, keyspace notifications, numbers and
 //!    patterns, all as in Redis 7.0.
@@ -28,6 +28,7 @@ pub mod event;
 pub mod executor;
 pub mod glob;
 pub mod layout;
+pub mod lua;
 pub mod number;
 pub mod program;
 pub mod reply;

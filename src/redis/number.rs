@@ -91,21 +91,29 @@ fn hexadecimal(text: &str) -> Option<f64> {
 
 /// A double as Redis 7.0 prints it, which is C's `%.17g`.
 pub fn format_double(value: f64) -> String {
+    format_general(value, 17)
+}
+
+/// A double with 1 to 17 significant digits, as C's `%g` prints it.
+pub fn format_general(value: f64, precision: usize) -> String {
+    let places = precision - 1;
     if !value.is_finite() {
         return value.to_string().to_lowercase();
     }
-    if value.fract() == 0.0 && value.abs() < 1e17 {
+    if value.fract() == 0.0 && value.abs() < 10_f64.powi(precision as i32) {
         return if value == 0.0 {
             value.to_string()
         } else {
             (value as i64).to_string()
         };
     }
-    let scientific = format!("{value:.16e}");
+    let scientific = format!("{value:.places$e}");
     let (digits, exponent) = scientific.split_once('e').expect("the format has an exponent");
     let exponent: i32 = exponent.parse().expect("an exponent is an integer");
     match exponent {
-        -4..17 => trim_fraction(&format!("{value:.*}", (16 - exponent) as usize)).to_string(),
+        -4.. if exponent <= places as i32 => {
+            trim_fraction(&format!("{value:.*}", (places as i32 - exponent) as usize)).to_string()
+        }
         _ => format!("{}e{exponent:+03}", trim_fraction(digits)),
     }
 }

@@ -33,4 +33,5 @@ pub(crate) static FAMILIES: &[(&str, &[Spec])] = &[
     ("sorted-set", sorted_sets::COMMANDS),
     ("stream", streams::COMMANDS),
     ("string", strings::COMMANDS),
+    ("scripting", crate::lua::COMMANDS),
 ];

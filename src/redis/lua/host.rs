@@ -1,0 +1,135 @@
+//! What the `redis` library asks of the node: commands, rights and the log.
+
+use super::convert;
+use super::library::{Env, Failure, count, text};
+use super::meter::{Halt, Meter};
+use crate::context::Context;
+use crate::database;
+use crate::error::Error;
+use crate::reply::{Protocol, Reply};
+use crate::table::{self, Spec};
+use bytes::Bytes;
+use mlua::Value;
+
+/// Steps for passing a command from Lua to Rust and back.
+const CALL_STEPS: u64 = 50;
+/// Steps for a line that the log shows by default.
+const LOG_STEPS: u64 = 2000;
+const LOG_BYTES_MAX: usize = 1024;
+/// Commands that the gateway answers.
+const CONNECTION_COMMANDS: &str = "acl auth bgrewriteaof bgsave client command config debug discard exec hello info \
+    monitor multi psubscribe pubsub punsubscribe quit replicaof reset role save script shutdown slaveof ssubscribe \
+    subscribe sunsubscribe unsubscribe unwatch wait watch";
+
+const NOT_ALLOWED: Error = crate::error::fixed("ERR This Redis command is not allowed from script");
+
+/// The unit in which a script runs.
+pub(super) struct Host<'h, 'a> {
+    pub(super) cx: &'h mut Context<'a>,
+    pub(super) is_read_only: bool,
+    /// The meter's steps that the unit has been charged for.
+    pub(super) charged: u64,
+}
+
+impl Host<'_, '_> {
+    /// `request`: 2 or 3 and a command, to run it with that protocol; 0 and a command, to check the rights for it; or 1,
+    /// a level and a line for the log.
+    pub(super) fn serve(&mut self, env: Env<'_>, request: &[Value]) -> Result<Vec<Value>, Failure> {
+        env.meter.spend(CALL_STEPS)?;
+        let protocol = match count(request, 0) {
+            0 => return self.may_run(&command(env, &request[1..])?.map_err(raise)?),
+            1 => return log(env.meter, count(request, 1), &text(request, 2)),
+            2 => Protocol::Resp2,
+            _ => Protocol::Resp3,
+        };
+        let reply = match command(env, &request[1..])? {
+            Ok(words) => self.call(env.meter, &words, protocol)?,
+            Err(error) => Reply::Error(error),
+        };
+        let is_error = matches!(reply, Reply::Error(_));
+        Ok(vec![convert::to_lua(env, &reply, protocol)?, Value::Boolean(is_error)])
+    }
+
+    /// The script and its commands draw on one budget.
+    fn call(&mut self, meter: &Meter, words: &[Bytes], protocol: Protocol) -> Result<Reply, Halt> {
+        self.cx.spend(meter.counted() - self.charged).map_err(|_| Halt::Unit)?;
+        let steps_left = self.cx.steps_left();
+        self.cx.protocol = protocol;
+        let reply = self.find(words).and_then(|spec| self.cx.run(spec, words));
+        self.cx.blocked = None;
+        if self.cx.halted().is_some() {
+            return Err(Halt::Unit);
+        }
+        meter.spend(steps_left - self.cx.steps_left())?;
+        self.charged = meter.counted();
+        Ok(reply.unwrap_or_else(Reply::Error))
+    }
+
+    fn find(&self, words: &[Bytes]) -> Result<&'static Spec, Error> {
+        let spec = table::find(words).map_err(|error| match &*error.0 {
+            _ if is_connection_command(&words[0]) => NOT_ALLOWED,
+            text if text.starts_with("ERR wrong number") => {
+                Error::new("ERR Wrong number of args calling Redis command from script")
+            }
+            text if text.contains("Synod does not support") => error.clone(),
+            _ => Error::new("ERR Unknown Redis command called from script"),
+        })?;
+        if !spec.is_allowed_in_scripts() {
+            return Err(NOT_ALLOWED);
+        }
+        if self.is_read_only && spec.is_write() {
+            return Err(Error::new("ERR Write commands are not allowed from read-only scripts."));
+        }
+        Ok(spec)
+    }
+
+    fn may_run(&self, words: &[Bytes]) -> Result<Vec<Value>, Failure> {
+        let spec = table::find(words)
+            .map_err(|_| Failure::Raise("ERR Invalid command passed to redis.acl_check_cmd()".into()))?;
+        let may = self.cx.program().user.as_ref().is_none_or(|user| {
+            spec.keys(words).iter().all(|named| {
+                let key = database::stored_key(self.cx.db, named.key);
+                if named.is_written {
+                    user.may_write(&key)
+                } else {
+                    user.may_read(&key)
+                }
+                .is_ok()
+            })
+        });
+        Ok(vec![Value::Boolean(may)])
+    }
+}
+
+fn is_connection_command(name: &[u8]) -> bool {
+    CONNECTION_COMMANDS.split(' ').any(|command| table::is(name, command))
+}
+
+fn command(env: Env<'_>, values: &[Value]) -> Result<Result<Vec<Bytes>, Error>, Failure> {
+    Ok(match convert::words(env, values)? {
+        None => Err(Error::new(
+            "ERR Lua redis lib command arguments must be strings or integers",
+        )),
+        Some(words) if words.is_empty() => Err(Error::new(
+            "ERR Please specify at least one argument for this redis lib call",
+        )),
+        Some(words) => Ok(words),
+    })
+}
+
+fn raise(error: Error) -> Failure {
+    Failure::Raise(error.0.into_owned())
+}
+
+fn log(meter: &Meter, level: usize, line: &[u8]) -> Result<Vec<Value>, Failure> {
+    let level = [log::Level::Trace, log::Level::Debug, log::Level::Info, log::Level::Warn][level];
+    if level <= log::Level::Info {
+        meter.spend(LOG_STEPS)?;
+    }
+    log::log!(
+        level,
+        "script: {}",
+        line[..line.len().min(LOG_BYTES_MAX)].escape_ascii()
+    );
+    Ok(Vec::new())
+}

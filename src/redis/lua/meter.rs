@@ -1,0 +1,122 @@
+//! The budget of the running script.
+//!
+//! Steps are counted for calls, loop iterations and the work of the libraries. What an instruction costs also depends on
+//! its operands, which Luau does not report. So a real node also measures the time, and charges whichever is more.
+//! Only the node that runs a script decides whether it exceeds a bound, so the clocks are no risk to determinism.
+
+use std::cell::Cell;
+use std::time::Duration;
+use synod_engine::program::BYTES_PER_STEP;
+
+/// A script may take this long for each step of its budget. That is 250 ms by default, less than an election timeout.
+const STEP_NANOS_MAX: u64 = 25;
+/// A shorter time is not worth a second reading of the CPU clock.
+const SHORT: Duration = Duration::from_millis(1);
+
+/// The clocks of a real node.
+#[derive(Clone, Copy, Debug)]
+pub struct Clocks {
+    /// Monotonic time. It is read at every call and loop iteration, so it must be cheap.
+    pub wall: fn() -> Duration,
+    /// The CPU time of this thread. A script is not charged for the time in which other processes ran.
+    pub cpu: fn() -> Duration,
+}
+
+/// Why a script was ended. It cannot catch that.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Halt {
+    Steps,
+    Memory,
+    Recursion,
+    /// A command has ended the unit.
+    Unit,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Meter {
+    clocks: Option<Clocks>,
+    budget: Cell<u64>,
+    spent: Cell<u64>,
+    halt: Cell<Option<Halt>>,
+    /// The wall and CPU times at the start.
+    started: Cell<(Duration, Duration)>,
+    /// The budget cannot run out of time before this wall time.
+    due: Cell<Duration>,
+}
+
+impl Meter {
+    pub(super) fn new(clocks: Option<Clocks>) -> Meter {
+        Meter {
+            clocks,
+            ..Meter::default()
+        }
+    }
+
+    pub(super) fn start(&self, budget: u64) {
+        self.budget.set(budget);
+        self.spent.set(0);
+        self.halt.set(None);
+        if let Some(clocks) = self.clocks {
+            self.started.set(((clocks.wall)(), (clocks.cpu)()));
+            self.due.set(self.started.get().0.saturating_add(self.time_max()));
+        }
+    }
+
+    fn time_max(&self) -> Duration {
+        Duration::from_nanos(self.budget.get().saturating_mul(STEP_NANOS_MAX))
+    }
+
+    pub(super) fn spend(&self, steps: u64) -> Result<(), Halt> {
+        self.spent.set(self.spent.get().saturating_add(steps));
+        if self.spent.get() > self.budget.get() || self.is_overdue() {
+            self.stop(Halt::Steps);
+        }
+        self.halt.get().map_or(Ok(()), Err)
+    }
+
+    /// Spends the steps for one value that is copied between Lua and Rust.
+    pub(super) fn spend_value(&self, bytes: usize) -> Result<(), Halt> {
+        self.spend(10 + (bytes / BYTES_PER_STEP) as u64)
+    }
+
+    fn is_overdue(&self) -> bool {
+        let Some(clocks) = &self.clocks else { return false };
+        let now = (clocks.wall)();
+        if now < self.due.get() {
+            return false;
+        }
+        let left = self
+            .time_max()
+            .saturating_sub((clocks.cpu)().saturating_sub(self.started.get().1));
+        self.due.set(now.saturating_add(left));
+        left.is_zero()
+    }
+
+    /// Ends the script, and returns the first reason for that.
+    pub(super) fn stop(&self, why: Halt) -> Halt {
+        let first = self.halt.get().unwrap_or(why);
+        self.halt.set(Some(first));
+        first
+    }
+
+    pub(super) fn halt(&self) -> Option<Halt> {
+        self.halt.get()
+    }
+
+    /// The steps that were counted since the start.
+    pub(super) fn counted(&self) -> u64 {
+        self.spent.get()
+    }
+
+    /// The steps that the script has cost.
+    pub(super) fn total(&self) -> u64 {
+        let (wall, cpu) = self.started.get();
+        let time = self
+            .clocks
+            .map_or(Duration::ZERO, |clocks| match (clocks.wall)().saturating_sub(wall) {
+                short if short < SHORT => short,
+                _ => (clocks.cpu)().saturating_sub(cpu),
+            });
+        self.counted().max(time.as_nanos() as u64 / STEP_NANOS_MAX)
+    }
+}

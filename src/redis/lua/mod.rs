@@ -1,0 +1,251 @@
+//! Lua scripts: EVAL and its variants. The dialect is Lua 5.1, and the interpreter is Luau. Invariants:
+//! * `scripts-are-bounded`: Steps, memory and recursion have limits. A script that reaches one has no effect, and cannot
+//!   catch that.
+//! * `scripts-keep-no-state`: A script can change nothing in the interpreter that another one can read.
+//!
+//! * `lexer`, `syntax`: the dialect, and the checkpoints. `meter`: the budget. `vm`: the interpreter.
+//! * `base.lua`, `libraries.lua`, `struct.lua`, `redis.lua`: the sandbox. `library`, `json`, `msgpack`: its Rust parts.
+//! * `host`: commands that a script calls. `convert`: their replies, and the script's own.
+//!
+//! Not here: SCRIPT LOAD and the texts that a node keeps for its clients (the gateway).
+
+mod convert;
+mod host;
+mod json;
+mod lexer;
+mod library;
+mod meter;
+mod msgpack;
+mod syntax;
+#[cfg(test)]
+mod tests;
+mod vm;
+
+pub use meter::Clocks;
+
+use crate::context::{self, Context};
+use crate::error::{self, Error};
+use crate::number;
+use crate::reply::Reply;
+use crate::table::{Keys, NO_SCRIPT, Spec, WRITE, spec};
+use bytes::Bytes;
+use host::Host;
+use library::{Failure, MEMORY_BYTES_MAX};
+use meter::Halt;
+use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use vm::{Ended, Vm};
+
+/// Most bytes of a script.
+const SCRIPT_BYTES_MAX: usize = 1 << 20;
+/// Most bytecode that is kept, counting [`SCRIPT_OVERHEAD_BYTES`] for each script.
+const CACHE_BYTES_MAX: usize = 8 << 20;
+const SCRIPT_OVERHEAD_BYTES: usize = 1024;
+/// Steps for starting a script.
+const START_STEPS: u64 = 200;
+const HASH_BYTES: usize = 40;
+
+#[rustfmt::skip]
+pub(crate) static COMMANDS: &[Spec] = &[
+    spec("eval", -3, WRITE | NO_SCRIPT, Keys::Counted(2), |cx, args| eval(cx, args, false), "Runs a Lua script."),
+    spec("eval_ro", -3, NO_SCRIPT, Keys::Counted(2), |cx, args| eval(cx, args, true), "Runs a Lua script that only reads."),
+    spec("evalsha", -3, WRITE | NO_SCRIPT, Keys::Counted(2), |cx, args| evalsha(cx, args, false), "Runs a Lua script by its hash."),
+    spec("evalsha_ro", -3, NO_SCRIPT, Keys::Counted(2), |cx, args| evalsha(cx, args, true), "Runs a Lua script that only reads, by its hash."),
+];
+
+/// The name of a script: its SHA-1, in lower case.
+pub fn sha1_hex(text: &[u8]) -> String {
+    let digits = |byte: &u8| [byte / 16, byte % 16].map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)]));
+    digest(&SHA1_FOR_LEGACY_USE_ONLY, text)
+        .as_ref()
+        .iter()
+        .flat_map(digits)
+        .collect()
+}
+
+/// Checks that a script compiles.
+pub fn check(text: &[u8]) -> Result<(), Error> {
+    compile(text).map(drop)
+}
+
+/// The interpreter, which is created for the first script, and the scripts that it has loaded.
+#[derive(Debug, Default)]
+pub(crate) struct Scripts {
+    /// `None`: only counted steps end a script.
+    pub(crate) clocks: Option<Clocks>,
+    vm: Option<Rc<Vm>>,
+    by_hash: BTreeMap<String, Script>,
+    bytes: usize,
+}
+
+#[derive(Clone, Debug)]
+struct Script {
+    function: mlua::Function,
+    is_read_only: bool,
+}
+
+impl Scripts {
+    fn vm(&mut self) -> Rc<Vm> {
+        let new = || Rc::new(Vm::new(self.clocks).expect("the sandbox loads"));
+        self.vm.get_or_insert_with(new).clone()
+    }
+
+    /// Forgets all others if the cache is full. Their callers send them again.
+    fn keep(&mut self, hash: &str, script: &Script, bytecode_bytes: usize) {
+        if self.bytes > CACHE_BYTES_MAX {
+            (self.by_hash, self.bytes) = (BTreeMap::new(), 0);
+        }
+        self.bytes += bytecode_bytes + SCRIPT_OVERHEAD_BYTES;
+        self.by_hash.insert(hash.to_owned(), script.clone());
+    }
+}
+
+struct Compiled {
+    bytecode: Vec<u8>,
+    steps: u64,
+    is_read_only: bool,
+}
+
+fn compile(text: &[u8]) -> Result<Compiled, Error> {
+    if text.len() > SCRIPT_BYTES_MAX {
+        return Err(Error::new(format!(
+            "ERR the script exceeds the limit of {SCRIPT_BYTES_MAX} bytes"
+        )));
+    }
+    let (is_read_only, body) = shebang(text)?;
+    let failed = |why: String| {
+        Error::new(format!(
+            "ERR Error compiling script (new function): {}",
+            convert::line(why.as_bytes())
+        ))
+    };
+    let (bytecode, steps) = vm::compile(body).map_err(failed)?;
+    Ok(Compiled {
+        bytecode,
+        steps,
+        is_read_only,
+    })
+}
+
+/// Whether a first line such as `#!lua flags=no-writes` forbids writes, and the rest of the script. The other flags
+/// change nothing, because Synod has no stale replicas and no cluster mode, and checks the quota after a script.
+fn shebang(text: &[u8]) -> Result<(bool, &[u8]), Error> {
+    if !text.starts_with(b"#!") {
+        return Ok((false, text));
+    }
+    let end = text.iter().position(|byte| *byte == b'\n');
+    let (line, body) = text.split_at(end.ok_or(error::fixed("ERR Invalid script shebang"))?);
+    let line = String::from_utf8_lossy(line);
+    let (mut words, mut is_read_only) = (line.split_ascii_whitespace(), false);
+    if let Some(engine) = words.next().filter(|engine| *engine != "#!lua") {
+        return Err(Error::new(format!("ERR Unexpected engine in script shebang: {engine}")));
+    }
+    for option in words {
+        let unknown = || Error::new(format!("ERR Unknown lua shebang option: {option}"));
+        for flag in option.strip_prefix("flags=").ok_or_else(unknown)?.split_terminator(',') {
+            match flag {
+                "no-writes" => is_read_only = true,
+                "allow-oom" | "allow-stale" | "no-cluster" | "allow-cross-slot-keys" => {}
+                _ => return Err(Error::new(format!("ERR Unexpected flag in script shebang: {flag}"))),
+            }
+        }
+    }
+    Ok((is_read_only, body))
+}
+
+fn eval(cx: &mut Context<'_>, args: &[Bytes], is_read_only: bool) -> Result<Reply, Error> {
+    let input = keys_and_arguments(args)?;
+    cx.spend(args[0].len() as u64 / 2)?;
+    run(cx, &sha1_hex(&args[0]), Some(&args[0]), input, is_read_only)
+}
+
+fn evalsha(cx: &mut Context<'_>, args: &[Bytes], is_read_only: bool) -> Result<Reply, Error> {
+    let hash = str::from_utf8(&args[0]).ok().filter(|hash| hash.len() == HASH_BYTES);
+    let hash = hash.ok_or(error::NO_SCRIPT)?.to_ascii_lowercase();
+    run(cx, &hash, None, keys_and_arguments(args)?, is_read_only)
+}
+
+fn keys_and_arguments(args: &[Bytes]) -> Result<(&[Bytes], &[Bytes]), Error> {
+    let keys = usize::try_from(number::integer(&args[1])?);
+    let keys = keys.map_err(|_| Error::new("ERR Number of keys can't be negative"))?;
+    let split = args[2..].split_at_checked(keys);
+    split.ok_or(error::fixed("ERR Number of keys can't be greater than number of args"))
+}
+
+/// The script with this hash: from the cache, from `text`, or from the texts that the program carries.
+fn load(cx: &mut Context<'_>, vm: &Vm, hash: &str, text: Option<&Bytes>) -> Result<Script, Error> {
+    if let Some(script) = cx.caches.scripts.by_hash.get(hash) {
+        return Ok(script.clone());
+    }
+    let carried = || {
+        cx.program()
+            .scripts
+            .iter()
+            .find(|(name, _)| name == hash)
+            .map(|(_, text)| text)
+    };
+    let Some(text) = text.or_else(carried) else {
+        return Err(cx.halt(context::Halt::NeedsScript(Bytes::copy_from_slice(hash.as_bytes()))));
+    };
+    // A failure has no count of tokens, so it is charged by its length.
+    let compiled = compile(text).or_else(|error| cx.spend(8 * text.len() as u64).and(Err(error)))?;
+    vm.meter.start(u64::MAX);
+    let function = vm.load(&compiled.bytecode).map_err(|failure| halt(cx, failure))?;
+    let script = Script {
+        function,
+        is_read_only: compiled.is_read_only,
+    };
+    cx.caches.scripts.keep(hash, &script, compiled.bytecode.len());
+    cx.spend(compiled.steps.max(vm.meter.total())).map(|()| script)
+}
+
+fn run(
+    cx: &mut Context<'_>,
+    hash: &str,
+    text: Option<&Bytes>,
+    input: (&[Bytes], &[Bytes]),
+    is_read_only: bool,
+) -> Result<Reply, Error> {
+    let vm = cx.caches.scripts.vm();
+    let script = load(cx, &vm, hash, text)?;
+    cx.spend(START_STEPS)?;
+    cx.mark_conditional();
+    let (db, protocol, seed) = (cx.db, cx.protocol, cx.random() as u32);
+    vm.meter.start(cx.steps_left());
+    let mut host = Host {
+        cx,
+        is_read_only: is_read_only || script.is_read_only,
+        charged: 0,
+    };
+    let ended = vm.run(&script.function, input, seed, &mut |env, request| {
+        host.serve(env, request)
+    });
+    let steps = vm.meter.total().saturating_sub(host.charged);
+    (cx.db, cx.protocol) = (db, protocol);
+    let ended = vm.meter.halt().map_or(ended, |why| Err(why.into()));
+    let ended = ended.map_err(|failure| halt(cx, failure))?;
+    cx.spend(steps)?;
+    match ended {
+        Ended::Returned(reply) => Ok(reply),
+        Ended::Raised(text, None) => Err(Error::new(text)),
+        Ended::Raised(text, Some(line)) => Err(Error::new(format!("{text} script: {hash}, on @user_script:{line}."))),
+    }
+}
+
+/// Ends the unit without effect, with an error that names the limit.
+fn halt(cx: &mut Context<'_>, failure: Failure) -> Error {
+    let why = match failure {
+        // The unit's own error names its budget, or what else has ended it.
+        Failure::Halt(Halt::Steps | Halt::Unit) => match cx.spend(cx.steps_left().saturating_add(1)) {
+            Err(error) => return error,
+            Ok(()) => "the script exceeds the limit of one operation".into(),
+        },
+        Failure::Halt(Halt::Memory) => format!("the script exceeds the memory limit of {} MiB", MEMORY_BYTES_MAX >> 20),
+        Failure::Halt(Halt::Recursion) => "the script exceeds the limit of nested calls or tables".into(),
+        Failure::Raise(why) => format!("the interpreter failed: {}", convert::line(why.as_bytes())),
+    };
+    cx.halt(context::Halt::Failed(Error::new(format!(
+        "ERR nothing was done: {why}"
+    ))))
+}

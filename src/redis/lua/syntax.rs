@@ -1,0 +1,528 @@
+//! Checks that a script is Lua 5.1, and rewrites it for Luau.
+//!
+//! Luau accepts more than Lua 5.1, and such scripts would not run on Redis. It also consults the budget only at calls
+//! and loops. One operator can take milliseconds, because strings can have megabytes, so a long script without loops
+//! could run for minutes. This parser therefore wraps expressions in calls of an identity function, the *checkpoint*.
+//! Invariant:
+//! * `checkpoints-are-near`: No path through a script has many more than [`OPERATIONS_MAX`] operations between two
+//!   calls or loop iterations.
+
+use super::lexer::{Edit, Kind, Lexer};
+
+/// The name of the checkpoint function. A script that could name it could also replace it.
+const CHECKPOINT: &str = "__synod_checkpoint";
+const OPERATIONS_MAX: usize = 8;
+/// Most nested blocks and expressions, as in Lua 5.1.
+const DEPTH_MAX: usize = 200;
+/// Most tokens of a script. Luau's compiler cannot be interrupted.
+const TOKENS_MAX: u64 = 200_000;
+/// How tightly a unary operator binds its operand.
+const UNARY_PRIORITY: u8 = 8;
+
+/// A script as Luau source: a chunk that takes the checkpoint function, and returns a function of KEYS and ARGV. It
+/// has the lines of the script.
+#[derive(Debug)]
+pub(super) struct Rewritten {
+    pub(super) source: Vec<u8>,
+    pub(super) tokens: u64,
+}
+
+type Parsed<T = ()> = Result<T, String>;
+
+/// The error is a syntax error in the words of Lua 5.1.
+pub(super) fn rewrite(script: &[u8]) -> Parsed<Rewritten> {
+    let function = Function {
+        has_varargs: true,
+        loops: 0,
+    };
+    let mut parser = Parser {
+        lexer: Lexer::new(script),
+        tokens: 0,
+        depth: 0,
+        operations: 0,
+        function,
+    };
+    parser.advance()?;
+    parser.block()?;
+    if parser.lexer.kind != Kind::End {
+        return Err(parser.lexer.error("'<eof>' expected"));
+    }
+    let mut edits = parser.lexer.edits;
+    edits.sort_unstable();
+    let mut source = format!("local {CHECKPOINT} = ... return function(KEYS, ARGV, ...) ").into_bytes();
+    let (open, mut copied) = (format!(" {CHECKPOINT}("), 0);
+    for (offset, edit) in edits {
+        source.extend_from_slice(&script[copied..offset]);
+        let (text, replaced) = match edit {
+            Edit::Open => (&open[..], 0),
+            Edit::Close => (")", 0),
+            Edit::Replace(text) => (text, 1),
+        };
+        source.extend_from_slice(text.as_bytes());
+        copied = offset + replaced;
+    }
+    source.extend_from_slice(&script[copied..]);
+    source.extend_from_slice(b"\nend");
+    Ok(Rewritten {
+        source,
+        tokens: parser.tokens,
+    })
+}
+
+struct Parser<'a> {
+    lexer: Lexer<'a>,
+    tokens: u64,
+    depth: usize,
+    /// The most operations since the last checkpoint, on any path to this place.
+    operations: usize,
+    function: Function,
+}
+
+/// The innermost function.
+#[derive(Clone, Copy)]
+struct Function {
+    has_varargs: bool,
+    loops: usize,
+}
+
+/// What a chain of suffixes ends with.
+#[derive(PartialEq, Eq)]
+enum Suffixed {
+    Variable,
+    Call,
+    Parentheses,
+}
+
+/// How tightly a binary operator binds to the left and to the right.
+fn priorities(kind: Kind) -> Option<(u8, u8)> {
+    let Kind::Fixed(operator) = kind else { return None };
+    Some(match operator {
+        "or" => (1, 1),
+        "and" => (2, 2),
+        "<" | ">" | "<=" | ">=" | "~=" | "==" => (3, 3),
+        ".." => (5, 4),
+        "+" | "-" => (6, 6),
+        "*" | "/" | "%" => (7, 7),
+        "^" => (10, 9),
+        _ => return None,
+    })
+}
+
+impl Parser<'_> {
+    fn advance(&mut self) -> Parsed {
+        self.tokens += 1;
+        if self.tokens > TOKENS_MAX {
+            return Err(self
+                .lexer
+                .error(&format!("the script exceeds the limit of {TOKENS_MAX} tokens")));
+        }
+        self.lexer.advance()
+    }
+
+    /// The current keyword or operator; empty for any other token.
+    fn fixed(&self) -> &'static str {
+        if let Kind::Fixed(text) = self.lexer.kind {
+            text
+        } else {
+            ""
+        }
+    }
+
+    fn accept(&mut self, text: &str) -> Parsed<bool> {
+        if self.fixed() != text {
+            return Ok(false);
+        }
+        self.advance().map(|()| true)
+    }
+
+    fn expect(&mut self, text: &str) -> Parsed {
+        if self.accept(text)? {
+            Ok(())
+        } else {
+            Err(self.lexer.error(&format!("'{text}' expected")))
+        }
+    }
+
+    fn close(&mut self, text: &str, opener: &str, line: usize) -> Parsed {
+        if self.fixed() == text || line == self.lexer.line {
+            return self.expect(text);
+        }
+        Err(self
+            .lexer
+            .error(&format!("'{text}' expected (to close '{opener}' at line {line})")))
+    }
+
+    fn name(&mut self) -> Parsed {
+        match self.lexer.kind {
+            Kind::Name if self.lexer.token() == CHECKPOINT.as_bytes() => Err(self.lexer.error("reserved name")),
+            Kind::Name => self.advance(),
+            _ => Err(self.lexer.error("'<name>' expected")),
+        }
+    }
+
+    /// One or more items with commas between them.
+    fn list(&mut self, item: fn(&mut Self) -> Parsed) -> Parsed {
+        item(self)?;
+        while self.accept(",")? {
+            item(self)?;
+        }
+        Ok(())
+    }
+
+    fn descend(&mut self) -> Parsed {
+        self.depth += 1;
+        if self.depth > DEPTH_MAX {
+            return Err(format!(
+                "user_script:{}: chunk has too many syntax levels",
+                self.lexer.line
+            ));
+        }
+        Ok(())
+    }
+
+    /// Wraps the expression from `start` to here if a checkpoint is due.
+    fn checkpoint(&mut self, start: usize) {
+        if self.operations >= OPERATIONS_MAX {
+            self.lexer
+                .edits
+                .extend([(start, Edit::Open), (self.lexer.previous.0, Edit::Close)]);
+            self.operations = 0;
+        }
+    }
+
+    /// Parses code that may be skipped, so its checkpoints do not count for what follows.
+    fn optional(&mut self, parse: impl FnOnce(&mut Self) -> Parsed) -> Parsed {
+        let before = self.operations;
+        parse(self)?;
+        self.operations = self.operations.max(before);
+        Ok(())
+    }
+
+    fn ends_block(&self) -> bool {
+        self.lexer.kind == Kind::End || matches!(self.fixed(), "else" | "elseif" | "end" | "until")
+    }
+
+    fn block(&mut self) -> Parsed {
+        self.descend()?;
+        let mut is_last = false;
+        while !is_last && !self.ends_block() {
+            is_last = matches!(self.fixed(), "return" | "break");
+            self.statement()?;
+            self.accept(";")?;
+        }
+        self.depth -= 1;
+        Ok(())
+    }
+
+    fn statement(&mut self) -> Parsed {
+        let (keyword, line) = (self.fixed(), self.lexer.line);
+        if !matches!(
+            keyword,
+            "if" | "while" | "do" | "for" | "repeat" | "function" | "local" | "return" | "break"
+        ) {
+            return self.call_or_assignment();
+        }
+        self.advance()?;
+        match keyword {
+            "if" => self.branches()?,
+            "do" => self.block()?,
+            "while" | "for" | "repeat" => return self.repetition(keyword, line),
+            "function" => return self.named_function(line),
+            "local" => return self.local(),
+            "return" if self.ends_block() || self.fixed() == ";" => return Ok(()),
+            "return" => return self.list(Self::expression),
+            _ if self.function.loops == 0 => return Err(self.lexer.error("no loop to break")),
+            _ => return Ok(()),
+        }
+        self.close("end", keyword, line)
+    }
+
+    fn branches(&mut self) -> Parsed {
+        let mut most = 0;
+        loop {
+            self.expression()?;
+            self.expect("then")?;
+            let after_condition = self.operations;
+            self.block()?;
+            most = most.max(std::mem::replace(&mut self.operations, after_condition));
+            if !self.accept("elseif")? {
+                break;
+            }
+        }
+        if self.accept("else")? {
+            self.block()?;
+        }
+        self.operations = self.operations.max(most);
+        Ok(())
+    }
+
+    fn repetition(&mut self, keyword: &str, line: usize) -> Parsed {
+        match keyword {
+            "while" => self.expression().and_then(|()| self.expect("do"))?,
+            "for" => self.for_head().and_then(|()| self.expect("do"))?,
+            _ => {}
+        }
+        self.function.loops += 1;
+        self.block()?;
+        self.function.loops -= 1;
+        match keyword {
+            "repeat" => self.close("until", keyword, line).and_then(|()| self.expression())?,
+            _ => self.close("end", keyword, line)?,
+        }
+        // A `break` may have skipped the checkpoints of the body.
+        self.operations = OPERATIONS_MAX;
+        Ok(())
+    }
+
+    fn for_head(&mut self) -> Parsed {
+        self.name()?;
+        if self.accept("=")? {
+            self.expression()?;
+            self.expect(",")?;
+            self.expression()?;
+            return if self.accept(",")? { self.expression() } else { Ok(()) };
+        }
+        if !matches!(self.fixed(), "," | "in") {
+            return Err(self.lexer.error("'=' or 'in' expected"));
+        }
+        while self.accept(",")? {
+            self.name()?;
+        }
+        self.expect("in")?;
+        self.list(Self::expression)
+    }
+
+    fn named_function(&mut self, line: usize) -> Parsed {
+        self.name()?;
+        while self.accept(".")? {
+            self.name()?;
+        }
+        if self.accept(":")? {
+            self.name()?;
+        }
+        self.function_body(line)
+    }
+
+    fn local(&mut self) -> Parsed {
+        if self.accept("function")? {
+            self.name()?;
+            return self.function_body(self.lexer.line);
+        }
+        self.list(Self::name)?;
+        if self.accept("=")? {
+            self.list(Self::expression)
+        } else {
+            Ok(())
+        }
+    }
+
+    fn function_body(&mut self, line: usize) -> Parsed {
+        let outer = (self.function, self.operations);
+        (self.function, self.operations) = (
+            Function {
+                has_varargs: false,
+                loops: 0,
+            },
+            0,
+        );
+        self.expect("(")?;
+        let mut has_more = self.fixed() != ")";
+        while has_more {
+            if self.accept("...")? {
+                self.function.has_varargs = true;
+                break;
+            }
+            if self.lexer.kind != Kind::Name {
+                return Err(self.lexer.error("<name> or '...' expected"));
+            }
+            self.name()?;
+            has_more = self.accept(",")?;
+        }
+        self.expect(")")?;
+        self.block()?;
+        (self.function, self.operations) = outer;
+        self.close("end", "function", line)
+    }
+
+    fn call_or_assignment(&mut self) -> Parsed {
+        let mut target = self.suffixed()?;
+        if target == Suffixed::Call {
+            return Ok(());
+        }
+        while target == Suffixed::Variable {
+            if !self.accept(",")? {
+                self.expect("=")?;
+                return self.list(Self::expression);
+            }
+            target = self.suffixed()?;
+        }
+        Err(self.lexer.error("syntax error"))
+    }
+
+    fn expression(&mut self) -> Parsed {
+        self.operand(0)
+    }
+
+    /// An expression whose operators bind more tightly than `limit`.
+    fn operand(&mut self, limit: u8) -> Parsed {
+        self.descend()?;
+        let start = self.lexer.start;
+        if matches!(self.fixed(), "not" | "-" | "#") {
+            self.advance()?;
+            self.operand(UNARY_PRIORITY)?;
+            self.operations += 1;
+        } else {
+            self.simple()?;
+        }
+        self.checkpoint(start);
+        while let Some((_, right)) = priorities(self.lexer.kind).filter(|(left, _)| *left > limit) {
+            let is_logical = matches!(self.fixed(), "and" | "or");
+            self.advance()?;
+            if is_logical {
+                self.optional(|parser| parser.operand(right))?;
+            } else {
+                self.operand(right)?;
+                self.operations += 1;
+            }
+            self.checkpoint(start);
+        }
+        self.depth -= 1;
+        Ok(())
+    }
+
+    fn simple(&mut self) -> Parsed {
+        match self.lexer.kind {
+            Kind::Literal { .. } | Kind::Fixed("nil" | "true" | "false") => self.advance(),
+            Kind::Fixed("...") if self.function.has_varargs => {
+                self.operations += 1;
+                self.advance()
+            }
+            Kind::Fixed("...") => Err(self.lexer.error("cannot use '...' outside a vararg function")),
+            Kind::Fixed("{") => self.table(),
+            Kind::Fixed("function") => self.advance().and_then(|()| self.function_body(self.lexer.line)),
+            _ => self.suffixed().map(drop),
+        }
+    }
+
+    fn suffixed(&mut self) -> Parsed<Suffixed> {
+        let (start, line) = (self.lexer.start, self.lexer.line);
+        let mut last = if self.lexer.kind == Kind::Name {
+            self.name()?;
+            Suffixed::Variable
+        } else if self.accept("(")? {
+            self.expression()?;
+            self.close(")", "(", line)?;
+            Suffixed::Parentheses
+        } else {
+            return Err(self.lexer.error("unexpected symbol"));
+        };
+        while matches!(
+            self.lexer.kind,
+            Kind::Fixed("." | "[" | ":" | "(" | "{") | Kind::Literal { is_string: true }
+        ) {
+            self.checkpoint(start);
+            last = self.suffix()?;
+            self.operations += 1;
+        }
+        Ok(last)
+    }
+
+    fn suffix(&mut self) -> Parsed<Suffixed> {
+        if self.accept(".")? {
+            return self.name().map(|()| Suffixed::Variable);
+        }
+        if self.accept("[")? {
+            self.expression()?;
+            return self.expect("]").map(|()| Suffixed::Variable);
+        }
+        if self.accept(":")? {
+            self.name()?;
+        }
+        let line = self.lexer.line;
+        match self.lexer.kind {
+            Kind::Literal { is_string: true } => self.advance()?,
+            Kind::Fixed("{") => self.table()?,
+            Kind::Fixed("(") if line != self.lexer.previous.1 => {
+                return Err(self.lexer.error("ambiguous syntax (function call x new statement)"));
+            }
+            Kind::Fixed("(") => {
+                self.advance()?;
+                if self.fixed() != ")" {
+                    self.list(Self::expression)?;
+                }
+                self.close(")", "(", line)?;
+            }
+            _ => return Err(self.lexer.error("function arguments expected")),
+        }
+        Ok(Suffixed::Call)
+    }
+
+    fn table(&mut self) -> Parsed {
+        let line = self.lexer.line;
+        self.advance()?;
+        while self.fixed() != "}" {
+            if self.accept("[")? {
+                self.expression()?;
+                self.expect("]")?;
+                self.expect("=")?;
+            } else if self.lexer.kind == Kind::Name && self.lexer.peek()? == Kind::Fixed("=") {
+                self.name()?;
+                self.advance()?;
+            }
+            self.expression()?;
+            if !self.accept(",")? && !self.accept(";")? {
+                break;
+            }
+        }
+        self.close("}", "{", line)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn rewritten(script: &str) -> String {
+        let source = String::from_utf8(rewrite(script.as_bytes()).unwrap().source).unwrap();
+        let (_, body) = source.split_once("ARGV, ...) ").unwrap();
+        body.trim_end_matches("\nend").replace(&format!(" {CHECKPOINT}"), "C")
+    }
+
+    #[test]
+    fn every_path_has_a_checkpoint_after_eight_operations() {
+        for (script, expected) in [
+            ("return a+a+a+a+a+a+a+a", "return a+a+a+a+a+a+a+a"),
+            ("return a+a+a+a+a+a+a+a+a+a", "return C(a+a+a+a+a+a+a+a+a)+a"),
+            ("a.a.a.a.a.a.a.a.a.a = 1", "C(a.a.a.a.a.a.a.a.a).a = 1"),
+            // The first checkpoint may be skipped, so the six operations before it still count.
+            (
+                "x = a.a.a.a.a.a.a and b.b.b x = c.c.c",
+                "x = a.a.a.a.a.a.a and C(b.b.b) x = C(c.c.c)",
+            ),
+            (
+                "if a.a.a.a.a.a.a then x = b.b.b end x = c.c.c",
+                "if a.a.a.a.a.a.a then x = C(b.b.b) end x = C(c.c.c)",
+            ),
+            ("while a do break end return ...", "while a do break end return C(...)"),
+        ] {
+            assert_eq!(rewritten(script), expected);
+        }
+    }
+
+    #[test]
+    fn extensions_of_luau_are_syntax_errors() {
+        for script in [
+            "a += 1",
+            "local a: number",
+            "return `a`",
+            "return 1_0",
+            "return 0b1",
+            "return 4 // 2",
+        ] {
+            assert!(rewrite(script.as_bytes()).is_err(), "{script}");
+        }
+        assert!(rewrite(b"while a do continue end").is_err());
+        assert!(rewrite(b"end, function()").is_err());
+        assert!(rewrite(format!("local {CHECKPOINT}").as_bytes()).is_err());
+    }
+}

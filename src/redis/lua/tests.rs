@@ -1,0 +1,257 @@
+//! Scripts against the recorded replies of Redis, and scripts that try to exceed their bounds.
+
+use super::{Clocks, sha1_hex};
+use crate::Executor;
+use crate::program::{Body, Outcome, Program, Unit};
+use crate::reply::Protocol;
+use crate::rights::User;
+use bytes::Bytes;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use synod_engine::kv::testing::Programs;
+
+#[derive(Default)]
+struct Store {
+    programs: Programs,
+    executor: Executor,
+    user: Option<User>,
+    scripts: Vec<(Bytes, Bytes)>,
+}
+
+impl Store {
+    fn outcome(&mut self, words: &[&str]) -> Outcome {
+        let words = words
+            .iter()
+            .map(|word| Bytes::copy_from_slice(word.as_bytes()))
+            .collect();
+        let program = Program {
+            protocol: Protocol::Resp2,
+            user: self.user.clone(),
+            scripts: self.scripts.clone(),
+            units: vec![Unit {
+                db: 0,
+                body: Body::Command(words),
+            }],
+        };
+        self.programs
+            .run(|view| self.executor.run_program(&program, view))
+            .remove(0)
+    }
+
+    /// The reply, as `replies.txt` writes it.
+    fn call(&mut self, words: &[&str]) -> String {
+        let Outcome::Reply(reply) = self.outcome(words) else {
+            panic!("no reply to {words:?}")
+        };
+        let shown = reply.iter().filter(|byte| **byte != b'\r').map(|byte| match byte {
+            b'\n' => " ".into(),
+            32..127 => char::from(*byte).to_string(),
+            _ => format!("\\x{byte:02x}"),
+        });
+        shown.collect::<String>().trim_end().into()
+    }
+
+    fn eval(&mut self, script: &str) -> String {
+        self.call(&["EVAL", script, "1", "key", "text"])
+            .replace(&sha1_hex(script.as_bytes()), "SHA")
+    }
+
+    /// The script must end with this limit and without effect, also inside `pcall`.
+    fn assert_ends(&mut self, script: &str, limit: &str) {
+        let script = format!("redis.call('set', 'undone', 1) pcall(function() {script} end) return 1");
+        let reply = self.eval(&script);
+        assert!(
+            reply.starts_with("-ERR nothing was done") && reply.contains(limit),
+            "{script:.200}: {reply}"
+        );
+        assert_eq!(self.eval("return redis.call('exists', 'undone')"), ":0");
+    }
+}
+
+#[test]
+fn replies_are_those_of_redis() {
+    let mut store = Store::default();
+    let mut lines = include_str!("replies.txt")
+        .lines()
+        .filter(|line| !line.is_empty() && !line.starts_with("# "));
+    let mut differences = String::new();
+    while let Some((script, expected)) = lines.next().zip(lines.next()) {
+        let reply = store.eval(&script.replace('¶', "\n"));
+        if reply != expected.trim_start() {
+            differences += &format!("{script}\n{expected}\n    {reply}\n");
+        }
+    }
+    assert!(differences.is_empty(), "Redis, then Synod:\n{differences}");
+}
+
+/// A node runs on the main thread, which has twice this stack.
+#[test]
+fn memory_and_recursion_are_bounded() {
+    let thread = std::thread::Builder::new().stack_size(4 << 20);
+    thread.spawn(exceed_memory_and_recursion).unwrap().join().unwrap();
+}
+
+fn exceed_memory_and_recursion() {
+    let mut store = Store::default();
+    for (script, limit) in [
+        ("return ('x'):rep(2^30)", "memory limit of 64 MiB"),
+        ("local s = ('x'):rep(2^20):rep(40) return s .. s", "memory"),
+        ("xpcall(function() return ('x'):rep(2^27) end, tostring)", "memory"),
+        ("local s = ('x'):rep(2^20):rep(40) return cmsgpack.pack(s, s)", "memory"),
+        (
+            "local s = ('x'):rep(2^20):rep(40) return redis.call('del', s, s)",
+            "memory",
+        ),
+        ("local function f() return 1 + f() end f()", "nested calls"),
+        ("local function f() pcall(f) end f()", "nested calls"),
+        ("local function f() ('x'):gsub('.', f) end f()", "nested calls"),
+        ("cmsgpack.unpack(('\\145'):rep(10000))", "nested calls"),
+    ] {
+        store.assert_ends(script, limit);
+    }
+    assert!(
+        store
+            .eval("local t = {} t[1] = t return t")
+            .contains("nested calls or tables")
+    );
+    assert!(
+        store
+            .eval("local s = ('x'):rep(2^20):rep(40) return {s, s}")
+            .contains("64 MiB")
+    );
+    // The deepest native stack: a recursive library function below nearly all nested calls that are allowed.
+    let deep = "local t = {} t.t = t local function f(n) if n == 0 then return cjson.encode(t) end \
+        return (('x'):gsub('.', function() return f(n - 1) end)) end return f(190)";
+    assert!(store.eval(deep).contains("excessive nesting"));
+    for script in [
+        "(".repeat(10_000),
+        "{".repeat(10_000),
+        "1+".repeat(10_000) + "1",
+        "a".to_owned() + &".a".repeat(10_000),
+    ] {
+        assert!(
+            store
+                .eval(&format!("return {script}"))
+                .starts_with("-ERR Error compiling script")
+        );
+    }
+    assert!(store.eval(&"a=1 ".repeat(70_000)).contains("limit of 200000 tokens"));
+}
+
+#[test]
+fn counted_steps_end_a_script() {
+    let mut store = Store::default();
+    store.assert_ends(
+        "while true do pcall(redis.log, redis.LOG_NOTICE, 'costly') end",
+        "--redis-steps",
+    );
+    store.assert_ends("return ('a'):rep(2^20):find('[' .. ('b'):rep(2^20) .. 'a]*c')", "steps");
+    store.assert_ends(
+        "local s, t = ('1'):rep(2^20), {} for i = 1, 7000 do t[i] = s end math.max(unpack(t))",
+        "steps",
+    );
+    assert_eq!(
+        store.eval("return ('a'):rep(2^18):find(('a'):rep(2^17) .. 'b', 1, true)"),
+        "$-1"
+    );
+}
+
+/// Each reading of this clock takes 0.1 ms, so a script ends at about its 2,500th look at the budget.
+#[test]
+fn every_long_computation_looks_at_the_clock() {
+    static READINGS: AtomicU64 = AtomicU64::new(0);
+    let now = || Duration::from_micros(100 * READINGS.fetch_add(1, Ordering::Relaxed));
+    let executor = Executor::new(Some(Clocks { wall: now, cpu: now }));
+    let mut store = Store {
+        executor,
+        ..Store::default()
+    };
+    for script in [
+        "while true do end",
+        "while true do pcall(function() while true do end end) end",
+        "xpcall(error, function() while true do end end)",
+        "('a'):rep(300):find('.-.-.-.-b')",
+        "('a'):rep(10000):gsub('.', string.upper)",
+        "local t = {('ab'):rep(2000):byte(1, -1)} table.sort(t)",
+        "local t = {('a'):rep(7000):byte(1, -1)} table.sort(t, rawequal)",
+        "table.foreach({('a'):rep(7000):byte(1, -1)}, math.randomseed)",
+        "local t = {} for i = 1, 40 do t = {t, t} end cjson.encode(t)",
+        "local t = {} for i = 1, 16 do t = {t, t, t, t} end cmsgpack.pack(t)",
+        "struct.size(('x'):rep(10000))",
+        &format!("local s, x = ARGV[1] {}", "x=s<s ".repeat(12_000)),
+    ] {
+        store.assert_ends(&format!("do end; {script}"), "--redis-steps");
+    }
+    assert!(
+        store
+            .eval("local t = {} for i = 1, 40 do t = {t, t} end return t")
+            .contains("--redis-steps")
+    );
+}
+
+#[test]
+fn no_state_survives_a_script() {
+    let mut store = Store::default();
+    let changes = "cjson.encode_number_precision(2) redis.setresp(3) KEYS[1] = 'changed' error('x')";
+    assert!(store.eval(changes).starts_with("-ERR user_script:1: x"));
+    assert_eq!(
+        store.eval("return {cjson.encode(0.125), false, KEYS[1]}"),
+        "*3 $5 0.125 $-1 $3 key"
+    );
+    let writable = "local seen, found = {}, {} local function visit(t, name) \
+        if type(t) ~= 'table' or seen[t] then return end seen[t] = true \
+        if pcall(rawset, t, 'x', 1) then found[#found + 1] = name end \
+        visit(getmetatable(t), name) for k, v in pairs(t) do visit(v, k) end end \
+        visit(_G, '_G') visit(getmetatable(''), 'strings') return found";
+    assert_eq!(store.eval(writable), "*0");
+}
+
+#[test]
+fn an_unknown_hash_asks_for_the_text_once() {
+    let mut store = Store::default();
+    let hash = sha1_hex(b"return 7");
+    let call = ["EVALSHA", &hash.to_uppercase(), "0"];
+    assert_eq!(store.outcome(&call), Outcome::NeedsScript(hash.clone().into()));
+    store.scripts = vec![(hash.into(), "return 7".into())];
+    assert_eq!(store.call(&call), ":7");
+    store.scripts.clear();
+    assert_eq!(store.call(&call), ":7");
+    assert!(store.call(&["EVALSHA", "abc", "0"]).starts_with("-NOSCRIPT"));
+    assert_eq!(store.call(&["EVAL", "", "-1"]), "-ERR Number of keys can't be negative");
+    assert_eq!(
+        store.call(&["EVAL", "", "1"]),
+        "-ERR Number of keys can't be greater than number of args"
+    );
+    let reply = store.call(&["EVAL_RO", "return redis.call('del', 'a')", "0"]);
+    assert!(
+        reply.starts_with("-ERR Write commands are not allowed from read-only scripts."),
+        "{reply}"
+    );
+}
+
+#[test]
+fn a_script_has_the_rights_of_its_user_also_for_undeclared_keys() {
+    let user = User {
+        name: "ann".into(),
+        readable: vec!["k".into(), "r".into()],
+        writable: vec!["k".into()],
+    };
+    let mut store = Store {
+        user: Some(user),
+        ..Store::default()
+    };
+    for script in [
+        "redis.call('get', 'secret')",
+        "redis.call('set', 'r', 1)",
+        "redis.call('keys', '*')",
+    ] {
+        assert!(store.eval(script).starts_with("-NOPERM"), "{script}");
+    }
+    let checks = "return {redis.acl_check_cmd('get', 'r'), redis.acl_check_cmd('del', 'r'), redis.call('incr', 'k')}";
+    assert_eq!(store.eval(checks), "*3 :1 $-1 :1");
+}
+
+#[test]
+fn a_nul_byte_in_a_string_is_kept() {
+    assert_eq!(Store::default().eval("return 'a\x001\\\x00'"), "$4 a\\x001\\x00");
+}

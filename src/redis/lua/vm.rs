@@ -1,0 +1,156 @@
+//! One Luau interpreter with its sandbox, in which all scripts of a node run.
+
+use super::library::{self, Env, Failure, MEMORY_BYTES_MAX};
+use super::meter::{Clocks, Halt, Meter};
+use super::{convert, syntax};
+use crate::reply::{Protocol, Reply};
+use bytes::Bytes;
+use mlua::chunk::{ChunkMode, Compiler};
+use mlua::{Function, Lua, LuaOptions, MultiValue, StdLib, Table, Value, VmState};
+use std::rc::Rc;
+use std::sync::LazyLock;
+
+/// Steps for a call, a return or a loop iteration, with the instructions around it.
+const INTERRUPT_STEPS: u64 = 5;
+/// Steps for compiling one token.
+const TOKEN_STEPS: u64 = 25;
+/// A script that leaves more garbage than this is followed by a full collection.
+const GARBAGE_BYTES_MAX: usize = 8 << 20;
+
+/// Luau's compiler calls built-in functions directly, even if the sandbox has replaced or removed them.
+const HIDDEN_GLOBALS: [&str; 7] = ["bit32", "buffer", "integer", "rawlen", "typeof", "unpack", "vector"];
+const HIDDEN_FUNCTIONS: [&str; 8] = [
+    "math.clamp",
+    "math.isfinite",
+    "math.isinf",
+    "math.isnan",
+    "math.lerp",
+    "math.round",
+    "math.sign",
+    "table.unpack",
+];
+
+/// The parts of the sandbox, in the order in which they run. Each gets the Rust functions and a table to share.
+static SANDBOX: LazyLock<[Vec<u8>; 4]> = LazyLock::new(|| {
+    let sources = [
+        include_str!("base.lua"),
+        include_str!("libraries.lua"),
+        include_str!("struct.lua"),
+        include_str!("redis.lua"),
+    ];
+    sources.map(|source| Compiler::new().compile(source).expect("the sandbox compiles"))
+});
+
+/// The bytecode of a script, and the steps that it cost. The error is a syntax error.
+pub(super) fn compile(script: &[u8]) -> Result<(Vec<u8>, u64), String> {
+    let rewritten = syntax::rewrite(script)?;
+    let compiler = Compiler::new()
+        .set_mutable_globals(HIDDEN_GLOBALS)
+        .set_disabled_builtins(HIDDEN_FUNCTIONS);
+    match compiler.compile(&rewritten.source) {
+        Ok(bytecode) => Ok((bytecode, rewritten.tokens * TOKEN_STEPS + script.len() as u64)),
+        Err(mlua::Error::SyntaxError { message, .. }) => Err(format!("user_script:{message}")),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+/// What a script asks of the node: the name of the request, and its arguments.
+pub(super) type Host<'a> = dyn FnMut(Env<'_>, &[Value]) -> Result<Vec<Value>, Failure> + 'a;
+
+/// How a script ended, other than at a bound.
+pub(super) enum Ended {
+    Returned(Reply),
+    /// The error reply, and the line of the script if it is known.
+    Raised(String, Option<u32>),
+}
+
+#[derive(Debug)]
+pub(super) struct Vm {
+    lua: Lua,
+    pub(super) meter: Rc<Meter>,
+    /// The read-only globals of scripts.
+    globals: Table,
+    checkpoint: Function,
+    run: Function,
+}
+
+impl Vm {
+    pub(super) fn new(clocks: Option<Clocks>) -> mlua::Result<Vm> {
+        let libraries = StdLib::STRING | StdLib::TABLE | StdLib::MATH | StdLib::BIT | StdLib::DEBUG;
+        let lua = Lua::new_with(libraries, LuaOptions::new().catch_rust_panics(true))?;
+        let meter = Rc::new(Meter::new(clocks));
+        let (natives, shared) = (library::natives(&lua, &meter)?, lua.create_table()?);
+        for bytecode in &*SANDBOX {
+            let chunk = lua.load(&bytecode[..]).set_name("=library").set_mode(ChunkMode::Binary);
+            chunk.call::<()>((&natives, &shared))?;
+        }
+        let globals: Table = shared.get("globals")?;
+        globals.set_safeenv(true);
+        let interrupted = meter.clone();
+        lua.set_interrupt(move |_| Ok(interrupted.spend(INTERRUPT_STEPS).map(|()| VmState::Continue)?));
+        Ok(Vm {
+            checkpoint: shared.get("checkpoint")?,
+            run: shared.get("run")?,
+            lua,
+            meter,
+            globals,
+        })
+    }
+
+    /// The function of a compiled script.
+    pub(super) fn load(&self, bytecode: &[u8]) -> Result<Function, Failure> {
+        let chunk = self
+            .lua
+            .load(bytecode)
+            .set_name("=user_script")
+            .set_mode(ChunkMode::Binary);
+        Ok(chunk.set_environment(self.globals.clone()).call(&self.checkpoint)?)
+    }
+
+    /// Runs a script within the memory limit. The meter must have been started.
+    pub(super) fn run(
+        &self,
+        script: &Function,
+        (keys, arguments): (&[Bytes], &[Bytes]),
+        seed: u32,
+        host: &mut Host<'_>,
+    ) -> Result<Ended, Failure> {
+        let env = Env {
+            lua: &self.lua,
+            meter: &self.meter,
+        };
+        let used = self.lua.used_memory();
+        self.lua.set_memory_limit(used + MEMORY_BYTES_MAX)?;
+        let mut call = || {
+            let (keys, arguments) = (convert::strings(env, keys)?, convert::strings(env, arguments)?);
+            let (is_ok, value, detail): (bool, Value, Option<u32>) = self.lua.scope(|scope| {
+                let host = scope.create_function_mut(|_, request: MultiValue| {
+                    library::results(env, host(env, &request.into_vec()))
+                })?;
+                self.run.call((script, keys, arguments, seed, host))
+            })?;
+            if !is_ok {
+                let text = library::bytes_of(&value).ok_or(Halt::Memory)?;
+                env.meter.spend_value(text.len())?;
+                return Ok(Ended::Raised(convert::line(&text), detail));
+            }
+            let protocol = if detail == Some(3) {
+                Protocol::Resp3
+            } else {
+                Protocol::Resp2
+            };
+            convert::to_reply(env, &value, protocol).map(Ended::Returned)
+        };
+        let ended = call();
+        self.lua.set_memory_limit(0)?;
+        if self.lua.used_memory() > used + GARBAGE_BYTES_MAX {
+            self.collect_garbage();
+        }
+        ended
+    }
+
+    pub(super) fn collect_garbage(&self) {
+        // This fails only without memory, and there is no limit between scripts.
+        _ = self.lua.gc_collect();
+    }
+}
