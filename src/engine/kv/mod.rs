@@ -51,6 +51,8 @@ mod usage;
 
 #[cfg(test)]
 mod model_tests;
+#[cfg(test)]
+mod program_tests;
 #[doc(hidden)]
 pub mod testing;
 #[cfg(test)]

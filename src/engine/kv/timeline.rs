@@ -126,10 +126,14 @@ mod tests {
     fn a_void_entry_moves_neither_log_time_nor_the_date() {
         let mut state = of_version_3().state;
         apply_noop(&mut state, stamp(5, 2_000, UNIX_MS), UNIX_MS);
-        let before = state.content();
+        let before = *state.timeline();
         apply_noop(&mut state, stamp(4, 9_000, UNIX_MS + 7_000), UNIX_MS);
         apply_noop(&mut state, LogTime(9_000).into(), 0);
-        assert_eq!((state.applied().0, state.content()), (4, before));
+        let floor = Slot(4);
+        assert_eq!(
+            (state.log_time().0, *state.timeline()),
+            (2_000, Timeline { floor, ..before })
+        );
     }
 
     #[test]

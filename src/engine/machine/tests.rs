@@ -3,6 +3,7 @@
 mod cluster;
 mod log_time;
 mod node_list;
+mod programs;
 mod quota;
 mod undecodable;
 mod under_load;

@@ -1,6 +1,7 @@
 //! Properties of all codecs: every value round-trips, and invalid bytes cause errors, never panics.
 
 mod members;
+mod programs;
 mod requests;
 mod values;
 

@@ -101,6 +101,7 @@ impl Cluster {
             .collect();
         (self.adjust)(&mut settings);
         let mut machine = Machine::new(settings);
+        machine.set_executor(Box::new(super::programs::Words));
         for record in &records {
             if let Err(reason) = machine.recover(record.clone()) {
                 self.halted.insert(id, reason);

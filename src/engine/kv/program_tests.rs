@@ -1,0 +1,538 @@
+//! Effects on the state, and the view that produces them.
+
+use super::item::Item;
+use super::snapshot::{Checker, Loader};
+use super::testing::{ClientLog, Programs, cas, del, put, put_if_absent, with_previous};
+use super::*;
+use crate::program::{Stop, Value, View};
+use crate::storage::state_codec::{put_item, take_item};
+use bytes::Bytes;
+use fastrand::Rng;
+use std::ops::{Bound, ControlFlow};
+use synod_paxos::{Ballot, LogTime, NodeId, Slot};
+use synod_proto::wire::bytes::Reader;
+use synod_proto::wire::effect::{EffectReader, EffectWriter};
+
+const ALL: (Bound<&[u8]>, Bound<&[u8]>) = (Bound::Unbounded, Bound::Unbounded);
+
+/// Every key with its value and deadline, as text.
+fn dump(view: &mut dyn View) -> Vec<String> {
+    let mut keys = Vec::new();
+    let mut visit = |key: &[u8], found: crate::program::Found<'_>| {
+        keys.push(format!("{} {found:?}", key.escape_ascii()));
+        ControlFlow::Continue(())
+    };
+    view.scan(ALL, &mut visit).unwrap();
+    keys
+}
+
+fn set(view: &mut dyn View, key: &[u8], value: &[u8]) -> Result<(), Stop> {
+    let deadline = Deadline::Never;
+    view.emit(Effect::Put { key, value, deadline })
+}
+
+fn fill(view: &mut dyn View, key: &[u8], elements: std::ops::Range<u32>) {
+    if view.get(key).unwrap().is_none() {
+        view.emit(Effect::Create { key, kind: 7 }).unwrap();
+    }
+    for element in elements {
+        let (subkey, value) = (&element.to_be_bytes(), b"value");
+        view.emit(Effect::Insert { key, subkey, value }).unwrap();
+    }
+}
+
+fn random_effect(rng: &mut Rng, now: LogTime) -> Effect<'static> {
+    const WORDS: [&[u8]; 6] = [
+        b"a",
+        b"b",
+        b"c",
+        b"d",
+        b"a key that is too long to be inline",
+        &[b'x'; 1024],
+    ];
+    let mut word = || WORDS[rng.usize(..WORDS.len())];
+    let (key, other, value) = (word(), word(), word());
+    let at = Deadline::At(LogTime(now.0 + rng.u64(0..40) - 5));
+    let deadline = [Deadline::Never, Deadline::Keep, at][rng.usize(..3)];
+    let mut number = || [0, 0, 1, 2, 3, u64::MAX][rng.usize(..6)];
+    let (rank, count) = (number(), number());
+    match rng.u8(..16) {
+        0 => Effect::Put { key, value, deadline },
+        1 => Effect::Write {
+            key,
+            offset: rng.u32(..9),
+            part: value,
+        },
+        2 => Effect::SetDeadline { key, deadline },
+        3 => Effect::Remove { key },
+        4 => Effect::Copy { from: other, to: key },
+        5 | 6 => Effect::Create { key, kind: rng.u8(..) },
+        7 | 8 => Effect::Cut { key, rank, count },
+        9 => Effect::Publish {
+            channel: key,
+            message: value,
+        },
+        10 => Effect::Event { key, code: rng.u8(..) },
+        _ => Effect::Insert {
+            key,
+            subkey: other,
+            value,
+        },
+    }
+}
+
+/// The encoded items of a snapshot. `between` runs after each slice.
+fn snapshot(log: &mut Programs, slice_bytes: usize, mut between: impl FnMut(&mut Programs)) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    log.state.begin_snapshot();
+    while (log
+        .state
+        .next_of_snapshot(slice_bytes, &mut |item| put_item(item, &mut bytes)))
+    .unwrap()
+    {
+        between(log);
+    }
+    bytes
+}
+
+fn items(bytes: &[u8]) -> Vec<Item> {
+    let mut from = Reader::copying(bytes);
+    std::iter::from_fn(|| (from.left() > 0).then(|| take_item(&mut from).unwrap())).collect()
+}
+
+fn load(summary: item::Summary, items: Vec<Item>) -> Result<State, snapshot::LoadError> {
+    let (mut loader, mut checker) = (Loader::new(summary, State::new()), Checker::new(summary));
+    let checked = items
+        .iter()
+        .try_for_each(|item| checker.add(item))
+        .and_then(|()| checker.finish());
+    let loaded = items
+        .into_iter()
+        .try_for_each(|item| loader.add(item))
+        .and_then(|()| loader.finish());
+    assert_eq!(checked.is_ok(), loaded.is_ok(), "{checked:?}");
+    loaded
+}
+
+fn command(number: u64, op: Op) -> Command {
+    let (id, valid_until) = (9, LogTime(60_000));
+    let writer = Writer::Client { id, valid_until };
+    Command {
+        writer,
+        number,
+        low: 1,
+        op,
+    }
+}
+
+/// Effects that publish a message and set the key `k`.
+fn effects(base: u64, value: &str) -> Op {
+    let (mut writer, value) = (EffectWriter::default(), value.as_bytes());
+    let deadline = Deadline::Never;
+    writer
+        .push(Effect::Put {
+            key: b"k",
+            value,
+            deadline,
+        })
+        .unwrap();
+    writer
+        .push(Effect::Publish {
+            channel: b"c",
+            message: value,
+        })
+        .unwrap();
+    Op::Effects(Box::new(Effects {
+        base: Slot(base),
+        is_conditional: false,
+        encoded: writer.finish(),
+        reply: Some(Bytes::copy_from_slice(value)),
+    }))
+}
+
+/// Applies an entry that was created in `round`. Returns whether each command is done.
+fn entry(state: &mut State, (round, time): (u64, u64), commands: Vec<Command>) -> Vec<bool> {
+    let stamp = Stamp {
+        time: LogTime(time),
+        ballot: Ballot { round, node: NodeId(1) },
+        latest_unix_ms: 1,
+    };
+    let (content, mut applied) = (
+        EntryContent::Commands {
+            unix_ms: Some(1),
+            commands,
+        },
+        Vec::new(),
+    );
+    state.apply_entry(state.applied().next(), stamp, &content, &mut applied);
+    applied
+        .iter()
+        .map(|applied| matches!(applied, Applied::Done(_)))
+        .collect()
+}
+
+#[test]
+fn the_overlay_predicts_the_state_whatever_the_effects() {
+    for seed in 0..30 {
+        println!("seed {seed}");
+        let (mut rng, mut log) = (Rng::with_seed(seed), Programs::new());
+        let (mut overlay, mut open) = (Overlay::default(), std::collections::VecDeque::new());
+        let mut now = log.now;
+        for _ in 0..60 {
+            now.0 += rng.u64(0..8);
+            let slot = Slot(log.state.applied().0 + 1 + open.len() as u64);
+            let mut run = Run::new(
+                &log.state,
+                overlay,
+                Terms {
+                    slot,
+                    ..Terms::after(&log.state, now, 0)
+                },
+            );
+            for _ in 0..3 {
+                let before = dump(&mut run);
+                run.begin_unit().unwrap();
+                (0..rng.u8(..6)).for_each(|_| run.emit(random_effect(&mut rng, now)).unwrap());
+                if rng.u8(..4) == 0 {
+                    run.undo_unit();
+                    assert_eq!(dump(&mut run), before);
+                } else {
+                    run.end_unit().unwrap();
+                }
+            }
+            let (predicted, ran) = (dump(&mut run), run.finish());
+            open.push_back((now, ran.effects(log.state.applied(), None), predicted));
+            overlay = ran.overlay;
+            for (now, effects, predicted) in open.drain(..rng.usize(..=open.len()).min(2)) {
+                log.now = now;
+                log.write(Op::Effects(effects.into()));
+                let terms = Terms::after(&log.state, now, 0);
+                assert_eq!(dump(&mut Run::new(&log.state, Overlay::default(), terms)), predicted);
+                overlay.on_applied(log.state.applied());
+            }
+            assert!(!open.is_empty() || overlay.is_empty());
+        }
+        let summary = log.state.summary();
+        let loaded = load(summary, items(&snapshot(&mut log, 100, |_| {}))).unwrap();
+        assert_eq!((loaded.summary(), loaded.usage()), (summary, log.state.usage()));
+    }
+}
+
+#[test]
+fn effects_decode_as_they_were_encoded_and_damaged_ones_never_panic() {
+    let mut rng = Rng::with_seed(1);
+    for _ in 0..200 {
+        let all: Vec<Effect> = (0..8).map(|_| random_effect(&mut rng, LogTime(100))).collect();
+        let mut writer = EffectWriter::default();
+        all.iter().for_each(|effect| writer.push(*effect).unwrap());
+        let mut bytes = writer.finish().to_vec();
+        assert_eq!(EffectReader::new(&bytes).collect::<Result<Vec<_>, _>>(), Ok(all));
+        let at = rng.usize(..bytes.len().min(64));
+        bytes[at] = rng.u8(..12);
+        let (encoded, base, reply) = (bytes.into(), Slot(0), None);
+        Programs::new().write(Op::Effects(Box::new(Effects {
+            base,
+            is_conditional: true,
+            encoded,
+            reply,
+        })));
+    }
+}
+
+#[test]
+fn effects_apply_only_after_the_entries_that_their_leader_expected() {
+    let mut state = Programs::new().state.clone();
+    let mut apply = |origin, commands| entry(&mut state, origin, commands);
+    assert_eq!(apply((2, 0), vec![]), []);
+    assert_eq!(apply((2, 5), vec![command(1, effects(1, "a"))]), [true]);
+    assert_eq!(apply((2, 5), vec![command(2, effects(1, "b"))]), [true]);
+    assert_eq!(apply((1, 5), vec![]), [], "slot 4 is void");
+    assert_eq!(
+        apply((2, 5), vec![command(3, effects(3, "c"))]),
+        [false],
+        "after a void entry"
+    );
+    assert_eq!(
+        apply((2, 5), vec![command(4, effects(4, "d"))]),
+        [false],
+        "after refused effects"
+    );
+    let repeat_and_next = vec![command(1, effects(6, "a")), command(5, effects(6, "e"))];
+    assert_eq!(apply((2, 5), repeat_and_next), [true, false], "after a repeat");
+    assert_eq!(apply((2, 6), vec![]), []);
+    assert_eq!(
+        apply((3, 6), vec![command(6, effects(7, "f"))]),
+        [false],
+        "after another origin"
+    );
+    assert_eq!(
+        apply((3, 5), vec![command(7, effects(9, "g"))]),
+        [false],
+        "stamped before log time"
+    );
+    assert_eq!(
+        apply((3, 6), vec![command(3, effects(10, "c"))]),
+        [true],
+        "a refusal is not kept"
+    );
+    let published = state.notices_after(Slot(0)).unwrap().map(|notice| notice.slot.0);
+    assert_eq!(Vec::from_iter(published), [2, 3, 11]);
+    assert_eq!(state.get(b"k").unwrap().value, "c");
+}
+
+#[test]
+fn five_thousand_keys_with_one_deadline_take_five_revisions_and_expire_in_one_order() {
+    let mut log = Programs::new();
+    let keys: Vec<String> = (0..5_000).map(|key| format!("{key:04}")).collect();
+    let deadline = Deadline::At(LogTime(log.now.0 + 10));
+    log.run(|view| {
+        for key in keys.iter().rev().map(String::as_bytes) {
+            view.emit(Effect::Put {
+                key,
+                value: b"",
+                deadline,
+            })
+            .unwrap();
+        }
+    });
+    assert_eq!((log.state.revision(), log.state.expiring_keys()), (5, 5_000));
+    let summary = log.state.summary();
+    let state = load(summary, items(&snapshot(&mut log, usize::MAX, |_| {}))).unwrap();
+    let mut other = ClientLog::new();
+    other.state = state;
+    for log in [&mut *log, &mut other] {
+        log.now.0 += 10;
+        (0..10).for_each(|_| drop(log.entry(&[])));
+        assert_eq!(log.state.keys(), 0);
+    }
+    assert_eq!(log.state.digest(), other.state.digest());
+}
+
+#[test]
+fn a_collection_that_is_due_behind_many_keys_is_created_again_without_its_deadline() {
+    let mut log = Programs::new();
+    let time = log.now.0 + 10;
+    log.run(|view| {
+        for key in 0..2_000_u32 {
+            let (key, deadline) = (&key.to_be_bytes(), Deadline::At(LogTime(time - 1)));
+            view.emit(Effect::Put {
+                key,
+                value: b"",
+                deadline,
+            })
+            .unwrap();
+        }
+        fill(view, b"hash", 0..3);
+        let deadline = Deadline::At(LogTime(time));
+        view.emit(Effect::SetDeadline { key: b"hash", deadline }).unwrap();
+    });
+    log.now = LogTime(time);
+    log.run(|view| fill(view, b"hash", 5..6));
+    let stored = log.state.visible(b"hash").unwrap();
+    assert_eq!((stored.expiry(), stored.created()), (None, log.state.revision()));
+    assert_eq!(stored.collection().unwrap().elements().len(), 1);
+    assert!(log.state.has_expiry_backlog());
+}
+
+#[test]
+fn a_snapshot_has_the_collections_of_its_slot_whatever_happens_to_them() {
+    let mut log = Programs::new();
+    log.run(|view| [b"a", b"b", b"c"].into_iter().for_each(|key| fill(view, key, 0..2_000)));
+    let (summary, quiet) = (log.state.summary(), snapshot(&mut log, usize::MAX, |_| {}));
+    let mut slices = 0;
+    let busy = snapshot(&mut log, 4_000, |log| {
+        slices += 1;
+        log.run(|view| {
+            for key in [b"a", b"b", b"c"] {
+                fill(view, key, 5_000 + slices..5_001 + slices);
+                view.emit(Effect::Cut {
+                    key,
+                    rank: 1_000,
+                    count: 3,
+                })
+                .unwrap();
+            }
+            let key = [b"a", b"c"][slices as usize % 2];
+            view.emit(Effect::Remove { key }).unwrap();
+        });
+    });
+    assert!(slices > 20 && busy == quiet);
+    let mut damaged = items(&quiet);
+    assert!(load(summary, damaged.clone()).is_ok());
+    let last = damaged.len() - 1;
+    damaged.swap(last, last - 1);
+    assert!(load(summary, damaged.clone()).is_err(), "elements out of order");
+    damaged.truncate(last);
+    assert!(load(summary, damaged).is_err(), "an element is missing");
+}
+
+#[test]
+fn a_removed_collection_leaves_the_quota_at_once_and_memory_over_turns() {
+    let mut log = Programs::new();
+    log.run(|_| {});
+    let empty = log.state.usage();
+    log.run(|view| fill(view, b"k", 0..2_000));
+    let usage = key_usage(b"k", log.state.visible(b"k").unwrap().found().value);
+    assert_eq!(log.state.usage(), empty + usage);
+    log.run(|view| view.emit(Effect::Copy { from: b"k", to: b"l" }).unwrap());
+    assert_eq!(log.state.usage(), empty + 2 * usage);
+    log.write(del("k"));
+    log.run(|view| view.emit(Effect::Remove { key: b"l" }).unwrap());
+    assert_eq!((log.state.usage(), log.state.has_garbage()), (empty, true));
+    log.state.on_turn();
+    assert!(!log.state.has_garbage());
+}
+
+#[test]
+fn native_writes_replace_and_expire_a_collection_but_never_read_it() {
+    let mut log = Programs::new();
+    log.run(|view| fill(view, b"k", 0..3));
+    let key = Bytes::from("k");
+    let txn = |actions: &[Action]| {
+        Op::Txn(Box::new(Txn {
+            then: actions.to_vec(),
+            ..Txn::default()
+        }))
+    };
+    let (get, remove) = (Action::Get { key: key.clone() }, Action::Del { key: key.clone() });
+    let add = Action::Add {
+        key: key.clone(),
+        by: 1,
+    };
+    let reads = [
+        put_if_absent("k", "v"),
+        with_previous(put("k", "v")),
+        with_previous(del("k")),
+        cas("k", "", "v"),
+        txn(&[get, remove.clone()]),
+        txn(std::slice::from_ref(&add)),
+    ];
+    for op in reads {
+        assert_eq!(log.entry(&[command(1, op)]), [Applied::Refused(Refusal::WrongType)]);
+    }
+    log.write(txn(&[Action::Expire {
+        key,
+        ttl: Ttl::After(50),
+    }]));
+    let stored = log.state.visible(b"k").unwrap();
+    assert_eq!((stored.ttl_ms(log.now), stored.size()), (Some(50), (27, 3)));
+    log.write(txn(&[remove, add]));
+    assert_eq!((log.state.get(b"k").unwrap().value, log.state.bytes()), ("1".into(), 2));
+}
+
+#[test]
+fn a_load_replaces_its_key_and_continues_only_its_own_collection() {
+    let mut log = Programs::new();
+    let load = |kind, is_first, subkey: &'static str| {
+        let (key, elements) = ("k".into(), vec![(subkey.into(), "v".into())]);
+        Op::Load(Box::new(Load {
+            key,
+            kind,
+            is_first,
+            ttl: Ttl::After(70),
+            elements,
+        }))
+    };
+    log.write(put("k", "string"));
+    assert_eq!(log.write(load(1, false, "a")).answer, Answer::NotFound);
+    log.write(load(1, true, "b"));
+    assert_eq!(log.write(load(2, false, "c")).answer, Answer::NotFound);
+    assert_eq!(log.write(load(1, false, "d")).revision, log.state.revision());
+    let found = log.state.visible(b"k").unwrap().found();
+    let elements = &Tree::from_iter([("b", "v"), ("d", "v")]);
+    assert_eq!(found.value, Value::Collection { kind: 1, elements });
+    assert_eq!(found.deadline, Some(LogTime(log.now.0 + 70)));
+}
+
+#[test]
+fn a_watched_key_has_changed_if_it_came_and_went_or_expired() {
+    let mut log = Programs::new();
+    let has_changed = |log: &mut Programs, key: &'static str, revision| {
+        log.run(|view| {
+            view.any_changed(&[("other".into(), 0), (key.into(), revision)])
+                .unwrap()
+        })
+    };
+    log.run(|view| {
+        set(view, b"gone", b"")
+            .and_then(|()| view.emit(Effect::Remove { key: b"gone" }))
+            .unwrap()
+    });
+    assert!(has_changed(&mut log, "gone", 0) && !has_changed(&mut log, "gone", 1));
+    let deadline = Deadline::At(LogTime(log.now.0 + 5));
+    log.run(|view| {
+        view.emit(Effect::Put {
+            key: b"k",
+            value: b"",
+            deadline,
+        })
+        .unwrap()
+    });
+    assert!(has_changed(&mut log, "k", 1) && !has_changed(&mut log, "k", 2));
+    assert!(
+        has_changed(&mut log, "k", 3),
+        "a revision that this state has not reached"
+    );
+    log.now.0 += 5;
+    assert!(has_changed(&mut log, "k", 2));
+    let summary = log.state.summary();
+    log.state = load(summary, items(&snapshot(&mut log, usize::MAX, |_| {}))).unwrap();
+    assert!(has_changed(&mut log, "never", 2), "the changes are forgotten");
+}
+
+#[test]
+fn a_program_neither_reads_a_marked_key_nor_scans_past_it() {
+    let mut log = Programs::new();
+    log.run(|view| [b"a", b"c"].into_iter().for_each(|key| set(view, key, b"").unwrap()));
+    let attempt = |access: &dyn Fn(&mut dyn View) -> Result<(), Stop>| {
+        let mut overlay = Overlay::default();
+        overlay.mark(Slot(2), &put("b", "new"));
+        let mut run = Run::new(&log.state, overlay, Terms::after(&log.state, log.now, 0));
+        let result = access(&mut run);
+        assert_eq!(result.is_err(), run.finish().waits_for == Slot(2));
+        result
+    };
+    assert_eq!(attempt(&|view| view.get(b"c").map(drop)), Ok(()));
+    assert_eq!(
+        attempt(&|view| view.scan(ALL, &mut |_, _| ControlFlow::Break(()))),
+        Ok(())
+    );
+    let later = Err(Stop::Later);
+    assert_eq!(attempt(&|view| view.get(b"b").map(drop)), later);
+    assert_eq!(attempt(&|view| set(view, b"b", b"")), later);
+    assert_eq!(attempt(&|view| view.emit(Effect::Copy { from: b"b", to: b"d" })), later);
+    assert_eq!(attempt(&|view| view.any_changed(&[("b".into(), 1)]).map(drop)), later);
+    let to_b = (Bound::Unbounded, Bound::Included(&b"b"[..]));
+    for bounds in [ALL, to_b] {
+        assert_eq!(
+            attempt(&|view| view.scan(bounds, &mut |_, _| ControlFlow::Continue(()))),
+            later
+        );
+    }
+}
+
+#[test]
+fn a_unit_that_meets_a_bound_has_no_effect_even_if_it_ignores_the_error() {
+    let (mut log, large) = (Programs::new(), vec![0; command::VALUE_BYTES_MAX]);
+    log.run(|view| {
+        set(view, b"a", &large).and_then(|()| set(view, b"b", &large)).unwrap();
+        assert_eq!(set(view, b"c", &large), Err(Stop::EffectBytes));
+        assert_eq!(view.end_unit(), Err(Stop::EffectBytes));
+
+        view.begin_unit().and_then(|()| set(view, b"a", b"")).unwrap();
+        let steps = view.spend(view.steps_left() + 1);
+        assert!(matches!(steps, Err(Stop::Steps(_))));
+        assert_eq!((set(view, b"b", b""), view.end_unit()), (steps.clone(), steps));
+
+        view.begin_unit().and_then(|()| set(view, b"kept", &large)).unwrap();
+        assert_eq!(set(view, b"", b""), Err(Stop::Invalid(EffectError::EmptyKey)));
+        view.end_unit().and_then(|()| view.begin_unit()).unwrap();
+        set(view, b"a", &large).unwrap();
+        assert_eq!(
+            set(view, b"b", &large),
+            Err(Stop::Later),
+            "it may fit a program of its own"
+        );
+    });
+    assert!(log.state.keys() == 1 && log.state.get(b"kept").is_some());
+}

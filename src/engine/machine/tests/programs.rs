@@ -1,0 +1,332 @@
+//! Programs in a cluster, with an executor of a few words.
+
+use super::cluster::Cluster;
+use super::upgrade::others;
+use crate::kv::testing::put;
+use crate::kv::{Answer, Deadline, Effect, Op, Query, Range, RangeContent};
+use crate::machine::{Input, Quota};
+use crate::program::{Executor, Stop, Value, View};
+use bytes::Bytes;
+use std::time::Duration;
+use synod_paxos::{LogTime, Message, NodeId, Slot};
+use synod_proto::wire::{Code, Outcome, RequestOp, Served};
+
+const SOON: Duration = Duration::from_millis(200);
+
+/// Runs units that `;` separates. The reply has the result of each, followed by `;`.
+#[derive(Debug)]
+pub(super) struct Words;
+
+impl Executor for Words {
+    fn run(&mut self, program: &Bytes, view: &mut dyn View) -> Option<Vec<u8>> {
+        let mut reply = String::new();
+        for unit in std::str::from_utf8(program).unwrap().split(';') {
+            let words: Vec<&str> = unit.split_whitespace().collect();
+            let result = view.begin_unit().and_then(|()| run_unit(&words, view));
+            match result.and_then(|result| view.end_unit().map(|()| result)) {
+                Ok(result) => reply += &(result + ";"),
+                Err(Stop::Later) => break,
+                Err(stop) => reply += &format!("{stop};"),
+            }
+        }
+        view.undo_unit();
+        (!reply.is_empty()).then(|| reply.into_bytes())
+    }
+}
+
+fn run_unit(words: &[&str], view: &mut dyn View) -> Result<String, Stop> {
+    let key = words[1].as_bytes();
+    let (text, length) = match view.get(key)?.map(|found| found.value) {
+        None => (String::new(), None),
+        Some(Value::String(value)) => (value.escape_ascii().to_string(), None),
+        Some(Value::Collection { elements, .. }) => {
+            let first = elements.first().map(|(subkey, _)| subkey.escape_ascii().to_string());
+            (first.unwrap_or_default(), Some(elements.len()))
+        }
+    };
+    let number = || words[2].parse::<u64>().unwrap();
+    match words[0] {
+        "get" => {}
+        "append" => {
+            let (offset, part) = (text.len() as u32, words[2].as_bytes());
+            view.emit(Effect::Write { key, offset, part })?;
+        }
+        "add" => {
+            length.map_or_else(|| view.emit(Effect::Create { key, kind: 1 }), |_| Ok(()))?;
+            let (subkey, value) = (words[2].as_bytes(), &[0; 1_000]);
+            view.emit(Effect::Insert { key, subkey, value })?;
+        }
+        "pop" => view.emit(Effect::Cut { key, rank: 0, count: 1 })?,
+        "expire" => {
+            let deadline = Deadline::At(LogTime(view.now().0 + number()));
+            view.emit(Effect::SetDeadline { key, deadline })?;
+        }
+        "spend" => view.spend(number())?,
+        "repeat" => return Ok("0123456789".repeat(number() as usize)),
+        _ => {
+            view.emit(Effect::Remove { key })?;
+            panic!("a bug in a command")
+        }
+    }
+    Ok(text)
+}
+
+fn started() -> (Cluster, NodeId) {
+    let mut cluster = Cluster::start(&[3; 3]);
+    let leader = cluster.leader();
+    cluster.run(SOON);
+    (cluster, leader)
+}
+
+fn program(text: &str) -> Op {
+    Op::Program(Bytes::copy_from_slice(text.as_bytes()))
+}
+
+/// The answer to a request and its slot, or the code of its failure.
+fn answer(cluster: &Cluster, request: u64) -> Result<(Answer, Slot), Code> {
+    match &cluster.reply(request).expect("it is answered").outcome {
+        Outcome::Done(Served::Done(done)) => Ok((done.answer.clone(), done.slot)),
+        Outcome::NotDone { code, .. } | Outcome::Unknown { code } => Err(*code),
+        other => panic!("{other:?}"),
+    }
+}
+
+fn reply(cluster: &Cluster, request: u64) -> String {
+    match answer(cluster, request) {
+        Ok((Answer::Program(reply), _)) => String::from_utf8(reply.to_vec()).unwrap(),
+        other => format!("{other:?}"),
+    }
+}
+
+fn write(cluster: &mut Cluster, at: NodeId, text: &str) -> String {
+    let request = cluster.write(at, program(text));
+    cluster.run(SOON);
+    reply(cluster, request)
+}
+
+fn ask(cluster: &mut Cluster, at: NodeId, op: RequestOp) -> Result<Answer, Code> {
+    let request = cluster.request(at, op);
+    cluster.run(SOON);
+    answer(cluster, request).map(|(answer, _)| answer)
+}
+
+fn hold_votes(cluster: &mut Cluster) {
+    let is_vote = |_, input: &Input| {
+        matches!(
+            input,
+            Input::Paxos {
+                message: Message::Accepted { .. },
+                ..
+            }
+        )
+    };
+    cluster.holds = Some(Box::new(is_vote));
+}
+
+#[test]
+fn programs_on_one_key_wait_for_no_vote_and_are_answered_only_after_it() {
+    let (mut cluster, leader) = started();
+    let applied = cluster.machine(leader).state().applied();
+    hold_votes(&mut cluster);
+    let requests = ["append k a", "append k b", "get k"].map(|text| cluster.write(leader, program(text)));
+    cluster.deliver();
+    assert_eq!(cluster.machine(leader).replica().first_open().0, applied.0 + 4);
+    assert_eq!(requests.map(|request| cluster.reply(request)), [None; 3]);
+    cluster.release();
+    assert_eq!(requests.map(|request| reply(&cluster, request)), [";", "a;", "ab;"]);
+}
+
+#[test]
+fn a_program_waits_for_a_native_write_of_its_key_and_later_writes_wait_behind_it() {
+    for is_one_turn in [false, true] {
+        let (mut cluster, leader) = started();
+        hold_votes(&mut cluster);
+        let ops = [
+            put("k", "a"),
+            program("append other x"),
+            program("append k b"),
+            put("k", "c"),
+        ];
+        let requests = ops.map(|op| cluster.write(leader, op));
+        if is_one_turn {
+            cluster.turn_with_all(leader, Duration::ZERO);
+        }
+        cluster.deliver();
+        assert_eq!(cluster.machine(leader).clients.waiting().writes, 2);
+        assert!(!cluster.machine(leader).has_writes_to_propose());
+        cluster.release();
+        cluster.run(SOON);
+        assert_eq!(reply(&cluster, requests[2]), "a;");
+        assert_eq!(write(&mut cluster, leader, "get k"), "c;");
+    }
+}
+
+#[test]
+fn a_turn_begins_no_unit_after_its_steps_and_the_next_turn_goes_on() {
+    let (mut cluster, leader) = started();
+    let requests = ["spend k 2000000; get k", "append k a"].map(|text| cluster.write(leader, program(text)));
+    cluster.turn_with_all(leader, Duration::ZERO);
+    assert!(cluster.machine(leader).is_pausing() && cluster.machine(leader).clients.waiting().writes == 1);
+    cluster.run(SOON);
+    assert_eq!(requests.map(|request| reply(&cluster, request)), [";", ";"]);
+    let limit = "it exceeds the limit of 10000000 steps (--redis-steps);a;";
+    assert_eq!(write(&mut cluster, leader, "spend k 20000000; get k"), limit);
+}
+
+#[test]
+fn a_panic_fails_its_program_and_the_leader_stays() {
+    let (mut cluster, leader) = started();
+    assert_eq!(write(&mut cluster, leader, "append k a"), ";");
+    assert_eq!(write(&mut cluster, leader, "panic k"), "Err(BadRequest)");
+    assert!(write(&mut cluster, leader, "append k b; panic k").starts_with("Ok((ReplyLost"));
+    assert_eq!(
+        (write(&mut cluster, leader, "get k"), cluster.leader()),
+        ("ab;".into(), leader)
+    );
+}
+
+#[test]
+fn a_large_reply_comes_from_memory_at_any_node_and_a_repeat_learns_that_it_ran() {
+    let (mut cluster, leader) = started();
+    for at in [leader, others(leader)[0]] {
+        let request = cluster.write(at, program("append k a; repeat k 450000"));
+        cluster.run(SOON);
+        assert!(reply(&cluster, request).ends_with(&format!(";{};", "0123456789".repeat(450_000))));
+        assert!(cluster.machine(leader).clients.is_idle());
+    }
+    let op = RequestOp::WriteOnce {
+        valid_until: LogTime(9_000),
+        op: program("append k b; repeat k 450000"),
+    };
+    assert!(matches!(ask(&mut cluster, leader, op.clone()), Ok(Answer::Program(_))));
+    assert_eq!(ask(&mut cluster, leader, op), Ok(Answer::ReplyLost));
+    assert_eq!(write(&mut cluster, leader, "get k"), "aab;");
+}
+
+#[test]
+fn copies_of_one_program_run_once_and_fail_no_other() {
+    let (mut cluster, leader) = started();
+    hold_votes(&mut cluster);
+    let op = RequestOp::WriteOnce {
+        valid_until: LogTime(5_000),
+        op: program("append k a"),
+    };
+    let copies = [op.clone(), op].map(|op| cluster.request(leader, op));
+    let other = cluster.write(leader, program("append k b"));
+    cluster.deliver();
+    cluster.release();
+    cluster.run(SOON);
+    assert_eq!(answer(&cluster, copies[0]), answer(&cluster, copies[1]));
+    assert_eq!(reply(&cluster, other), "a;");
+}
+
+#[test]
+fn a_full_queue_takes_no_element_and_can_drain() {
+    let (mut cluster, _) = started();
+    let quota = Quota {
+        bytes: 4_000,
+        is_explicit: true,
+    };
+    cluster.quotas.insert(NodeId(1), quota);
+    cluster.stop_node(NodeId(1));
+    cluster.start_node(NodeId(1), 3);
+    let leader = cluster.leader();
+    cluster.run(SOON);
+    hold_votes(&mut cluster);
+    let requests = ["add q a; add q b", "add q c; add q d"].map(|text| cluster.write(leader, program(text)));
+    cluster.deliver();
+    cluster.release();
+    assert_eq!(reply(&cluster, requests[0]), ";a;");
+    assert!(reply(&cluster, requests[1]).starts_with("a;memory quota of n1"));
+    assert_eq!(write(&mut cluster, leader, "pop q; pop q"), "a;b;");
+
+    let reserve = cluster.machine(leader).settings.disk_reserve;
+    (1..=3).for_each(|id| cluster.set_free_bytes(NodeId(id), reserve / 2));
+    cluster.run(SOON);
+    let leader = cluster.leader();
+    assert_eq!(
+        write(&mut cluster, leader, "add q e; pop q"),
+        "the disks of a quorum are full;c;"
+    );
+}
+
+#[test]
+fn a_read_only_program_runs_at_a_follower_and_sees_no_key_that_is_due() {
+    let (mut cluster, leader) = started();
+    let [follower, _] = others(leader);
+    let read = |cluster: &mut Cluster, text: &'static str| {
+        let request = cluster.request(follower, RequestOp::ReadProgram(text.into()));
+        cluster.run(Duration::from_millis(2));
+        reply(cluster, request)
+    };
+    cluster.write(leader, program("append k a; expire k 100"));
+    cluster.deliver();
+    let applied = cluster.machine(leader).state().applied();
+    assert_eq!(
+        read(&mut cluster, "get k; append k b"),
+        "a;a read-only program cannot write;"
+    );
+    assert_eq!(read(&mut cluster, ""), "");
+    assert_eq!(cluster.machine(leader).state().applied(), applied);
+    cluster.run(Duration::from_millis(120));
+    assert_eq!(read(&mut cluster, "get k"), ";");
+}
+
+#[test]
+fn native_reads_list_a_collection_and_page_through_one_version_of_it() {
+    let mut cluster = Cluster::start(&[3; 3]);
+    cluster.adjust = |settings| settings.page_bytes = 1_500;
+    cluster.stop_node(NodeId(1));
+    cluster.start_node(NodeId(1), 3);
+    let (leader, at) = (cluster.leader(), NodeId(1));
+    cluster.run(SOON);
+    write(&mut cluster, leader, "add q a; add q b; add q c; append s text");
+    assert_eq!(
+        ask(&mut cluster, at, RequestOp::Get { key: "q".into() }),
+        Err(Code::WrongType)
+    );
+    let mut list = |content| {
+        let range = Range {
+            content,
+            ..Range::default()
+        };
+        ask(&mut cluster, at, RequestOp::Query(Query::Range(range))).map(|answer| match answer {
+            Answer::Page(page) => Vec::from_iter(page.entries.into_iter().map(|entry| entry.value.value)),
+            other => panic!("{other:?}"),
+        })
+    };
+    assert_eq!(list(RangeContent::Values), Err(Code::WrongType));
+    assert_eq!(list(RangeContent::Keys).unwrap(), ["", ""]);
+    assert_eq!(list(RangeContent::Tagged).unwrap(), ["\x01\x01", "\0text"]);
+
+    let elements = |key: &'static str, version, rank| RequestOp::Elements {
+        key: key.into(),
+        version,
+        rank,
+    };
+    let Ok(Answer::Elements(first)) = ask(&mut cluster, at, elements("q", 0, 0)) else {
+        panic!("no page")
+    };
+    write(&mut cluster, leader, "pop q; pop q; pop q");
+    let Ok(Answer::Elements(second)) = ask(&mut cluster, at, elements("q", first.version, 2)) else {
+        panic!("no page")
+    };
+    let subkeys = first.elements.iter().chain(&second.elements).map(|(subkey, _)| subkey);
+    assert_eq!(Vec::from_iter(subkeys), ["a", "b", "c"]);
+    cluster.run(Duration::from_secs(31));
+    assert_eq!(
+        ask(&mut cluster, at, elements("q", first.version, 2)),
+        Ok(Answer::NotFound)
+    );
+    assert_eq!(ask(&mut cluster, at, elements("s", 0, 0)), Err(Code::WrongType));
+}
+
+#[test]
+fn programs_need_version_3() {
+    let mut cluster = Cluster::start(&[2; 3]);
+    let leader = cluster.leader();
+    cluster.run(SOON);
+    for at in [leader, others(leader)[0]] {
+        assert_eq!(write(&mut cluster, at, "append k a"), "Err(NotSupported)");
+    }
+}

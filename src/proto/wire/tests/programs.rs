@@ -1,0 +1,91 @@
+//! Programs, effects and collections in frames and entries.
+
+use super::read;
+use crate::kv::{Answer, Command, Done, Effects, ElementPage, Op, Writer};
+use crate::wire::body::Batch;
+use crate::wire::{Frame, Outcome, Reply, Request, RequestOp, Served, frame};
+use bytes::Bytes;
+use synod_paxos::{LogTime, Slot};
+
+fn survives(frame: &Frame) -> bool {
+    read(&frame::encode_to_bytes(frame, 1)).as_ref() == Some(frame)
+}
+
+#[test]
+fn only_a_node_sends_a_program_and_only_an_entry_holds_effects() {
+    let valid_until = LogTime(1);
+    let program = Op::Program("program".into());
+    let effects = Op::Effects(Box::new(Effects {
+        base: Slot(1),
+        is_conditional: true,
+        encoded: Bytes::new(),
+        reply: Some("reply".into()),
+    }));
+    let write = |op: &Op| RequestOp::WriteOnce {
+        valid_until,
+        op: op.clone(),
+    };
+    for (op, is_of_nodes) in [
+        (write(&program), true),
+        (RequestOp::ReadProgram("program".into()), true),
+        (RequestOp::ReplyPart { offset: 7 }, true),
+        (write(&effects), false),
+    ] {
+        let request = Request::without_session(op);
+        assert_eq!(read(&frame::encode_to_bytes(&Frame::Request(request.clone()), 1)), None);
+        let (principal, heartbeat) = (Vec::new(), None);
+        assert_eq!(
+            survives(&Frame::Forward {
+                principal,
+                request,
+                heartbeat
+            }),
+            is_of_nodes
+        );
+    }
+    let (mut batch, writer) = (
+        Batch::new(LogTime(1), Some(1), 0),
+        Writer::Client { id: 1, valid_until },
+    );
+    let pushed = [program, effects].map(|op| {
+        batch
+            .try_push(&Command {
+                writer,
+                number: 1,
+                low: 1,
+                op,
+            })
+            .is_ok()
+    });
+    assert_eq!(pushed, [false, true]);
+}
+
+#[test]
+fn replies_of_programs_and_pages_of_elements_decode_as_they_were_encoded() {
+    let page = ElementPage {
+        kind: 3,
+        version: 4,
+        ttl_ms: Some(5),
+        total: 6,
+        elements: vec![("subkey".into(), "".into()), ("".into(), "value".into())],
+    };
+    let answers = [
+        Answer::Program("reply".into()),
+        Answer::ReplyLost,
+        Answer::Elements(page.into()),
+    ];
+    let done = answers.map(|answer| {
+        Served::Done(Done {
+            slot: Slot(1),
+            revision: 2,
+            answer,
+        })
+    });
+    for served in done.into_iter().chain([Served::ReplyPart {
+        offset: 7,
+        part: "part".into(),
+    }]) {
+        let (outcome, leader) = (Outcome::Done(served), None);
+        assert!(survives(&Frame::ForwardReply(Reply { outcome, leader })));
+    }
+}
