@@ -11,6 +11,7 @@
 //! | `configurations` | who votes in which slot |
 //! | `replies`, `reads`, `outcomes` | replies to clients, and what clients conclude from them |
 //! | `expected` | the answers of the store, computed a second time |
+//! | `programs` | the effects of programs, computed a second time |
 //! | `node_state`, `log_growth` | the state of a node after a turn |
 //! | `time` | expiry and uncertain writes, against real time |
 //! | `quota` | the data against the memory quota |
@@ -27,6 +28,7 @@ mod log_growth;
 mod messages;
 mod node_state;
 mod outcomes;
+mod programs;
 mod quota;
 mod reads;
 mod replies;
@@ -50,6 +52,7 @@ use elections::Elections;
 use expected::Expected;
 use log_growth::LogGrowth;
 use outcomes::Operations;
+use programs::Programs;
 use quota::QuotaCheck;
 use reads::{Acknowledged, AskedPositions, Followed};
 use std::collections::{BTreeMap, BTreeSet};
@@ -87,6 +90,7 @@ pub(super) struct Checks {
     /// What the reference state must answer.
     expected: Expected,
     operations: Operations,
+    programs: Programs,
     builds: Builds,
     quota: QuotaCheck,
     elections: Elections,
@@ -247,6 +251,7 @@ impl Checks {
             done: BTreeMap::new(),
             expected: Expected::default(),
             operations: Operations::default(),
+            programs: Programs::default(),
             builds: Builds::new(nodes),
             quota: QuotaCheck::default(),
             elections: Elections::new(nodes),
@@ -332,6 +337,7 @@ impl Checks {
     pub(super) fn count(&self, counts: &mut Counts) {
         counts.marks("keys expired", self.reference.expired_keys());
         counts.marks("transactions", self.operations.transactions());
+        counts.marks("programs", self.programs.checked);
         counts.marks("configurations", self.newest_configuration().number - 1);
         counts.marks("void entries", self.void_entries);
         counts.marks("clusters of version 2", u64::from(self.version() == 2));

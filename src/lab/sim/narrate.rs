@@ -366,7 +366,7 @@ pub(super) fn note(note: &Note) -> (String, bool) {
 
 /// The invariants that the checker knows (`docs/invariants.md`), and the reason for each. The last two are no
 /// invariants of the store.
-pub const RULES: [(&str, &str); 58] = [
+pub const RULES: [(&str, &str); 59] = [
     (
         "never-accept-below-promise",
         "a new leader relies on the promise: whatever is accepted below it, the leader does not see",
@@ -450,6 +450,10 @@ pub const RULES: [(&str, &str); 58] = [
     (
         "void-older-ballots",
         "an entry of a replaced leader must not take effect after its successor has served reads",
+    ),
+    (
+        "effects-need-their-base",
+        "a program must do what it would have done at its place in the log",
     ),
     ("dates-by-majority", "one wrong wall clock must not end keys early"),
     (

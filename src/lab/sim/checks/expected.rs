@@ -9,6 +9,9 @@
 mod actions;
 mod effects;
 mod queries;
+mod view;
+
+pub(super) use view::PlainView;
 
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};

@@ -170,6 +170,7 @@ impl Checks {
                 if !is_first {
                     return Ok(());
                 }
+                self.programs.check(slot, command, &self.expected)?;
                 let expected = self.expected.run(&command.op);
                 if expected != *done {
                     let op = narrate::commands(std::slice::from_ref(command));

@@ -96,8 +96,9 @@ impl Checks {
     /// A client's request has arrived at a node at `now`, and the node reads it at `read_at`.
     pub(crate) fn on_request(&mut self, request: &Request, now: Time, read_at: Time) -> Option<ExpectedReply> {
         self.time.on_request(request, read_at);
+        self.programs.on_request(request);
         match &request.op {
-            RequestOp::Get { .. } | RequestOp::Query(_) => {
+            RequestOp::Get { .. } | RequestOp::Query(_) | RequestOp::ReadProgram(_) => {
                 let acknowledged = self.acknowledged.by(now);
                 let read = request.op.clone();
                 Some(ExpectedReply::Read {

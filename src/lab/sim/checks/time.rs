@@ -191,10 +191,19 @@ impl TimeCheck {
 
     fn note_lifetimes(&mut self, slot: Slot, op: &Op, (arrived, created): (Time, Time), after: &Expected) {
         // A single voter trusts its own wall clock, except for locks.
-        let is_conditional = matches!(op, Op::Txn(txn) if !txn.conditions.is_empty());
+        let (is_conditional, keys) = match op {
+            Op::Effects(effects) => {
+                let keys = effects.iter().filter_map(|effect| effect.changed_key());
+                (effects.is_conditional, Vec::from_iter(keys.map(Bytes::copy_from_slice)))
+            }
+            op => (
+                matches!(op, Op::Txn(txn) if !txn.conditions.is_empty()),
+                op.keys().cloned().collect(),
+            ),
+        };
         let is_promised = is_conditional || !(self.is_single_voter && self.errors.has_jumps);
         let rate = self.errors.rate_ppm;
-        for key in op.keys() {
+        for key in &keys {
             let known = self.running.remove(key);
             let Some((version, expiry, ttl)) = after.ttl_of(key) else {
                 continue;

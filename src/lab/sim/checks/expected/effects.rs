@@ -7,19 +7,13 @@ use synod_paxos::LogTime;
 use synod_proto::kv::{Answer, Deadline, Effect, Effects};
 
 /// The keys that a program has changed. `None`: removed.
-type Changed = BTreeMap<Bytes, Option<Item>>;
+pub(super) type Changed = BTreeMap<Bytes, Option<Item>>;
 
 impl Expected {
     /// Applies the effects of a program. The simulated ones change too little to need a second revision.
     pub(super) fn effects(&mut self, effects: &Effects) -> Answer {
         let mut changed = Changed::new();
-        for effect in effects.iter() {
-            if let Some(key) = effect.changed_key()
-                && let Some(item) = self.after(effect, key, &changed)
-            {
-                changed.insert(Bytes::copy_from_slice(key), item);
-            }
-        }
+        effects.iter().for_each(|effect| self.apply(effect, &mut changed));
         self.revision += u64::from(!changed.is_empty());
         for (index, (key, item)) in changed.into_iter().enumerate() {
             let item = item.map(|item| Item {
@@ -32,14 +26,28 @@ impl Expected {
         effects.reply.clone().map_or(Answer::ReplyLost, Answer::Program)
     }
 
+    pub(super) fn apply(&self, effect: Effect<'_>, changed: &mut Changed) {
+        if let Some(key) = effect.changed_key()
+            && let Some(item) = self.after(effect, key, changed)
+        {
+            changed.insert(Bytes::copy_from_slice(key), item);
+        }
+    }
+
+    /// `key` after these changes, unless it is absent or due.
+    pub(super) fn live<'a>(&'a self, key: &[u8], changed: &'a Changed) -> Option<&'a Item> {
+        let stored = changed.get(key).map_or(self.present.get(key), Option::as_ref);
+        stored.filter(|item| item.expiry.is_none_or(|(time, _)| time > self.log_time))
+    }
+
     /// `key` after `effect`; `None` if the effect does not fit.
     fn after(&self, effect: Effect<'_>, key: &[u8], changed: &Changed) -> Option<Option<Item>> {
-        let stored = |key: &[u8]| changed.get(key).map_or(self.present.get(key), Option::as_ref);
-        let live = |key: &[u8]| stored(key).filter(|item| item.expiry.is_none_or(|(time, _)| time > self.log_time));
+        let stored = changed.get(key).map_or(self.present.get(key), Option::as_ref);
+        let live = |key: &[u8]| self.live(key, changed);
         let empty = Item {
             value: Bytes::new(),
             collection: None,
-            created: stored(key).map_or(self.revision + 1, |item| item.created),
+            created: stored.map_or(self.revision + 1, |item| item.created),
             version: 0,
             expiry: None,
         };

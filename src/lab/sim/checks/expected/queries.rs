@@ -46,6 +46,7 @@ impl Expected {
                     .err()
                     .map(|why| format!("{why}; these keys were there: {keys:?}"))
             }
+            (RequestOp::ReadProgram(_), Answer::Program(_)) => None, // its client checks the reply
             _ => Some("this is no answer to it".into()),
         }
     }

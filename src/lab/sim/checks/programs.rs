@@ -1,0 +1,84 @@
+//! `effects-need-their-base`: each program that takes effect runs a second time, on the true state at its place in the log.
+//! It must give the reply and the effects that its leader logged.
+
+use super::expected::{Expected, PlainView};
+use super::replies::name_of;
+use super::{CheckResult, fail};
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use synod_engine::kv::Terms;
+use synod_paxos::Slot;
+use synod_proto::kv::{Command, Op};
+use synod_proto::wire::Request;
+use synod_proto::wire::effect::EffectReader;
+use synod_redis::Executor;
+use synod_redis::program::{Outcome, Program};
+
+/// The programs that nodes have sent.
+#[derive(Debug, Default)]
+pub(super) struct Programs {
+    /// By the name of their write.
+    sent: BTreeMap<(u128, u64, u64), Program>,
+    /// The texts of all scripts, by hash. A leader may know one from an earlier program.
+    scripts: BTreeMap<Bytes, Bytes>,
+    executor: Executor,
+    /// Number of programs that ran a second time.
+    pub(super) checked: u64,
+}
+
+impl Programs {
+    pub(super) fn on_request(&mut self, request: &Request) {
+        if let (Some(writer), Some(Op::Program(program))) = (request.writer(), request.op.write()) {
+            let program = Program::decode(program).expect("a node has encoded it");
+            self.scripts.extend(program.scripts.iter().cloned());
+            self.sent.insert(name_of(writer, request.number), program);
+        }
+    }
+
+    /// `command` is about to change `before`.
+    pub(super) fn check(&mut self, slot: Slot, command: &Command, before: &Expected) -> CheckResult {
+        let Op::Effects(effects) = &command.op else {
+            return Ok(());
+        };
+        let rule = "effects-need-their-base";
+        let Some(mut program) = self.sent.remove(&name_of(command.writer, command.number)) else {
+            return fail(
+                rule,
+                format!("slot {slot} has the effects of a program that no node has sent"),
+            );
+        };
+        let reply = effects.reply.as_ref().expect("simulated replies are small");
+        let logged = Outcome::decode_all(reply).expect("an executor has encoded it");
+        // The leader may have ended the program early.
+        let units = std::mem::take(&mut program.units).into_iter().zip(logged);
+        let logged: Vec<Outcome>;
+        (program.units, logged) = units.filter(|(_, outcome)| follows_from_keys(outcome)).unzip();
+        program.scripts = self.scripts.clone().into_iter().collect();
+
+        let mut view = PlainView::new(before, Terms::seed_of(command));
+        let outcomes = self.executor.run_program(&program, &mut view);
+        let encoded = view.finish();
+        self.checked += 1;
+        if outcomes == logged && EffectReader::new(&encoded).flatten().eq(effects.iter()) {
+            return Ok(());
+        }
+        let (units, ran) = (&program.units, Vec::from_iter(effects.iter()));
+        let again = Vec::from_iter(EffectReader::new(&encoded).flatten());
+        fail(
+            rule,
+            format!(
+                "slot {slot}: {units:?} gave {logged:?} and {ran:?} at the leader, and at its place in the log {outcomes:?} and {again:?}"
+            ),
+        )
+    }
+}
+
+/// Whether the keys decide this outcome. The others have no effect, and depend on the leader: on its space, on the scripts
+/// that it knows, or on how many changes it remembers.
+fn follows_from_keys(outcome: &Outcome) -> bool {
+    match outcome {
+        Outcome::Reply(reply) => !reply.starts_with(b"-OOM") && !reply.starts_with(b"-MISCONF"),
+        Outcome::Committed(_) | Outcome::Blocked(_) => true,
+        Outcome::Aborted | Outcome::NeedsScript(_) => false,
+    }
+}
