@@ -15,9 +15,10 @@
 //! put n1 x=1, get n2 x [--stale], del n1 x, cas n1 x --old 1 2
 //!                              the client sends a request to a node
 //! txn n1 if x absent, put x 1, else, incr n    the client sends a transaction; commas separate its clauses
+//! redis n1 RPUSH q a, LPOP q   the client sends a program; `WATCH key revision` first makes it one transaction
 //! watch n2 x                   the client watches the keys with prefix x, after the last revision that it was told
 //! fill n1 x 700000             puts a value of 700000 bytes
-//! again n2                     the client retries its last write, with the same sequence number
+//! again n2 [#2]                the client retries its last write (#2: the one before), with the same sequence number
 //! decide n2                    the client asks whether its last write ran, and prevents it if not (version 2)
 //! finish-upgrade n1            an operator asks for the change to the node's highest version of the protocol
 //! members n1 [add n4 n5] [replica n6] [remove n1], members n1 [cancel | leader n2 | prefer n2]
@@ -96,7 +97,9 @@ impl Stage {
                 self.send_request(node(id), RequestOp::Watch { range, after });
             }
             ("fill", [id, key, size]) => self.fill(node(id), key, parsed(size)),
-            ("again", [id]) => self.retry_last_write(node(id)),
+            ("redis", [id, words @ ..]) => self.send_program(node(id), words),
+            ("again", [id]) => self.retry_write(node(id), 0),
+            ("again", [id, "#2"]) => self.retry_write(node(id), 1),
             ("decide", [id]) => self.settle_last_write(node(id)),
             ("deliver", which) => {
                 let messages = self.take_messages(&MessageFilter::parse(which));
@@ -256,20 +259,22 @@ impl Stage {
         self.send_request(id, RequestOp::Write(op));
     }
 
-    fn last_write(&self) -> Request {
-        let is_write =
-            |request: &&Request| request.op.write().is_some_and(|op| *op != Op::Settle) && request.number > 0;
-        let writes = self.requests.iter().filter(is_write);
-        writes.last().expect("the client wrote before").clone()
+    /// The first attempt of the last write, or of one that is `earlier` by so many numbers.
+    fn last_write(&self, earlier: u64) -> Request {
+        let write = self
+            .requests
+            .iter()
+            .find(|request| request.number == self.numbers - earlier && request.number > 0);
+        write.expect("the client wrote before").clone()
     }
 
-    fn retry_last_write(&mut self, id: NodeId) {
-        let request = self.last_write();
+    fn retry_write(&mut self, id: NodeId, earlier: u64) {
+        let request = self.last_write(earlier);
         self.deliver_request(id, request);
     }
 
     fn settle_last_write(&mut self, id: NodeId) {
-        let mut request = self.last_write();
+        let mut request = self.last_write(0);
         match &mut request.op {
             RequestOp::WriteOnce { op, .. } => *op = Op::Settle,
             other => panic!("{} is no write of version 2", other.name()),
@@ -469,6 +474,7 @@ fn set_option(settings: &mut Settings, option: &str) {
         "backoff" => settings.rules.backoff = value == "on",
         "cache_bytes" => settings.cache_bytes = parsed(value),
         "lease_from_sending" => settings.rules.lease_from_sending = value == "on",
+        "effects_need_their_base" => settings.rules.effects_need_their_base = value == "on",
         "read_lease" => settings.read_lease = duration(value),
         "version" => settings.version = parsed(value),
         "name" => settings.cluster_name = value.into(),

@@ -6,11 +6,12 @@
 //! back. Nothing is random, so a script always has the same output.
 //!
 //! * [`commands`]: parses and executes the lines of a script. [`words`]: formats the output. [`snapshots`]: snapshot
-//!   files, and their transfer between nodes. [`members`]: changes of members.
+//!   files, and their transfer between nodes. [`members`]: changes of members. [`programs`]: Redis commands.
 
 pub(crate) mod commands;
 mod disk;
 mod members;
+mod programs;
 mod snapshots;
 mod words;
 
@@ -173,6 +174,7 @@ impl Stage {
         }
         node.settings.start = next;
         let mut machine = Machine::new(node.settings.clone());
+        machine.set_executor(Box::<synod_redis::Executor>::default());
         if let Some(state) = self.restored(id) {
             machine.restore(state);
         }

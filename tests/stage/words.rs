@@ -1,7 +1,7 @@
 //! Formats the output of scripts: messages by their own [`Display`](std::fmt::Display), with the commands of their
 //! entries.
 
-use super::{Node, Stage};
+use super::{Node, Stage, programs};
 use std::fmt;
 use synod::command::render;
 use synod::kv::{Action, Answer, Done, EntryContent, Expect, Op, Stamp, Test, Versioned};
@@ -266,8 +266,8 @@ fn of_op(op: &Op) -> String {
     match op {
         Op::Open | Op::Close => format!("{} session", op.name()),
         Op::Settle => "settle".into(),
-        Op::Program(program) => format!("program {}", text(program)),
-        Op::Effects(effects) => format!("effects={} base={}", effects.iter().count(), effects.base),
+        Op::Program(program) => programs::of_program(program),
+        Op::Effects(effects) => programs::of_effects(effects),
         Op::Load(load) => format!("load {}", text(&load.key)),
         Op::Txn(txn) => {
             let conditions = txn.conditions.iter().map(|condition| {
@@ -337,6 +337,7 @@ fn of_served(served: &Served) -> String {
         Served::Done(Done { slot, revision, answer }) => {
             let answer = match answer {
                 Answer::Opened { opened } => format!("opened slot={opened}"),
+                Answer::Program(reply) => programs::of_outcomes(reply),
                 Answer::Found(found) => format!("found {}", versioned(found)),
                 Answer::Exists { current } => format!("exists {}", versioned(current)),
                 Answer::CasFailed { current } => {
