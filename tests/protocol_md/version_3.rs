@@ -2,9 +2,10 @@
 
 use super::values::{ballot, from_leader, read};
 use super::version_2::UNIX_MS;
-use synod::kv::Stamp;
+use synod::kv::{Command, Deadline, Effect, Effects, Op, Stamp, Writer};
 use synod::paxos::message::HeartbeatId;
-use synod::paxos::{Entry, LogTime, MemberRole, NodeId};
+use synod::paxos::{Entry, LogTime, MemberRole, NodeId, Slot};
+use synod::wire::effect::EffectWriter;
 use synod::wire::members::{MemberView, NewMember};
 use synod::wire::{Frame, MembersOp, MembersRequest, MembersView, Outcome, RequestOp, Served, body};
 
@@ -32,7 +33,41 @@ pub(super) fn bodies() -> Vec<(&'static str, Entry)> {
     vec![
         ("body-barrier", body::stamped_noop(barrier, 0)),
         ("body-noop-3", body::stamped_noop(stamp, UNIX_MS)),
+        ("body-effects", effects(stamp)),
     ]
+}
+
+/// A program has created a set that expires.
+fn effects(stamp: Stamp) -> Entry {
+    let (key, deadline) = (b"tags", Deadline::At(LogTime(91_000)));
+    let mut writer = EffectWriter::default();
+    for effect in [
+        Effect::Create { key, kind: 2 },
+        Effect::Insert {
+            key,
+            subkey: b"blue",
+            value: b"",
+        },
+        Effect::SetDeadline { key, deadline },
+    ] {
+        writer.push(effect).expect("it is within the limits");
+    }
+    let mut batch = body::Batch::new(stamp, Some(UNIX_MS), 0);
+    batch.push(&Command {
+        writer: Writer::Client {
+            id: 0x0123_4567_89ab_cdef_fedc_ba98_7654_3210,
+            valid_until: LogTime(66_250),
+        },
+        number: 4,
+        low: 3,
+        op: Op::Effects(Box::new(Effects {
+            base: Slot(8),
+            is_conditional: false,
+            encoded: writer.finish(),
+            reply: None,
+        })),
+    });
+    batch.seal()
 }
 
 /// Adding n2 to a cluster of one node.
