@@ -34,6 +34,10 @@ pub mod program;
 pub mod reply;
 pub mod rights;
 pub mod table;
+#[doc(hidden)]
+pub mod testing;
+#[cfg(test)]
+mod tests;
 
 pub use commands::expiry::TimeUnit;
 pub use commands::keyspace::{ScanOptions, check_flush, cursor_after};

@@ -55,7 +55,7 @@ pub fn double(word: &[u8]) -> Result<f64, Error> {
     }
 }
 
-/// A bound of a score range, or a value that SORT orders. Redis is more lenient here: the text may be empty, begin with
+/// A bound of a score range. Redis is more lenient here: the text may be empty, begin with
 /// spaces, or overflow to infinity.
 pub fn lenient_double(word: &[u8]) -> Option<f64> {
     let word = word.split(|byte| *byte == 0).next().unwrap_or_default();

@@ -130,8 +130,10 @@ fn sorted<'t>(cx: &mut Context<'_>, items: Vec<&'t [u8]>, options: &Options<'_>)
             true => (0.0, weight.flatten(), item),
             false => {
                 let text = weight.as_ref().map_or(Some(item), |weight| weight.as_deref());
-                let score = text.map_or(Some(0.0), number::lenient_double);
-                let score = score.ok_or(error::fixed("ERR One or more scores can't be converted into double"))?;
+                let score = text
+                    .filter(|text| !text.is_empty())
+                    .map_or(Ok(0.0), |text| number::double(text.trim_ascii_start()));
+                let score = score.map_err(|_| error::fixed("ERR One or more scores can't be converted into double"))?;
                 (score + 0.0, None, item)
             }
         });

@@ -1,0 +1,51 @@
+//! Helpers for the tests of this package and of those above it.
+
+#![allow(missing_docs, clippy::unwrap_used, reason = "test support")]
+
+mod server;
+mod value;
+
+pub use server::{Connection, Server};
+pub use value::Value;
+
+use crate::Executor;
+use crate::program::{Body, Outcome, Program, Unit};
+use bytes::Bytes;
+use synod_engine::kv::testing::Programs;
+
+/// A store on which each program runs and is applied at once.
+#[derive(Default)]
+pub struct Store {
+    pub log: Programs,
+    pub executor: Executor,
+    /// The protocol, user and scripts of the next program.
+    pub program: Program,
+    pub db: u8,
+}
+
+/// The words of a line, which are separated by single spaces. `''` is the empty word.
+pub fn words(line: &str) -> Vec<Bytes> {
+    let word = |word: &str| Bytes::copy_from_slice(if word == "''" { b"" } else { word.as_bytes() });
+    line.split(' ').map(word).collect()
+}
+
+impl Store {
+    /// Runs one program with these units.
+    pub fn run(&mut self, bodies: Vec<Body>) -> Vec<Outcome> {
+        self.program.units = bodies.into_iter().map(|body| Unit { db: self.db, body }).collect();
+        self.log.run(|view| self.executor.run_program(&self.program, view))
+    }
+
+    /// The reply to a command that does not block.
+    pub fn call(&mut self, words: Vec<Bytes>) -> Value {
+        match &self.run(vec![Body::Command(words)])[..] {
+            [Outcome::Reply(bytes)] => Value::parse(bytes).unwrap().0,
+            other => panic!("{other:?} instead of a reply"),
+        }
+    }
+
+    /// The same as text: see [`words`] and [`Value`].
+    pub fn ask(&mut self, line: &str) -> String {
+        self.call(words(line)).to_string()
+    }
+}

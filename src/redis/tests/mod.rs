@@ -1,0 +1,5 @@
+//! Tests of whole programs on a store.
+
+mod against_redis;
+mod collections;
+mod units;

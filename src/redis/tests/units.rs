@@ -1,0 +1,201 @@
+//! Units: atomicity, limits, rights, databases and blocking.
+
+use crate::program::{Body, Outcome};
+use crate::rights::User;
+use crate::table;
+use crate::testing::{Store, words};
+use bytes::Bytes;
+use std::time::Duration;
+
+fn command(line: &str) -> Body {
+    Body::Command(words(line))
+}
+
+fn transaction(lines: &[&str]) -> Body {
+    Body::Transaction {
+        watched: Vec::new(),
+        commands: lines.iter().map(|line| words(line)).collect(),
+    }
+}
+
+fn error_of(outcomes: &[Outcome]) -> String {
+    match outcomes {
+        [Outcome::Reply(bytes)] if bytes.starts_with(b"-") => String::from_utf8_lossy(bytes).into_owned(),
+        other => panic!("{other:?} is no error"),
+    }
+}
+
+#[test]
+fn an_ordinary_error_leaves_the_other_commands_of_a_transaction_done() {
+    let mut store = Store::default();
+    let outcomes = store.run(vec![transaction(&["RPUSH l a", "SADD l b", "RPUSH l c"])]);
+    let [Outcome::Committed(replies)] = &outcomes[..] else {
+        panic!("{outcomes:?}")
+    };
+    assert!(
+        replies[1].starts_with(b"-WRONGTYPE") && replies[2] == ":2\r\n",
+        "{replies:?}"
+    );
+}
+
+#[test]
+fn a_unit_at_a_limit_has_no_effect_and_names_the_limit() {
+    let mut store = Store::default();
+    store.ask("SADD s a");
+    let outcomes = store.run(vec![transaction(&[
+        "RPUSH l a",
+        "SRANDMEMBER s -9000000000000000000",
+        "RPUSH l b",
+    ])]);
+    assert!(error_of(&outcomes).contains("--redis-steps"));
+
+    let large = Bytes::from(vec![b'x'; 1 << 20]);
+    let outcomes = store.run(vec![Body::Command([words("RPUSH l"), vec![large.clone(); 3]].concat())]);
+    assert!(error_of(&outcomes).contains("exceed the limit of 2621440 bytes"));
+    // The stream is created before its entry turns out to be too large.
+    let outcomes = store.run(vec![Body::Command(
+        [words("XADD l *"), vec![large.clone(); 2]].concat(),
+    )]);
+    assert!(error_of(&outcomes).contains("an element is longer than the limit"));
+    assert_eq!(store.ask("EXISTS l"), ":0");
+
+    store.call([words("HSET h f"), vec![large]].concat());
+    assert!(store.ask("HRANDFIELD h -65 WITHVALUES").contains("exceeds 64 MiB"));
+}
+
+#[test]
+fn a_slow_pattern_ends_at_the_budget() {
+    let mut store = Store::default();
+    store.ask(&format!("SADD s {}", "a".repeat(100_000)));
+    assert!(
+        store
+            .ask(&format!("SSCAN s 0 MATCH *[{}]b", "a".repeat(100_000)))
+            .contains("--redis-steps")
+    );
+}
+
+#[test]
+fn a_reply_that_the_log_cannot_keep_gets_a_program_of_its_own() {
+    let mut store = Store::default();
+    for _ in 0..3 {
+        store.call([words("RPUSH l"), vec![vec![b'x'; 1 << 20].into()]].concat());
+    }
+    assert_eq!(store.run(vec![command("INCR n"), command("LPOP l 3")]).len(), 1);
+    assert_eq!(store.ask("LLEN l"), ":3");
+    assert_eq!(store.run(vec![command("LPOP l 3"), command("INCR n")]).len(), 1);
+    assert_eq!(store.ask("GET n"), "$\"1\"");
+}
+
+#[test]
+fn rights_are_checked_for_every_key_that_is_touched() {
+    let mut store = Store::default();
+    for line in ["RPUSH app/l a", "SET secret/a 1", "SADD shared/s a"] {
+        store.ask(line);
+    }
+    let (readable, writable) = (vec!["shared/".into()], vec!["app/".into()]);
+    store.program.user = Some(User {
+        name: "app".into(),
+        readable,
+        writable,
+    });
+    for (line, reply) in [
+        ("SUNIONSTORE app/s shared/s", ":1"),
+        ("SORT shared/s ALPHA", "*[$\"a\" ]"),
+        (
+            "SORT app/l BY nosort GET secret/*",
+            "-NOPERM app may not read \"secret/a\"",
+        ),
+        (
+            "SORT app/l ALPHA STORE shared/l",
+            "-NOPERM app may not write \"shared/l\"",
+        ),
+        ("SADD shared/s a", "-NOPERM app may not write \"shared/s\""),
+        ("RPOPLPUSH app/l shared/l", "-NOPERM app may not write \"shared/l\""),
+        ("ZUNION 2 app/s secret/z", "-NOPERM app may not read \"secret/z\""),
+        ("LLEN app/l", ":1"),
+    ] {
+        assert_eq!(store.ask(line), reply, "{line}");
+    }
+    store.db = 1;
+    assert_eq!(store.ask("LLEN app/l"), "-NOPERM app may not read \"__db1__:app/l\"");
+}
+
+#[test]
+fn databases_do_not_see_each_other() {
+    let mut store = Store::default();
+    for (db, line) in [(0, "SADD _ a"), (0, "SADD z a"), (1, "RPUSH l 1"), (10, "RPUSH l 10")] {
+        store.db = db;
+        store.ask(line);
+    }
+    assert_eq!(store.ask("BLPOP l 0"), "*[$\"l\" $\"10\" ]");
+    store.db = 0;
+    assert_eq!(store.ask("KEYS *"), "*[$\"_\" $\"z\" ]");
+    assert_eq!(store.ask("LLEN __db1__:l"), ":1");
+}
+
+#[test]
+fn a_blocked_command_ends_the_program_with_its_position_resolved() {
+    let mut store = Store::default();
+    store.ask("XADD x 5-1 f v");
+    let outcomes = store.run(vec![command("XREAD BLOCK 10 STREAMS x y $ $"), command("INCR n")]);
+    assert_eq!(
+        outcomes,
+        [Outcome::Blocked(words("XREAD BLOCK 10 STREAMS x y 5-1 0-0"))]
+    );
+    let outcomes = store.run(vec![transaction(&["BLPOP l 0"]), command("XREAD STREAMS x $")]);
+    assert_eq!(
+        outcomes,
+        [
+            Outcome::Committed(vec!["*-1\r\n".into()]),
+            Outcome::Reply("*-1\r\n".into())
+        ]
+    );
+}
+
+#[test]
+fn the_table_finds_the_keys_and_the_timeout_of_a_request() {
+    // Keys that are written have an exclamation mark.
+    for (line, keys, timeout_ms) in [
+        ("BRPOP a b 1.5", "a! b!", Some(1500)),
+        ("BLMOVE a b LEFT LEFT 0", "a! b!", None),
+        ("BZMPOP 0.0001 2 a b MIN COUNT 3", "a! b!", Some(1)),
+        ("XREAD COUNT 1 BLOCK 7 STREAMS a b 0 0", "a b", Some(7)),
+        ("XREADGROUP GROUP streams block BLOCK 9 STREAMS a >", "a!", Some(9)),
+        ("ZUNIONSTORE a 2 b c WEIGHTS 1 2", "a! b c", None),
+        ("ZINTER 9 a", "", None),
+        ("SORT a GET store STORE b", "b! a", None),
+        ("XGROUP CREATE a g $", "a!", None),
+    ] {
+        let request = words(line);
+        let spec = table::find(&request).unwrap();
+        let shown = |named: &table::NamedKey<'_>| {
+            format!(
+                "{}{}",
+                named.key.escape_ascii(),
+                if named.is_written { "!" } else { "" }
+            )
+        };
+        assert_eq!(
+            spec.keys(&request).iter().map(shown).collect::<Vec<_>>().join(" "),
+            keys,
+            "{line}"
+        );
+        if spec.is_blocking() {
+            assert_eq!(spec.timeout(&request), timeout_ms.map(Duration::from_millis), "{line}");
+        }
+    }
+}
+
+#[test]
+fn a_feature_that_synod_lacks_is_named() {
+    let mut store = Store::default();
+    assert_eq!(
+        store.ask("PFADD a b"),
+        "-ERR unknown command 'pfadd': Synod does not support HyperLogLog"
+    );
+    assert!(
+        store
+            .ask("GEOADD a 1 2 b")
+            .ends_with("does not support geospatial indexes")
+    );
+}
