@@ -58,7 +58,8 @@
 ##   make bench-tls [PAIRS=10] [KILLS=10] [CONNECTIONS=1000]   the cost of TLS
 ##   make bench-page [PAIRS=40] [EVENTS=400]            the cost of an open web UI
 ##   make bench-redis [REDIS_SERVER=...] [REDIS_BENCHMARK=...] [PAIRS=10]   against a Redis that syncs every write
-##   make bench-compare [ETCD=etcd] [REDIS_SERVER=...] [PAIRS=6]   Synod, etcd and Redis under the same load
+##   make bench-compare [ETCD=etcd] [TABLES="disks links slow-leader failover"]   Synod, etcd and Redis; needs strace
+##   make bench-instructions [SYNOD_RELEASE_DIR=dir]    instructions and system calls per operation; needs valgrind, strace
 ##   make bench-expiry [KEYS=1000000]                   keys that all expire within one second
 ##   make bench-release SYNOD_RELEASE_DIR=dir           the target loads, alternating with the programs in dir
 ##   make bench-one-put SYNOD_RELEASE_DIR=dir           one process per put on slow disks, against the programs in dir
@@ -89,7 +90,7 @@ CHROMIUM ?= chromium
 REDIS_BENCHMARK ?= redis-benchmark
 # Redis clients for Python and Node.js.
 REDIS_CLIENTS = $(CURDIR)/target/clients
-BENCHES = $(addprefix bench-,targets plot failover members memory overload scale disk scan watch page expiry redis compare tls release one-put limits)
+BENCHES = $(addprefix bench-,targets plot failover members memory overload scale disk scan watch page expiry redis compare instructions tls release one-put limits)
 UNIT_TESTS = $(addprefix test-,paxos proto platform client engine gateway node lab)
 
 .DEFAULT_GOAL := help

@@ -1,179 +1,336 @@
-//! Synod, etcd and Redis in one run, under the same load generator: a thread and a connection for each client, with one
-//! request at a time.
+//! Synod, etcd and Redis in one run under one load generator, with slow disks and with long links.
 //!
 //! Synod and etcd have three nodes, durable writes and linearizable reads. Redis is a single server that syncs every
 //! write. The stores take turns, so that a slow minute of the machine affects all of them.
 
-use crate::etcd::{self, Etcd};
-use crate::figure::{Figure, Latencies, Spread, head, row};
+use crate::etcd::Etcd;
+use crate::failover;
+use crate::figure::{Figure, Spread, head, row, shown};
+use crate::generator::{self, Group, KEYS, Operation, VALUE};
 use crate::machine::{JsonFile, Machine};
-use crate::now;
-use crate::redis_server::{self, RedisServer};
+use crate::redis_server::RedisServer;
 use crate::reference::References;
-use crate::subject::{NodeFlags, Spans, Subject};
-use crate::support;
-use bytes::Bytes;
+use crate::stores::{Delays, Role, Store, Synod};
+use crate::subject::{NodeFlags, Programs};
+use clap::ValueEnum;
 use serde_json::{Value, json};
+use std::path::PathBuf;
 use std::time::Duration;
-use synod::client::blocking;
 
-/// The programs and the load.
+/// The programs and the rows. Lists are separated by spaces.
 #[derive(clap::Args)]
 pub(crate) struct Args {
+    #[command(flatten)]
+    programs: Programs,
     /// The etcd server
     #[arg(long, env = "ETCD", default_value = "etcd", value_name = "PROGRAM")]
-    etcd: String,
+    etcd: PathBuf,
     /// The Redis server
     #[arg(long, env = "REDIS_SERVER", default_value = "redis-server", value_name = "PROGRAM")]
-    redis_server: String,
-    /// Rounds, each with all three stores
-    #[arg(long, env = "PAIRS", default_value_t = 6)]
+    redis_server: PathBuf,
+    /// The stores that Synod is compared with
+    #[arg(long, env = "STORES", value_delimiter = ' ', default_value = "etcd redis")]
+    stores: Vec<Kind>,
+    /// The tables to measure
+    #[arg(
+        long,
+        env = "TABLES",
+        value_delimiter = ' ',
+        default_value = "disks links slow-leader failover"
+    )]
+    tables: Vec<Table>,
+    /// Milliseconds added to every sync in the table `disks`
+    #[arg(long, env = "SYNCS", value_delimiter = ' ', default_value = "0 2 10")]
+    syncs: Vec<u64>,
+    /// Round trips between nodes in the table `links`, in milliseconds
+    #[arg(long, env = "LINKS", value_delimiter = ' ', default_value = "1 25 75")]
+    links: Vec<u64>,
+    /// Only these rows of both tables, such as `w64` or `r1+w8` [default: all]
+    #[arg(long, env = "LOADS", value_delimiter = ' ')]
+    loads: Vec<String>,
+    /// Rounds, each with all stores. The tables `links` and `slow-leader` take at most three
+    #[arg(long, env = "PAIRS", default_value_t = 5)]
     rounds: usize,
-    #[command(flatten)]
-    spans: Spans,
+    /// Duration of one measurement, seconds
+    #[arg(long, env = "SECS", default_value_t = 0.5)]
+    secs: f64,
+    /// How often the leader is killed
+    #[arg(long, env = "KILLS", default_value_t = 11)]
+    kills: usize,
     #[command(flatten)]
     flags: NodeFlags,
     #[command(flatten)]
     json: JsonFile,
 }
 
-const STORES: [&str; 3] = ["Synod", "etcd", "Redis"];
-/// An operation, and the number of clients.
-const LOADS: [(Operation, usize); 4] = [
-    (Operation::Put, 1),
-    (Operation::Put, CLIENTS_MAX),
-    (Operation::Get, 1),
-    (Operation::Get, CLIENTS_MAX),
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Kind {
+    /// The only store, if it is listed alone
+    Synod,
+    /// The build in SYNOD_RELEASE_DIR
+    Older,
+    Etcd,
+    Redis,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Table {
+    Disks,
+    Links,
+    SlowLeader,
+    Failover,
+}
+
+/// A load. If it has readers, only they are measured.
+#[derive(Clone, Copy)]
+struct Load {
+    name: &'static str,
+    readers: usize,
+    writers: usize,
+    role: Role,
+}
+
+const fn load(name: &'static str, readers: usize, writers: usize, role: Role) -> Load {
+    Load {
+        name,
+        readers,
+        writers,
+        role,
+    }
+}
+
+const WRITERS: Load = load("w64", 0, 64, Role::Leader);
+const DISK_LOADS: [Load; 6] = [
+    load("w1", 0, 1, Role::Leader),
+    load("w4", 0, 4, Role::Leader),
+    WRITERS,
+    load("r64", 64, 0, Role::Leader),
+    load("r1+w4", 1, 4, Role::Leader),
+    load("r1+w8", 1, 8, Role::Leader),
 ];
-const CLIENTS_MAX: usize = 64;
-const KEYS: usize = 10_000;
-const VALUE: &[u8] = &[b'v'; 256];
-const TIMEOUT: Duration = Duration::from_secs(30);
+const LINK_LOADS: [Load; 5] = [
+    load("w1", 0, 1, Role::Leader),
+    load("r1", 1, 0, Role::Leader),
+    load("follower-w1", 0, 1, Role::Follower),
+    load("follower-r1", 1, 0, Role::Follower),
+    WRITERS,
+];
+/// Rounds of the tables whose measurements are long and vary little.
+const FEW_ROUNDS: usize = 3;
+const THREADS_MAX: usize = 8;
+const WARMUP: Duration = Duration::from_millis(100);
+/// Time that a cluster has to work around its leader's slow disk.
+const SLOW_LEADER_GRACE: Duration = Duration::from_secs(6);
 
-#[derive(Clone, Copy, Debug)]
-enum Operation {
-    Put,
-    Get,
-}
-
-/// A client of any of the stores.
-trait Client: Send {
-    /// Sets a key to [`VALUE`], or reads it. Returns whether that succeeded.
-    fn perform(&mut self, operation: Operation, key: &Bytes) -> bool;
-}
-
-impl Client for blocking::Client {
-    fn perform(&mut self, operation: Operation, key: &Bytes) -> bool {
-        match operation {
-            Operation::Put => self.put(key.clone(), VALUE).is_ok(),
-            Operation::Get => self.get(key.clone()).is_ok_and(|found| found.is_some()),
+impl Load {
+    /// A few clients have a thread each, as if they were separate programs. Many share one, which leaves the cores to the
+    /// servers.
+    fn connect(self, store: &mut dyn Store) -> Vec<Group> {
+        let mut groups = Vec::new();
+        for (operation, count) in [(Operation::Get, self.readers), (Operation::Put, self.writers)] {
+            let (threads, each) = if count <= THREADS_MAX { (count, 1) } else { (1, count) };
+            groups.extend((0..threads).map(|_| (store.connect(self.role, each), operation)));
         }
+        groups
     }
 }
 
-impl Client for etcd::Client {
-    fn perform(&mut self, operation: Operation, key: &Bytes) -> bool {
-        match operation {
-            Operation::Put => self.put(key, VALUE).is_some(),
-            Operation::Get => self.range(key, b"", 0).is_some_and(|page| page.keys == 1),
+/// The rounds of one load at each store. Synod is the first store.
+struct Row {
+    delays: Delays,
+    load: &'static str,
+    figures: Vec<(Kind, Vec<Figure>)>,
+}
+
+impl Row {
+    fn spread(&self, store: usize, of: fn(&Figure) -> f64) -> Spread {
+        self.figures[store].1.iter().map(of).collect()
+    }
+
+    /// Synod's rate divided by that of another store in the same round.
+    fn ratio(&self, kind: Kind) -> Option<Spread> {
+        let (_, other) = self.figures.iter().find(|(other, _)| *other == kind)?;
+        let rounds = self.figures[0].1.iter().zip(other);
+        Some(rounds.map(|(own, other)| own.ops_per_s / other.ops_per_s).collect())
+    }
+
+    fn median_ms(&self) -> f64 {
+        self.spread(0, |figure| figure.p50_us / 1e3).median()
+    }
+
+    fn print(&self) {
+        let delay = self.delays.sync + self.delays.round_trip;
+        let mut cells = vec![delay.as_millis().to_string(), self.load.to_owned()];
+        for (store, (kind, _)) in self.figures.iter().enumerate() {
+            let median = |of| shown(self.spread(store, of).median());
+            cells.push(median(|figure| figure.ops_per_s));
+            let (p50, p99) = (median(|of| of.p50_us / 1e3), median(|of| of.p99_us / 1e3));
+            cells.push(format!("{p50}, {p99}"));
+            cells.extend(self.ratio(*kind).filter(|_| store > 0).map(|ratio| ratio.cell()));
         }
+        println!("{}", row(cells));
+    }
+
+    fn json(&self) -> Value {
+        let store = |(kind, figures): &(Kind, Vec<Figure>)| json!({ "store": format!("{kind:?}"), "rounds": figures.iter().map(Figure::json).collect::<Value>() });
+        json!({
+            "sync_ms": self.delays.sync.as_millis() as u64,
+            "round_trip_ms": self.delays.round_trip.as_millis() as u64,
+            "load": self.load,
+            "stores": self.figures.iter().map(store).collect::<Value>(),
+        })
     }
 }
 
-impl Client for redis_server::Client {
-    fn perform(&mut self, operation: Operation, key: &Bytes) -> bool {
-        match operation {
-            Operation::Put => self.call(&[b"SET", key, VALUE]).is_some(),
-            Operation::Get => self.call(&[b"GET", key]).is_some(),
-        }
+fn disk(ms: u64) -> Delays {
+    Delays {
+        sync: Duration::from_millis(ms),
+        ..Delays::default()
+    }
+}
+
+fn link(ms: u64) -> Delays {
+    Delays {
+        round_trip: Duration::from_millis(ms),
+        ..Delays::default()
     }
 }
 
 /// Runs the benchmark and prints its results.
 pub(crate) fn run(args: &Args) {
-    let machine = Machine::inspect(&mut References::new());
-    println!("{}; {KEYS} keys with values of {} bytes\n", machine.line(), VALUE.len());
-    let mut synod = Subject::start(3, &args.flags.list());
-    let etcd = Etcd::start(&args.etcd);
-    let redis = RedisServer::start(&args.redis_server);
-    let endpoints = synod.cluster.addresses();
-    let keys: Vec<Bytes> = (0..KEYS).map(|key| format!("{key:016}").into()).collect();
-    let mut stores = [
-        connect_and_fill(&keys, || support::client(&endpoints, TIMEOUT)),
-        connect_and_fill(&keys, || etcd.leader().expect("etcd has a leader")),
-        connect_and_fill(&keys, || redis.client()),
-    ];
-    println!("{}", head(&["load", "store", "operations/s", "p50, ms", "p99, ms"]));
-    let mut rows = Vec::new();
-    for (operation, clients) in LOADS {
-        let mut figures = STORES.map(|_| Vec::new());
-        for round in 0..args.rounds {
-            // The stores also take turns at being first.
-            for store in (round..round + STORES.len()).map(|turn| turn % STORES.len()) {
-                figures[store].push(measure(&mut stores[store][..clients], operation, &keys, args.spans));
-            }
-            synod.cluster.rest(Duration::ZERO);
-        }
-        let load = format!(
-            "{operation:?}s, {clients} client{}",
-            if clients == 1 { "" } else { "s" }
-        )
-        .to_lowercase();
-        rows.extend((STORES.iter().zip(&figures)).map(|(store, figures)| print(&load, store, figures)));
+    for name in &args.loads {
+        let names: Vec<&str> = DISK_LOADS.iter().chain(&LINK_LOADS).map(|load| load.name).collect();
+        assert!(names.contains(&name.as_str()), "{name} is none of {names:?}");
     }
-    args.json.write(&json!({ "machine": machine.json(), "rows": rows }));
+    let machine = Machine::inspect(&mut References::new());
+    println!("{}; {KEYS} keys with values of {} bytes", machine.line(), VALUE.len());
+    println!("w4: four writers; r1+w8: one reader beside eight writers, of which only the reader is measured");
+    let has = |table| args.tables.contains(&table);
+    let mut kinds = vec![Kind::Synod];
+    kinds.extend(args.stores.iter().filter(|kind| **kind != Kind::Synod));
+    let mut rows = Vec::new();
+    if has(Table::Disks) {
+        print_head("added to a sync, ms", &kinds);
+        for ms in &args.syncs {
+            rows.extend(measure(args, &kinds, disk(*ms), &DISK_LOADS, args.rounds));
+        }
+    }
+    if has(Table::Links) {
+        kinds.retain(|kind| *kind != Kind::Redis); // it has no peers
+        print_head("round trip, ms", &kinds);
+        for ms in &args.links {
+            rows.extend(measure(
+                args,
+                &kinds,
+                link(*ms),
+                &LINK_LOADS,
+                args.rounds.min(FEW_ROUNDS),
+            ));
+        }
+    }
+    let shares = || (0..args.rounds.min(FEW_ROUNDS)).map(|_| slow_leader(args)).collect();
+    let outages = || failover::outages_of(&args.programs.synodd(), args.kills, &args.flags.list());
+    let (shares, outages) = (has(Table::SlowLeader).then(shares), has(Table::Failover).then(outages));
+    let targets = print_targets(&rows, shares, outages);
+    let rows: Value = rows.iter().map(Row::json).collect();
+    (args.json).write(&json!({ "machine": machine.json(), "rows": rows, "targets": targets }));
 }
 
-/// Connects all clients of a store, and writes every key through them.
-fn connect_and_fill<C: Client + 'static>(keys: &[Bytes], connect: impl Fn() -> C) -> Vec<Box<dyn Client>> {
-    let mut clients: Vec<Box<dyn Client>> = (0..CLIENTS_MAX).map(|_| Box::new(connect()) as _).collect();
-    std::thread::scope(|scope| {
-        for (client, keys) in clients.iter_mut().zip(keys.chunks(KEYS.div_ceil(CLIENTS_MAX))) {
-            scope.spawn(|| {
-                assert!(
-                    keys.iter().all(|key| client.perform(Operation::Put, key)),
-                    "a put failed"
-                )
-            });
-        }
-    });
-    clients
+fn print_head(condition: &str, kinds: &[Kind]) {
+    let mut names = vec![condition.to_owned(), "load".to_owned()];
+    for kind in kinds {
+        names.extend([format!("{kind:?}, /s"), "p50, p99, ms".to_owned()]);
+        names.extend((*kind != Kind::Synod).then(|| format!("Synod / {kind:?}")));
+    }
+    println!("\n{}", head(&names.iter().map(String::as_str).collect::<Vec<_>>()));
 }
 
-/// Has each client repeat an operation on random keys. Operations count if they begin after the warm-up.
-fn measure(clients: &mut [Box<dyn Client>], operation: Operation, keys: &[Bytes], spans: Spans) -> Figure {
-    let start = now() + Duration::from_secs_f64(spans.warmup);
-    let end = start + spans.span();
-    let repeat = |client: &mut Box<dyn Client>| {
-        let (mut took, mut begun) = (Vec::new(), now());
-        while begun < end {
-            let key = &keys[fastrand::usize(..keys.len())];
-            assert!(client.perform(operation, key), "{operation:?} failed");
-            let ended = now();
-            took.extend((begun >= start).then(|| ended - begun));
-            begun = ended;
-        }
-        took
+fn start(args: &Args, kind: Kind, delays: Delays) -> Box<dyn Store> {
+    let synod = |synodd: PathBuf| Box::new(Synod::start(&synodd, delays, &args.flags.list()));
+    let mut store: Box<dyn Store> = match kind {
+        Kind::Synod => synod(args.programs.synodd()),
+        Kind::Older => synod(args.programs.older_synodd().expect("`older` needs SYNOD_RELEASE_DIR")),
+        Kind::Etcd => Box::new(Etcd::start(&args.etcd, delays)),
+        Kind::Redis => Box::new(RedisServer::start(&args.redis_server, delays.sync)),
     };
-    let mut latencies = Latencies::new();
-    std::thread::scope(|scope| {
-        let threads: Vec<_> = clients
-            .iter_mut()
-            .map(|client| scope.spawn(|| repeat(client)))
-            .collect();
-        for thread in threads {
-            let took = thread.join().expect("every operation succeeds");
-            took.into_iter().for_each(|took| latencies.add(took));
-        }
-    });
-    Figure::of(&latencies, spans.span())
+    generator::fill(&mut *store.connect(Role::Leader, WRITERS.writers));
+    store
 }
 
-fn print(load: &str, store: &str, figures: &[Figure]) -> Value {
-    let spread = |of: fn(&Figure) -> f64| figures.iter().map(of).collect::<Spread>();
-    let rate = spread(|figure| figure.ops_per_s);
-    let p50 = spread(|figure| figure.p50_us / 1e3);
-    let p99 = spread(|figure| figure.p99_us / 1e3);
-    println!("{}", row([load, store, &rate.cell(), &p50.cell(), &p99.cell()]));
-    json!({ "load": load, "store": store, "ops_per_s": rate.json(), "p50_ms": p50.json(), "p99_ms": p99.json() })
+/// Starts the stores, then measures and prints each selected load.
+fn measure(args: &Args, kinds: &[Kind], delays: Delays, loads: &[Load], rounds: usize) -> Vec<Row> {
+    let mut stores: Vec<_> = kinds.iter().map(|kind| start(args, *kind, delays)).collect();
+    let warmup = WARMUP.max(2 * delays.round_trip);
+    let is_selected = |load: &&Load| args.loads.is_empty() || args.loads.iter().any(|name| name == load.name);
+    let measure = |load: &Load| {
+        let mut clients: Vec<_> = stores.iter_mut().map(|store| load.connect(&mut **store)).collect();
+        let mut figures: Vec<_> = kinds.iter().map(|kind| (*kind, Vec::new())).collect();
+        for round in 0..rounds {
+            // The stores also take turns at being first.
+            for store in (round..round + kinds.len()).map(|turn| turn % kinds.len()) {
+                let span = Duration::from_secs_f64(args.secs);
+                let figure = generator::measure(&mut clients[store], warmup, span);
+                figures[store].1.push(figure);
+            }
+        }
+        let load = load.name;
+        Row { delays, load, figures }
+    };
+    loads
+        .iter()
+        .filter(is_selected)
+        .map(measure)
+        .inspect(Row::print)
+        .collect()
+}
+
+/// The put rate some time after the leader's syncs became slow, as a share of the rate before.
+fn slow_leader(args: &Args) -> f64 {
+    let flags = [args.flags.list(), vec!["--allow-faults".into()]].concat();
+    let mut synod = Synod::start(&args.programs.synodd(), Delays::default(), &flags);
+    let mut clients = WRITERS.connect(&mut synod);
+    let span = Duration::from_secs_f64(4.0 * args.secs);
+    let mut rate = |warmup| generator::measure(&mut clients, warmup, span).ops_per_s;
+    let healthy = rate(5 * WARMUP);
+    let leader = synod.leader();
+    synod.fault(leader, "slow-sync 100ms 10m");
+    rate(SLOW_LEADER_GRACE) / healthy
+}
+
+/// Prints the targets whose rows were measured.
+fn print_targets(rows: &[Row], slow_leader: Option<Spread>, outages: Option<Spread>) -> Value {
+    let find = |delays, load| rows.iter().find(|row| row.delays == delays && row.load == load);
+    let in_lone_writes = |load| Some(find(disk(10), load)?.median_ms() / find(disk(10), "w1")?.median_ms());
+    let ratio = |ms, load, kind| Some(find(disk(ms), load)?.ratio(kind)?.median());
+    let round_trips = find(link(25), "follower-r1").map(|row| row.median_ms() / 25.0);
+    let median = |spread: Option<Spread>| spread.map(|spread| spread.median());
+    #[rustfmt::skip]
+    let targets = [
+        ("10 ms syncs, 4 writers: median write, in lone writes", in_lone_writes("w4"), "<=", 1.3),
+        ("10 ms syncs, 4 writers: median read beside them, in lone writes", in_lone_writes("r1+w4"), "<=", 0.2),
+        ("2 ms syncs, a reader beside 8 writers: times etcd", ratio(2, "r1+w8", Kind::Etcd), ">=", 10.0),
+        ("2 ms syncs, a reader beside 8 writers: times Redis", ratio(2, "r1+w8", Kind::Redis), ">=", 10.0),
+        ("2 ms syncs, 64 writers: times etcd", ratio(2, "w64", Kind::Etcd), ">=", 4.0),
+        ("2 ms syncs, 64 writers: times Redis", ratio(2, "w64", Kind::Redis), ">=", 1.1),
+        ("fast disk, 64 writers: times etcd", ratio(0, "w64", Kind::Etcd), ">=", 7.0),
+        ("fast disk, 64 writers: times Redis", ratio(0, "w64", Kind::Redis), ">=", 0.8),
+        ("fast disk, 64 readers: times etcd", ratio(0, "r64", Kind::Etcd), ">=", 10.0),
+        ("fast disk, 64 readers: times Redis", ratio(0, "r64", Kind::Redis), ">=", 0.9),
+        ("25 ms links: read at a follower, in round trips", round_trips, "<=", 1.1),
+        ("the leader's syncs take 100 ms: share of the rate after 6 s", median(slow_leader), ">=", 0.7),
+        ("kill -9 of the leader to the next write: median, ms", median(outages), "<=", 100.0),
+    ];
+    println!("\n{}", head(&["target", "measured", "wanted", "met"]));
+    let print = |(name, measured, relation, bound): (&str, Option<f64>, &str, f64)| {
+        let measured = measured?;
+        let is_met = if relation == "<=" {
+            measured <= bound
+        } else {
+            measured >= bound
+        };
+        let met = if is_met { "yes" } else { "no" };
+        println!("{}", row([name, &shown(measured), &format!("{relation} {bound}"), met]));
+        Some(json!({ "what": name, "measured": measured, "met": is_met }))
+    };
+    targets.into_iter().filter_map(print).collect()
 }

@@ -3,8 +3,13 @@
 //! The client speaks gRPC over HTTP/2 with one call at a time, as far as etcd needs it. It costs less CPU than a
 //! complete one, which favours etcd.
 
-use std::io::{BufReader, Read, Write};
-use std::net::TcpStream;
+use crate::conditions::{Link, Wrapper, free_addresses};
+use crate::generator::{Connection, Operation, VALUE};
+use crate::stores::{Delays, Role};
+use bytes::{Buf, BytesMut};
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -26,26 +31,35 @@ const WINDOW: u32 = (1 << 31) - 1;
 const WINDOW_DEFAULT: u32 = 65_535;
 /// Bytes of received data after which the connection's window grows again.
 const WINDOW_STEP: u32 = 1 << 20;
-/// The first of six ports: three for clients, then three for peers.
-const PORT: u16 = 23_701;
+const PUT: &str = "/etcdserverpb.KV/Put";
+const RANGE: &str = "/etcdserverpb.KV/Range";
 /// Time for three nodes to elect a leader.
 const START_TRIES: u32 = 200;
 
 /// A running cluster with the default settings. Dropping it kills the processes.
 pub(crate) struct Etcd {
     nodes: Vec<Child>,
-    ports: Vec<u16>,
+    addresses: [SocketAddr; 3],
+    _links: Vec<Link>,
+    _wrapper: Wrapper,
     _directory: tempfile::TempDir,
 }
 
 impl Etcd {
     /// Starts three nodes, and waits until they take a write.
-    pub(crate) fn start(program: &str) -> Etcd {
+    pub(crate) fn start(program: &Path, delays: Delays) -> Etcd {
         let directory = tempfile::tempdir().expect("the system has room for a directory");
-        let url = |port: u16| format!("http://127.0.0.1:{port}");
-        let peer = |node: u16| url(PORT + 3 + node);
+        let wrapper = Wrapper::slow_syncs(program, delays.sync);
+        let free: [SocketAddr; 9] = free_addresses();
+        let [clients, peers, fronts] = [0, 3, 6].map(|first| [free[first], free[first + 1], free[first + 2]]);
+        let is_distant = !delays.round_trip.is_zero();
+        let advertised = if is_distant { fronts } else { peers };
+        let distant = (0..3).filter(|_| is_distant);
+        let links = distant.map(|node| Link::open(fronts[node], peers[node], delays.round_trip));
+        let url = |address: SocketAddr| format!("http://{address}");
+        let peer = |node: usize| url(advertised[node]);
         let cluster: Vec<String> = (0..3).map(|node| format!("n{node}={}", peer(node))).collect();
-        let start = |node: u16| {
+        let start = |node: usize| {
             let flags = [
                 ("name", format!("n{node}")),
                 (
@@ -53,38 +67,40 @@ impl Etcd {
                     directory.path().join(node.to_string()).display().to_string(),
                 ),
                 ("log-level", "error".to_owned()),
-                ("listen-client-urls", url(PORT + node)),
-                ("advertise-client-urls", url(PORT + node)),
-                ("listen-peer-urls", peer(node)),
+                ("listen-client-urls", url(clients[node])),
+                ("advertise-client-urls", url(clients[node])),
+                ("listen-peer-urls", url(peers[node])),
                 ("initial-advertise-peer-urls", peer(node)),
                 ("initial-cluster", cluster.join(",")),
             ];
             let flags = flags.map(|(name, value)| format!("--{name}={value}"));
-            let mut command = Command::new(program);
+            let mut command = Command::new(&wrapper.path);
             let command = command.args(flags).stdout(Stdio::null()).stderr(Stdio::null());
-            command.spawn().unwrap_or_else(|error| panic!("{program}: {error}"))
+            command.spawn().expect("the script runs")
         };
         let etcd = Etcd {
+            _links: links.collect(),
             nodes: (0..3).map(start).collect(),
-            ports: (PORT..PORT + 3).collect(),
+            addresses: clients,
+            _wrapper: wrapper,
             _directory: directory,
         };
         for _ in 0..START_TRIES {
             std::thread::sleep(Duration::from_millis(100));
             if etcd
-                .leader()
+                .client(Role::Leader)
                 .is_some_and(|mut leader| leader.put(b"ready", b"").is_some())
             {
                 return etcd;
             }
         }
-        panic!("etcd elects no leader");
+        panic!("{} is missing, or elects no leader", program.display());
     }
 
-    /// A client of the leader.
-    pub(crate) fn leader(&self) -> Option<Client> {
-        let mut clients = self.ports.iter().filter_map(|port| Client::connect(*port));
-        clients.find_map(|mut client| client.leads().then_some(client))
+    /// A client of a node that has this role.
+    pub(crate) fn client(&self, role: Role) -> Option<Client> {
+        let mut clients = self.addresses.into_iter().filter_map(Client::connect);
+        clients.find_map(|mut client| (client.leads() == (role == Role::Leader)).then_some(client))
     }
 }
 
@@ -108,14 +124,19 @@ pub(crate) struct Page {
 
 /// One connection. `None` as an answer: the call failed.
 pub(crate) struct Client {
-    stream: BufReader<TcpStream>,
+    stream: TcpStream,
+    scratch: Vec<u8>,
+    /// Bytes of an incomplete frame.
+    input: BytesMut,
+    /// The part of the current call's answer that has arrived.
+    answer: Vec<u8>,
     calls: u32,
     received: u32,
 }
 
 impl Client {
-    fn connect(port: u16) -> Option<Client> {
-        let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
+    fn connect(address: SocketAddr) -> Option<Client> {
+        let mut stream = TcpStream::connect(address).ok()?;
         stream.set_nodelay(true).ok()?;
         stream.set_read_timeout(Some(Duration::from_secs(10))).ok()?;
         let mut hello = PREFACE.to_vec();
@@ -131,7 +152,10 @@ impl Client {
         );
         stream.write_all(&hello).ok()?;
         Some(Client {
-            stream: BufReader::with_capacity(1 << 16, stream),
+            stream,
+            scratch: vec![0; 1 << 16],
+            input: BytesMut::new(),
+            answer: Vec::new(),
             calls: 0,
             received: 0,
         })
@@ -139,22 +163,12 @@ impl Client {
 
     /// Sets a key.
     pub(crate) fn put(&mut self, key: &[u8], value: &[u8]) -> Option<()> {
-        let mut request = Vec::new();
-        push_bytes(1, key, &mut request);
-        push_bytes(2, value, &mut request);
-        self.call("/etcdserverpb.KV/Put", &request).map(drop)
+        self.call(PUT, &put_request(key, value)).map(drop)
     }
 
     /// Reads up to `limit` keys from `start` until before `end`, linearizably. If `end` is empty, reads only `start`.
     pub(crate) fn range(&mut self, start: &[u8], end: &[u8], limit: u64) -> Option<Page> {
-        let mut request = Vec::new();
-        push_bytes(1, start, &mut request);
-        if !end.is_empty() {
-            push_bytes(2, end, &mut request);
-        }
-        request.push(3 << 3);
-        push_number(limit, &mut request);
-        let answer = self.call("/etcdserverpb.KV/Range", &request)?;
+        let answer = self.call(RANGE, &range_request(start, end, limit))?;
         let mut page = Page::default();
         for (field, content) in Fields(&answer) {
             match (field, content) {
@@ -179,6 +193,13 @@ impl Client {
 
     /// Calls a method, and returns its message.
     fn call(&mut self, path: &str, message: &[u8]) -> Option<Vec<u8>> {
+        self.send_call(path, message)?;
+        while !self.receive_answer()? {}
+        Some(self.answer.split_off(5))
+    }
+
+    fn send_call(&mut self, path: &str, message: &[u8]) -> Option<()> {
+        self.answer.clear();
         let stream = self.calls * 2 + 1;
         self.calls += 1;
         let mut out = Vec::new();
@@ -187,47 +208,74 @@ impl Client {
         body.extend_from_slice(&(message.len() as u32).to_be_bytes());
         body.extend_from_slice(message);
         frame(DATA, END_STREAM, stream, &body, &mut out);
-        self.stream.get_mut().write_all(&out).ok()?;
-        let mut answer = Vec::new();
-        loop {
-            let (kind, flags, content) = self.receive()?;
+        self.stream.write_all(&out).ok()
+    }
+
+    /// Reads the socket once. Returns whether that completed the answer.
+    fn receive_answer(&mut self) -> Option<bool> {
+        let count = self.stream.read(&mut self.scratch).ok().filter(|count| *count > 0)?;
+        self.input.extend_from_slice(&self.scratch[..count]);
+        let (mut is_complete, mut out) = (false, Vec::new());
+        while let Some(&[high, middle, low, kind, flags, ..]) = self.input.first_chunk::<9>()
+            && let length = u32::from_be_bytes([0, high, middle, low])
+            && let Some(content) = self.input.get(9..9 + length as usize)
+        {
             match kind {
-                DATA => answer.extend_from_slice(&content),
-                SETTINGS if flags & ACK == 0 => self.send(SETTINGS, &[])?,
-                PING if flags & ACK == 0 => self.send(PING, &content)?,
+                DATA => {
+                    self.answer.extend_from_slice(content);
+                    self.received += length;
+                }
+                SETTINGS if flags & ACK == 0 => frame(SETTINGS, ACK, 0, &[], &mut out),
+                PING if flags & ACK == 0 => frame(PING, ACK, 0, content, &mut out),
                 RESET | GOAWAY => return None,
                 _ => {}
             }
-            if matches!(kind, DATA | HEADERS) && flags & END_STREAM != 0 {
-                // An error has no message, only a status.
-                return (answer.len() >= 5).then(|| answer.split_off(5));
-            }
+            is_complete |= matches!(kind, DATA | HEADERS) && flags & END_STREAM != 0;
+            self.input.advance(9 + length as usize);
+        }
+        if self.received > WINDOW_STEP {
+            frame(WINDOW_UPDATE, 0, 0, &self.received.to_be_bytes(), &mut out);
+            self.received = 0;
+        }
+        self.stream.write_all(&out).ok()?;
+        // An error has no message, only a status.
+        (!is_complete || self.answer.len() >= 5).then_some(is_complete)
+    }
+}
+
+impl Connection for Client {
+    fn socket(&self) -> &TcpStream {
+        &self.stream
+    }
+
+    fn begin(&mut self, operation: Operation, key: &[u8]) -> Option<()> {
+        match operation {
+            Operation::Put => self.send_call(PUT, &put_request(key, VALUE)),
+            Operation::Get => self.send_call(RANGE, &range_request(key, b"", 0)),
         }
     }
 
-    fn send(&mut self, kind: u8, content: &[u8]) -> Option<()> {
-        let mut out = Vec::new();
-        frame(kind, ACK, 0, content, &mut out);
-        self.stream.get_mut().write_all(&out).ok()
+    fn receive(&mut self) -> Option<bool> {
+        self.receive_answer()
     }
+}
 
-    fn receive(&mut self) -> Option<(u8, u8, Vec<u8>)> {
-        let mut head = [0; 9];
-        self.stream.read_exact(&mut head).ok()?;
-        let length = u32::from_be_bytes([0, head[0], head[1], head[2]]);
-        let mut content = vec![0; length as usize];
-        self.stream.read_exact(&mut content).ok()?;
-        if head[3] == DATA {
-            self.received += length;
-            if self.received > WINDOW_STEP {
-                let mut out = Vec::new();
-                frame(WINDOW_UPDATE, 0, 0, &self.received.to_be_bytes(), &mut out);
-                self.stream.get_mut().write_all(&out).ok()?;
-                self.received = 0;
-            }
-        }
-        Some((head[3], head[4], content))
+fn put_request(key: &[u8], value: &[u8]) -> Vec<u8> {
+    let mut request = Vec::new();
+    push_bytes(1, key, &mut request);
+    push_bytes(2, value, &mut request);
+    request
+}
+
+fn range_request(start: &[u8], end: &[u8], limit: u64) -> Vec<u8> {
+    let mut request = Vec::new();
+    push_bytes(1, start, &mut request);
+    if !end.is_empty() {
+        push_bytes(2, end, &mut request);
     }
+    request.push(3 << 3);
+    push_number(limit, &mut request);
+    request
 }
 
 fn frame(kind: u8, flags: u8, stream: u32, content: &[u8], out: &mut Vec<u8>) {

@@ -10,9 +10,10 @@ use crate::figure::{Spread, head, row, shown};
 use crate::machine::JsonFile;
 use crate::now;
 use crate::subject::{NodeFlags, Subject};
-use crate::support::TestCluster;
+use crate::support::{self, TestCluster};
 use rustix::process::Signal;
 use serde_json::{Value, json};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -231,8 +232,8 @@ struct FailureResults {
 }
 
 impl LoadedCluster {
-    fn start(flags: &[String]) -> LoadedCluster {
-        let subject = Subject::start(3, flags);
+    fn start(synodd: &Path, flags: &[String]) -> LoadedCluster {
+        let subject = Subject::start_build(synodd, 3, flags);
         let load = Load::start(&subject.cluster, WRITES);
         LoadedCluster { subject, load }
     }
@@ -345,11 +346,16 @@ pub(crate) fn is_back(cluster: &TestCluster, node: u16) -> bool {
 }
 
 /// Causes `count` failures of one kind, on as many clusters as necessary.
-fn many(count: usize, flags: &[String], event: fn(&mut LoadedCluster, &mut FailureResults)) -> FailureResults {
+fn many(
+    synodd: &Path,
+    count: usize,
+    flags: &[String],
+    event: fn(&mut LoadedCluster, &mut FailureResults),
+) -> FailureResults {
     let mut results = FailureResults::default();
     let mut left = count;
     while left > 0 {
-        let mut stage = LoadedCluster::start(flags);
+        let mut stage = LoadedCluster::start(synodd, flags);
         for _ in 0..left.min(EVENTS_PER_CLUSTER) {
             event(&mut stage, &mut results);
             left -= 1;
@@ -361,7 +367,12 @@ fn many(count: usize, flags: &[String], event: fn(&mut LoadedCluster, &mut Failu
 
 /// Times from killing the leader to the next acknowledged write, in milliseconds.
 pub(crate) fn outages(count: usize, flags: &[String]) -> Spread {
-    many(count, flags, LoadedCluster::kill_leader)
+    outages_of(Path::new(support::SYNODD), count, flags)
+}
+
+/// The same with this `synodd`.
+pub(crate) fn outages_of(synodd: &Path, count: usize, flags: &[String]) -> Spread {
+    many(synodd, count, flags, LoadedCluster::kill_leader)
         .outages
         .into_iter()
         .collect()
@@ -371,15 +382,15 @@ pub(crate) const COLUMNS: [&str; 6] = ["what, ms", "times", "p50", "p90", "p99",
 
 /// Runs the benchmark and prints its results.
 pub(crate) fn run(args: &Args) {
-    let flags = args.flags.list();
+    let (synodd, flags) = (Path::new(support::SYNODD), args.flags.list());
     println!("{CLIENTS} putting clients, three nodes\n\n{}", head(&COLUMNS));
-    let killed = many(args.kills, &flags, LoadedCluster::kill_leader);
+    let killed = many(synodd, args.kills, &flags, LoadedCluster::kill_leader);
     print("leader killed: to the next write", &killed.outages);
     print("leader killed: no write acknowledged", &killed.silences);
-    let handed = many(args.others, &flags, LoadedCluster::terminate_leader);
+    let handed = many(synodd, args.others, &flags, LoadedCluster::terminate_leader);
     print("leader ends cleanly: no write acknowledged", &handed.silences);
     print("leader ends cleanly: slowest write", &second(&handed.after_failure));
-    let follower = many(args.others, &flags, LoadedCluster::kill_follower);
+    let follower = many(synodd, args.others, &flags, LoadedCluster::kill_follower);
     print("nothing happens: p99 of writes", &first(&follower.before));
     print("nothing happens: slowest write", &second(&follower.before));
     print("follower killed: p99 of writes", &first(&follower.after_failure));

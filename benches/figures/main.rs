@@ -9,7 +9,8 @@
 //! * `memory`: growth by a million keys. `scale`: by keys, connections, nodes and sizes. `limits`: the references
 //!   alone.
 //! * `overload`: twice the load that a cluster can serve. `hold`: peak memory compared with the sum of its bounds.
-//! * `release`: an older build under the same loads. `compare`: Synod, etcd and Redis under one load generator.
+//! * `release`: an older build under the same loads. `compare`: Synod, etcd and Redis, by disk and distance.
+//! * `instructions`: instructions and system calls per operation.
 //! * `members`: the stall of a change of members or of the leader.
 //! * `scan`: many keys read beside writes, also from etcd. `one_put`: a process for each put, against an older build.
 //! * `watch`: watches beside puts. `expiry`: many keys that expire together.
@@ -20,12 +21,16 @@
 
 mod chart;
 mod compare;
+mod conditions;
 mod disk;
 mod etcd;
 mod expiry;
 mod failover;
 mod figure;
+mod generator;
 mod hold;
+mod instructions;
+mod lockstep;
 mod machine;
 mod matrix;
 mod members;
@@ -42,6 +47,7 @@ mod release;
 mod scale;
 mod scan;
 mod servers;
+mod stores;
 mod subject;
 #[path = "../../tests/support/mod.rs"]
 mod support;
@@ -92,8 +98,10 @@ enum Command {
     Page(page::Args),
     /// Clients of Redis, by turns at three nodes and at a server of Redis that syncs every write
     Redis(redis::Args),
-    /// Puts and gets at Synod, etcd and Redis in turn, from the same load generator
+    /// Synod, etcd and Redis in turn, with slow disks and long links; a slow leader; failover
     Compare(compare::Args),
+    /// Instructions and system calls per put and get, whatever else the machine does
+    Instructions(instructions::Args),
     /// Many keys that expire within one second
     Expiry(expiry::Args),
     /// This build and an older one by turns, under the loads of the targets
@@ -128,6 +136,7 @@ fn main() {
         Command::Watch(args) => watch::run(&args),
         Command::Redis(args) => redis::run(&args),
         Command::Compare(args) => compare::run(&args),
+        Command::Instructions(args) => instructions::run(&args),
         Command::Expiry(args) => expiry::run(&args),
         Command::Page(args) => page::run(&args),
         Command::Tls(args) => tls::run(&args),

@@ -3,12 +3,11 @@
 use crate::figure::{Spread, head, row, shown};
 use crate::machine::JsonFile;
 use crate::now;
-use crate::support;
+use crate::stores::{Delays, Synod};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
-use synod::cluster::local::{ClusterError, LocalCluster, Options};
 
 /// The builds, and the number of processes.
 #[derive(clap::Args)]
@@ -31,17 +30,12 @@ pub(crate) struct Args {
 
 /// Target: the median time of this build as a share of the older one.
 const SHARE_MAX: f64 = 0.5;
-/// Time limit for the first leader.
-const LEADER_TIMEOUT: Duration = Duration::from_secs(20);
-/// Number of port blocks to try.
-const TRIES: usize = 50;
 
 /// A running cluster of one build.
 struct Build {
     name: &'static str,
     synod: PathBuf,
-    cluster: LocalCluster,
-    _directory: tempfile::TempDir,
+    nodes: Synod,
     /// Time of each process, in milliseconds.
     times: Vec<f64>,
     /// Log entries for each put.
@@ -50,28 +44,14 @@ struct Build {
 
 impl Build {
     fn start(name: &'static str, programs: &Path, slow_sync: &str) -> Build {
-        let directory = tempfile::tempdir().expect("the system has room for a directory");
-        let start = || {
-            let options = support::options(directory.path(), 3, &["--allow-faults"]);
-            let synodd = programs.join("synodd");
-            match LocalCluster::start(Options { synodd, ..options }) {
-                Err(ClusterError::PortTaken { .. }) => None,
-                started => Some(started.unwrap_or_else(|error| panic!("{name}: {error}"))),
-            }
-        };
-        let mut cluster = (0..TRIES).find_map(|_| start()).expect("some ports are free");
-        let leader = cluster.wait_for_leader(LEADER_TIMEOUT, |_, _| {});
-        leader.unwrap_or_else(|error| panic!("{name}: {error}"));
-        for node in cluster.ids() {
-            let answer = cluster.ask(node, &format!("fault slow-sync {slow_sync}"));
-            let is_done = answer.as_ref().is_ok_and(|answer| answer.trim_end().ends_with("OK"));
-            assert!(is_done, "{name}: {answer:?}");
+        let nodes = Synod::start(&programs.join("synodd"), Delays::default(), &["--allow-faults".into()]);
+        for node in nodes.cluster.ids() {
+            nodes.fault(node, &format!("slow-sync {slow_sync}"));
         }
         Build {
             name,
             synod: programs.join("synod"),
-            cluster,
-            _directory: directory,
+            nodes,
             times: Vec::new(),
             entries: Vec::new(),
         }
@@ -84,7 +64,7 @@ impl Build {
             let mut put = Command::new(&self.synod);
             put.args([
                 "--endpoints",
-                &self.cluster.endpoints(),
+                &self.nodes.cluster.endpoints(),
                 "put",
                 "k",
                 &number.to_string(),
@@ -96,14 +76,19 @@ impl Build {
         }
         self.entries.push((self.slot() - before) / puts as f64);
         // A node blocks if nobody reads its log.
-        self.cluster
+        self.nodes
+            .cluster
             .pump(Duration::ZERO, |_, _| {})
             .expect("log lines can be read");
     }
 
     /// The last slot that the leader has applied.
     fn slot(&self) -> f64 {
-        let status = self.cluster.leader().and_then(|leader| self.cluster.status(leader));
+        let status = self
+            .nodes
+            .cluster
+            .leader()
+            .and_then(|leader| self.nodes.cluster.status(leader));
         let applied = status.and_then(|status| status["applied"].as_f64());
         applied.unwrap_or_else(|| panic!("{}: the leader does not answer", self.name))
     }

@@ -54,7 +54,7 @@ pub(crate) fn run(args: &Args) {
     flags.extend(["--redis-listen".to_owned(), REDIS_ADDRESS.to_owned()]);
     let mut subject = Subject::start(3, &flags);
     let leader = subject.cluster.wait_for_leader();
-    let redis = RedisServer::start(&args.redis_server);
+    let redis = RedisServer::start(args.redis_server.as_ref(), Duration::ZERO);
     let synod = subject.cluster.nodes.redis_address(leader);
     let rate = |address, load| args.measure(address, load);
     let mut figures = LOADS.map(|_| (Vec::new(), Vec::new()));

@@ -1,7 +1,10 @@
 //! A Redis server to compare with, and a minimal client for it.
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use crate::conditions::{Wrapper, free_addresses};
+use crate::generator::{Connection, Operation, VALUE};
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -12,26 +15,28 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) struct RedisServer {
     process: Child,
     pub(crate) address: SocketAddr,
+    _wrapper: Wrapper,
     _directory: tempfile::TempDir,
 }
 
 impl RedisServer {
-    pub(crate) fn start(program: &str) -> RedisServer {
+    pub(crate) fn start(program: &Path, sync_delay: Duration) -> RedisServer {
         let directory = tempfile::tempdir().expect("the system has room for a directory");
-        let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|socket| socket.local_addr());
-        let address = free.expect("a port is free");
+        let wrapper = Wrapper::slow_syncs(program, sync_delay);
+        let [address] = free_addresses();
         let options = "--bind 127.0.0.1 --appendonly yes --appendfsync always --save  --port";
-        let process = Command::new(program)
+        let process = Command::new(&wrapper.path)
             .args(options.split(' '))
             .arg(address.port().to_string())
             .arg("--dir")
             .arg(directory.path())
             .stdout(Stdio::null())
             .spawn()
-            .unwrap_or_else(|error| panic!("{program}: {error}"));
+            .expect("the script runs");
         let redis = RedisServer {
             process,
             address,
+            _wrapper: wrapper,
             _directory: directory,
         };
         for _ in 0..START_TRIES {
@@ -40,14 +45,17 @@ impl RedisServer {
             }
             std::thread::sleep(Duration::from_millis(10));
         }
-        panic!("{program} does not listen");
+        panic!("{} does not listen", program.display());
     }
 
     pub(crate) fn client(&self) -> Client {
         let stream = TcpStream::connect(self.address).expect("the server listens");
         stream.set_nodelay(true).expect("the socket is open");
         stream.set_read_timeout(Some(TIMEOUT)).expect("the socket is open");
-        Client(BufReader::new(stream))
+        Client {
+            stream,
+            reply: Vec::new(),
+        }
     }
 }
 
@@ -59,11 +67,22 @@ impl Drop for RedisServer {
 }
 
 /// One connection, with one command at a time.
-pub(crate) struct Client(BufReader<TcpStream>);
+pub(crate) struct Client {
+    stream: TcpStream,
+    /// The part of the reply that has arrived.
+    reply: Vec<u8>,
+}
 
-impl Client {
-    /// Runs a command whose reply is a string. `None`: any other reply, or none.
-    pub(crate) fn call(&mut self, words: &[&[u8]]) -> Option<Vec<u8>> {
+impl Connection for Client {
+    fn socket(&self) -> &TcpStream {
+        &self.stream
+    }
+
+    fn begin(&mut self, operation: Operation, key: &[u8]) -> Option<()> {
+        let words: &[&[u8]] = match operation {
+            Operation::Put => &[b"SET", key, VALUE],
+            Operation::Get => &[b"GET", key],
+        };
         let mut request = Vec::with_capacity(512);
         write!(request, "*{}\r\n", words.len()).ok()?;
         for word in words {
@@ -71,16 +90,18 @@ impl Client {
             request.extend_from_slice(word);
             request.extend_from_slice(b"\r\n");
         }
-        self.0.get_mut().write_all(&request).ok()?;
-        let mut line = String::new();
-        self.0.read_line(&mut line).ok()?;
-        if let Some(status) = line.strip_prefix('+') {
-            return Some(status.trim_end().into());
+        self.reply.clear();
+        self.stream.write_all(&request).ok()
+    }
+
+    fn receive(&mut self) -> Option<bool> {
+        let mut buffer = [0; 512];
+        let count = self.stream.read(&mut buffer).ok().filter(|count| *count > 0)?;
+        self.reply.extend_from_slice(&buffer[..count]);
+        match &self.reply[..] {
+            [b'-', ..] | [b'$', b'-', ..] => None,
+            [b'+', .., b'\n'] => Some(true),
+            reply => Some(reply.len() > VALUE.len() && reply.ends_with(b"\r\n")),
         }
-        let length: usize = line.strip_prefix('$')?.trim_end().parse().ok()?;
-        let mut value = vec![0; length + 2];
-        self.0.read_exact(&mut value).ok()?;
-        value.truncate(length);
-        Some(value)
     }
 }

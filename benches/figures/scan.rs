@@ -10,6 +10,7 @@ use crate::memory;
 use crate::now;
 use crate::overload;
 use crate::reference::References;
+use crate::stores::{Delays, Role};
 use crate::subject::{NodeFlags, Spans, Subject};
 use crate::support;
 use bytes::Bytes;
@@ -245,8 +246,8 @@ fn beside<T>(mut read: impl FnMut(&[u8]) -> Read + Send, load: impl FnOnce() -> 
 }
 
 fn of_etcd(program: &str, args: &Args) -> Figures {
-    let etcd = Etcd::start(program);
-    let clients = || (0..ETCD_WRITERS).map(|_| etcd.leader().expect("etcd has a leader"));
+    let etcd = Etcd::start(program.as_ref(), Delays::default());
+    let clients = || (0..ETCD_WRITERS).map(|_| etcd.client(Role::Leader).expect("etcd has a leader"));
     let value = vec![b'v'; args.value_bytes];
     std::thread::scope(|scope| {
         for (number, mut client) in clients().enumerate() {
@@ -269,7 +270,7 @@ fn of_etcd(program: &str, args: &Args) -> Figures {
     let rate = Some(figures.rate);
     for _ in 0..args.pairs {
         let (_, alone) = write_to_etcd(&mut writers, &value, rate, args.spans.span());
-        let mut client = etcd.leader().expect("etcd has a leader");
+        let mut client = etcd.client(Role::Leader).expect("etcd has a leader");
         let read = |start: &[u8]| {
             let page = client
                 .range(start, END.as_bytes(), args.page.into())

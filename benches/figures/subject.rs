@@ -3,7 +3,7 @@
 use crate::figure::Figure;
 use crate::support::{self, TestCluster};
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -58,6 +58,28 @@ pub(crate) struct NodeFlags {
 impl NodeFlags {
     pub(crate) fn list(&self) -> Vec<String> {
         self.flags.split_whitespace().map(str::to_owned).collect()
+    }
+}
+
+/// The builds that are measured.
+#[derive(clap::Args)]
+pub(crate) struct Programs {
+    /// Directory with the `synodd` to measure [default: this build]
+    #[arg(long, env = "BUILT", value_name = "DIR")]
+    built: Option<PathBuf>,
+    /// Directory with `synodd` of an older build
+    #[arg(long, env = "SYNOD_RELEASE_DIR", value_name = "DIR")]
+    release: Option<PathBuf>,
+}
+
+impl Programs {
+    pub(crate) fn synodd(&self) -> PathBuf {
+        let built = self.built.as_ref();
+        built.map_or(support::SYNODD.into(), |built| built.join("synodd"))
+    }
+
+    pub(crate) fn older_synodd(&self) -> Option<PathBuf> {
+        self.release.as_ref().map(|release| release.join("synodd"))
     }
 }
 

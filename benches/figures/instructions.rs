@@ -1,0 +1,208 @@
+//! Instructions and system calls per operation, counted by callgrind and strace in a cluster that runs in lockstep.
+//!
+//! Start-up is not counted, and the work of an idle node in the same time is subtracted. Instructions are those of user
+//! space, in all threads.
+
+use crate::conditions::Wrapper;
+use crate::figure::{head, row, shown};
+use crate::generator::Operation;
+use crate::lockstep::Lockstep;
+use crate::machine::JsonFile;
+use crate::now;
+use crate::subject::{NodeFlags, Programs};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// The builds, and what is counted.
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    #[command(flatten)]
+    programs: Programs,
+    /// The counters, separated by spaces
+    #[arg(long, env = "TOOLS", value_delimiter = ' ', default_value = "callgrind strace")]
+    tools: Vec<Tool>,
+    /// Directory for the leader's and a follower's profile of each load, for `callgrind_annotate`
+    #[arg(
+        long,
+        env = "PROFILES",
+        default_value = "target/figures/profiles",
+        value_name = "DIR"
+    )]
+    profiles: PathBuf,
+    #[command(flatten)]
+    flags: NodeFlags,
+    #[command(flatten)]
+    json: JsonFile,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Tool {
+    Callgrind,
+    Strace,
+}
+
+const BATCH: usize = 64;
+/// A name, the operation, the requests in a batch, and the number of batches.
+const LOADS: [(&str, Operation, usize, usize); 4] = [
+    ("put-64", Operation::Put, BATCH, 64),
+    ("put-1", Operation::Put, 1, 256),
+    ("get-64", Operation::Get, BATCH, 64),
+    ("get-1", Operation::Get, 1, 256),
+];
+const IDLE: Duration = Duration::from_secs(2);
+
+/// Counts by name: of instructions, or of each system call.
+type Counts = BTreeMap<String, f64>;
+
+/// The output files of a tool, and how much of them was read.
+struct Counter {
+    tool: Tool,
+    directory: tempfile::TempDir,
+    read_bytes: BTreeMap<PathBuf, usize>,
+}
+
+impl Counter {
+    fn wrapper(&self, synodd: &Path) -> Wrapper {
+        let words = match self.tool {
+            Tool::Strace => "strace -D -ff -qq -s 0 -e signal=none -o DIR/calls",
+            // The first `prctl`, `PR_GET_AUXV`, would show the node a vDSO that valgrind has unmapped. Without it, the node reads
+            // `/proc/self/auxv`, which valgrind emulates.
+            Tool::Callgrind => {
+                "strace -D -f -qq --seccomp-bpf -e trace=prctl -e status=none -e signal=none -e inject=prctl:error=EINVAL:when=1 \
+                 valgrind -q --tool=callgrind --vgdb=no --dump-before=accept4 --callgrind-out-file=DIR/profile.%p"
+            }
+        };
+        let directory = self.directory.path().display().to_string();
+        let words: Vec<String> = words.split(' ').map(|word| word.replace("DIR", &directory)).collect();
+        Wrapper::new(&words.iter().map(String::as_str).collect::<Vec<_>>(), synodd)
+    }
+
+    /// What the tool has written about a process since the last call, by file.
+    fn news(&mut self, pid: u32) -> Vec<String> {
+        let is_own = |name: &str| match name.split('.').collect::<Vec<_>>()[..] {
+            ["calls", thread] => Path::new(&format!("/proc/{pid}/task/{thread}")).exists(),
+            ["profile", process, _] => process == pid.to_string(),
+            _ => false,
+        };
+        let files = fs::read_dir(self.directory.path())
+            .expect("the directory exists")
+            .flatten();
+        let read = |file: fs::DirEntry| {
+            let mut text = fs::read_to_string(file.path()).expect("the tool writes text");
+            let before = self.read_bytes.insert(file.path(), text.len());
+            text.split_off(before.unwrap_or(0))
+        };
+        let files = files.filter(|file| is_own(&file.file_name().to_string_lossy()));
+        files.map(read).collect()
+    }
+
+    /// The counts of the leader and of the two followers since the last call, each with its longest output.
+    fn take(&mut self, cluster: &mut Lockstep) -> [(Counts, String); 3] {
+        if self.tool == Tool::Callgrind {
+            cluster.knock();
+        }
+        [2, 0, 1].map(|offset| {
+            let news = self.news(cluster.pid((cluster.leader + offset) % 3 + 1));
+            let mut counts = Counts::new();
+            for line in news.iter().flat_map(|text| text.lines()) {
+                let count = match self.tool {
+                    Tool::Callgrind => (line.strip_prefix("totals: "))
+                        .and_then(|total| Some(("instructions".to_owned(), total.parse::<f64>().ok()?))),
+                    Tool::Strace => line.split_once('(').map(|(call, _)| (call.to_owned(), 1.0)),
+                };
+                // The rest of a call that was blocked at the last reading has no name.
+                let is_name = |name: &str| name.starts_with(|first: char| first.is_ascii_lowercase());
+                if let Some((name, count)) = count.filter(|(name, _)| is_name(name)) {
+                    *counts.entry(name).or_default() += count;
+                }
+            }
+            (counts, news.into_iter().max_by_key(String::len).unwrap_or_default())
+        })
+    }
+}
+
+/// For each load, the counts per operation of the leader and of both followers together.
+fn count(args: &Args, tool: Tool, build: &str, synodd: &Path) -> Vec<[Counts; 2]> {
+    let mut counter = Counter {
+        tool,
+        directory: tempfile::tempdir().expect("the system has room for a directory"),
+        read_bytes: BTreeMap::new(),
+    };
+    let mut cluster = Lockstep::start(counter.wrapper(synodd), &args.flags.list());
+    cluster.idle(IDLE); // until the protocol version has risen
+    let mut clients = cluster.connect(BATCH);
+    cluster.idle(IDLE); // until the next log segment is prepared
+    counter.take(&mut cluster);
+    cluster.idle(IDLE);
+    let idle = counter.take(&mut cluster);
+    let measure = |(load, operation, batch, rounds)| {
+        let began = now();
+        cluster.repeat(&mut clients, operation, batch, rounds);
+        let idle_share = began.elapsed().div_duration_f64(IDLE);
+        let busy = counter.take(&mut cluster);
+        if tool == Tool::Callgrind {
+            fs::create_dir_all(&args.profiles).expect("the directory can be made");
+            for (role, (_, profile)) in ["leader", "follower"].iter().zip(&busy) {
+                let path = args.profiles.join(format!("{build}-{load}-{role}"));
+                fs::write(path, profile).expect("the file can be written");
+            }
+        }
+        let mut roles = [Counts::new(), Counts::new()];
+        for (node, ((busy, _), (idle, _))) in busy.into_iter().zip(&idle).enumerate() {
+            for (name, count) in busy {
+                let own = count - idle.get(&name).unwrap_or(&0.0) * idle_share;
+                *roles[node.min(1)].entry(name).or_default() += own.max(0.0) / (batch * rounds) as f64;
+            }
+        }
+        roles
+    };
+    LOADS.into_iter().map(measure).collect()
+}
+
+/// Runs the benchmark and prints its results.
+pub(crate) fn run(args: &Args) {
+    println!("counts per operation; put-64: 64 clients put in one batch");
+    let older = args.programs.older_synodd().map(|synodd| ("older", synodd));
+    let builds: Vec<_> = [("this", args.programs.synodd())].into_iter().chain(older).collect();
+    let mut rows = Vec::new();
+    for tool in &args.tools {
+        let counts: Vec<_> = (builds.iter())
+            .map(|(build, synodd)| count(args, *tool, build, synodd))
+            .collect();
+        let is_strace = *tool == Tool::Strace;
+        let what = if is_strace { "system calls" } else { "instructions" };
+        let mut names = vec![
+            what,
+            "build",
+            "leader",
+            "two followers",
+            "all",
+            "share of the last build",
+        ];
+        names.extend(is_strace.then_some("the leader's; the followers'"));
+        println!("\n{}", head(&names));
+        for (index, (load, ..)) in LOADS.iter().enumerate() {
+            let totals = |roles: &[Counts; 2]| roles.each_ref().map(|counts| counts.values().sum::<f64>());
+            let last: f64 = totals(&counts[counts.len() - 1][index]).iter().sum();
+            for ((build, _), counts) in builds.iter().zip(&counts) {
+                let [leader, followers] = totals(&counts[index]);
+                let mut cells = vec![load.to_string(), build.to_string()];
+                cells.extend([leader, followers, leader + followers, (leader + followers) / last].map(shown));
+                cells.extend(is_strace.then(|| counts[index].each_ref().map(by_name).join("; ")));
+                println!("{}", row(cells));
+                let [leader, followers] = &counts[index];
+                rows.push(json!({ "load": load, "build": build, "leader": leader, "followers": followers }));
+            }
+        }
+    }
+    args.json.write(&Value::Array(rows));
+}
+
+fn by_name(counts: &Counts) -> String {
+    let frequent = counts.iter().filter(|(_, count)| **count >= 0.01);
+    let cells: Vec<String> = frequent.map(|(name, count)| format!("{name} {count:.2}")).collect();
+    cells.join(", ")
+}
