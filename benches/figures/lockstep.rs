@@ -10,10 +10,12 @@ use rustix::process::Signal;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
+use synod::trace::recorder::SLOWEST_MAX;
 
 /// Timers rarely fire, and nothing else runs in the background.
 const FLAGS: &str = "--heartbeat 1s --election-timeout 5s --scrub-bytes-per-second 0";
 const TIMEOUT: Duration = Duration::from_secs(120);
+const SLOW_REQUEST: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_micros(100);
 
 /// Three nodes, and clients of the leader.
@@ -23,6 +25,8 @@ pub(crate) struct Lockstep {
     /// Each node's address in `--cluster`, and the address on which it listens.
     listeners: Vec<(TcpListener, SocketAddr)>,
     connections: Vec<[TcpStream; 2]>,
+    /// How long the messages of a batch are held back.
+    delay: Duration,
     buffer: Vec<u8>,
     log: Vec<String>,
 }
@@ -42,6 +46,7 @@ impl Lockstep {
             synod,
             leader: 0,
             connections: Vec::new(),
+            delay: Duration::ZERO,
             buffer: vec![0; 1 << 20],
             log: Vec::new(),
         };
@@ -65,6 +70,10 @@ impl Lockstep {
         let leader = self.synod.cluster.redis_address(self.leader);
         let mut clients = SynodClients::new(&[leader.to_string()], count);
         self.repeat(&mut clients, Operation::Put, count, KEYS.div_ceil(count) + 1);
+        // A node remembers its slowest requests, at a cost. Slow ones now keep later ones out of that list.
+        self.delay = SLOW_REQUEST;
+        self.repeat(&mut clients, Operation::Put, count, SLOWEST_MAX.div_ceil(count));
+        self.delay = Duration::ZERO;
         clients
     }
 
@@ -84,6 +93,7 @@ impl Lockstep {
             if batch > 1 {
                 self.synod.cluster.signal(self.leader, Signal::CONT);
             }
+            std::thread::sleep(self.delay);
             while ended.len() < batch {
                 self.settle();
                 clients.poll(&mut ended);
