@@ -122,7 +122,7 @@ impl Clients {
         let (client, content) = self.records.get_mut(id).expect("it was there, or was inserted");
         let (head_before, bytes_before) = (client.head_digest(id), client.replies.bytes());
         client.changed_in = slot;
-        let dropped = client.replies.raise_low(id, command.low);
+        let dropped = client.replies.raise_low(command.low);
         self.bytes -= (bytes_before - client.replies.bytes()) as u64;
         let settled = client.settled(command.number, until, refusal, rules);
         if settled.is_none() && until > client.until {

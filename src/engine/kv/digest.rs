@@ -20,6 +20,9 @@ use synod_paxos::ids::LogTime;
 use synod_paxos::{Ballot, Configuration};
 use synod_proto::wire::bytes::{self, Field};
 
+/// 2^64 divided by the golden ratio, made odd: the usual multiplier of Fibonacci hashing.
+const MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
+
 /// A running digest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Digest(u64);
@@ -44,8 +47,7 @@ impl Digest {
 
     /// Adds one word.
     pub(crate) fn word(&mut self, word: u64) {
-        // 2^64 divided by the golden ratio, made odd: the usual multiplier of Fibonacci hashing.
-        let mixed = (self.0 ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let mixed = (self.0 ^ word).wrapping_mul(MULTIPLIER);
         // The multiplication carries only upwards; the shift brings the high bits down again.
         self.0 = mixed ^ (mixed >> 32);
     }
@@ -53,14 +55,19 @@ impl Digest {
     /// Adds a byte string with its length, so that two strings in a row cannot be read as others. Eight bytes form a
     /// word, and the last word is filled with zeros.
     pub(crate) fn bytes(&mut self, bytes: &[u8]) {
-        self.word(bytes.len() as u64);
         let (chunks, rest) = bytes.as_chunks();
+        // As `word`, but the shift runs in parallel with adding the next word.
+        let next = |mixed: u64, word: u64| ((mixed ^ word) ^ (mixed >> 32)).wrapping_mul(MULTIPLIER);
+        let mut mixed = (self.0 ^ bytes.len() as u64).wrapping_mul(MULTIPLIER);
         for chunk in chunks {
-            self.word(u64::from_be_bytes(*chunk));
+            mixed = next(mixed, u64::from_be_bytes(*chunk));
         }
-        let mut last = [0; 8];
-        last[..rest.len()].copy_from_slice(rest);
-        self.word(u64::from_be_bytes(last));
+        let end = match bytes.last_chunk() {
+            Some(end) => u64::from_be_bytes(*end),
+            None => rest.iter().fold(0, |word, byte| word << 8 | u64::from(*byte)),
+        };
+        mixed = next(mixed, end.unbounded_shl(64 - 8 * rest.len() as u32));
+        self.0 = mixed ^ (mixed >> 32);
     }
 
     /// Adds the end of a session that expired or was evicted.

@@ -13,6 +13,9 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use synod_paxos::ids::Slot;
 
+/// A table up to this size stays in the processor's cache, so prefetching would only cost time.
+const CACHED_RECORDS: usize = 256;
+
 /// What the state keeps for one client.
 pub(super) trait Record: Clone {
     /// The slot of its last change. Every change sets it, so it identifies a version of the record.
@@ -120,6 +123,9 @@ impl<R: Record> Records<R> {
 
     /// Prefetches records in parallel ([`OrderedMap::prefetch`]). Changes nothing.
     pub(super) fn prefetch<'a>(&self, ids: impl Iterator<Item = &'a u128>) {
+        if self.len() <= CACHED_RECORDS {
+            return;
+        }
         self.by_id.prefetch(
             ids,
             |_, record| record.changed_in().0 ^ record.replies().low() ^ record.replies().bytes() as u64,
@@ -133,7 +139,7 @@ impl<R: Record> Records<R> {
             return false;
         };
         let part = digest::of_reply(id, number, mark.valid_until(), &done);
-        if !record.replies_mut().load(number, mark, done) {
+        if !record.replies_mut().load(number, mark, done, part) {
             return false;
         }
         self.content = self.content.wrapping_add(part);

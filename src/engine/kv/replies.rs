@@ -61,6 +61,8 @@ pub(super) struct Kept {
     pub(super) number: u64,
     pub(super) mark: Mark,
     pub(super) done: Done,
+    /// What it has added to the digest of the content.
+    part: u64,
 }
 
 /// Distinguishes a repeat of a write from another write with the same number.
@@ -139,11 +141,11 @@ impl Replies {
         Verdict::New
     }
 
-    /// Keeps the reply of a new write. Returns its size.
+    /// Keeps the reply of a new write. `part`: its part in the digest of the content. Returns its size.
     ///
     /// # Errors
     /// [`Refusal::Busy`] if there is no space.
-    pub(super) fn keep(&mut self, number: u64, mark: Mark, done: &Done) -> Result<usize, Refusal> {
+    pub(super) fn keep(&mut self, number: u64, mark: Mark, done: &Done, part: u64) -> Result<usize, Refusal> {
         let bytes = reply_bytes(done);
         let limits = match mark {
             Mark::Fingerprint(_) => SESSION_LIMITS,
@@ -157,13 +159,19 @@ impl Replies {
         if self.bytes + bytes > limit {
             return Err(Refusal::Busy);
         }
-        let place = self.kept.partition_point(|kept| kept.number < number);
+        let done = done.clone();
         let kept = Kept {
             number,
             mark,
-            done: done.clone(),
+            done,
+            part,
         };
-        self.kept.insert(place, kept);
+        if self.kept.back().is_none_or(|last| last.number < number) {
+            self.kept.push_back(kept);
+        } else {
+            let place = self.kept.partition_point(|kept| kept.number < number);
+            self.kept.insert(place, kept);
+        }
         self.bytes += bytes;
         assert!(
             self.kept.len() as u64 <= IN_FLIGHT_MAX,
@@ -174,7 +182,7 @@ impl Replies {
     }
 
     /// Drops the replies below `low`. Returns their part in the digest of the content.
-    pub(super) fn raise_low(&mut self, id: u128, low: u64) -> u64 {
+    pub(super) fn raise_low(&mut self, low: u64) -> u64 {
         // A late copy of a command has an older mark.
         self.low = self.low.max(low);
         let mut dropped: u64 = 0;
@@ -182,7 +190,7 @@ impl Replies {
             if kept.number >= self.low {
                 break;
             }
-            dropped = dropped.wrapping_add(kept.digest(id));
+            dropped = dropped.wrapping_add(kept.part);
             self.bytes -= reply_bytes(&kept.done);
             self.kept.pop_front();
         }
@@ -190,14 +198,19 @@ impl Replies {
     }
 
     /// Loads a kept reply from a snapshot. Returns false if the client cannot have it.
-    pub(super) fn load(&mut self, number: u64, mark: Mark, done: Done) -> bool {
+    pub(super) fn load(&mut self, number: u64, mark: Mark, done: Done, part: u64) -> bool {
         let is_ascending = self.kept.back().is_none_or(|last| last.number < number);
         let is_in_range = number >= self.low && is_in_span(self.low, number);
         if !is_ascending || !is_in_range {
             return false;
         }
         self.bytes += reply_bytes(&done);
-        self.kept.push_back(Kept { number, mark, done });
+        self.kept.push_back(Kept {
+            number,
+            mark,
+            done,
+            part,
+        });
         true
     }
 
@@ -208,7 +221,7 @@ impl Replies {
 }
 
 impl Kept {
-    /// Its part in the digest of the content.
+    /// Its part in the digest of the content, computed again.
     pub(super) fn digest(&self, id: u128) -> u64 {
         digest::of_reply(id, self.number, self.mark.valid_until(), &self.done)
     }

@@ -209,7 +209,7 @@ impl Sessions {
         let before = session.head_digest(id);
         session.touch(at, now);
         let bytes_before = session.replies.bytes();
-        let dropped = session.replies.raise_low(id, command.low);
+        let dropped = session.replies.raise_low(command.low);
         self.bytes -= (bytes_before - session.replies.bytes()) as u64;
         *content = changed(*content, before, session.head_digest(id)).wrapping_sub(dropped);
         match session.replies.verdict(command.number, fingerprint, rules) {
@@ -333,9 +333,9 @@ impl Admitted<'_> {
     /// # Errors
     /// [`Refusal::Busy`] if there is no space. Then nothing has changed, and the write must not run.
     pub fn keep(self, number: u64, done: &Done) -> Result<(), Refusal> {
-        let kept = self.replies.keep(number, self.mark, done)?;
-        *self.bytes += kept as u64;
         let part = digest::of_reply(self.id, number, self.mark.valid_until(), done);
+        let kept = self.replies.keep(number, self.mark, done, part)?;
+        *self.bytes += kept as u64;
         *self.content = self.content.wrapping_add(part);
         Ok(())
     }

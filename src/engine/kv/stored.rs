@@ -124,8 +124,9 @@ impl Stored {
     pub(super) fn touch(&self) -> u64 {
         match &self.block {
             Block::Small(block) => {
-                let lines = block.iter().step_by(CACHE_LINE_BYTES).chain(block.last());
-                lines.map(|byte| u64::from(*byte)).sum()
+                let (lines, _) = block.as_chunks::<CACHE_LINE_BYTES>();
+                let last = block.last().copied().unwrap_or(0);
+                lines.iter().fold(last, |sum, line| sum ^ line[0]).into()
             }
             Block::Large(_) => 0,
         }
