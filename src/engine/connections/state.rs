@@ -73,6 +73,7 @@ impl Role {
     ///
     /// # Errors
     /// The code and the reason to refuse the connection: the bytes are no frame, or this role does not permit it.
+    #[inline]
     pub fn next_frame(self, input: &mut BytesMut) -> Result<Option<(Header, Bytes)>, (ErrorCode, String)> {
         let bytes_max = match self {
             Role::Fresh => HELLO_BYTES_MAX,

@@ -125,6 +125,7 @@ impl Head {
 
     /// For a command in the log. Version 0.2.0 logged a `settle` with any number, and stopped at it. No node has applied
     /// one, so clamping is safe.
+    #[inline]
     fn take_clamped(from: &mut Reader<'_>) -> Result<Head, DecodeError> {
         Ok(Head {
             id: from.u128("session id")?,
@@ -151,6 +152,7 @@ impl Head {
     }
 }
 
+#[inline]
 fn put_author(author: Author, number: u64, low: u64, out: &mut Writer<'_>) {
     out.u128(author.id());
     match author {
@@ -210,6 +212,7 @@ fn put_op(op: &Op, bit: u8, out: &mut Writer<'_>) {
 }
 
 /// The fields of a write, which follow the byte of its op.
+#[inline]
 fn take_op<'a, B: ByteString<'a>>(byte: u8, from: &mut Reader<'a>) -> Result<Op<B>, DecodeError> {
     let is_of_client = byte & OP_OF_CLIENT != 0;
     Ok(match byte & !OP_OF_CLIENT {
@@ -246,6 +249,7 @@ fn take_op<'a, B: ByteString<'a>>(byte: u8, from: &mut Reader<'a>) -> Result<Op<
     })
 }
 
+#[inline]
 pub(super) fn put_key(key: &[u8], out: &mut Writer<'_>) {
     out.length16(key.len());
     out.slice(key);
@@ -256,6 +260,7 @@ pub(super) fn take_key<'a, B: ByteString<'a>>(from: &mut Reader<'a>) -> Result<B
     B::take(from, usize::from(length), "key")
 }
 
+#[inline]
 pub(super) fn put_value(value: &[u8], out: &mut Writer<'_>) {
     out.length32(value.len());
     out.slice(value);

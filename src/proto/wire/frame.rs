@@ -16,6 +16,7 @@ use super::{Frame, agreement, answer, command, progress, transfer};
 use byteorder::{BigEndian, ByteOrder};
 use bytes::{Buf, Bytes, BytesMut};
 use std::fmt;
+use std::sync::LazyLock;
 use synod_paxos::message::{AcceptedEntry, HeartbeatId};
 use synod_paxos::{Entry, Message};
 
@@ -336,10 +337,10 @@ pub fn encode(frame: &Frame, request_id: u64, out: &mut Vec<u8>) {
         "{} of {length} bytes, at most {FRAME_BYTES_MAX} can be sent",
         frame.name()
     );
-    let (prefix, content) = out[start..].split_at_mut(PREFIX_BYTES);
-    let (length_field, crc_field) = prefix.split_at_mut(4);
-    BigEndian::write_u32(length_field, length as u32);
-    BigEndian::write_u32(crc_field, checksum(length_field, content));
+    let bytes = &mut out[start..];
+    BigEndian::write_u32(bytes, length as u32);
+    let crc = checksum(bytes);
+    BigEndian::write_u32(&mut bytes[4..], crc);
 }
 
 /// The bytes of `frame`. A frame that is the same for all peers is encoded once and shared.
@@ -358,6 +359,7 @@ pub fn encode_to_bytes(frame: &Frame, request_id: u64) -> Bytes {
 ///
 /// # Errors
 /// Any [`FrameError`]; the buffer is unusable afterwards, because the start of the next frame is unknown.
+#[inline]
 pub fn next_frame(buffer: &mut BytesMut, limit: usize) -> Result<Option<(Header, Bytes)>, FrameError> {
     let Some(length_field) = buffer.get(..4) else {
         return Ok(None);
@@ -373,13 +375,13 @@ pub fn next_frame(buffer: &mut BytesMut, limit: usize) -> Result<Option<(Header,
     if buffer.len() < PREFIX_BYTES + length_bytes {
         return Ok(None);
     }
-    let (prefix, content) = buffer[..PREFIX_BYTES + length_bytes].split_at(PREFIX_BYTES);
-    let stated = BigEndian::read_u32(&prefix[4..]);
-    let computed = checksum(&prefix[..4], content);
+    let bytes = &mut buffer[..PREFIX_BYTES + length_bytes];
+    let stated = BigEndian::read_u32(&bytes[4..]);
+    let computed = checksum(bytes);
     if stated != computed {
         return Err(FrameError::Checksum { stated, computed });
     }
-    let header = read_header(content)?;
+    let header = read_header(&bytes[PREFIX_BYTES..])?;
     buffer.advance(HEADER_BYTES);
     let body = buffer.split_to(length_bytes - FRAME_BYTES_MIN).freeze();
     Ok(Some((header, body)))
@@ -569,10 +571,13 @@ fn read_header(content: &[u8]) -> Result<Header, FrameError> {
     })
 }
 
-fn checksum(length_field: &[u8], content: &[u8]) -> u32 {
-    let mut hasher = crc32fast::Hasher::new();
-    hasher.update(length_field);
-    hasher.update(content);
+/// The CRC of a frame's length and content. Overwrites the crc field with the length, so that one pass covers both.
+fn checksum(frame: &mut [u8]) -> u32 {
+    /// Creating a hasher asks for the processor's features.
+    static FRESH: LazyLock<crc32fast::Hasher> = LazyLock::new(crc32fast::Hasher::new);
+    frame.copy_within(..4, 4);
+    let mut hasher = FRESH.clone();
+    hasher.update(&frame[4..]);
     hasher.finalize()
 }
 
@@ -619,7 +624,7 @@ mod tests {
 
     /// A frame with a correct crc and any header.
     fn sealed(mut bytes: Vec<u8>) -> Vec<u8> {
-        let crc = checksum(&bytes[..4], &bytes[PREFIX_BYTES..]);
+        let crc = crc32fast::hash(&[&bytes[..4], &bytes[PREFIX_BYTES..]].concat());
         BigEndian::write_u32(&mut bytes[4..PREFIX_BYTES], crc);
         bytes
     }
