@@ -75,7 +75,11 @@ impl Budget {
     }
 
     /// Replaces a connection's part of the sums. The connection stores that part in `counted`.
+    #[inline]
     pub fn update(&mut self, counted: &mut Held, held: Held) {
+        if *counted == held {
+            return;
+        }
         let sum = &mut self.held;
         sum.input = sum.input - counted.input + held.input;
         sum.output = sum.output - counted.output + held.output;

@@ -12,7 +12,7 @@ use crate::session::{Session, Step};
 use bytes::Bytes;
 use std::time::Duration;
 use synod_engine::machine::{Input, Machine, busy_for};
-use synod_paxos::time::Time;
+use synod_paxos::time::{Time, earliest};
 use synod_proto::kv::{Answer, Done};
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Code, Outcome, Reply, Served};
@@ -29,7 +29,10 @@ impl Driver<'_> {
     pub(crate) fn process(&mut self, node: &Node<'_>) -> bool {
         let mut taken = 0;
         while self.context.client.state == State::Open && !self.session.has_quit() {
-            self.count_memory();
+            // The last step has counted the replies and the output, on which the pressure depends.
+            if taken > 0 {
+                self.count_memory();
+            }
             let Context { client, shared, .. } = &mut self.context;
             let pressure = shared.budget.pressure();
             client.is_paused = self.session.must_pause(client, pressure);
@@ -92,7 +95,15 @@ impl Driver<'_> {
         self.session.on_reply(&mut self.context, request, reply);
     }
 
+    #[inline]
     fn deliver_local_answers(&mut self, machine: Option<&Machine>) {
+        if !self.context.answered.is_empty() {
+            self.deliver_each(machine);
+        }
+    }
+
+    #[cold]
+    fn deliver_each(&mut self, machine: Option<&Machine>) {
         while !self.context.answered.is_empty() {
             let answer = self.context.answered.remove(0);
             let is_denied = matches!(
@@ -179,6 +190,7 @@ impl Driver<'_> {
 
     /// The deadlines of the connection: that of its session, of authentication, of unread output, and of an unfinished
     /// request.
+    #[inline]
     fn deadlines(&self) -> [Option<Time>; 4] {
         let client = &self.context.client;
         if let State::Lingering(until) = client.state {
@@ -256,7 +268,7 @@ impl Driver<'_> {
             return false;
         }
         self.count_memory();
-        let deadline = self.deadlines().into_iter().flatten().min();
+        let deadline = earliest(self.deadlines());
         let Context { client, shared, .. } = &mut self.context;
         shared.timers.arm(client.id, &mut client.timer, deadline);
         let is_receiving = !client.is_paused && client.has_unfinished_request();
@@ -269,6 +281,7 @@ impl Driver<'_> {
     }
 
     /// Lets the session clean up, and replaces it by one that only lingers.
+    #[cold]
     fn end_session(&mut self) {
         std::mem::replace(self.session, Box::new(Lingering)).on_close(&mut self.context);
         let Context {

@@ -23,7 +23,7 @@ use synod_engine::connections::Channel;
 use synod_engine::input::TurnInput;
 use synod_engine::machine::{Input, Machine, RequestId};
 use synod_paxos::NodeId;
-use synod_paxos::time::Time;
+use synod_paxos::time::{Time, earliest};
 use synod_proto::name::Name;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Frame, Hello, Reply, Transfer};
@@ -221,6 +221,14 @@ impl Gateway {
 
     /// Takes the requests in the input. Returns whether the socket may be read further now.
     pub fn process(&mut self, id: u64, node: &Node<'_>, now: Time) -> bool {
+        if let Some(Connection { client, session }) = self.table.get_mut(id)
+            && client.buffers.is_settled()
+            && !(client.is_paused || client.has_input_ended)
+            && session.needs_input()
+            && !session.must_pause(client, self.shared.budget.pressure())
+        {
+            return true;
+        }
         let may_read = self.step(id, now, |driver| {
             driver.process(node) && !driver.context.client.has_input_ended
         });
@@ -374,10 +382,7 @@ impl Gateway {
             queries,
             ..
         } = &self.shared;
-        [timers.next(), faults.deadline(), queries.collector.deadline()]
-            .into_iter()
-            .flatten()
-            .min()
+        earliest([timers.next(), faults.deadline(), queries.collector.deadline()])
     }
 }
 
@@ -385,18 +390,15 @@ impl Gateway {
 impl Gateway {
     /// Delivers the reply to a request.
     pub fn reply(&mut self, id: RequestId, reply: Reply, now: Time) {
-        let mut reply = Some(reply);
+        if self.table.client(id.connection).is_none() {
+            self.shared.monitor.reply(now, id, &reply);
+            self.shared.monitor.metrics.replies_dropped += 1;
+            return;
+        }
         self.step(id.connection, now, |driver| {
-            reply
-                .take()
-                .into_iter()
-                .for_each(|reply| driver.reply(id.request, reply));
+            driver.reply(id.request, reply);
             driver.resume();
         });
-        if let Some(dropped) = reply {
-            self.shared.monitor.reply(now, id, &dropped);
-            self.shared.monitor.metrics.replies_dropped += 1;
-        }
     }
 
     /// Whether a connection takes further changes that it watches. If not, they wait in the machine.

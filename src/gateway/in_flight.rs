@@ -45,7 +45,10 @@ impl InFlight {
             answer_bytes,
             arrival,
         };
-        self.requests.insert(place, request);
+        match place == self.requests.len() {
+            true => self.requests.push_back(request),
+            false => self.requests.insert(place, request),
+        }
         self.bytes += answer_bytes;
     }
 

@@ -22,6 +22,11 @@ pub(crate) trait Session: Debug + Send {
     /// Takes the next request from the input.
     fn on_input(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step;
 
+    /// Whether [`Session::on_input`] does nothing while the input is empty. That saves a step before each read.
+    fn needs_input(&self) -> bool {
+        false
+    }
+
     /// Whether input must wait, because too much is in flight or unsent.
     fn must_pause(&self, client: &Client, pressure: Pressure) -> bool;
 

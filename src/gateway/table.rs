@@ -6,6 +6,7 @@ use crate::driver::Driver;
 use crate::session::Session;
 use crate::shared::Shared;
 use foldhash::fast::FixedState;
+use std::cell::Cell;
 use synod_paxos::time::Time;
 
 /// A client with the session of its protocol.
@@ -15,27 +16,51 @@ pub(crate) struct Connection {
     pub(crate) session: Box<dyn Session>,
 }
 
-/// All connections. An entry is `None` while its session takes a step, in which it may look at the others.
+/// All connections.
 #[derive(Debug, Default)]
-#[expect(clippy::disallowed_types, reason = "`Table::sorted` is the only iteration")]
-pub(crate) struct Table(hashbrown::HashMap<u64, Option<Box<Connection>>, FixedState>);
+pub(crate) struct Table {
+    /// `None`: the place is unused, or its session takes a step, in which it may look at the others.
+    connections: Vec<Option<Box<Connection>>>,
+    #[expect(clippy::disallowed_types, reason = "it is never iterated")]
+    places: hashbrown::HashMap<u64, usize, FixedState>,
+    unused: Vec<usize>,
+    /// The place that was found last. A read or write looks up the same connection several times.
+    last: Cell<usize>,
+}
 
 impl Table {
     pub(crate) fn insert(&mut self, client: Client, session: Box<dyn Session>) {
-        self.0.insert(client.id, Some(Box::new(Connection { client, session })));
+        let place = self.unused.pop().unwrap_or_else(|| {
+            self.connections.push(None);
+            self.connections.len() - 1
+        });
+        self.places.insert(client.id, place);
+        self.connections[place] = Some(Box::new(Connection { client, session }));
     }
 
+    #[inline]
+    fn place(&self, id: u64) -> Option<usize> {
+        let last = self.connections.get(self.last.get())?;
+        if last.as_ref().is_none_or(|last| last.client.id != id) {
+            self.last.set(*self.places.get(&id)?);
+        }
+        Some(self.last.get())
+    }
+
+    #[inline]
     pub(crate) fn client(&self, id: u64) -> Option<&Client> {
-        Some(&self.0.get(&id)?.as_ref()?.client)
+        Some(&self.connections[self.place(id)?].as_ref()?.client)
     }
 
+    #[inline]
     pub(crate) fn get_mut(&mut self, id: u64) -> Option<&mut Connection> {
-        self.0.get_mut(&id)?.as_deref_mut()
+        let place = self.place(id)?;
+        self.connections[place].as_deref_mut()
     }
 
     /// All connections, oldest first.
     pub(crate) fn sorted(&self) -> Vec<&Connection> {
-        let mut all: Vec<&Connection> = self.0.values().filter_map(Option::as_deref).collect();
+        let mut all: Vec<&Connection> = self.connections.iter().filter_map(Option::as_deref).collect();
         all.sort_unstable_by_key(|connection| connection.client.id);
         all
     }
@@ -48,7 +73,8 @@ impl Table {
         now: Time,
         step: impl FnOnce(&mut Driver<'_>) -> T,
     ) -> Option<T> {
-        let mut connection = self.0.get_mut(&id)?.take()?;
+        let place = self.place(id)?;
+        let mut connection = self.connections[place].take()?;
         let Connection { client, session } = &mut *connection;
         let had_output = client.unsent_bytes() > 0;
         let context = Context {
@@ -60,10 +86,12 @@ impl Table {
         };
         let mut driver = Driver { session, context };
         let result = step(&mut driver);
-        match driver.finish_step(had_output) {
-            true => self.0.insert(id, Some(connection)),
-            false => self.0.remove(&id),
-        };
+        if driver.finish_step(had_output) {
+            self.connections[place] = Some(connection);
+        } else {
+            self.places.remove(&id);
+            self.unused.push(place);
+        }
         Some(result)
     }
 }

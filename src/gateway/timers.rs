@@ -16,6 +16,7 @@ pub struct Timer(Option<Time>);
 
 impl Timers {
     /// Makes sure that the connection is due by `deadline`.
+    #[inline]
     pub fn arm(&mut self, id: u64, timer: &mut Timer, deadline: Option<Time>) {
         if let Some(deadline) = deadline.filter(|deadline| timer.0.is_none_or(|armed| *deadline < armed)) {
             self.disarm(id, timer);
@@ -38,6 +39,9 @@ impl Timers {
 
     /// The connections whose time has come. Each must be disarmed, and armed again if it still has a deadline.
     pub fn due(&self, now: Time) -> Vec<u64> {
+        if self.next().is_none_or(|first| first > now) {
+            return Vec::new();
+        }
         self.0
             .iter()
             .take_while(|(at, _)| *at <= now)

@@ -25,6 +25,17 @@ impl Time {
     }
 }
 
+/// The first of some deadlines. It compiles to a fraction of the instructions of `flatten().min()`.
+#[inline]
+pub fn earliest<const N: usize>(deadlines: [Option<Time>; N]) -> Option<Time> {
+    let (mut first, mut is_any) = (Time(u64::MAX), false);
+    for deadline in &deadlines {
+        first = first.min(deadline.unwrap_or(Time(u64::MAX)));
+        is_any |= deadline.is_some();
+    }
+    is_any.then_some(first)
+}
+
 /// A moment of a clock that also counts while the machine is suspended (CLOCK_BOOTTIME), in nanoseconds since boot.
 ///
 /// [`Time`] may stop during a suspend, so a lease granted to another node must be measured with this clock. Moments of

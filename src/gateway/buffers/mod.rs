@@ -63,6 +63,11 @@ impl Buffers {
         }
     }
 
+    /// Whether there is no input, and [`Buffers::settle`] has nothing to do.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.input.is_empty() && !self.is_large && self.missing == 0 && self.unfinished_since.is_none()
+    }
+
     /// Missing bytes of the first request in the input; 0 if its length is not known.
     pub(crate) fn missing(&self) -> usize {
         self.missing

@@ -9,7 +9,6 @@ use crate::trace::Recorder;
 use crate::trace::event::{self, What};
 use crate::trace::report::{at_us, micros};
 use std::borrow::Cow;
-use std::collections::VecDeque;
 use std::fmt;
 use synod_engine::event::{Event, FrameSummary};
 use synod_paxos::NodeId;
@@ -35,9 +34,12 @@ pub struct Position(u64);
 pub struct EventLog {
     /// What it remembers of requests and slots for longer than their events.
     pub recorder: Recorder,
-    events: VecDeque<LoggedEvent>,
-    /// Number of overwritten events.
-    gone: u64,
+    /// Event number `n` is at `n % EVENTS_MAX`.
+    events: Vec<LoggedEvent>,
+    /// Number of events so far.
+    count: u64,
+    /// The time of the newest event.
+    newest: Time,
 }
 
 impl EventLog {
@@ -49,14 +51,23 @@ impl EventLog {
         {
             return;
         }
-        if self.events.len() == EVENTS_MAX {
-            self.events.pop_front();
-            self.gone += 1;
-        }
+        self.record(at.max(self.newest), &event);
+        *self.next_event(at) = event;
+    }
+
+    /// Makes room for an event, which the caller writes in place: events are large, and each request has two.
+    #[inline]
+    pub(crate) fn next_event(&mut self, at: Time) -> &mut Event {
         // Frames have the exact time, and other events that of their part of the turn.
-        let at = self.events.back().map_or(at, |last| at.max(last.at));
-        self.record(at, &event);
-        self.events.push_back(LoggedEvent { at, event });
+        self.newest = self.newest.max(at);
+        if self.events.len() < EVENTS_MAX {
+            let event = Event::LinkUp(NodeId(0));
+            self.events.push(LoggedEvent { at, event });
+        }
+        let logged = &mut self.events[self.count as usize % EVENTS_MAX];
+        self.count += 1;
+        logged.at = self.newest;
+        &mut logged.event
     }
 
     /// Passes on the events that are steps of a slot.
@@ -89,20 +100,21 @@ impl EventLog {
 
     /// The position after the newest event.
     pub fn end(&self) -> Position {
-        Position(self.gone + self.events.len() as u64)
+        Position(self.count)
     }
 
     /// The position before the last `count` events.
     pub fn last(&self, count: usize) -> Position {
-        Position(self.gone + self.events.len().saturating_sub(count) as u64)
+        Position(self.count - count.min(self.events.len()) as u64)
     }
 
     /// The events since `position`, and how many of them were overwritten. The reader continues at [`EventLog::end`],
     /// or at `position` plus the number of events that it has read and missed.
     pub fn since(&self, position: Position) -> (u64, impl Iterator<Item = &LoggedEvent>) {
-        let missed = self.gone.saturating_sub(position.0);
-        let skip = usize::try_from(position.0.saturating_sub(self.gone)).unwrap_or(usize::MAX);
-        (missed, self.events.iter().skip(skip))
+        let oldest = self.last(EVENTS_MAX).0;
+        let numbers = position.0.max(oldest)..self.count;
+        let events = numbers.map(|number| &self.events[number as usize % EVENTS_MAX]);
+        (oldest.saturating_sub(position.0), events)
     }
 }
 

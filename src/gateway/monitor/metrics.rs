@@ -113,7 +113,15 @@ impl RequestKind {
 struct Counters(Vec<(&'static str, u64)>);
 
 impl Counters {
+    #[inline]
     fn count(&mut self, name: &'static str) {
+        match self.0.first_mut() {
+            Some((known, count)) if std::ptr::eq(*known, name) => *count += 1,
+            _ => self.count_other(name),
+        }
+    }
+
+    fn count_other(&mut self, name: &'static str) {
         let same_place = self.0.iter().position(|(known, _)| std::ptr::eq(*known, name));
         let place = same_place.or_else(|| self.0.iter().position(|(known, _)| *known == name));
         match place {

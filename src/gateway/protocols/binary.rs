@@ -58,6 +58,9 @@ pub(crate) fn send(context: &mut Context<'_>, request_id: u64, frame: &Frame) {
 
 impl Session for BinarySession {
     fn on_input(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
+        if context.client.buffers.input.is_empty() {
+            return await_rest(context);
+        }
         let (header, body) = match Role::Client.next_frame(&mut context.client.buffers.input) {
             Ok(Some(next)) => next,
             Ok(None) => return await_rest(context),
@@ -103,6 +106,10 @@ impl Session for BinarySession {
             _ => {}
         }
         Step::Taken
+    }
+
+    fn needs_input(&self) -> bool {
+        true
     }
 
     fn must_pause(&self, client: &Client, pressure: Pressure) -> bool {

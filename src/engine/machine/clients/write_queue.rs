@@ -87,6 +87,7 @@ impl WriteQueue {
 }
 
 /// About how much memory a request takes, bytes.
+#[inline]
 pub(super) fn request_bytes(request: &Request) -> usize {
     let payload = match &request.op {
         RequestOp::Write(op) | RequestOp::WriteOnce { op, .. } => op_bytes(op),

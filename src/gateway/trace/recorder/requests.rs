@@ -1,7 +1,7 @@
 //! The last requests of clients, and the slowest ones.
 //!
-//! A request is *open* until its reply. Its record then moves to the ring of the last requests, and takes the place of
-//! the oldest one, whose memory the next request uses.
+//! A request is *open* until its reply. Its record then counts among the last requests, and displaces the oldest one,
+//! whose place and memory the next request uses.
 
 use super::slots::{SlotRecord, Slots};
 use crate::trace::report::{self, at_us, micros};
@@ -56,13 +56,14 @@ struct SlowRecord {
 #[derive(Debug, Default)]
 #[expect(clippy::disallowed_types, reason = "requests are looked up, and never listed")]
 pub(super) struct Requests {
-    /// Open requests, and unused places.
-    open: Vec<RequestRecord>,
-    /// Places in `open` by id.
+    /// Open requests, the last answered ones, and unused places.
+    records: Vec<RequestRecord>,
+    /// The places of open requests by id.
     places: HashTable<u32>,
     unused: Vec<u32>,
     hasher: FixedState,
-    last: VecDeque<RequestRecord>,
+    /// The places of the last requests.
+    last: VecDeque<u32>,
     slowest: Vec<SlowRecord>,
     /// A faster request is not among the slowest, while there are [`SLOWEST_MAX`].
     slow_from: Duration,
@@ -114,75 +115,71 @@ impl Requests {
     pub(super) fn begin(&mut self, at: Time, id: RequestId, op: &RequestOp) {
         let Some((key, keys)) = keys_of(op) else { return };
         let hash = hash(&self.hasher, id);
-        let open = &mut self.open;
-        let rehash = |place: &u32| hash_of(&self.hasher, open, *place);
-        let entry = self.places.entry(hash, |place| open[*place as usize].id == id, rehash);
+        if self.places.len() == OPEN_MAX {
+            return;
+        }
+        let records = &mut self.records;
+        let rehash = |place: &u32| hash_of(&self.hasher, records, *place);
+        let entry = self
+            .places
+            .entry(hash, |place| records[*place as usize].id == id, rehash);
         let Entry::Vacant(entry) = entry else { return };
-        let place = match self.unused.pop() {
-            Some(place) => place,
-            None if open.len() == OPEN_MAX => return,
-            None => {
-                open.push(RequestRecord::default());
-                (open.len() - 1) as u32
-            }
-        };
+        let place = self.unused.pop().unwrap_or_else(|| {
+            records.push(RequestRecord::default());
+            (records.len() - 1) as u32
+        });
         entry.insert(place);
-        let record = &mut open[place as usize];
-        let mut buffer = std::mem::take(&mut record.key);
-        buffer.clear();
-        buffer.extend_from_slice(key);
-        *record = RequestRecord {
-            id,
-            at,
-            op: op.name(),
-            key: buffer,
-            keys: u32::try_from(keys).unwrap_or(u32::MAX),
-            ..RequestRecord::default()
-        };
+        // The reply sets the other fields.
+        let record = &mut records[place as usize];
+        (record.id, record.at, record.op, record.forwarded) = (id, at, op.name(), None);
+        record.keys = u32::try_from(keys).unwrap_or(u32::MAX);
+        record.key.clear();
+        record.key.extend_from_slice(key);
     }
 
     fn find(&self, id: RequestId) -> Option<u32> {
-        let is_it = |place: &u32| self.open[*place as usize].id == id;
+        let is_it = |place: &u32| self.records[*place as usize].id == id;
         self.places.find(hash(&self.hasher, id), is_it).copied()
     }
 
     pub(super) fn forwarded(&mut self, id: RequestId, to: NodeId, relay: u64) {
         if let Some(place) = self.find(id) {
-            self.open[place as usize].forwarded = Some((to, relay));
+            self.records[place as usize].forwarded = Some((to, relay));
         }
     }
 
     pub(super) fn end(&mut self, at: Time, id: RequestId, reply: &Reply, outcome: &'static str, slots: &Slots) {
-        let open = &mut self.open;
+        let records = &mut self.records;
         let found = self
             .places
-            .find_entry(hash(&self.hasher, id), |place| open[*place as usize].id == id);
+            .find_entry(hash(&self.hasher, id), |place| records[*place as usize].id == id);
         let Ok(found) = found else { return };
         let (place, _) = found.remove();
-        self.unused.push(place);
-        // The oldest of the last requests makes room, and leaves its memory.
-        let oldest = match self.last.len() {
-            REQUESTS_MAX => self.last.pop_front(),
-            _ => None,
-        };
-        let mut spare = oldest.unwrap_or_default();
-        if spare.key.capacity() > KEY_BYTES_KEPT {
-            spare.key = Vec::new();
+        if self.last.len() == REQUESTS_MAX
+            && let Some(oldest) = self.last.pop_front()
+        {
+            self.unused.push(oldest);
+            let key = &mut records[oldest as usize].key;
+            if key.capacity() > KEY_BYTES_KEPT {
+                *key = Vec::new();
+            }
         }
-        let mut record = std::mem::replace(&mut open[place as usize], spare);
+        self.last.push_back(place);
+        let record = &mut records[place as usize];
         record.took = at.since(record.at);
         record.outcome = outcome;
         record.slot = slot_of(reply);
         let is_slow = self.slowest.len() < SLOWEST_MAX || record.took > self.slow_from;
         if is_slow || at >= self.forget_at {
             let slot = record.slot.and_then(|slot| slots.get(slot));
-            self.keep_slow(at, &record, slot);
+            self.keep_slow(at, place, slot);
         }
-        self.last.push_back(record);
     }
 
     /// Keeps a request among the slowest, in the place of one that is forgotten or faster.
-    fn keep_slow(&mut self, now: Time, request: &RequestRecord, slot: Option<&SlotRecord>) {
+    #[cold]
+    fn keep_slow(&mut self, now: Time, place: u32, slot: Option<&SlotRecord>) {
+        let request = &self.records[place as usize];
         if self.slowest.len() < SLOWEST_MAX {
             self.slowest.push(SlowRecord::default());
         }
@@ -205,7 +202,8 @@ impl Requests {
     }
 
     pub(super) fn last(&self) -> Vec<report::Request> {
-        self.last.iter().map(RequestRecord::report).collect()
+        let report = |place: &u32| self.records[*place as usize].report();
+        self.last.iter().map(report).collect()
     }
 
     pub(super) fn slowest(&self, now: Time, node: NodeId) -> Vec<report::Request> {
@@ -229,8 +227,8 @@ fn hash(hasher: &FixedState, id: RequestId) -> u64 {
     hasher.hash_one((id.connection, id.request))
 }
 
-fn hash_of(hasher: &FixedState, open: &[RequestRecord], place: u32) -> u64 {
-    hash(hasher, open[place as usize].id)
+fn hash_of(hasher: &FixedState, records: &[RequestRecord], place: u32) -> u64 {
+    hash(hasher, records[place as usize].id)
 }
 
 /// The first key that an operation names, and the number of keys that it names. `None`: it is not about keys, so it is
