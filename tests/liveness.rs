@@ -163,3 +163,66 @@ fn a_leader_is_found_over_links_slower_than_the_retry_of_prepare() {
         assert!(led.is_some(), "seed {seed}: no leader within 2 s");
     }
 }
+
+/// Time in which a slow leader is noticed, and its successor serves.
+const HANDED_OVER_WITHIN: Duration = Duration::from_secs(3);
+
+#[test]
+fn a_leader_whose_disk_is_slower_than_the_others_hands_over() {
+    for (nodes, seed) in [(3, 1), (5, 3)] {
+        let (mut cluster, leader) = settled(nodes, seed);
+        cluster.set_sync_time(leader, Duration::from_millis(100));
+        cluster.write_for(HANDED_OVER_WITHIN);
+        assert!(cluster.leader().is_some_and(|next| next != leader), "seed {seed}");
+    }
+}
+
+/// The leader cannot record the start of the restarted node, so that node's votes never count.
+#[test]
+fn a_leader_whose_disk_hangs_hands_over_although_a_peer_has_restarted() {
+    for seed in 0..2 {
+        let (mut cluster, leader) = settled(3, seed);
+        cluster.set_sync_time(leader, Duration::from_millis(60));
+        cluster.write_for(Duration::from_millis(100)); // its next syncs run in the background
+        cluster.set_sync_time(leader, Duration::from_secs(3_600));
+        let restarted = NodeId(leader.0 % 3 + 1);
+        cluster.kill(restarted);
+        cluster.start(restarted);
+        cluster.write_for(HANDED_OVER_WITHIN);
+        assert!(cluster.leader().is_some_and(|next| next != leader), "seed {seed}");
+        assert!(cluster.served(Served::ByAny, LEADER_WITHIN).is_some(), "seed {seed}");
+    }
+}
+
+#[test]
+fn if_all_syncs_take_longer_than_an_election_timeout_a_leader_stays_and_another_can_be_elected() {
+    for seed in 0..3 {
+        let (mut cluster, leader) = settled(3, seed);
+        // Not at once: the first long sync of a fast disk blocks its node.
+        for millis in [60, 400] {
+            for node in cluster.ids() {
+                cluster.set_sync_time(node, Duration::from_millis(millis));
+            }
+            cluster.write_for(Duration::from_secs(1));
+        }
+        // Simulated clients are less patient than this, so the log shows the progress.
+        let applies_writes = |cluster: &mut Scenario, leader| {
+            let before = cluster.status(leader).applied;
+            cluster.write_for(Duration::from_secs(3));
+            cluster.status(leader).applied.0 >= before.0 + 3
+        };
+        let campaigns = cluster.campaigns();
+        assert!(applies_writes(&mut cluster, leader), "seed {seed}");
+        assert_eq!(
+            (cluster.leader(), cluster.campaigns()),
+            (Some(leader), campaigns),
+            "seed {seed}"
+        );
+        cluster.kill(leader);
+        cluster.run_until(Duration::from_secs(5), |cluster| cluster.leader().is_some());
+        let next = cluster
+            .leader()
+            .unwrap_or_else(|| panic!("seed {seed}: no leader within 5 s"));
+        assert!(applies_writes(&mut cluster, next), "seed {seed}: after the kill");
+    }
+}

@@ -38,6 +38,8 @@ const EVENTS: &[&str] = &[
     "configurations",
     "is no member",
     "dials the wrong node",
+    "syncs in the background",
+    "leads with a slow disk",
 ];
 
 /// `make soak SEEDS=2000` runs more of them.
@@ -83,7 +85,7 @@ fn under_all_faults_of_leadership_a_void_entry_breaks_no_rule() {
         redis_clients: Some(0),
         ..Options::new(seed)
     };
-    let seed = (218..1500).find(|seed| run(&options(*seed)).counts.marked("void entries") > 0);
+    let seed = (282..1500).find(|seed| run(&options(*seed)).counts.marked("void entries") > 0);
     eprintln!(
         "the search for a void entry should begin at seed {}",
         seed.expect("no entry was void")

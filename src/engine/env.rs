@@ -1,4 +1,4 @@
-//! The interface between a turn and everything outside it except files: sockets, clocks and observers.
+//! The interface between a turn and everything outside it except files: sockets, clocks, observers, and the wait for a sync.
 //!
 //! The node's implementation is `Server` (`synod_node::server`); the simulator has its own. Files have an interface of their
 //! own ([`storage::files`](crate::storage)). Given the two, a turn is a function of its inputs.
@@ -30,8 +30,11 @@ pub struct StorageStatus {
     pub damage: DamageLog,
 }
 
-/// Sockets, clocks and observers, as a turn uses them.
-pub trait Environment {
+/// A file after its sync, and how long the sync took.
+pub type Synced<File> = io::Result<(File, Duration)>;
+
+/// Sockets, clocks and observers, as a turn uses them. `File`: an open segment of the log.
+pub trait Environment<File> {
     /// The monotonic clock.
     fn now(&mut self) -> Time;
 
@@ -83,8 +86,23 @@ pub trait Environment {
     /// Writes queued output, as far as the sockets accept it.
     fn flush(&mut self);
 
-    /// Called before each append and sync of `records`. An injected slow disk spends its delay here.
-    fn before_sync(&mut self, records: &[Record]);
+    /// The machine requests a record, which may wait in memory for a while.
+    fn requested(&mut self, _: &Record) {}
+
+    /// A unit with these records is written, and its sync follows.
+    fn appended(&mut self, records: &[Record]);
+
+    /// Syncs `file` and waits for that. An injected slow disk spends its delay here.
+    ///
+    /// # Errors
+    /// The sync failed.
+    fn sync(&mut self, file: File) -> Synced<File>;
+
+    /// The same without waiting. The end of the sync ends a wait in [`Environment::gather`].
+    fn begin_sync(&mut self, file: File);
+
+    /// The result of the sync that was begun; `None` while it runs. `wait`: waits for its end.
+    fn end_sync(&mut self, wait: bool) -> Option<Synced<File>>;
 
     /// Reports the duration of one slice of writing a snapshot, or of freeing space for one.
     fn sliced(&mut self, took: Duration);

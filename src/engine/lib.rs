@@ -33,8 +33,8 @@
 //!
 //! 1. Gather all inputs that have arrived, and step the machine with each.
 //! 2. Send what does not depend on this node's disk, such as the leader's proposals.
-//! 3. Append the records of the turn to the log, and sync once for all of them.
-//! 4. Tell the machine about the sync, and send the promises and votes that waited for it.
+//! 3. Append the waiting records to the log, and sync once for all of them. On a slow disk, further turns run meanwhile.
+//! 4. Tell the machine about the end of the sync, and send the promises and votes that waited for it.
 //! 5. Apply what is chosen, and do a bounded slice of background work: snapshots, scrubbing and repair.
 //!
 //! Requests that arrive during a sync join the next batch, so batches grow with the load. To start a node, call

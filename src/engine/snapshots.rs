@@ -1,12 +1,11 @@
 //! Snapshots of the state: written in bounded parts between turns, kept two at a time, while the log is truncated
 //! before the older of them.
 //!
-//! `Snapshots::step` runs at the end of each turn. It does one thing that takes bounded time: writes some blocks,
+//! `Snapshots::step` runs between two syncs of the log. It does one thing that takes bounded time: writes some blocks,
 //! syncs, renames, cuts a retired file, or removes a segment. While there is work, the loop does not wait
 //! (`Snapshots::is_busy`). Invariants:
 //! * `named-snapshot-is-whole`: A snapshot gets its name only when all of it is synced, and the log records that no
-//!   start may use less (`snapshot-covers-prefix` of `machine::snapshot`). The turn after the one that began the
-//!   snapshot has synced that record.
+//!   start may use less (`snapshot-covers-prefix` of `machine::snapshot`). That record must be synced, too.
 //! * `log-reaches-older-snapshot`: The log reaches back to the older of two snapshots. So a start can use the older one
 //!   if the newer is damaged.
 //! * `full-disk-never-ends-node`: A full disk does not end the node here. First the spare file is removed, then the
@@ -187,21 +186,21 @@ impl<Fs: Files> Snapshots<Fs> {
             || self.is_making_segment()
     }
 
-    /// Does one bounded part of the work, after a turn that appended `appended` bytes to the log. While the disk has no
-    /// room for the records of the turn (`is_synced` is false), only files are removed.
+    /// Does one bounded part of the work, after `appended` bytes were appended to the log. While records wait for
+    /// space on the disk (`log_has_room` is false), only files are removed.
     ///
     /// # Errors
     /// [`Fatal`]: the loop must end.
     pub(super) fn step(
         &mut self,
         appended: u64,
-        is_synced: bool,
+        log_has_room: bool,
         context: &mut TurnContext<'_, Fs>,
     ) -> Result<(), Fatal> {
         self.transfer.tick(&mut context.transfer());
         self.retire_discarded(context.storage.files());
         self.owed_bytes += appended;
-        if !is_synced {
+        if !log_has_room {
             return self.make_room_for_log(context);
         }
         self.serve_pieces(context)?;
@@ -310,7 +309,8 @@ impl<Fs: Files> Snapshots<Fs> {
         };
         match writer {
             Ok(writer) => {
-                self.write = Some(SnapshotWrite::new(writer, context.now, since, expected_bytes));
+                let record = context.machine.last_record();
+                self.write = Some(SnapshotWrite::new(writer, context.now, since, record, expected_bytes));
                 Ok(())
             }
             Err(failure) => self.postpone(summary.slot, failure, context),
@@ -354,7 +354,7 @@ impl<Fs: Files> Snapshots<Fs> {
         mut write: SnapshotWrite<Fs::File>,
         context: &mut TurnContext<'_, Fs>,
     ) -> Result<(), Fatal> {
-        if write.is_synced() {
+        if write.is_synced() && context.machine.is_synced(write.record()) {
             return self.publish(&write, context);
         }
         let before = write.written_bytes();

@@ -23,8 +23,8 @@
 //!
 //! # Threads
 //!
-//! The loop waits only for the poll and for its own disk. Two stateless helper threads do what might block for longer: one
-//! writes log lines, and one looks up host names.
+//! The loop waits only for the poll and for its own disk. Three stateless helper threads do what might block for longer:
+//! one waits in the syncs of a slow disk, one writes log lines, and one looks up host names.
 //!
 //! # Reading order
 //!
@@ -69,6 +69,7 @@ mod server;
 pub mod signals;
 mod slab;
 mod socket;
+mod syncer;
 #[cfg(test)]
 #[path = "../client/tls/testing.rs"]
 mod test_ca;

@@ -8,6 +8,7 @@
 use mio::Waker;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use synod_paxos::NodeId;
 use synod_paxos::membership::MEMBERS_MAX;
@@ -27,7 +28,7 @@ impl Resolver {
     ///
     /// # Errors
     /// The system cannot start a thread.
-    pub(crate) fn start(waker: Waker) -> io::Result<Resolver> {
+    pub(crate) fn start(waker: Arc<Waker>) -> io::Result<Resolver> {
         Resolver::with(waker, |name| Ok(name.to_socket_addrs()?.collect()))
     }
 
@@ -36,7 +37,7 @@ impl Resolver {
     /// # Errors
     /// As for [`Resolver::start`].
     pub(crate) fn with(
-        waker: Waker,
+        waker: Arc<Waker>,
         look_up: impl Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + 'static,
     ) -> io::Result<Resolver> {
         // Each address has at most one pending look-up. One that does not fit is repeated later.

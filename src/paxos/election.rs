@@ -24,6 +24,9 @@ pub struct Timing {
     pub backoff_max: Duration,
 }
 
+/// A longer sync of a ballot says nothing about the next one: the disk hung.
+const BALLOT_SYNC_MAX: Duration = Duration::from_secs(2);
+
 /// A question to all nodes: would they promise a higher ballot?
 #[derive(Clone, Debug)]
 pub struct PreVote {
@@ -54,6 +57,9 @@ pub struct Election {
     deadline: Time,
     was_extended: bool,
     tries: u32,
+    /// When this node took its last ballot, and how long the sync of that took.
+    ballot_at: Time,
+    ballot_sync: Duration,
     attempt: u32,
 }
 
@@ -69,6 +75,8 @@ impl Election {
             deadline: Time(u64::MAX),
             was_extended: false,
             tries: 0,
+            ballot_at: Time::ZERO,
+            ballot_sync: Duration::ZERO,
             attempt: 0,
         }
     }
@@ -109,7 +117,7 @@ impl Election {
         let is_news = self.following != Some(ballot);
         self.following = Some(ballot);
         self.heard_at = now;
-        self.tries = 0;
+        (self.tries, self.ballot_sync) = (0, Duration::ZERO);
         self.wait_for_leader(now);
         is_news
     }
@@ -118,7 +126,7 @@ impl Election {
     pub fn lead(&mut self, ballot: Ballot, now: Time) {
         self.following = Some(ballot);
         self.heard_at = now;
-        self.tries = 0;
+        (self.tries, self.ballot_sync) = (0, Duration::ZERO);
         self.set_deadline(Time(u64::MAX));
     }
 
@@ -152,6 +160,18 @@ impl Election {
         self.set_deadline(now + self.timing.election_timeout);
     }
 
+    /// This node takes a ballot, and waits for its sync.
+    pub(crate) fn begin_ballot(&mut self, now: Time) {
+        self.ballot_at = now;
+        self.begin_attempt(now);
+    }
+
+    /// Phase 1 begins only now. If the other disks are as slow as this one, a promise waits for up to two syncs.
+    pub(crate) fn on_ballot_synced(&mut self, now: Time) {
+        self.ballot_sync = now.since(self.ballot_at).min(BALLOT_SYNC_MAX);
+        self.begin_attempt(now + 2 * self.ballot_sync);
+    }
+
     /// The running campaign will probably fail: it ends at `due`, if not earlier.
     pub(crate) fn fail_by(&mut self, due: Time) {
         self.deadline = self.deadline.min(due);
@@ -179,7 +199,8 @@ impl Election {
             .saturating_mul(1 << self.tries.min(16))
             .min(self.timing.backoff_max);
         let backoff = if self.rules.backoff {
-            self.jitter(ceiling)
+            // The ballot of a rival may take as long to sync. A higher one meanwhile would defeat it unheard.
+            self.jitter(ceiling) + 2 * std::mem::take(&mut self.ballot_sync)
         } else {
             Duration::ZERO
         };

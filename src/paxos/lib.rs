@@ -160,5 +160,5 @@ pub use entry::{Entry, EntryKind, LogTime};
 pub use identity::{Incarnation, PeerIdentity, Start, Voter};
 pub use membership::{Membership, VoterSet};
 pub use message::Message;
-pub use outbox::{Note, Outbox, Output, PeerFault, Write};
+pub use outbox::{Note, Outbox, Output, PeerFault, RECORD_BYTES, Write};
 pub use replica::{Replica, Role};

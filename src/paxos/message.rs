@@ -7,7 +7,7 @@ use std::fmt;
 
 /// A message between two nodes of one cluster.
 ///
-/// A message that reports what is on the sender's disk is sent after the sync of the turn, all others before it.
+/// A message that reports what is on the sender's disk is sent after the sync of all earlier records, the others at once.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum Message {
@@ -86,7 +86,11 @@ pub enum Message {
     Release { ballot: Ballot },
     /// A node that does not lead asks for the leader's watermark: its waiting reads are answered once that is applied
     /// (`ask-for-position`). Sent before the sync.
-    ReadPosition { ask: ReadPositionId },
+    ReadPosition {
+        ask: ReadPositionId,
+        /// `None` if the sender does not vote, or one of the two nodes does not support the field.
+        confirmation: Option<Confirmation>,
+    },
     /// Answers a READ_POSITION after the leader was confirmed. Sent before the sync.
     ReadPositionAnswer {
         ask: ReadPositionId,
@@ -130,6 +134,14 @@ pub struct ReadPositionId {
     pub start: u64,
     /// Counts the requests of that start.
     pub number: u64,
+}
+
+/// A voter follows this ballot, and has promised no higher one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Confirmation {
+    pub ballot: Ballot,
+    pub voter: Voter,
 }
 
 /// One part of a promise. All parts describe one moment of one acceptor (`promise-is-one-moment`).
@@ -381,7 +393,7 @@ impl fmt::Display for Message {
                 write!(f, " first={first} entries={} chosen_upto={chosen_upto}", entries.len())
             }
             Message::HandOver { ballot } | Message::Release { ballot } => write!(f, " ballot={ballot}"),
-            Message::ReadPosition { ask } => write!(f, " ask={}", ask.number),
+            Message::ReadPosition { ask, .. } => write!(f, " ask={}", ask.number),
             Message::ReadPositionAnswer {
                 ask,
                 ballot,

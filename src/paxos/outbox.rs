@@ -4,8 +4,12 @@
 //! records up to number N are synced. (etcd-io/raft calls this asynchronous storage writes.)
 
 use super::{Announcement, Ballot, Entry, Incarnation, Message, NodeId, Slot};
+use std::collections::VecDeque;
 use std::fmt;
 use std::time::Duration;
+
+/// Upper bound for the size of a record on disk, without the entry's body.
+pub const RECORD_BYTES: usize = 64;
 
 /// A record that must be durable.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,15 +40,15 @@ pub enum Write {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum Output {
-    /// Append to the log, and sync with this turn.
+    /// Append to the log, and sync.
     Write(Write),
     /// Send now, without waiting for a sync.
     Send { to: NodeId, message: Message },
-    /// Read chosen entries from the log for the peer `to`.
+    /// Read chosen entries from the log for the peer `to`, once all earlier records are synced (`log-read-after-sync`).
     ReadChosen { to: NodeId, first: Slot, last: Slot },
     /// Close the connections of a peer, with the reason.
     Refuse { peer: NodeId, fault: PeerFault },
-    /// Read the acceptor's records again, in slices.
+    /// Read the acceptor's records again, in slices, once all earlier records are synced.
     Reread {
         /// True: from the beginning of the log. False: after the last slice.
         restart: bool,
@@ -187,6 +191,11 @@ pub enum Note {
     },
     /// This leader asks a peer to take over.
     HandsOver { to: NodeId },
+    /// This leader's own votes are later than those of a quorum of other voters (`slow-leader-hands-over`).
+    DiskTrails {
+        /// For how long the oldest missing vote has trailed.
+        by: Duration,
+    },
     /// An injected fault begins or ends: the node campaigns without asking first.
     Duels { is_on: bool },
 }
@@ -216,14 +225,21 @@ impl Note {
 #[derive(Clone, Debug, Default)]
 pub struct Outbox {
     outputs: Vec<Output>,
-    written: u64,
     synced: u64,
+    /// The size of each record after `synced`, and their sum.
+    unsynced: VecDeque<usize>,
+    unsynced_bytes: usize,
 }
 
 impl Outbox {
     /// Requests that a record be written.
     pub fn write(&mut self, write: Write) {
-        self.written += 1;
+        self.count_record(match &write {
+            Write::Accepted { entry, .. } | Write::Learned { entry, .. } | Write::Copied { entry, .. } => {
+                entry.body.len()
+            }
+            Write::Promised(_) | Write::Used(_) | Write::ChosenUpto(_) | Write::Recovered { .. } => 0,
+        });
         self.outputs.push(Output::Write(write));
     }
 
@@ -242,14 +258,20 @@ impl Outbox {
         self.outputs.push(Output::Note(note));
     }
 
-    /// Counts a record that another module appends to the same log.
-    pub fn count_foreign_record(&mut self) {
-        self.written += 1;
+    /// Counts a record with an entry of this size. Other modules call this for their records in the same log.
+    pub fn count_record(&mut self, body_bytes: usize) {
+        self.unsynced.push_back(RECORD_BYTES + body_bytes);
+        self.unsynced_bytes += RECORD_BYTES + body_bytes;
     }
 
     /// Number of the last record.
     pub fn written(&self) -> u64 {
-        self.written
+        self.synced + self.unsynced.len() as u64
+    }
+
+    /// Bytes of the records that are not durable, approximately.
+    pub fn unsynced_bytes(&self) -> usize {
+        self.unsynced_bytes
     }
 
     /// Number of the last record that is durable.
@@ -259,8 +281,10 @@ impl Outbox {
 
     /// All records up to number `up_to` are durable.
     pub fn note_synced(&mut self, up_to: u64) {
-        assert!(up_to <= self.written, "synced {up_to} of {} records", self.written);
-        self.synced = self.synced.max(up_to);
+        assert!(up_to <= self.written(), "synced {up_to} of {} records", self.written());
+        let count = up_to.saturating_sub(self.synced);
+        self.unsynced_bytes -= self.unsynced.drain(..count as usize).sum::<usize>();
+        self.synced += count;
     }
 
     /// Number of requests that are not taken yet.
@@ -376,6 +400,7 @@ impl fmt::Display for Note {
             Note::CatchesUp { from, first, last } => write!(f, "catches up from {from}, slots={first}..{last}"),
             Note::Duels { is_on: true } => write!(f, "duels: it campaigns without asking first"),
             Note::Duels { is_on: false } => write!(f, "duels no longer"),
+            Note::DiskTrails { by } => write!(f, "its disk is {}ms behind those of a quorum", by.as_millis()),
             Note::HandsOver { to } => write!(f, "hands leadership over to {to}"),
         }
     }

@@ -18,6 +18,12 @@ pub struct Rules {
     /// A promise is sent after it is synced. Otherwise an acceptor that loses power forgets its promise and votes for
     /// an older ballot, and two quorums choose two entries.
     pub sync_before_promise: bool,
+    /// A leader counts its own vote after it is synced. Otherwise an entry is acknowledged that only a minority has on
+    /// disk.
+    pub sync_before_own_vote: bool,
+    /// The end of a sync proves only the records that were written before it began. Otherwise a node votes for an entry
+    /// that arrived during the sync, and is in memory alone.
+    pub sync_covers_its_unit: bool,
     /// A restarted node knows the ballot that it promised. Otherwise it accepts below its promise, in slots where the
     /// new leader has looked already.
     pub promise_survives_restart: bool,
@@ -111,8 +117,10 @@ type Switch = fn(&mut Rules) -> &mut bool;
 
 /// All rules by name, in the order of lessons: promises, votes, learning, reads, clients, lost state, members,
 /// liveness.
-const SWITCHES: [(&str, Switch); 28] = [
+const SWITCHES: [(&str, Switch); 30] = [
     ("sync-before-promise", |rules| &mut rules.sync_before_promise),
+    ("sync-before-own-vote", |rules| &mut rules.sync_before_own_vote),
+    ("sync-covers-its-unit", |rules| &mut rules.sync_covers_its_unit),
     ("promise-survives-restart", |rules| &mut rules.promise_survives_restart),
     ("use-ballots-once", |rules| &mut rules.use_ballots_once),
     ("highest-ballot-wins", |rules| &mut rules.highest_ballot_wins),
@@ -146,6 +154,8 @@ impl Rules {
     /// All rules kept, as in every node.
     pub const KEPT: Rules = Rules {
         sync_before_promise: true,
+        sync_before_own_vote: true,
+        sync_covers_its_unit: true,
         promise_survives_restart: true,
         count_votes_once: true,
         majority: true,

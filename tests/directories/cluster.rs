@@ -11,15 +11,15 @@ use std::time::Duration;
 use synod::kv::{Answer, Done, Op, SessionRef};
 use synod::machine::{Input, Machine, Note, RequestId, Settings};
 use synod::node::connections::Role;
-use synod::node::env::Environment;
+use synod::node::env::{Environment, Synced};
 use synod::node::input::TurnInput;
 use synod::node::recover;
 use synod::node::snapshots::transfer::Remote;
 use synod::node::turn::Turn;
 use synod::paxos::{NodeId, Slot};
-use synod::storage::sim::SimDisk;
+use synod::storage::sim::{SimDisk, SimFile};
 use synod::storage::snapshot::snapshot_name;
-use synod::storage::{Files, Options, backup};
+use synod::storage::{File, Files, Options, backup};
 use synod::time::{Boottime, Time};
 use synod::wire::message::ErrorCode;
 use synod::wire::{Frame, Outcome, Record, Reply, Request, RequestOp, Served, Transfer};
@@ -65,7 +65,7 @@ struct Sockets {
     notes: Vec<Note>,
 }
 
-impl Environment for Sockets {
+impl Environment<SimFile> for Sockets {
     fn now(&mut self) -> Time {
         self.now
     }
@@ -113,7 +113,19 @@ impl Environment for Sockets {
 
     fn flush(&mut self) {}
 
-    fn before_sync(&mut self, _: &[Record]) {}
+    fn appended(&mut self, _: &[Record]) {}
+
+    fn sync(&mut self, mut file: SimFile) -> Synced<SimFile> {
+        file.sync().map(|()| (file, Duration::ZERO))
+    }
+
+    fn begin_sync(&mut self, _: SimFile) {
+        unreachable!("syncs take no time here, so they run on the loop");
+    }
+
+    fn end_sync(&mut self, _: bool) -> Option<Synced<SimFile>> {
+        None
+    }
 
     fn sliced(&mut self, _: Duration) {}
 

@@ -440,6 +440,7 @@ fn replica(id: NodeId, world: &World) -> Replica {
         read_lease_ppm: None,
         cache_bytes: 1 << 20,
         part_bytes: PART_BYTES,
+        backlog_bytes: usize::MAX,
         seed: 0,
         noop,
         // A pre-vote changes nothing at other nodes. Without it a campaign is one step.

@@ -245,6 +245,7 @@ fn messages() -> Vec<(&'static str, Message)> {
             "read-position",
             Message::ReadPosition {
                 ask: read_index_request(),
+                confirmation: None,
             },
         ),
         (

@@ -4,6 +4,7 @@
 //! cluster 3 [apart] [led by n1] [pre_vote=off] [backoff=off] [cache_bytes=0] [read_lease=500ms] [version=2]
 //!                              creates a founded cluster without a leader; apart: without starting its nodes;
 //!                              version: the highest version of the protocol that its nodes know, 1 if not given
+//! cluster 3 confirmation=off   READ_POSITION confirms no leader, as in older builds
 //! cluster 3 alpha=2 [machines=5]    members can change: version 3 with this α, PROGRESS every 100 ms, and promotion
 //!                              after a second; machines: spare nodes run too, and every --cluster lists all
 //! node n4 lists n1 n2 n4       adds or replaces a node, with this --cluster
@@ -36,6 +37,7 @@
 //! elect n1                     the same until it is the leader, with all messages delivered
 //! cut n1 [-> n2], heal         messages are lost, including those in the network; ends this
 //! hold-sync n1, sync n1        the disk stops syncing; syncs everything, and again in each turn
+//! begin-sync n1, end-sync n1   the same, but one sync covers only the records that were waiting when it began
 //! acceptor n1 down|up          the acceptor fails; restarts
 //! room n1 1000000              sets the free space of the disk in bytes
 //! snapshot n1                  takes a snapshot, and removes the entries that it replaces from the log
@@ -52,7 +54,7 @@ use synod::kv::{Op, Range};
 use synod::machine::{Input, Settings};
 use synod::paxos::NodeId;
 use synod::units::parse_duration;
-use synod::wire::hello::FEATURE_PROGRESS;
+use synod::wire::hello::{FEATURE_PROGRESS, FEATURE_READ_CONFIRMATION};
 use synod::wire::{Request, RequestOp};
 
 /// Time limit for a node to begin or win an election.
@@ -127,6 +129,11 @@ impl Stage {
             ("cut", [from, "->", to]) => self.cut_link(node(from), node(to)),
             ("heal", []) => self.cut.clear(),
             ("hold-sync", [id]) => self.node(node(id)).holds_sync = true,
+            ("begin-sync", [id]) => {
+                let node = self.node(node(id));
+                (node.holds_sync, node.syncing) = (true, node.pending.len());
+            }
+            ("end-sync", [id]) => self.end_sync(node(id)),
             ("sync", [id]) => {
                 self.node(node(id)).holds_sync = false;
                 self.end_turn(node(id));
@@ -451,6 +458,7 @@ fn set_option(settings: &mut Settings, option: &str) {
     };
     match name {
         "pre_vote" => settings.rules.pre_vote = value == "on",
+        "confirmation" if value == "off" => settings.features &= !FEATURE_READ_CONFIRMATION,
         "alpha" => {
             (settings.alpha, settings.version) = (parsed(value), 3);
             settings.features |= FEATURE_PROGRESS;

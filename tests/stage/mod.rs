@@ -55,6 +55,8 @@ struct Node {
     synced: u64,
     /// Whether the script holds the disk back, so that nothing is synced.
     holds_sync: bool,
+    /// The number of pending records that the running sync covers.
+    syncing: usize,
     /// The last slot whose application was shown.
     shown_applied: Slot,
     /// The highest ballot that created an entry up to that slot.
@@ -150,6 +152,7 @@ impl Stage {
             pending: Vec::new(),
             synced: 0,
             holds_sync: false,
+            syncing: 0,
             shown_applied: Slot::ZERO,
             shown_ballot: Ballot::ZERO,
             settings,
@@ -320,12 +323,18 @@ impl Stage {
     /// Syncs all appended records, and releases the messages that waited for them.
     fn sync(&mut self, id: NodeId) {
         while !self.node(id).pending.is_empty() {
-            let node = self.node(id);
-            node.synced += node.pending.len() as u64;
-            node.pending.drain(..).for_each(|record| node.disk.push(record));
-            let up_to = node.synced;
-            self.step(id, Input::Synced { up_to });
+            self.node(id).syncing = self.node(id).pending.len();
+            self.end_sync(id);
         }
+    }
+
+    fn end_sync(&mut self, id: NodeId) {
+        let node = self.node(id);
+        let unit = std::mem::take(&mut node.syncing);
+        node.synced += unit as u64;
+        node.pending.drain(..unit).for_each(|record| node.disk.push(record));
+        let up_to = node.synced;
+        self.step(id, Input::Synced { up_to });
     }
 
     fn step(&mut self, id: NodeId, input: impl Into<TurnInput>) {

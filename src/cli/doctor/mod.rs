@@ -35,7 +35,7 @@ pub struct DoctorArgs {
 const EVENTS: usize = 400;
 /// From this median on, a faster disk makes a noticeable difference.
 const SYNC_SLOW: Duration = Duration::from_millis(10);
-/// A sync of this length takes a third of the default election timeout.
+/// Clients notice a single sync of this length.
 const SYNC_TOO_SLOW: Duration = Duration::from_millis(100);
 
 /// How much a finding matters.
@@ -94,8 +94,8 @@ impl Finding {
             round_duration(p99)
         );
         if p99 >= SYNC_TOO_SLOW {
-            let advice = "use a faster disk, or start all nodes with a longer --election-timeout: a leader that syncs for so \
-                          long may be replaced";
+            let advice =
+                "use a faster disk: each write waits for the syncs of a majority, and a slower leader hands over";
             Finding::change("sync", text, advice)
         } else if median >= SYNC_SLOW {
             let advice = "each write waits for the syncs of a majority; a local SSD is faster";

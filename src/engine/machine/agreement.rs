@@ -20,6 +20,8 @@ pub(super) struct Agreement<'a> {
     pub(super) open_slots: usize,
     /// Bytes of the entries in them.
     pub(super) open_bytes: usize,
+    /// Whether so much waits for this node's disk that it proposes no new writes.
+    pub(super) is_backlogged: bool,
     /// Number of nodes in a quorum.
     pub(super) quorum: usize,
     /// Whether the disks of a quorum have space for the write at hand; `true` where there is none.
@@ -39,6 +41,7 @@ impl<'a> Agreement<'a> {
             confirmed_round: replica.confirmed_round(),
             open_slots,
             open_bytes,
+            is_backlogged: replica.is_backlogged(),
             quorum: replica.membership().quorum(),
             has_disk_space: true,
             heartbeat: HeartbeatId::default(),

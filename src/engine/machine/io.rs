@@ -8,7 +8,7 @@ use std::time::Duration;
 use synod_paxos::configuration::ALPHA;
 use synod_paxos::election::Timing;
 use synod_paxos::message::HeartbeatId;
-use synod_paxos::replica::{Config, PART_BYTES};
+use synod_paxos::replica::{BACKLOG_BYTES, Config, PART_BYTES};
 use synod_paxos::rules::Rules;
 use synod_paxos::time::Boottime;
 use synod_paxos::{self as paxos, Entry, Incarnation, LogTime, Membership, NodeId, Slot, Start};
@@ -332,6 +332,8 @@ pub struct Settings {
     /// Most bytes of entries in one part of a promise, and in one message to a peer that catches up. One entry always
     /// fits.
     pub part_bytes: usize,
+    /// With this many bytes of records and claims waiting for the disk, the node takes on no further entries.
+    pub backlog_bytes: usize,
     /// Size at which a page of a query ends, bytes: [`PAGE_BYTES`]. A simulation may give a smaller one.
     pub page_bytes: usize,
     /// Bytes of a snapshot in one request to a peer; at most [`CHUNK_BYTES`].
@@ -364,6 +366,7 @@ impl Settings {
             read_lease_ppm: (!self.read_lease.is_zero()).then_some(self.clock_rate_bound_ppm),
             cache_bytes: self.cache_bytes,
             part_bytes: self.part_bytes,
+            backlog_bytes: self.backlog_bytes,
             seed: self.seed,
             noop: || body::noop(LogTime(0)),
         }
@@ -413,6 +416,7 @@ impl Settings {
             disk_reserve: 16 << 20,
             cache_bytes: 64 << 20,
             part_bytes: PART_BYTES,
+            backlog_bytes: BACKLOG_BYTES,
             page_bytes: PAGE_BYTES,
             piece_bytes: CHUNK_BYTES as u32,
             rules: Rules::KEPT,

@@ -8,6 +8,7 @@
 //! * `apply-without-holes`: Entries are applied in slot order without gaps. One that cannot be applied stops the node.
 
 use super::agreement::Agreement;
+use super::batch_wait::{BatchWait, Disk};
 use super::clients::{Clients, Requester, check, delayed_forward, not_done, not_founded, not_member, reply};
 use super::identity::{Identity, Origin, Records};
 use super::io::{Effect, Input, Note, RequestId, Settings};
@@ -17,11 +18,11 @@ use super::notices::Notices;
 use super::progress::Reports;
 use super::quota::QuotaCheck;
 use super::shutdown::Shutdown;
-use super::vote_wait::VoteWait;
+use super::sync_times::SyncTimes;
 use super::watches::Watches;
 use super::{apply_guard, translate};
 use crate::kv::{Applied, EntryContent, State};
-use synod_paxos::message::HeartbeatId;
+use synod_paxos::message::{Confirmation, HeartbeatId, ReadPositionId};
 use synod_paxos::time::{Boottime, Time};
 use synod_paxos::{Entry, EntryKind, Health, Membership, Message, NodeId, Outbox, Output, Replica, Role, Slot};
 use synod_proto::wire::hello::HelloKind;
@@ -45,7 +46,8 @@ pub struct Machine {
     pub(super) time: Timekeeper,
     pub(super) reports: Reports,
     pub(super) leadership: Leadership,
-    vote_wait: VoteWait,
+    batch_wait: BatchWait,
+    pub(super) sync_times: SyncTimes,
     pub(super) watches: Watches,
     pub(super) shutdown: Option<Shutdown>,
     notices: Notices,
@@ -80,7 +82,8 @@ impl Machine {
             time: Timekeeper::new(&settings),
             reports: Reports::default(),
             leadership: Leadership::new(settings.prefer_after),
-            vote_wait: VoteWait::default(),
+            batch_wait: BatchWait::default(),
+            sync_times: SyncTimes::default(),
             watches: Watches::new(settings.page_bytes, settings.election_timeout),
             state: State::under(settings.rules, settings.seed),
             replica: Replica::new(settings.replica_config(membership)),
@@ -252,17 +255,15 @@ impl Machine {
     /// A message of agreement. Some concern clients, or the identity of a node, before or instead of the replica.
     fn on_message(&mut self, now: Time, from: NodeId, dialled: bool, message: Message, effects: &mut Vec<Effect>) {
         self.on_frame(from, dialled, effects);
+        if self.replica.drops_for_backlog(&message) {
+            return;
+        }
         let is_of_configuration = self.replica.accepts_message(from, &message);
         if is_of_configuration {
             self.time.on_message(now, from, &message);
         }
         match message {
-            Message::ReadPosition { ask } => {
-                let is_served = self.replica.role().keeps_clients() && self.write_refusal().is_none();
-                if is_served && self.replica.membership().is_member(from) {
-                    self.clients.reads.on_read_index_request(from, ask);
-                }
-            }
+            Message::ReadPosition { ask, confirmation } => self.on_read_index_request(from, ask, confirmation),
             Message::Recover {
                 incarnation,
                 nonce,
@@ -309,6 +310,18 @@ impl Machine {
                 self.replica.on_message(now, from, message, &mut self.out);
             }
         }
+    }
+
+    /// A leader that serves clients keeps the request. It needs no round if the sender's confirmation completes a quorum.
+    fn on_read_index_request(&mut self, from: NodeId, ask: ReadPositionId, confirmation: Option<Confirmation>) {
+        let is_served = self.replica.role().keeps_clients() && self.write_refusal().is_none();
+        if !is_served || !self.replica.membership().is_member(from) {
+            return;
+        }
+        let is_confirmed = self.may_serve_reads()
+            && confirmation.is_some_and(|confirmation| self.replica.is_confirmed_by(from, &confirmation));
+        let index = is_confirmed.then(|| self.read_index());
+        self.clients.reads.on_read_index_request(from, ask, index);
     }
 
     fn on_hello(&mut self, from: NodeId, hello: &Hello, dialled: bool, effects: &mut Vec<Effect>) {
@@ -544,7 +557,9 @@ impl Machine {
             self.serve(now, effects);
         } else if !role.keeps_clients() {
             let agreement = Agreement::of(&self.replica, &self.identity);
-            self.clients.request_read_index(now, &agreement, &mut self.out, effects);
+            let confirmation = || self.replica.confirmation();
+            self.clients
+                .request_read_index(now, &agreement, confirmation, &mut self.out, effects);
         }
         self.replica.on_gathered(&mut self.out);
     }
@@ -558,10 +573,9 @@ impl Machine {
     }
 
     /// Reads that arrived in this turn are confirmed by the lease if it holds now, after their arrival; otherwise by a
-    /// round that begins now. At a new leader they wait for its barrier (`recover-before-reads`).
+    /// round that begins now.
     fn begin_round(&mut self, now: Time) {
-        let is_ready = self.time.is_serving(&self.state) || !self.settings.rules.recover_before_reads;
-        if !is_ready || !self.clients.reads.needs_round() {
+        if !self.may_serve_reads() || !self.clients.reads.needs_round() {
             return;
         }
         let by_lease = self.replica.lease_left().is_some();
@@ -571,15 +585,29 @@ impl Machine {
             self.replica.begin_read_round(now, &mut self.out)
         };
         let Some(round) = round else { return };
-        let index = self.replica.learner().chosen_upto().max(self.time.last_old_write());
-        self.clients.reads.begin_round(round, index, by_lease);
+        self.clients.reads.begin_round(round, self.read_index(), by_lease);
     }
 
-    /// Until when queued writes wait for the votes on the last batch. A full batch cannot grow, and does not wait.
+    /// `recover-before-reads`: at a new leader, reads wait for its barrier.
+    fn may_serve_reads(&self) -> bool {
+        self.time.is_serving(&self.state) || !self.settings.rules.recover_before_reads
+    }
+
+    /// The slot that reads must include which this leader takes now.
+    fn read_index(&self) -> Slot {
+        self.replica.learner().chosen_upto().max(self.time.last_old_write())
+    }
+
+    /// Until when queued writes wait for their batch to grow. A full batch cannot grow, and does not wait.
     pub(super) fn next_batch_at(&self) -> Option<Time> {
-        self.vote_wait
+        self.batch_wait
             .until()
             .filter(|_| self.clients.writes.has_partial_batch())
+    }
+
+    fn update_batch_wait(&mut self, now: Time) {
+        let chosen_upto = self.replica.learner().chosen_upto();
+        self.batch_wait.update(now, chosen_upto, self.clients.waiting().writes);
     }
 
     /// The stamps for the next batch, if writes wait and one can be proposed now.
@@ -594,6 +622,7 @@ impl Machine {
 
     /// One batch for each slot, as long as writes wait and the window has room.
     fn propose_writes(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        self.update_batch_wait(now);
         while let Some(stamps) = self.stamps_for_batch() {
             let agreement = Agreement::of(&self.replica, &self.identity);
             let (state, limit) = (&self.state, self.quota_limit());
@@ -601,19 +630,23 @@ impl Machine {
             let Some(batch) = self.clients.writes.next_batch(now, stamps, quota, &agreement, effects) else {
                 return;
             };
+            let disk = Disk {
+                sync_median: self.sync_times.median(),
+                is_fast: self.is_disk_fast(),
+                is_syncing: !self.is_synced(self.last_record()),
+            };
             let slot = self
                 .replica
                 .propose(now, batch.entry.clone(), &mut self.out)
                 .expect("this node leads: only then can writes be proposed");
             self.time.on_write_proposed(now, slot, &self.state);
-            self.vote_wait.on_proposed(now, slot, batch.writes());
+            self.batch_wait.on_proposed(now, slot, batch.writes(), disk);
             self.clients.writes.on_proposed(slot, batch);
         }
     }
 
     fn on_synced(&mut self, now: Time, up_to: u64, effects: &mut Vec<Effect>) {
         self.out.note_synced(up_to);
-        self.vote_wait.on_synced(now);
         let has_news = self.identity.synced(up_to);
         self.begin_incarnation(now, effects);
         for (node, incarnation) in self.identity.newly_known(up_to) {
@@ -627,6 +660,7 @@ impl Machine {
     fn on_deadline(&mut self, now: Time, effects: &mut Vec<Effect>) {
         if self.replica.deadline().is_some_and(|due| now >= due) {
             self.replica.on_deadline(now, &mut self.out);
+            self.hand_over_if_slow(now);
         }
         let agreement = Agreement::of(&self.replica, &self.identity);
         self.clients.on_deadline(now, &agreement, effects);
@@ -726,7 +760,7 @@ impl Machine {
         self.keep_time(now, effects);
         self.continue_transfer(now, effects);
         self.note_caught_up();
-        self.vote_wait.update(now, self.replica.learner().chosen_upto());
+        self.update_batch_wait(now);
         self.drain(effects);
         // A leader that steps down first replies to the writes that are chosen: otherwise their outcome would be
         // unknown.
@@ -832,7 +866,7 @@ impl Machine {
         }
         self.drain(effects);
         for record in records {
-            self.out.count_foreign_record();
+            self.out.count_record(record.body().map_or(0, |body| body.len()));
             effects.push(Effect::Append(record));
         }
     }

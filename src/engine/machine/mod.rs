@@ -10,12 +10,13 @@
 //! 2. End the inputs of a turn with [`Input::Gathered`]: writes that came together become one batch.
 //! 3. Carry out the effects in order. [`Effect::Send`] and [`Effect::Reply`] may leave at once: a message that claims
 //!    durability is produced only by [`Input::Synced`].
-//! 4. Append all records of the turn, sync once, and step [`Input::Synced`] with the number of the last record. (A sync
-//!    that has nothing to write is left out, and needs no `Synced`.)
-//! 5. Do not wait in the next turn if `Synced` produced records; else wait until `deadline` at most.
+//! 4. Append the records in order and sync them. After each sync, step [`Input::Synced`] with the number of the last
+//!    record that it covers. Any number of turns may pass during a sync.
+//! 5. Wait until `deadline` at most.
 
 mod agreement;
 mod apply_guard;
+mod batch_wait;
 mod bounds;
 mod clients;
 mod damage;
@@ -34,12 +35,12 @@ mod reconfiguration;
 mod shutdown;
 mod snapshot;
 mod status;
+mod sync_times;
 #[cfg(test)]
 mod tests;
 mod translate;
 mod upgrade;
 mod views;
-mod vote_wait;
 mod watches;
 
 pub(crate) use apply_guard::catch_panic;

@@ -13,9 +13,6 @@ use synod_paxos::{Health, NodeId, Slot};
 use synod_proto::wire::Progress;
 use synod_proto::wire::hello::FEATURE_PROGRESS;
 
-/// Number of recent syncs whose median is reported.
-const SYNCS_KEPT: usize = 31;
-
 /// What this node has heard, and what it needs for its own next report.
 #[derive(Debug, Default)]
 pub(super) struct Reports {
@@ -25,7 +22,6 @@ pub(super) struct Reports {
     chosen: VecDeque<(Time, Slot)>,
     /// When the next report is due; `None` while no connected peer reads reports.
     due: Option<Time>,
-    syncs_us: VecDeque<u32>,
 }
 
 #[derive(Debug)]
@@ -78,22 +74,12 @@ impl Reports {
     pub(super) fn deadline(&self) -> Option<Time> {
         self.due
     }
-
-    fn sync_median_us(&self) -> u32 {
-        let mut syncs = Vec::from(self.syncs_us.clone());
-        syncs.sort_unstable();
-        syncs.get(syncs.len() / 2).copied().unwrap_or(0)
-    }
 }
 
 impl Machine {
     /// A sync of the log has taken this time.
     pub(crate) fn note_sync_time(&mut self, took: Duration) {
-        let syncs = &mut self.reports.syncs_us;
-        if syncs.len() == SYNCS_KEPT {
-            syncs.pop_front();
-        }
-        syncs.push_back(u32::try_from(took.as_micros()).unwrap_or(u32::MAX));
+        self.sync_times.push(took);
     }
 
     /// How long a report counts as recent.
@@ -114,7 +100,8 @@ impl Machine {
         }
         let (chosen, timeout) = (self.replica.learner().chosen_upto(), self.settings.election_timeout);
         self.reports.note_chosen(now, chosen, timeout);
-        let is_healthy = !progress.is_recovering && !progress.is_diverged && !progress.is_stopping;
+        let is_healthy =
+            !progress.is_recovering && !progress.is_diverged && !progress.is_stopping && !progress.is_stalled;
         let keeps_up = is_healthy
             && self
                 .reports
@@ -158,9 +145,10 @@ impl Machine {
                 || members.contains(self.settings.node) && !self.replica.votes(),
             is_diverged: self.replica.digests().health() != Health::Sound,
             is_stopping: self.shutdown.is_some(),
+            is_stalled: self.replica.is_stalled(now),
             clock_ms: self.replica.clock_ms(now),
             quota_bytes: self.settings.quota.bytes,
-            sync_median_us: self.reports.sync_median_us(),
+            sync_median_us: u32::try_from(self.sync_times.median().as_micros()).unwrap_or(u32::MAX),
             connected: connected.filter(|node| members.is_member(*node)).collect(),
             config: self.identity.announcement(),
         }

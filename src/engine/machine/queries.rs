@@ -6,6 +6,7 @@ use super::io::Input;
 use super::machine::Machine;
 use crate::kv::State;
 use std::sync::Arc;
+use synod_paxos::rules::Rules;
 use synod_paxos::time::Time;
 use synod_paxos::{Incarnation, LogTime, NodeId, Replica};
 use synod_proto::wire::Hello;
@@ -49,6 +50,26 @@ impl Machine {
     /// Agreement, to read.
     pub fn replica(&self) -> &Replica {
         &self.replica
+    }
+
+    /// Whether the last syncs were so short that the event loop may wait for the next one.
+    pub(crate) fn is_disk_fast(&self) -> bool {
+        self.sync_times.are_fast(self.settings.heartbeat)
+    }
+
+    /// Number of the last record that the machine has requested.
+    pub(crate) fn last_record(&self) -> u64 {
+        self.out.written()
+    }
+
+    /// Whether the records up to this number are durable.
+    pub(crate) fn is_synced(&self, record: u64) -> bool {
+        record <= self.out.synced()
+    }
+
+    /// The rules that it keeps.
+    pub(crate) fn rules(&self) -> &Rules {
+        &self.settings.rules
     }
 
     /// Whether clients wait for what is to be applied.

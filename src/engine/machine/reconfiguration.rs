@@ -78,10 +78,13 @@ impl Machine {
     }
 
     /// Why a rolling restart must not stop the next node yet, even if this one can serve clients.
-    pub fn join_obstacle(&self) -> Option<String> {
+    pub fn join_obstacle(&self, now: Time) -> Option<String> {
         let is_voter = self.identity.newest_config().voters.contains(&self.settings.node);
         if !self.is_founded() || !self.is_member() || is_voter && !self.is_confirmed_voter() {
             return Some(self.voter_reason());
+        }
+        if self.replica.is_stalled(now) {
+            return Some("a sync of its log has run for an election timeout: check its disk".into());
         }
         (!self.has_caught_up).then(|| "it has not caught up since it started".into())
     }

@@ -57,8 +57,8 @@ impl Machine {
         }
     }
 
-    /// Begins a snapshot of the present state. The record for `snapshot-covers-prefix` is written with the next sync,
-    /// and the snapshot may get its name only after that.
+    /// Begins a snapshot of the present state. The record for `snapshot-covers-prefix` is the last one so far,
+    /// and the snapshot may get its name only after that is synced.
     pub fn begin_snapshot(&mut self, effects: &mut Vec<Effect>) -> Summary {
         self.replica.record_chosen_upto(&mut self.out);
         self.drain(effects);

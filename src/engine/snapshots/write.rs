@@ -16,6 +16,8 @@ pub(super) struct SnapshotWrite<F> {
     began: Time,
     /// The end of the log when it began.
     since: Position,
+    /// Number of the record of its watermark.
+    record: u64,
     expected_bytes: u64,
     stage: Stage,
 }
@@ -40,11 +42,18 @@ pub(super) enum WriteError {
 
 impl<F: File> SnapshotWrite<F> {
     /// A snapshot of the state that the machine has now, into a file that `writer` has begun.
-    pub(super) fn new(writer: SnapshotWriter<F>, now: Time, since: Position, expected_bytes: u64) -> SnapshotWrite<F> {
+    pub(super) fn new(
+        writer: SnapshotWriter<F>,
+        now: Time,
+        since: Position,
+        record: u64,
+        expected_bytes: u64,
+    ) -> SnapshotWrite<F> {
         SnapshotWrite {
             writer,
             began: now,
             since,
+            record,
             expected_bytes,
             stage: Stage::Writing,
         }
@@ -60,6 +69,10 @@ impl<F: File> SnapshotWrite<F> {
 
     pub(super) fn since(&self) -> Position {
         self.since
+    }
+
+    pub(super) fn record(&self) -> u64 {
+        self.record
     }
 
     pub(super) fn written_bytes(&self) -> u64 {

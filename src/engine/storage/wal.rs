@@ -1,9 +1,9 @@
-//! The write-ahead log: appends units to segments, and syncs once a turn.
+//! The write-ahead log: appends units to segments, and syncs each before the next.
 //!
-//! A turn calls [`Wal::append`] with all its records, [`Wal::sync`] before it sends anything that claims durability,
-//! and [`Wal::prepare_ahead`] at its end. Invariants:
+//! The event loop calls `Wal::append_unit` with the records that wait, takes the segment out for its sync
+//! (`Wal::begin_sync`, `Wal::end_sync`), and calls [`Wal::prepare_ahead`] between two syncs. Invariants:
 //! * `only-last-unit-unproven`: When a unit is written, everything before it is synced. So only the last unit can be
-//!   torn.
+//!   torn. Overlapping syncs could end out of order, and damage in several units would then look like a tear.
 //! * `failed-sync-is-final`: After a failed write or sync, this process writes and syncs nothing more. The exception is
 //!   a write that found no space: the same unit is written to the same place again (`refused-write-repeats`).
 //! * `log-space-is-allocated`: The rest of the segment, and the segment ahead, are allocated on disk before a unit is
@@ -112,8 +112,8 @@ enum State<F> {
 /// The end of the log.
 #[derive(Debug)]
 struct Tip<F> {
-    /// The segment that contains `end`.
-    file: F,
+    /// The segment that contains `end`. `None` during its sync, so nothing can be written to it.
+    file: Option<F>,
     /// The end of the last unit.
     end: Position,
     /// The end of the last synced unit.
@@ -205,12 +205,8 @@ impl<Fs: Files> Wal<Fs> {
         self.ahead.set_format(format);
     }
 
-    /// Appends `records` as one unit; [`Wal::sync`] makes them durable. Records that no segment could hold together
-    /// become several units with syncs in between (`only-last-unit-unproven`).
-    ///
-    /// Returns the number of records that were written. If some are left, the disk has no space for the next one at
-    /// present. The log is undamaged, and the next append must begin with the records that are left
-    /// (`refused-write-repeats`).
+    /// Appends `records` in as many units as they need, with syncs in between; [`Wal::sync`] makes the last one durable.
+    /// Returns the number of records that were written: fewer if the disk is full.
     ///
     /// # Errors
     /// [`StorageError::Failed`] is final.
@@ -218,24 +214,23 @@ impl<Fs: Files> Wal<Fs> {
         let mut done = 0;
         while done < records.len() {
             self.sync()?;
-            let taken = self.append_unit(&records[done..])?;
-            if taken == 0 {
-                break;
+            match self.append_unit(&records[done..])? {
+                0 => break,
+                taken => done += taken,
             }
-            let written = &records[done..done + taken];
-            for record in written {
-                if let Record::Installed { slot } = record {
-                    self.index.forget_upto(*slot);
-                }
-            }
-            self.truncation.note_appended(written);
-            done += taken;
         }
         Ok(done)
     }
 
-    /// Writes one unit of the first of these records, and returns their number; 0 if the disk has no space.
-    fn append_unit(&mut self, records: &[Record]) -> Result<usize, StorageError> {
+    /// Writes one unit with as many of these records as a segment holds, and returns their number. The last unit must be
+    /// synced.
+    ///
+    /// 0: the disk has no space at present. The log is undamaged, and the next unit must begin with the same records
+    /// (`refused-write-repeats`).
+    ///
+    /// # Errors
+    /// [`StorageError::Failed`] is final.
+    pub(crate) fn append_unit(&mut self, records: &[Record]) -> Result<usize, StorageError> {
         let bytes_max = self.unit_bytes_max();
         let records = match self.refused {
             Some(refused) => &records[..refused.records], // `refused-write-repeats`
@@ -243,7 +238,7 @@ impl<Fs: Files> Wal<Fs> {
         };
         let mut buffer = std::mem::take(&mut self.buffer);
         let taken = buffer.fill(records, bytes_max);
-        let written = if taken == 0 {
+        let is_written = if taken == 0 {
             let bytes = records[0].body().map_or(0, |body| body.len());
             Err(StorageError::TooLarge { bytes, bytes_max })
         } else {
@@ -251,7 +246,14 @@ impl<Fs: Files> Wal<Fs> {
         };
         buffer.clear();
         self.buffer = buffer;
-        written.map(|is_written| if is_written { taken } else { 0 })
+        let written = &records[..if is_written? { taken } else { 0 }];
+        for record in written {
+            if let Record::Installed { slot } = record {
+                self.index.forget_upto(*slot);
+            }
+        }
+        self.truncation.note_appended(written);
+        Ok(written.len())
     }
 
     /// Writes a unit, and returns whether the disk had space for it.
@@ -283,7 +285,10 @@ impl<Fs: Files> Wal<Fs> {
         let end = at.plus(buffer.length() as u32);
         let mut pieces = buffer.pieces();
         pieces.push(IoSlice::new(&ZEROS[..rest_of_page(end.offset, size)]));
-        let file = next.as_mut().unwrap_or(&mut tip.file);
+        let file = next
+            .as_mut()
+            .or(tip.file.as_mut())
+            .expect("a synced log has its segment");
         if let Err(source) = file.write_all_at(&mut pieces, at.offset.into()) {
             let failure = Failure::new("write to", self.files.path(&segment_name(at.segment)), source);
             if failure.is_no_space() {
@@ -293,8 +298,8 @@ impl<Fs: Files> Wal<Fs> {
             self.state = State::Broken;
             return Err(failure.into());
         }
-        if let Some(file) = next {
-            (tip.file, tip.is_left) = (file, false);
+        if next.is_some() {
+            (tip.file, tip.is_left) = (next, false);
         }
         tip.end = end;
         if self.refused.take().is_some() {
@@ -330,12 +335,25 @@ impl<Fs: Files> Wal<Fs> {
         if tip.synced == tip.end {
             return Ok(());
         }
-        match tip.file.sync() {
-            Ok(()) => tip.synced = tip.end,
-            Err(source) => {
-                let segment = tip.end.segment;
-                return Err(self.fail(segment, "sync", source));
-            }
+        let mut file = self.begin_sync()?;
+        self.end_sync(file.sync().map(|()| file))
+    }
+
+    /// Takes out the segment of the last unit, to be synced. Nothing may be appended before [`Wal::end_sync`].
+    pub(crate) fn begin_sync(&mut self) -> Result<Fs::File, StorageError> {
+        Ok(self.tip()?.file.take().expect("one sync runs at a time"))
+    }
+
+    /// Takes the segment back after its sync.
+    ///
+    /// # Errors
+    /// [`StorageError::Failed`]: final.
+    pub(crate) fn end_sync(&mut self, synced: std::io::Result<Fs::File>) -> Result<(), StorageError> {
+        let tip = self.tip()?;
+        let segment = tip.end.segment;
+        match synced {
+            Ok(file) => (tip.file, tip.synced) = (Some(file), tip.end),
+            Err(source) => return Err(self.fail(segment, "sync", source)),
         }
         self.truncation.note_synced();
         Ok(())
@@ -383,8 +401,8 @@ impl<Fs: Files> Wal<Fs> {
         is_needed && self.ahead_room() == 0 && !self.ahead.is_refused()
     }
 
-    /// Creates the next segment, if it does not exist: from a spare one at once, otherwise in slices. Called once a
-    /// turn, after the sync. The next segment grows twice as fast as the current one fills. So a turn writes about as
+    /// Creates the next segment, if it does not exist: from a spare one at once, otherwise in slices. Called
+    /// between two syncs. The next segment grows twice as fast as the current one fills. So a turn writes about as
     /// much ahead as it appends, and no sync waits long for it. A full disk is not an error here, and is tried again
     /// later.
     ///

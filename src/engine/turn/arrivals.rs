@@ -1,8 +1,8 @@
 //! What a turn has to know about its inputs before it hands them to the machine.
 
-use super::unsynced::RECORD_HEAD_BYTES;
 use crate::input::TurnInput;
 use crate::machine::Input;
+use synod_paxos::RECORD_BYTES;
 use synod_paxos::{Entry, Message};
 
 /// With at least this many requests per connection, on average, clients send without waiting for answers.
@@ -27,7 +27,7 @@ pub(super) fn is_pipelined(inputs: &[TurnInput]) -> bool {
 pub(super) fn entry_bytes(input: &TurnInput) -> usize {
     let bytes = |entry: &Entry| match entry.is_unstamped() {
         true => 0,
-        false => entry.body.len() + RECORD_HEAD_BYTES,
+        false => entry.body.len() + RECORD_BYTES,
     };
     match input.as_machine() {
         Some(Input::Paxos { message, .. }) => match message {

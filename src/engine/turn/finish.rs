@@ -13,18 +13,28 @@ const REPAIR_BEFORE_END: Duration = Duration::from_secs(30);
 const REPAIR_TURNS_MAX: u32 = 100_000;
 
 impl<F: Files> Turn<F> {
-    /// Completes the repair of damaged files, which needs this process's memory, and syncs the records that the last
-    /// turn has left for the next.
+    /// Completes the repair of damaged files, which needs this process's memory, and waits until all records so far
+    /// are synced, unless the disk is full.
     ///
     /// # Errors
     /// [`Fatal`], as in a turn.
-    pub fn finish(&mut self, env: &mut impl Environment) -> Result<(), Fatal> {
+    pub fn finish(&mut self, env: &mut impl Environment<F::File>) -> Result<(), Fatal> {
         self.finish_repair(env)?;
-        self.sync(env)
+        let last = self.records.last();
+        if let Some(synced) = self.end_sync(true, env)? {
+            self.step_now(synced, env)?;
+        }
+        while self.records.appended < last {
+            self.sync(env)?;
+            if self.records.retry_at().is_some() {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// Runs turns until no file that a start needs is damaged, the repair cannot continue, or it takes too long.
-    fn finish_repair(&mut self, env: &mut impl Environment) -> Result<(), Fatal> {
+    fn finish_repair(&mut self, env: &mut impl Environment<F::File>) -> Result<(), Fatal> {
         if !self.snapshots.is_repairing() {
             return Ok(());
         }

@@ -3,21 +3,24 @@
 mod snapshots;
 
 use super::*;
+use crate::env::Synced;
 use crate::kv::{Answer, Done, Op, SessionRef};
 use crate::machine::{RequestId, Settings};
+use crate::storage::File;
 use crate::storage::Options;
 use crate::storage::identity::IDENTITY_NAME;
-use crate::storage::sim::{Fault, Op as DiskOp, SimDisk};
+use crate::storage::sim::{Fault, Op as DiskOp, SimDisk, SimFile};
 use bytes::Bytes;
 use std::collections::VecDeque;
 use std::io;
 use synod_paxos::time::Boottime;
-use synod_paxos::{Ballot, Entry, LogTime, Message};
+use synod_paxos::{Ballot, Entry, LogTime, Message, NodeId, Slot};
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Outcome, Record, Reply, Request, RequestOp, Served, Transfer, body};
 
 mod disk_faults;
 mod repairs;
+mod slow_disk;
 
 /// Delivers one list of inputs in each gather, and records in `lines` what the turn does.
 #[derive(Default)]
@@ -34,9 +37,14 @@ struct RecordingEnvironment {
     /// The slot that opened the last session.
     opened: Slot,
     waits: Vec<Option<Duration>>,
+    /// The time that each sync reports.
+    sync_time: Duration,
+    /// The segment whose sync runs in the background, and whether that ends in the next turn.
+    syncing: Option<SimFile>,
+    ends_sync: bool,
 }
 
-impl Environment for RecordingEnvironment {
+impl Environment<SimFile> for RecordingEnvironment {
     fn now(&mut self) -> Time {
         self.now = self.now + Duration::from_micros(10);
         self.now
@@ -111,8 +119,22 @@ impl Environment for RecordingEnvironment {
 
     fn sliced(&mut self, _: Duration) {}
 
-    fn before_sync(&mut self, _: &[Record]) {
+    fn appended(&mut self, _: &[Record]) {
         self.lines.push("sync".into());
+    }
+
+    fn sync(&mut self, mut file: SimFile) -> Synced<SimFile> {
+        file.sync().map(|()| (file, self.sync_time))
+    }
+
+    fn begin_sync(&mut self, file: SimFile) {
+        self.syncing = Some(file);
+    }
+
+    fn end_sync(&mut self, wait: bool) -> Option<Synced<SimFile>> {
+        let may_end = wait || std::mem::take(&mut self.ends_sync);
+        let file = self.syncing.take_if(|_| may_end)?;
+        Some(self.sync(file))
     }
 
     fn event(&mut self, _: Time, what: Event) {
@@ -409,35 +431,6 @@ fn a_turn_ends_however_much_comes_while_it_answers() {
     );
 }
 
-#[test]
-fn the_acceptor_fails_between_turns_and_comes_back_from_the_disk() {
-    let disk = SimDisk::new(4);
-    let (mut turn, mut env) = one_leader(&disk);
-    let promised = turn.machine().status(env.now).promised;
-    env.arrivals.push_back(vec![Input::AcceptorDown, open(1)]);
-    turn.run(&mut env).unwrap();
-    let synced = env.lines.iter().position(|line| line == "reply 1 done");
-    assert!(
-        synced.is_some(),
-        "the turn's write was finished first: {:#?}",
-        env.lines
-    );
-    while turn.machine().status(env.now).acceptor_up {
-        turn.run(&mut env).unwrap();
-    }
-    assert!(
-        turn.records.is_empty(),
-        "acceptor-fails-between-turns: it failed with something unsynced"
-    );
-
-    env.arrivals.push_back(vec![Input::AcceptorUp]);
-    for _ in 0..100 {
-        turn.run(&mut env).unwrap();
-    }
-    let status = turn.machine().status(env.now);
-    assert!(status.acceptor_up && status.promised >= promised, "{status:?}");
-}
-
 /// An acceptor that took a later part of its log for the first one would lose earlier promises.
 #[test]
 fn an_acceptor_that_fails_while_it_rereads_begins_anew() {
@@ -595,7 +588,7 @@ fn a_log_that_has_no_room_to_be_written_waits_for_it_and_claims_nothing_meanwhil
     };
     env.arrivals.push_back(vec![from_client(1, session, 1, put("k", "v"))]);
     turn.run(&mut env).unwrap();
-    assert_eq!(env.lines, ["sync"], "it is neither done nor refused");
+    assert!(env.lines.is_empty(), "it is neither done nor refused");
     assert!(
         turn.wait(env.now).is_some_and(|wait| !wait.is_zero()),
         "it does not spin"

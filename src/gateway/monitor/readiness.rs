@@ -22,8 +22,8 @@ pub struct Readiness {
     pub has_quorum: Part,
     /// As far as it knows, a write that arrives now would be proposed or forwarded.
     pub can_write: Part,
-    /// It is a member, has caught up since it started, and votes if it is a voter. Until then, a rolling restart must not
-    /// stop the next node.
+    /// It is a member, has caught up since it started, votes if it is a voter, and its disk does not hang. Otherwise a
+    /// rolling restart must not stop the next node.
     pub has_joined: Part,
 }
 
@@ -32,7 +32,7 @@ impl Readiness {
     pub fn of(machine: &Machine, status: &Status, now: Time) -> Readiness {
         let is_ending = machine.is_ending();
         let obstacle = machine.write_obstacle(now);
-        let join_obstacle = machine.join_obstacle();
+        let join_obstacle = machine.join_obstacle(now);
         let quorum = machine.replica().membership().quorum();
         Readiness {
             alive: Part {

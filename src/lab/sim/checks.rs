@@ -369,7 +369,8 @@ impl Checks {
     }
 
     /// A leader sends or writes an entry of its ballot. `limit`: see [`KnownQuotas::limit`].
-    pub(super) fn on_proposal(&mut self, slot: Slot, entry: &Entry, limit: u64) {
+    pub(super) fn on_proposal(&mut self, slot: Slot, entry: &Entry, limit: u64, now: Time) {
+        self.time.on_entry(slot, entry, now);
         self.quota.on_proposal(slot, entry, limit);
         if slot > self.chosen_upto {
             self.configurations.on_proposal(slot, entry);
@@ -383,12 +384,7 @@ impl Checks {
     }
 
     /// A node writes records.
-    pub(crate) fn on_append(&mut self, node: NodeId, records: &[Record], now: Time) {
-        for record in records {
-            if let Record::Accepted { slot, entry, .. } = record {
-                self.time.on_entry(*slot, entry, now);
-            }
-        }
+    pub(crate) fn on_append(&mut self, node: NodeId, records: &[Record]) {
         let disk = self.disk_mut(node);
         disk.appended.extend_from_slice(records);
         disk.log_growth.on_write(records, disk.written);

@@ -1,8 +1,8 @@
 //! One node's side of the simulated network and clock: the [`Environment`] of its turn.
 //!
 //! It never waits: the world runs a turn when something is due, and everything that arrived is in the inbox. Frames
-//! that the turn sends are queued until it flushes, and carry the time at which they leave: after a sync, that is later
-//! by its duration. Connections follow the node's own protocol ([`Sockets`]), and clients talk to its gateway
+//! that the turn sends are queued until it flushes, and carry the time at which they leave: after a sync on the loop, that
+//! is later by its duration. Connections follow the node's own protocol ([`Sockets`]), and clients talk to its gateway
 //! ([`SimGateway`]). [`Checks`] compares every claim with what the disk holds at that moment.
 
 use super::checks::{Checks, ExpectedReply, KnownQuotas};
@@ -13,6 +13,7 @@ use super::network::Host;
 use super::node::Build;
 use super::report::{Counts, Violation};
 use super::sockets::{Out, Sockets};
+use super::syncs::Syncs;
 use super::transcript::{LineKind, Transcript};
 use super::users::{self, UsersVersion};
 use bytes::{Bytes, BytesMut};
@@ -23,11 +24,11 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 use synod_engine::connections::{Channel, DialFailure, Role};
-use synod_engine::env::Environment;
+use synod_engine::env::{Environment, Synced};
 use synod_engine::event::Event;
 use synod_engine::input::TurnInput;
 use synod_engine::machine::{DamageFinding, Input, Machine, Note, Quota, RequestId};
-use synod_engine::storage::sim::SimDisk;
+use synod_engine::storage::sim::{SimDisk, SimFile};
 use synod_gateway::{Node, Port};
 use synod_paxos::time::{Boottime, Time};
 use synod_paxos::{self as paxos, Message, NodeId};
@@ -107,13 +108,12 @@ pub(super) struct SimEnvironment {
     pub boottime: Clock,
     /// How far the wall clock is ahead of the true date.
     pub wall_clock_error_ms: i64,
-    /// Shortest and longest duration of a sync, microseconds.
-    pub sync_us: (u64, u64),
+    /// The syncs of its log.
+    pub syncs: Syncs,
     build: Build,
     /// A turn reads no further frames after this number of bytes.
     pub read_bytes: usize,
     shared: Shared,
-    disk: SimDisk,
     rng: Rng,
     sockets: Sockets,
     gateway: SimGateway,
@@ -158,14 +158,13 @@ impl SimEnvironment {
             clock,
             boottime: clock,
             wall_clock_error_ms: 0,
-            sync_us: (50, 300),
+            syncs: Syncs::new(disk),
             build: Build {
                 version: PROTOCOL_VERSION_MAX,
                 features: FEATURES,
             },
             read_bytes: usize::MAX,
             shared,
-            disk,
             rng: Rng::with_seed(seed),
             sockets,
             gateway: SimGateway::new(node, others, seed),
@@ -359,13 +358,14 @@ impl SimEnvironment {
         self.heard.values().filter(|at| **at >= since).count()
     }
 
-    /// When its connections need a turn without input, in simulated time.
+    /// When its connections or the end of a sync need a turn, in simulated time.
     pub(super) fn deadline(&self) -> Option<Time> {
         let own = [self.sockets.deadline(), self.gateway.deadline(self.local())]
             .into_iter()
             .flatten();
         own.map(|local| self.clock.when(local))
             .chain(self.slow.values().copied())
+            .chain(self.syncs.ends_at())
             .min()
     }
 
@@ -561,6 +561,7 @@ impl SimEnvironment {
                 paxos::Note::AcceptorRestarted { .. } => "acceptor is back",
                 paxos::Note::CatchesUp { .. } => "catches up",
                 paxos::Note::HandsOver { .. } => "hands over",
+                paxos::Note::DiskTrails { .. } => "leads with a slow disk",
                 paxos::Note::Duels { .. } => "duels",
                 paxos::Note::Grants { .. } => "grants leases",
                 paxos::Note::BoundByLease { .. } => "is bound by a lease",
@@ -571,7 +572,7 @@ impl SimEnvironment {
     }
 }
 
-impl Environment for SimEnvironment {
+impl Environment<SimFile> for SimEnvironment {
     fn now(&mut self) -> Time {
         self.local()
     }
@@ -585,6 +586,7 @@ impl Environment for SimEnvironment {
     }
 
     fn gather(&mut self, machine: &Machine, _: Option<Duration>, inputs: &mut Vec<TurnInput>) -> io::Result<()> {
+        self.syncs.begin_turn();
         self.take_users(machine, inputs);
         let late = self.split_off_late();
         self.read_inbox(machine, inputs);
@@ -603,7 +605,7 @@ impl Environment for SimEnvironment {
     fn send(&mut self, to: NodeId, request_id: u64, frame: Frame) {
         let checked = match &frame {
             Frame::Paxos(message) => {
-                let is_synced = self.disk.is_synced(".log");
+                let is_synced = self.syncs.is_log_synced();
                 let mut checks = self.shared.checks.borrow_mut();
                 checks.on_send((self.node, to), message, self.now, is_synced)
             }
@@ -617,7 +619,7 @@ impl Environment for SimEnvironment {
             self.shared
                 .checks
                 .borrow_mut()
-                .on_proposal(*slot, entry, self.quotas.limit());
+                .on_proposal(*slot, entry, self.quotas.limit(), self.now);
         }
         self.sockets.send(to, request_id, &frame);
     }
@@ -682,17 +684,34 @@ impl Environment for SimEnvironment {
         }
     }
 
-    fn before_sync(&mut self, records: &[Record]) {
-        let (least, most) = self.sync_us;
-        self.now = self.now + Duration::from_micros(self.rng.u64(least..=most));
-        let mut checks = self.shared.checks.borrow_mut();
-        checks.on_append(self.node, records, self.now);
-        for record in records {
-            // A single node sends no ACCEPT.
-            if let Record::Accepted { slot, entry, .. } = record {
-                checks.on_proposal(*slot, entry, self.quotas.limit());
-            }
+    fn requested(&mut self, record: &Record) {
+        // A single node sends no ACCEPT.
+        if let Record::Accepted { slot, entry, .. } = record {
+            let mut checks = self.shared.checks.borrow_mut();
+            checks.on_proposal(*slot, entry, self.quotas.limit(), self.now);
         }
+    }
+
+    fn appended(&mut self, records: &[Record]) {
+        self.shared.checks.borrow_mut().on_append(self.node, records);
+    }
+
+    fn sync(&mut self, file: SimFile) -> Synced<SimFile> {
+        self.syncs.run(file, &mut self.now, &mut self.rng)
+    }
+
+    fn begin_sync(&mut self, file: SimFile) {
+        self.shared.counts.borrow_mut().mark("syncs in the background");
+        let (node, checks) = (self.node, self.shared.checks.borrow());
+        let told = || narrate::records(checks.unsynced(node)).map(|unit| format!("begins to sync: {unit}"));
+        self.shared.transcript.detail(self.now, Host::of(node), told);
+        self.syncs.begin(file, self.now, &mut self.rng);
+    }
+
+    fn end_sync(&mut self, wait: bool) -> Option<Synced<SimFile>> {
+        self.report(self.syncs.check_untouched(self.node));
+        self.now = self.now.max(self.syncs.ends_at().filter(|_| wait).unwrap_or(self.now));
+        self.syncs.end(self.now)
     }
 
     fn sliced(&mut self, _: Duration) {}

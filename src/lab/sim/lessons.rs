@@ -53,7 +53,7 @@ pub struct Lesson {
 }
 
 /// Every lesson, in the order of [`Rules::names`]. The rule `lease-from-sending` has none: a script shows it.
-pub const LESSONS: [Lesson; 27] = [
+pub const LESSONS: [Lesson; 29] = [
     Lesson {
         name: "sync-before-promise",
         rule: "An acceptor syncs a promise to disk before it sends it.",
@@ -61,7 +61,7 @@ pub const LESSONS: [Lesson; 27] = [
         look: "A node promises a ballot and loses power before the promise is on its disk. After the restart it \
                knows only an older ballot and would vote for it, but a new leader already relies on the promise.",
         shows: "promise-survives-restart",
-        seed: 22,
+        seed: 7,
         seeds: 300,
         nodes: 3,
         faults: &[Fault::PowerCutInOperation, Fault::PowerCut, Fault::SlowDisk],
@@ -73,13 +73,49 @@ pub const LESSONS: [Lesson; 27] = [
         overlook: &["sync-before-promise"],
     },
     Lesson {
+        name: "sync-before-own-vote",
+        rule: "A leader counts its own vote only after it is synced, like any other vote.",
+        broken: "It counts its own vote at once.",
+        look: "The leader's disk is slower than that of a follower. With that follower's vote, the leader considers the \
+               slot chosen, although only one disk holds the entry. A power failure at the leader could undo it.",
+        shows: "chosen-needs-quorum",
+        seed: 1,
+        seeds: 300,
+        nodes: 3,
+        faults: &[Fault::SlowDisk],
+        read_lease: Duration::ZERO,
+        watchers: 0,
+        lockers: 0,
+        users: false,
+        fault_seconds: 3,
+        overlook: &[],
+    },
+    Lesson {
+        name: "sync-covers-its-unit",
+        rule: "The end of a sync proves only the records that were written before it began.",
+        broken: "It counts for all records so far, also those that arrived during the sync.",
+        look: "An ACCEPT arrives while its node syncs earlier records. That sync ends, and the node votes for the new \
+               entry, too, which is in its memory alone.",
+        shows: "sync-before-promise",
+        seed: 1,
+        seeds: 300,
+        nodes: 3,
+        faults: &[Fault::SlowDisk],
+        read_lease: Duration::ZERO,
+        watchers: 0,
+        lockers: 0,
+        users: false,
+        fault_seconds: 3,
+        overlook: &[],
+    },
+    Lesson {
         name: "promise-survives-restart",
         rule: "A restarted node reads its promised ballot from disk and keeps the promise.",
         broken: "The restart skips the records of promises.",
         look: "A node promises a ballot and restarts. Then it accepts an entry of an older leader, below its own \
                promise. The new leader relied on that promise.",
         shows: "never-accept-below-promise",
-        seed: 50,
+        seed: 70,
         seeds: 150,
         nodes: 3,
         faults: &[Fault::Duel, Fault::KillInOperation, Fault::CutOneWay, Fault::SlowDisk],
@@ -188,7 +224,7 @@ pub const LESSONS: [Lesson; 27] = [
         look: "A node learns a slot before the previous one and applies it. No other node ever has the resulting \
                state.",
         shows: "same-log-same-state",
-        seed: 1,
+        seed: 2,
         seeds: 20,
         nodes: 3,
         faults: &[Fault::Loss, Fault::Reorder],
@@ -496,7 +532,7 @@ pub const LESSONS: [Lesson; 27] = [
                slot that already belongs to the new voters. None of those has seen it, and they propose another entry \
                for the same slot.",
         shows: "one-chosen-entry-per-slot",
-        seed: 106,
+        seed: 89,
         seeds: 600,
         nodes: 3,
         faults: &[Fault::SlowDisk],

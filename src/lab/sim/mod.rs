@@ -66,6 +66,7 @@ pub mod salvage;
 pub mod scenario;
 pub mod shrink;
 mod sockets;
+mod syncs;
 mod transcript;
 mod users;
 mod watchers;

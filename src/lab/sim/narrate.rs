@@ -356,7 +356,7 @@ pub(super) fn note(note: &Note) -> (String, bool) {
 
 /// The invariants that the checker knows (`docs/invariants.md`), and the reason for each. The last two are no
 /// invariants of the store.
-pub const RULES: [(&str, &str); 58] = [
+pub const RULES: [(&str, &str); 59] = [
     (
         "never-accept-below-promise",
         "a new leader relies on the promise: whatever is accepted below it, the leader does not see",
@@ -537,6 +537,10 @@ pub const RULES: [(&str, &str); 58] = [
     (
         "scrub-finds-damage",
         "damage that is not found in time may destroy the last good copy",
+    ),
+    (
+        "files-between-syncs",
+        "a disk on which a sync hangs would block the event loop",
     ),
     ("sound-disk-starts", "a node must start if its disk is undamaged"),
     ("halt-needs-cause", "no fault explains why the node stopped itself"),

@@ -10,6 +10,7 @@ use super::plan::{Action, Plan, PlannedFault};
 use super::prng::{Prng, Stream};
 use super::queue::{Event, FaultEnd};
 use super::report::Violation;
+use super::syncs::DiskSpeed;
 use super::world::{World, clock_off_by};
 use bytes::Bytes;
 use fastrand::Rng;
@@ -21,8 +22,6 @@ use synod_paxos::time::Time;
 use synod_proto::kv::Op;
 use synod_proto::wire::RequestOp;
 
-/// Normal duration of a sync, microseconds.
-const SYNC_US: (u64, u64) = (50, 300);
 /// Longest stall of a connection, microseconds: below the three seconds after which pings close it.
 const STALL_US: u64 = 2_900_000;
 /// Approximate number of file operations while a node fetches a snapshot.
@@ -271,7 +270,10 @@ impl World {
             }
             Fault::SlowDisk => {
                 self.fault(kind);
-                self.nodes[node].sync_us = (100, 1 << rng.u32(9..21));
+                self.nodes[node].speed = DiskSpeed {
+                    sync_us: (100, 1 << rng.u32(9..21)),
+                    hangs_until: if rng.u8(0..4) == 0 { until } else { Time::ZERO },
+                };
                 self.queue.push(until, Event::FaultEnds(FaultEnd::SlowDisk(node)));
             }
             Fault::MemoryShortage => {
@@ -318,7 +320,7 @@ impl World {
             FaultEnd::Client(client, node) => self.network.set_client_cut(client, node, false),
             FaultEnd::Acceptor(node) => return self.arrive(node, Arrival::Input(Box::new(Input::AcceptorUp))),
             FaultEnd::Duel(node) => return self.set_duel(node, false),
-            FaultEnd::SlowDisk(node) => self.nodes[node].sync_us = SYNC_US,
+            FaultEnd::SlowDisk(node) => self.nodes[node].speed = self.nodes[node].usual_speed,
             FaultEnd::FullDisk(node) => self.free_disk(node),
             FaultEnd::Directory(node) => self.empty_foreign_directory(node),
             FaultEnd::Clock(node) => self.nodes[node].clock.set_rate(self.now, 0),
@@ -342,7 +344,7 @@ impl World {
     /// Ends all faults of a node and its disk.
     pub(super) fn repair_node(&mut self, node: usize) {
         self.free_disk(node);
-        self.nodes[node].sync_us = SYNC_US;
+        self.nodes[node].speed = self.nodes[node].usual_speed;
         self.nodes[node].disk.spare();
         self.nodes[node].ends_in_install = None;
     }

@@ -10,6 +10,7 @@ use super::env::{Shared, SimEnvironment};
 use super::narrate;
 use super::network::Host;
 use super::report::Violation;
+use super::syncs::DiskSpeed;
 use fastrand::Rng;
 use std::fmt;
 use std::time::Duration;
@@ -82,8 +83,11 @@ pub(super) struct SimNode {
     pub wall_clock_error_ms: i64,
     /// Whether an earlier process knew that the cluster is founded.
     pub was_founded: bool,
-    /// Shortest and longest duration of a sync, microseconds.
-    pub sync_us: (u64, u64),
+    /// The speed of its disk now, and without faults.
+    pub speed: DiskSpeed,
+    pub usual_speed: DiskSpeed,
+    /// Whether even a fast disk syncs in the background.
+    pub never_blocks: bool,
     /// Its process; `None`: it is down.
     pub process: Option<Process>,
     /// Whether its machine has power. Without power, dials are not even refused.
@@ -188,7 +192,9 @@ impl SimNode {
             boottime,
             wall_clock_error_ms: 0,
             was_founded: false,
-            sync_us: (50, 300),
+            speed: DiskSpeed::FAST,
+            usual_speed: DiskSpeed::FAST,
+            never_blocks: false,
             process: None,
             has_power: true,
             is_full: false,
@@ -345,6 +351,9 @@ impl SimNode {
         // In one turn a node reads much less than a segment from a connection.
         process.env.read_bytes = self.segment_bytes as usize / 4;
         process.turn.gather_again_after(1);
+        if self.never_blocks {
+            process.turn.never_block();
+        }
         let started = process.turn.start(&mut process.env);
         self.process = Some(process);
         self.busy_until = now;
@@ -369,8 +378,9 @@ impl SimNode {
         process.env.clock = self.clock;
         process.env.boottime = self.boottime;
         process.env.wall_clock_error_ms = self.wall_clock_error_ms;
-        process.env.sync_us = self.sync_us;
+        process.env.syncs.speed = self.speed;
         let ran = process.turn.run(&mut process.env);
+        process.env.syncs.check_untouched(self.id)?;
         let told = std::mem::take(&mut process.env.told_of);
         if let Some(flipped_bit) = &mut self.flipped_bit
             && told.iter().any(|file| file.ends_with(&flipped_bit.name))

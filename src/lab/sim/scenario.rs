@@ -12,6 +12,7 @@ use super::node::StopCause;
 use super::options::Options;
 use super::prng::Prng;
 use super::report::Violation;
+use super::syncs::DiskSpeed;
 use super::transcript::Transcript;
 use super::world::World;
 use std::collections::BTreeMap;
@@ -140,6 +141,25 @@ impl Scenario {
     /// Pauses the process of a node: it does not notice that time passes.
     pub fn pause(&mut self, node: NodeId, span: Duration) {
         self.world.nodes[place(node)].paused_until = self.world.now + span;
+    }
+
+    /// Every sync of this node takes `time`.
+    pub fn set_sync_time(&mut self, node: NodeId, time: Duration) {
+        let micros = time.as_micros() as u64;
+        self.world.nodes[place(node)].speed = DiskSpeed::between(micros, micros);
+    }
+
+    /// Starts a node that was killed.
+    pub fn start(&mut self, node: NodeId) {
+        let started = self.world.start(place(node));
+        self.check(started);
+    }
+
+    /// All clients write for this time, without a pause.
+    pub fn write_for(&mut self, span: Duration) {
+        (0..self.world.clients.len()).for_each(|client| self.world.start_lanes(client));
+        self.run_for(span);
+        self.stop_clients();
     }
 
     /// All nodes.

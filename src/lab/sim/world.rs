@@ -22,6 +22,7 @@ use super::prng::{Prng, Stream};
 use super::queue::{Event, Queue};
 use super::redis_clients::{self, RedisClients};
 use super::report::{Counts, Digest, Report, Violation};
+use super::syncs::DiskSpeed;
 use super::transcript::{LineKind, Transcript};
 use super::users::ChangingUsers;
 use super::watchers::{self, Watches};
@@ -38,6 +39,7 @@ use synod_engine::machine::io::CLOCK_RATE_BOUND_PPM;
 use synod_engine::storage::scrub::Pace;
 use synod_engine::storage::sim::SimDisk;
 use synod_paxos::NodeId;
+use synod_paxos::replica::BACKLOG_BYTES;
 use synod_paxos::time::Time;
 use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
 
@@ -395,6 +397,13 @@ fn nodes(size: usize, options: &Options, pace: Pace, prng: Prng) -> (Vec<SimNode
     let page_bytes = 1 << rng.u32(6..=20);
     // At the real interval, the reports between all pairs of nodes would take most of a run's time.
     let progress_every = Duration::from_millis(if rng.u8(0..16) == 0 { 50 } else { rng.u64(500..2_000) });
+    let backlog_bytes = if rng.bool() { 8 * batch_bytes } else { BACKLOG_BYTES };
+    // Half of the clusters have fast disks that sync on the loop, until a fault slows one down.
+    let (never_blocks, usual_speed) = match rng.u8(0..4) {
+        0 if options.faults.has(Fault::SlowDisk) => (false, DiskSpeed::between(400, rng.u64(1_000..10_000))),
+        0 | 1 => (true, DiskSpeed::FAST),
+        _ => (false, DiskSpeed::FAST),
+    };
     let (founders, mut alpha) = (operator::founders(options), 0);
     let nodes = ids
         .iter()
@@ -406,6 +415,7 @@ fn nodes(size: usize, options: &Options, pace: Pace, prng: Prng) -> (Vec<SimNode
                 window_bytes: 4 * batch_bytes,
                 cache_bytes,
                 part_bytes,
+                backlog_bytes,
                 page_bytes,
                 piece_bytes,
                 progress_every,
@@ -424,6 +434,7 @@ fn nodes(size: usize, options: &Options, pace: Pace, prng: Prng) -> (Vec<SimNode
             let disk = SimDisk::new(rng.u64(..)).named(&id.to_string());
             let clocks = (clock, Clock::new(Time::ZERO, Time(rng.u64(0..1 << 40)), 0));
             let mut node = SimNode::new(settings, (segment_bytes, snapshot_bytes, pace), clocks, disk);
+            (node.never_blocks, node.usual_speed, node.speed) = (never_blocks, usual_speed, usual_speed);
             node.set_list(if usize::from(id.0) <= founders { founders } else { size });
             node
         })

@@ -3,13 +3,15 @@
 use super::Server;
 use crate::limits::{DELAYED_FRAMES_MAX, PEER_BULK_MAX_BYTES, PEER_OUTPUT_MAX_BYTES, PEER_RELAYED_HIGH_BYTES};
 use crate::link::PeerSide;
+use crate::syncer;
 use bytes::Bytes;
 use rustix::time::{ClockId, clock_gettime};
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::io;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use synod_engine::connections::Role;
-use synod_engine::env::{Environment, StorageStatus};
+use synod_engine::env::{Environment, StorageStatus, Synced};
 use synod_engine::event::{Event, FrameSummary, Place};
 use synod_engine::input::TurnInput;
 use synod_engine::machine::{Machine, RequestId};
@@ -61,7 +63,7 @@ impl Delayed {
     }
 }
 
-impl Environment for Server {
+impl Environment<File> for Server {
     fn now(&mut self) -> Time {
         self.read_clock()
     }
@@ -162,12 +164,22 @@ impl Environment for Server {
         self.carry_out_actions();
     }
 
-    fn before_sync(&mut self, records: &[Record]) {
+    fn appended(&mut self, records: &[Record]) {
         self.gateway.monitor().event_log.recorder.append(records);
-        let delay = self.gateway.faults().sync_delay(self.clock);
-        if !delay.is_zero() {
-            std::thread::sleep(delay);
-        }
+    }
+
+    fn sync(&mut self, file: File) -> Synced<File> {
+        let (file, took) = syncer::sync(file, self.gateway.faults().sync_delay(self.clock))?;
+        self.awake_since = self.awake_since.map(|since| since + took);
+        Ok((file, took))
+    }
+
+    fn begin_sync(&mut self, file: File) {
+        self.syncer.begin(file, self.gateway.faults().sync_delay(self.clock));
+    }
+
+    fn end_sync(&mut self, wait: bool) -> Option<Synced<File>> {
+        self.syncer.take(wait)
     }
 
     fn sliced(&mut self, took: Duration) {

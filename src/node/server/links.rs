@@ -1,14 +1,14 @@
 //! Links with peers: queueing frames, closing, and dialling.
 
+use super::Server;
 use super::handshake::dial_failure;
-use super::{RESOLVER, Server};
 use crate::connection::Connection;
 use crate::link::Link;
 use crate::peer_addresses::PeerAddresses;
 use crate::resolver::Resolver;
 use crate::socket;
 use mio::net::TcpStream;
-use mio::{Interest, Token, Waker};
+use mio::{Interest, Token};
 use std::io;
 use std::net::SocketAddr;
 use synod_engine::connections::{DialFailure, Role};
@@ -152,8 +152,7 @@ impl Server {
         let address = address.ok_or_else(|| io::Error::other("its address is not known"))?;
         if address.must_look_up(now, has_failed) {
             if self.resolver.is_none() {
-                let waker = Waker::new(self.poll.registry(), RESOLVER);
-                self.resolver = waker.and_then(Resolver::start).ok();
+                self.resolver = Resolver::start(self.waker.clone()).ok();
             }
             let resolver = self.resolver.as_ref();
             if !resolver.is_some_and(|resolver| resolver.ask(peer, &address.text)) {

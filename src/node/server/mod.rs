@@ -35,14 +35,16 @@ use super::pending_ids::PendingIds;
 use super::resolver::Resolver;
 use super::signals::{self, Signals};
 use super::slab::Slab;
+use super::syncer::Syncer;
 use super::users_file::UsersFile;
 use accept::Listeners;
 use bytes::Bytes;
 use environment::{Delayed, unix_us};
-use mio::{Events, Poll, Token};
+use mio::{Events, Poll, Token, Waker};
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use synod_engine::connections::Connections;
 use synod_engine::input::TurnInput;
@@ -58,7 +60,8 @@ use tls::Tls;
 
 const SIGNALS: Token = Token(0);
 const PARENT: Token = Token(1);
-const RESOLVER: Token = Token(2);
+/// The resolver or the syncer has a result. A poll can have only one waker.
+const HELPERS: Token = Token(2);
 /// The listeners have the tokens from here on, in their order.
 const FIRST_LISTENER: usize = 3;
 /// Lower numbers are tokens of other sources than connections.
@@ -72,8 +75,10 @@ pub struct Server {
     /// The time that the clock last showed. It is read when a part of the turn begins, and after the poll; everything
     /// in between happens at this time.
     clock: Time,
-    /// When the last poll ended, and the time of all syncs up to then.
-    awake_since: Option<(Time, Duration)>,
+    /// When the last poll ended, plus the time that the loop has waited for syncs since.
+    awake_since: Option<Time>,
+    waker: Arc<Waker>,
+    syncer: Syncer,
     config: Config,
     /// Maximum number of open connections of all kinds. The remaining descriptors are for files.
     sockets_max: usize,
@@ -156,6 +161,8 @@ impl Server {
         let users = config.users.as_deref().map(|path| UsersFile::open(path, Time::ZERO));
         let (users_file, users) = users.transpose().map_err(ServerError::Users)?.unzip();
         let poll = Poll::new().map_err(ServerError::System)?;
+        let waker = Arc::new(Waker::new(poll.registry(), HELPERS).map_err(ServerError::System)?);
+        let syncer = Syncer::start(waker.clone()).map_err(ServerError::System)?;
         let listeners = Listeners::open(config, poll.registry())?;
         let mut gateway = Gateway::new(config.clone(), users, seed, unix_us());
         listeners
@@ -169,6 +176,8 @@ impl Server {
             origin: Instant::now(),
             clock: Time::ZERO,
             awake_since: None,
+            waker,
+            syncer,
             config: config.clone(),
             sockets_max,
             listeners,
@@ -249,9 +258,8 @@ impl Server {
 
     /// Measures how long the loop was busy since the last poll. A sync waits for the disk.
     fn measure_turn(&mut self) {
-        if let Some((since, synced)) = self.awake_since {
-            let waited = self.gateway.monitor().metrics.syncs.sum() - synced;
-            let took = self.time().since(since).saturating_sub(waited);
+        if let Some(since) = self.awake_since {
+            let took = self.time().since(since);
             self.gateway.monitor().metrics.turn_times.record(took);
         }
     }
@@ -294,7 +302,7 @@ impl Server {
         self.measure_turn();
         self.poll_all(wait, machine.awaits_few_reads_only())?;
         let now = self.clock;
-        self.awake_since = Some((now, self.gateway.monitor().metrics.syncs.sum()));
+        self.awake_since = Some(now);
         self.gateway.after_poll(now, unix_us());
         self.accept_all(machine, now);
         self.carry_out_actions();
@@ -433,7 +441,7 @@ impl Server {
             }
             PARENT if event.closed => self.end("the launcher is gone"),
             PARENT => {}
-            RESOLVER => self.take_resolved(now),
+            HELPERS => self.take_resolved(now),
             Token(token) if token < FIRST_CONNECTION as usize => self.listeners.note_ready(token - FIRST_LISTENER),
             Token(number) => {
                 let number = number as u64;

@@ -1,6 +1,6 @@
 //! Campaigns: pre-vote, phase 1, winning and losing.
 
-use super::{AfterSync, Proposer, REACH_SLOTS, Replica};
+use super::{Claim, Proposer, REACH_SLOTS, Replica};
 use crate::election::PreVote;
 use crate::message::Promise;
 use crate::outbox::{Note, Outbox, PeerFault, Write};
@@ -12,8 +12,8 @@ impl Replica {
     /// No leader is heard, or a backoff has ended. A pre-vote comes first, so that a node which returns from a
     /// partition deposes no leader.
     pub(super) fn start_pre_vote(&mut self, now: Time, out: &mut Outbox) {
-        if !self.may_lead() {
-            // It is no voter, is not founded, has lost its state, or has a wrong state.
+        if !self.may_lead() || self.is_stalled(now) {
+            // It is no voter, is not founded, has lost its state, has a wrong state, or could not sync a ballot.
             self.lose_silent_leader(out);
             return self.election.wait_for_leader(now);
         }
@@ -177,8 +177,8 @@ impl Replica {
             phase1: Phase1::new(ballot, from_slot, Time(u64::MAX)),
             keeps_clients,
         };
-        self.election.begin_attempt(now);
-        self.run_after_sync(AfterSync::BallotUsed { ballot }, out);
+        self.election.begin_ballot(now);
+        self.run_after_sync(Claim::BallotUsed { ballot }, out);
     }
 
     /// A ballot above all that this node has used, promised or seen (`use-ballots-once`).
@@ -202,6 +202,7 @@ impl Replica {
             return; // the ballot was left, and is never used again
         }
         phase1.is_durable = true;
+        self.election.on_ballot_synced(now);
         self.send_prepare(now, out);
         self.add_own_promise(now, ballot, out);
     }
@@ -312,12 +313,17 @@ impl Replica {
 
     /// Repeats PREPARE to nodes whose promise is missing. Gives up at the deadline.
     pub(super) fn tick_candidate(&mut self, now: Time, out: &mut Outbox) {
-        if now >= self.election.deadline() {
-            return self.lose_election(now, "no quorum promised in time".into(), out);
-        }
-        let Proposer::Candidate { phase1, .. } = &mut self.proposer else {
+        let Proposer::Candidate { phase1, keeps_clients } = &mut self.proposer else {
             return;
         };
+        if now >= self.election.deadline() {
+            if phase1.is_durable {
+                return self.lose_election(now, "no quorum promised in time".into(), out);
+            }
+            // The next ballot would wait for the same disk. Clients are better off at another node.
+            *keeps_clients = false;
+            self.election.begin_attempt(now);
+        }
         if phase1.is_durable && now >= phase1.resend_at {
             phase1.next_attempt();
             let ballot = phase1.ballot;

@@ -197,6 +197,10 @@ impl Replica {
             (self.catch_up.request, self.catch_up.is_logged) = (None, false);
             return;
         }
+        if self.is_backlogged() {
+            self.catch_up.request = None; // the next watermark tries again
+            return;
+        }
         let last = match self.catch_up.request {
             Some(asked) if now < asked.until => return,
             Some(silent) => Some(silent.peer),

@@ -2,9 +2,10 @@
 //! * `leader-needs-quorum`: A leader that has heard no quorum for an election timeout steps down.
 
 use super::leases::HeldLease;
-use super::{AfterSync, Config, Proposer, RESEND_BYTES, Replica, Role};
+use super::slow_disk::VoteLag;
+use super::{Claim, Config, Proposer, RESEND_BYTES, Replica, Role};
 use crate::election::PreVote;
-use crate::message::{Heartbeat, HeartbeatAck};
+use crate::message::{Confirmation, Heartbeat, HeartbeatAck};
 use crate::outbox::{Note, Outbox, Write};
 use crate::proposer::{Phase2, QuorumReport};
 use crate::rounds::{LastHeard, Rounds};
@@ -26,6 +27,7 @@ pub(super) struct Leader {
     pub(super) challenge: Option<(PreVote, Time)>,
     /// The lease of this ballot.
     pub(super) held: HeldLease,
+    pub(super) lag: VoteLag,
     heard: LastHeard,
     since: Time,
     /// When the last new entry was proposed.
@@ -170,6 +172,7 @@ impl Replica {
             rounds: Rounds::default(),
             challenge: None,
             held: HeldLease::default(),
+            lag: VoteLag::default(),
             heard: LastHeard::all(&self.config.membership, now),
             since: now,
             last_entry_at: now,
@@ -248,9 +251,24 @@ impl Replica {
         for node in self.others() {
             out.send(node, message.clone());
         }
-        if self.votes() && self.accept(ballot, slot, &entry, out) {
-            self.run_after_sync(AfterSync::OwnVote { ballot, slot }, out);
+        self.accept_own(ballot, slot, &entry, out);
+    }
+
+    /// The leader's acceptor votes like any other, after its sync (`sync-before-own-vote`). A quorum of others chooses the
+    /// entry without it.
+    fn accept_own(&mut self, ballot: Ballot, slot: Slot, entry: &Entry, out: &mut Outbox) {
+        if !self.votes() || !self.accept(ballot, slot, entry, out) {
+            return;
         }
+        if let Proposer::Leader(leader) = &mut self.proposer {
+            leader.lag.on_own_accept(slot);
+        }
+        let record = if self.config.rules.sync_before_own_vote {
+            out.written()
+        } else {
+            0
+        };
+        self.claims.push(record, Claim::OwnVote { ballot, slot });
     }
 
     fn accept_message(&self, ballot: Ballot, slot: Slot, entry: Entry) -> Message {
@@ -266,7 +284,12 @@ impl Replica {
 
     /// This node's own vote is durable (`sync-before-promise`).
     pub(super) fn on_own_vote(&mut self, now: Time, ballot: Ballot, slot: Slot, out: &mut Outbox) {
-        if self.role() == Role::Leader(ballot) && self.votes() {
+        let Some(leader) = self.proposer.leader_of(ballot) else {
+            return;
+        };
+        let Config { membership, timing, .. } = &self.config;
+        leader.lag.on_own_vote(now, membership, slot, timing.heartbeat);
+        if self.votes() {
             self.add_votes(now, self.config.node, slot, slot, out);
         }
     }
@@ -283,17 +306,20 @@ impl Replica {
         voter: &Voter,
         out: &mut Outbox,
     ) {
-        if !self.counts(from, voter) || self.role() != Role::Leader(ballot) {
+        let counts = self.counts(from, voter);
+        let Some(leader) = self.proposer.leader_of(ballot) else {
+            return;
+        };
+        // A vote can only be for a slot that was proposed.
+        let last = last.min(leader.phase2.next_slot.prev());
+        leader.lag.on_vote(now, &self.config.membership, from, last);
+        if !counts {
             return;
         }
-        if let Proposer::Leader(leader) = &mut self.proposer {
-            leader.heard.hear(from, now);
-            // A vote can only be for a slot that was proposed.
-            let last = last.min(leader.phase2.next_slot.prev());
-            self.incarnations.note_vote(from, ballot, last);
-            leader.rounds.voted(&self.config.membership, from, last);
-            self.renew_lease();
-        }
+        leader.heard.hear(from, now);
+        self.incarnations.note_vote(from, ballot, last);
+        leader.rounds.voted(&self.config.membership, from, last);
+        self.renew_lease();
         self.add_votes(now, from, first, last, out);
     }
 
@@ -434,6 +460,28 @@ impl Replica {
         self.tick_catch_up(now, out);
     }
 
+    /// What this node can confirm now, under the conditions of a heartbeat's answer.
+    pub fn confirmation(&self) -> Option<Confirmation> {
+        // After a switch, a node follows the last leader until it hears its new ballot.
+        let is_current =
+            |ballot: &Ballot| ballot.config() == self.config.membership.number && *ballot >= self.promised();
+        let ballot = self.leader().filter(|ballot| self.votes() && is_current(ballot))?;
+        let voter = self.voter();
+        Some(Confirmation { ballot, voter })
+    }
+
+    /// `confirm-reads`: whether this leader and the voter `from` are a quorum that has promised no higher ballot. That
+    /// holds only for reads that had arrived at `from` when it sent `confirmation`, and grants no lease.
+    pub fn is_confirmed_by(&mut self, from: NodeId, confirmation: &Confirmation) -> bool {
+        let members = &self.config.membership;
+        self.role() == Role::Leader(confirmation.ballot)
+            && self.votes()
+            && members.contains(from)
+            && members.suffice(2)
+            && self.may_confirm_reads()
+            && self.counts(from, &confirmation.voter)
+    }
+
     /// The last slot to fetch. A leader fetches only slots that phase 1 reported as chosen. The slots above are chosen
     /// by votes at its own ballot.
     pub(super) fn fetch_limit(&self) -> Slot {
@@ -521,8 +569,8 @@ impl Replica {
             }
             let voted = self.config.membership.has(open.votes, self.config.node);
             // This node's own acceptor may have restarted, or have disk space again.
-            if !voted && self.votes() && self.accept(ballot, slot, &open.entry, out) {
-                self.run_after_sync(AfterSync::OwnVote { ballot, slot }, out);
+            if !voted && !self.is_backlogged() {
+                self.accept_own(ballot, slot, &open.entry, out);
             }
         }
     }
@@ -707,7 +755,7 @@ impl Replica {
         slot >= leader.phase2.next_slot || open.is_some_and(|open| open != entry)
     }
 
-    /// Learns a chosen entry, and writes it unless this node's own vote for it is on disk. False if the disk has no
+    /// Learns a chosen entry, and writes it unless the record of this node's own vote holds it. False if the disk has no
     /// space for it. Nothing has changed then.
     pub(super) fn learn_from_peer(&mut self, slot: Slot, entry: &Entry, out: &mut Outbox) -> bool {
         let is_on_disk = self

@@ -1,8 +1,7 @@
 //! The replica: the three roles of one node together, with time and durability.
 //!
 //! It owns the [`Acceptor`], the `Learner` and, while it campaigns or leads, the proposer's `Phase1` or `Phase2`,
-//! and routes messages between them and the peers. Messages and votes that claim something durable wait in one queue
-//! until all records written before them are synced. Invariants:
+//! and routes messages between them and the peers. Invariants:
 //! * `sync-before-promise`: PREPARE, PROMISE, ACCEPTED and this node's own promise and votes wait for the sync of what
 //!   they claim.
 //! * `nonvoter-stays-silent`: A node that may not vote (a learner, not founded, state lost, acceptor failed) sends no promise, no
@@ -13,18 +12,22 @@
 //! * `votes`: the answers of the acceptor. `campaign`: pre-vote and phase 1. `leader`: phase 2, heartbeats, step-down.
 //! * `leases`: leases, granted and held. `catch_up`: watermarks and missing entries. `state_recovery`: lost durable
 //!   state. `reconfiguration`: the α window, and the switch to other members.
+//! * `claims`: what waits for a sync. `slow_disk`: what happens if that takes long.
 
 mod campaign;
 mod catch_up;
+mod claims;
 mod leader;
 mod leases;
 mod reconfiguration;
+mod slow_disk;
 mod state_recovery;
 #[cfg(test)]
 mod tests;
 mod votes;
 
 pub use leader::PeerProgress;
+pub use slow_disk::SlowLeader;
 
 use super::acceptor::{AHEAD_SLOTS_MAX, Acceptor, Vote};
 use super::digests::{Digests, Health};
@@ -40,8 +43,9 @@ use super::{Ballot, Entry, EntryKind, Incarnation, LogTime, Membership, Message,
 use crate::rules::Rules;
 use crate::time::{SuspendDetector, Time};
 use catch_up::CatchUp;
+use claims::{Claim, Claims};
 use leader::Leader;
-use std::collections::VecDeque;
+use slow_disk::Backlog;
 use std::time::Duration;
 
 /// The value of [`Config::part_bytes`] in a node.
@@ -50,8 +54,9 @@ pub const PART_BYTES: usize = 1 << 20;
 /// Correct peers are not affected, because an acceptor at its limit of [`AHEAD_SLOTS_MAX`] accepts no further slot
 /// anyway. Without the limit, one message with a slot near 2^62 would make a new leader fill all slots up to it.
 pub(crate) const REACH_SLOTS: u64 = 16 * AHEAD_SLOTS_MAX as u64;
-/// Upper bound for the size of a record on disk, without the entry's body.
-const RECORD_BYTES: u64 = 64;
+/// The value of [`Config::backlog_bytes`] in a node: twice the entries that a leader keeps open.
+pub const BACKLOG_BYTES: usize = 8 << 20;
+const RECORD_BYTES: u64 = super::outbox::RECORD_BYTES as u64;
 /// Limit for the bytes of entries that one retry sends to one peer. The next retry sends the rest.
 pub(crate) const RESEND_BYTES: usize = 4 << 20;
 
@@ -79,6 +84,8 @@ pub struct Config {
     /// Limit for the bytes of entries in one part of a promise and in one CHOSEN message. One entry always fits. At
     /// most [`PART_BYTES`], for which frames have space.
     pub part_bytes: usize,
+    /// With this many bytes of records and claims waiting for the disk, the node takes on no further entries.
+    pub backlog_bytes: usize,
     /// Seed of the replica's own generator.
     pub seed: u64,
     /// Makes the no-op that fills a gap. Paxos agrees on opaque entries and cannot encode one.
@@ -96,6 +103,15 @@ enum Proposer {
     Candidate { phase1: Phase1, keeps_clients: bool },
     /// Leads.
     Leader(Box<Leader>),
+}
+
+impl Proposer {
+    fn leader_of(&mut self, ballot: Ballot) -> Option<&mut Leader> {
+        match self {
+            Proposer::Leader(leader) if leader.phase2.ballot == ballot => Some(leader),
+            _ => None,
+        }
+    }
 }
 
 /// The role of a node, as others see it.
@@ -139,15 +155,6 @@ pub struct HardState {
     pub chosen_upto: Slot,
 }
 
-/// An action that waits until the records before it are durable (`sync-before-promise`).
-#[derive(Clone, Debug)]
-enum AfterSync {
-    Send { to: NodeId, message: Message },
-    OwnVote { ballot: Ballot, slot: Slot },
-    BallotUsed { ballot: Ballot },
-    Recovered,
-}
-
 /// The part of one node in agreement.
 #[derive(Clone, Debug)]
 pub struct Replica {
@@ -168,7 +175,8 @@ pub struct Replica {
     used: Ballot,
     /// The highest ballot seen in any message. The next ballot that this node uses is above it.
     highest_seen: Ballot,
-    after_sync: VecDeque<(u64, AfterSync)>,
+    claims: Claims,
+    backlog: Backlog,
     may_vote: bool,
     /// The incarnation of this node that the configuration names; `None`: this node is no voter.
     named: Option<Incarnation>,
@@ -207,7 +215,8 @@ impl Replica {
             freshness: Freshness::default(),
             used: Ballot::ZERO,
             highest_seen: Ballot::ZERO,
-            after_sync: VecDeque::new(),
+            claims: Claims::default(),
+            backlog: Backlog::default(),
             may_vote: false,
             named: Some(config.incarnation).filter(|_| config.membership.contains(config.node)),
             recovered_in: None,
@@ -378,7 +387,7 @@ impl Replica {
 
     /// Handles a message of a peer.
     pub fn on_message(&mut self, now: Time, from: NodeId, message: Message, out: &mut Outbox) {
-        if !self.accepts_message(from, &message) {
+        if !self.accepts_message(from, &message) || self.drops_for_backlog(&message) {
             return;
         }
         match message {
@@ -473,18 +482,15 @@ impl Replica {
     pub fn release(&mut self, now: Time, out: &mut Outbox) {
         self.finish_recovery(out);
         self.use_window(now, out);
-        let up_to = out.synced();
-        while self.after_sync.front().is_some_and(|(record, _)| *record <= up_to) {
-            let Some((_, claim)) = self.after_sync.pop_front() else {
-                break;
-            };
+        while let Some(claim) = self.claims.pop_durable(out.synced()) {
             match claim {
-                AfterSync::Send { to, message } => out.send(to, message),
-                AfterSync::OwnVote { ballot, slot } => self.on_own_vote(now, ballot, slot, out),
-                AfterSync::BallotUsed { ballot } => self.on_ballot_used(now, ballot, out),
-                AfterSync::Recovered => self.on_recovered(out),
+                Claim::Send { to, message } => out.send(to, message),
+                Claim::OwnVote { ballot, slot } => self.on_own_vote(now, ballot, slot, out),
+                Claim::BallotUsed { ballot } => self.on_ballot_used(now, ballot, out),
+                Claim::Recovered => self.on_recovered(out),
             }
         }
+        self.update_backlog(now, out);
     }
 
     /// The end of a turn's inputs. If a vote is written in this turn, the watermark is written, too: it then needs no
@@ -777,8 +783,8 @@ impl Replica {
     }
 
     /// Runs `claim` once all records written so far are durable (`sync-before-promise`).
-    fn run_after_sync(&mut self, claim: AfterSync, out: &mut Outbox) {
-        self.after_sync.push_back((out.written(), claim));
+    fn run_after_sync(&mut self, claim: Claim, out: &mut Outbox) {
+        self.claims.push(out.written(), claim);
     }
 
     /// The voters, without this node.

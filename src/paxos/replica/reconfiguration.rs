@@ -9,7 +9,7 @@
 //!   this configuration.
 //! * `learner-never-counts`: A learner counts in no quorum, grants no lease, is no witness and never leads.
 
-use super::{AfterSync, Proposer, Replica};
+use super::{Claim, Proposer, Replica};
 use crate::configuration::{Announcement, Configuration, Configurations};
 use crate::outbox::{Note, Outbox};
 use crate::time::Time;
@@ -55,8 +55,7 @@ impl Replica {
         self.config.membership = membership;
         self.observe(Ballot::floor(next.number));
         self.recovery = None;
-        self.after_sync
-            .retain(|(_, claim)| !matches!(claim, AfterSync::Recovered));
+        self.claims.retain(|claim| !matches!(claim, Claim::Recovered));
         self.digests.forget_peers();
         self.grants.release_all();
         self.catch_up.forget_sources_upto(next.number);

@@ -2,7 +2,7 @@
 //! ([`crate::recovery`]). Invariant:
 //! * `recover-from-the-whole`: Only a node that votes in the same configuration answers.
 
-use super::{AcceptorState, AfterSync, Proposer, RECORD_BYTES, Replica};
+use super::{AcceptorState, Claim, Proposer, RECORD_BYTES, Replica};
 use crate::message::RecoverAnswer;
 use crate::outbox::{Note, Outbox, Write};
 use crate::promises::QuorumReport;
@@ -41,7 +41,7 @@ impl Replica {
     /// This node has lost its durable state. It drops all claims that were not sent, and stops leading.
     pub fn on_state_lost(&mut self, now: Time, out: &mut Outbox) {
         (self.may_vote, self.recovery) = (false, None);
-        self.after_sync.clear();
+        self.claims.retain(|_| false);
         match self.proposer {
             Proposer::Leader(_) => self.step_down(now, "its memory is lost".into(), out),
             Proposer::PreCandidate(_) | Proposer::Candidate { .. } => self.proposer = Proposer::Follower,
@@ -125,7 +125,7 @@ impl Replica {
                 promise,
             };
             let message = Message::RecoverAnswer(answer);
-            self.run_after_sync(AfterSync::Send { to: from, message }, out);
+            self.run_after_sync(Claim::Send { to: from, message }, out);
         }
     }
 
@@ -222,7 +222,7 @@ impl Replica {
             recovery.stage = Stage::Closing;
             let config = self.config.membership.number;
             out.write(Write::Recovered { config });
-            self.run_after_sync(AfterSync::Recovered, out);
+            self.run_after_sync(Claim::Recovered, out);
         }
     }
 

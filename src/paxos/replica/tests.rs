@@ -29,6 +29,7 @@ fn replica(node: u16) -> Replica {
         read_lease_ppm: None,
         cache_bytes: 1 << 20,
         part_bytes: PART_BYTES,
+        backlog_bytes: usize::MAX,
         seed: 1,
         noop: || entry(b"noop"),
     });

@@ -1,6 +1,7 @@
 //! The replica as an acceptor: promises, votes and refusals, and the failure and restart of the acceptor.
 
-use super::{AcceptorState, AfterSync, Proposer, Replica};
+use super::slow_disk::VoteLag;
+use super::{AcceptorState, Claim, Proposer, Replica};
 use crate::acceptor::{Acceptor, Change};
 use crate::message::{AcceptedEntry, Promise};
 use crate::outbox::{Note, Outbox, Output, PeerFault, Write};
@@ -33,7 +34,7 @@ impl Replica {
         for promise in self.promise_parts(ballot, attempt, from_slot) {
             let (to, message) = (from, Message::Promise(promise));
             if self.config.rules.sync_before_promise {
-                self.run_after_sync(AfterSync::Send { to, message }, out);
+                self.run_after_sync(Claim::Send { to, message }, out);
             } else {
                 out.send(to, message);
             }
@@ -213,38 +214,16 @@ impl Replica {
         }
     }
 
-    /// Sends ACCEPTED after the sync. Votes for neighbouring slots that wait together are sent as one message.
+    /// Sends ACCEPTED after the sync.
     fn send_accepted(&mut self, to: NodeId, ballot: Ballot, slot: Slot, out: &mut Outbox) {
         let voter = self.voter();
-        if let Some((
-            record,
-            AfterSync::Send {
-                to: before,
-                message:
-                    Message::Accepted {
-                        ballot: at,
-                        last,
-                        voter: by,
-                        ..
-                    },
-            },
-        )) = self.after_sync.back_mut()
-            && (*before, *at, last.next()) == (to, ballot, slot)
-            // A vote names the newest incarnations that its node knows, so votes from before and after a change are not
-            // joined.
-            && *by == voter
-        {
-            *last = slot;
-            *record = out.written();
-            return;
-        }
         let message = Message::Accepted {
             ballot,
             first: slot,
             last: slot,
             voter,
         };
-        self.run_after_sync(AfterSync::Send { to, message }, out);
+        self.run_after_sync(Claim::Send { to, message }, out);
     }
 
     /// The acceptor fails and loses its memory. The proposer and the learner continue.
@@ -254,8 +233,11 @@ impl Replica {
         }
         self.acceptor = AcceptorState::Down;
         // The claims of the failed acceptor are never sent. Used ballots belong to the proposer.
-        self.after_sync
-            .retain(|(_, claim)| matches!(claim, AfterSync::BallotUsed { .. } | AfterSync::Recovered));
+        self.claims
+            .retain(|claim| matches!(claim, Claim::BallotUsed { .. } | Claim::Recovered));
+        if let Proposer::Leader(leader) = &mut self.proposer {
+            leader.lag = VoteLag::default();
+        }
         out.note(Note::AcceptorFailed);
     }
 

@@ -8,7 +8,7 @@ use super::configuration::{put_optional_number, take_optional_number};
 use super::frame::{ACCEPTED_SLOTS_MAX, FrameType};
 use super::hello::take_member_count;
 use synod_paxos::message::{
-    AcceptedEntry, Heartbeat, HeartbeatAck, HeartbeatId, Promise, ReadPositionId, RecoverAnswer,
+    AcceptedEntry, Confirmation, Heartbeat, HeartbeatAck, HeartbeatId, Promise, ReadPositionId, RecoverAnswer,
 };
 use synod_paxos::{Ballot, Entry, Incarnation, LogTime, Message, NodeId, PeerIdentity, Slot, Start, Voter};
 
@@ -95,7 +95,13 @@ pub(super) fn put_message(message: &Message, out: &mut Writer<'_>) {
             entries.iter().for_each(|entry| entry.put(out));
         }
         Message::HandOver { ballot } | Message::Release { ballot } => ballot.put(out),
-        Message::ReadPosition { ask } => ask.put(out),
+        Message::ReadPosition { ask, confirmation } => {
+            ask.put(out);
+            if let Some(Confirmation { ballot, voter }) = confirmation {
+                ballot.put(out);
+                voter.put(out);
+            }
+        }
         Message::ReadPositionAnswer {
             ask,
             ballot,
@@ -180,6 +186,11 @@ pub(super) fn take_message(frame_type: FrameType, from: &mut Reader<'_>) -> Resu
         },
         FrameType::ReadPosition => Message::ReadPosition {
             ask: ReadPositionId::take(from, "ask")?,
+            confirmation: take_optional(from, |from| {
+                let ballot = Ballot::take(from, "ballot")?;
+                let voter = Voter::take(from, "voter")?;
+                Ok(Confirmation { ballot, voter })
+            })?,
         },
         FrameType::ReadPositionAnswer => Message::ReadPositionAnswer {
             ask: ReadPositionId::take(from, "ask")?,

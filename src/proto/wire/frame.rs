@@ -302,6 +302,9 @@ pub fn needs(frame: &Frame) -> u64 {
         Frame::Paxos(Message::HeartbeatAck(ack)) if ack.unix_ms.is_some() => hello::FEATURE_CLOCKS,
         Frame::Paxos(Message::ReadPositionAnswer { log_time: Some(_), .. })
         | Frame::Forward { heartbeat: Some(_), .. } => hello::FEATURE_CLOCKS,
+        Frame::Paxos(Message::ReadPosition {
+            confirmation: Some(_), ..
+        }) => hello::FEATURE_READ_CONFIRMATION,
         _ => 0,
     };
     FrameType::of(frame).needs() | fields
@@ -314,6 +317,7 @@ pub fn without_unknown_fields(mut message: Message, knows: impl Fn(u64) -> bool)
         Message::Heartbeat(heartbeat) if !knows(hello::FEATURE_LOG_TIME) => heartbeat.log_time = None,
         Message::HeartbeatAck(ack) if !knows(hello::FEATURE_CLOCKS) => ack.unix_ms = None,
         Message::ReadPositionAnswer { log_time, .. } if !knows(hello::FEATURE_CLOCKS) => *log_time = None,
+        Message::ReadPosition { confirmation, .. } if !knows(hello::FEATURE_READ_CONFIRMATION) => *confirmation = None,
         _ => {}
     }
     message

@@ -40,6 +40,8 @@ pub const FEATURE_DEBUG: u64 = 64;
 /// Feature bit: the node reads the optional last fields of HEARTBEAT_ACK, READ_POSITION_ANSWER and FORWARD. Every build
 /// that knows version 3 has it.
 pub const FEATURE_CLOCKS: u64 = 128;
+/// Feature bit: the node reads the confirmation at the end of a READ_POSITION. Others are sent none.
+pub const FEATURE_READ_CONFIRMATION: u64 = 256;
 /// Feature bit: the node reads PROGRESS.
 pub const FEATURE_PROGRESS: u64 = 1024;
 /// Feature bits that every node of this build offers.
@@ -50,6 +52,7 @@ pub const FEATURES: u64 = FEATURE_RECOVERY
     | FEATURE_LOG_TIME
     | FEATURE_DEBUG
     | FEATURE_CLOCKS
+    | FEATURE_READ_CONFIRMATION
     | FEATURE_PROGRESS;
 
 /// Longest lease: after the loss of a leader, the cluster may be unavailable for this time.

@@ -10,6 +10,7 @@ use synod_paxos::{Announcement, NodeId, Slot};
 const RECOVERING: u8 = 1;
 const DIVERGED: u8 = 2;
 const STOPPING: u8 = 4;
+const STALLED: u8 = 8;
 
 /// The report of one member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -24,6 +25,8 @@ pub struct Progress {
     pub is_diverged: bool,
     /// It is shutting down.
     pub is_stopping: bool,
+    /// A sync of its log has run for an election timeout.
+    pub is_stalled: bool,
     /// Its clock that counts suspension, milliseconds. Only the sender can interpret it.
     pub clock_ms: u64,
     /// Its memory quota, bytes; `u64::MAX`: none.
@@ -42,7 +45,8 @@ pub(super) fn put_progress(progress: &Progress, out: &mut Writer<'_>) {
     out.u64(progress.free_bytes);
     out.u8(bit(progress.is_recovering, RECOVERING)
         | bit(progress.is_diverged, DIVERGED)
-        | bit(progress.is_stopping, STOPPING));
+        | bit(progress.is_stopping, STOPPING)
+        | bit(progress.is_stalled, STALLED));
     out.u64(progress.clock_ms);
     out.u64(progress.quota_bytes);
     out.u32(progress.sync_median_us);
@@ -53,7 +57,7 @@ pub(super) fn put_progress(progress: &Progress, out: &mut Writer<'_>) {
 pub(super) fn take_progress(from: &mut Reader<'_>) -> Result<Progress, DecodeError> {
     let (applied, free_bytes) = (Slot::take(from, "applied")?, from.u64("free_bytes")?);
     let health = match from.u8("health")? {
-        health if health & !(RECOVERING | DIVERGED | STOPPING) == 0 => health,
+        health if health & !(RECOVERING | DIVERGED | STOPPING | STALLED) == 0 => health,
         byte => return Err(DecodeError::Unknown { field: "health", byte }),
     };
     Ok(Progress {
@@ -62,6 +66,7 @@ pub(super) fn take_progress(from: &mut Reader<'_>) -> Result<Progress, DecodeErr
         is_recovering: health & RECOVERING != 0,
         is_diverged: health & DIVERGED != 0,
         is_stopping: health & STOPPING != 0,
+        is_stalled: health & STALLED != 0,
         clock_ms: from.count("clock_ms")?,
         quota_bytes: from.u64("quota_bytes")?,
         sync_median_us: from.u32("sync_median_us")?,

@@ -141,7 +141,13 @@ pub(super) fn message(of: &Message) -> Value {
             "chosen_upto": chosen_upto.0,
         }),
         Message::HandOver { ballot } | Message::Release { ballot } => json!({ "ballot": ballot.to_string() }),
-        Message::ReadPosition { ask } => json!({ "start": hex(ask.start), "ask": ask.number }),
+        Message::ReadPosition { ask, confirmation } => {
+            let mut fields = json!({ "start": hex(ask.start), "ask": ask.number });
+            if let Some(confirmation) = confirmation {
+                fields["ballot"] = confirmation.ballot.to_string().into();
+            }
+            fields
+        }
         Message::ReadPositionAnswer {
             ask,
             ballot,

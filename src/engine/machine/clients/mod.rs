@@ -33,6 +33,7 @@ use crate::kv::{Command, Op, SessionRef, State};
 use read_queue::{Lookup, Read};
 use relays::{Relay, Relays};
 use std::time::Duration;
+use synod_paxos::message::Confirmation;
 use synod_paxos::time::Time;
 use synod_paxos::{Entry, EntryKind, NodeId, Outbox, Role, Slot};
 use synod_proto::wire::hello::{FEATURE_CLOCKS, FEATURE_READ_POSITIONS};
@@ -269,6 +270,7 @@ impl Clients {
         &mut self,
         now: Time,
         agreement: &Agreement<'_>,
+        confirmation: impl FnOnce() -> Option<Confirmation>,
         out: &mut Outbox,
         effects: &mut Vec<Effect>,
     ) {
@@ -280,7 +282,9 @@ impl Clients {
             // `busy` and stay.
             None => self.reads.refuse_all(agreement.why_no_leader(), agreement, effects),
             Some(_) if !self.reads.need_index(now) => {}
-            Some(leader) if has_read_index(leader, agreement) => self.reads.request_index(now, leader, out),
+            Some(leader) if has_read_index(leader, agreement) => {
+                self.reads.request_index(now, leader, confirmation(), out)
+            }
             Some(_) => self.forward_reads(now, agreement, effects),
         }
     }

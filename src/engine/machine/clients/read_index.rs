@@ -4,7 +4,10 @@
 //! leader handles the request like a read of its own: it notes the chosen prefix, confirms that it still leads, and
 //! answers once it has applied that prefix. Every write that was acknowledged before the request is at or below the
 //! slot in the answer. The other node applies up to that slot and then answers its reads. Source: Ongaro's thesis,
-//! section 6.4, "Processing read-only queries more efficiently". Invariants:
+//! section 6.4, "Processing read-only queries more efficiently".
+//!
+//! A voter's request also confirms the leader. Where two voters are a quorum, the leader then needs no round, and the read
+//! takes one round trip. Invariants:
 //! * `read-index-requested-after-reads`: A request leaves after the arrival of all reads that wait under its number or
 //!   a lower one. So an answer holds for all of these, whichever leader sends it and however late, and for no others.
 //! * `read-index-request-names-start`: A request names the start of the process that sent it. An answer to an earlier
@@ -129,6 +132,23 @@ impl PendingReadIndex {
         }
     }
 
+    /// Adds a request that needs no round. It goes before those that wait for one.
+    pub(super) fn push_confirmed(&mut self, from: NodeId, request: ReadPositionId, index: Slot) {
+        if self.len() < PENDING_MAX {
+            let place = self.confirming.partition_point(|waiting| waiting.round == 0);
+            let round = 0;
+            self.confirming.insert(
+                place,
+                Confirming {
+                    from,
+                    request,
+                    round,
+                    index,
+                },
+            );
+        }
+    }
+
     /// All new requests are answered once `round`, which began after they arrived, is confirmed and `index` is applied.
     pub(super) fn begin_round(&mut self, round: u64, index: Slot) {
         let new = std::mem::take(&mut self.new).into_iter();
@@ -155,12 +175,16 @@ impl PendingReadIndex {
 
     /// Takes the requests that can be answered: the last one of each node, which serves the others.
     pub(super) fn take_ready(&mut self, confirmed_round: u64, applied: Slot) -> BTreeMap<NodeId, ReadPositionId> {
-        let mut ready = BTreeMap::new();
+        let mut ready = BTreeMap::<NodeId, ReadPositionId>::new();
         while let Some(next) = self.confirming.front()
             && next.round <= confirmed_round
             && next.index <= applied
         {
-            ready.insert(next.from, next.request);
+            // A confirmed request may have overtaken an earlier one.
+            let last = ready.entry(next.from).or_insert(next.request);
+            if last.start != next.request.start || last.number < next.request.number {
+                *last = next.request;
+            }
             self.confirming.pop_front();
         }
         ready

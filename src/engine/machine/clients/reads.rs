@@ -14,7 +14,7 @@ use crate::machine::agreement::Agreement;
 use crate::machine::io::{Effect, Settings};
 use std::cell::LazyCell;
 use std::time::Duration;
-use synod_paxos::message::ReadPositionId;
+use synod_paxos::message::{Confirmation, ReadPositionId};
 use synod_paxos::rules::Rules;
 use synod_paxos::time::Time;
 use synod_paxos::{LogTime, Message, NodeId, Outbox, Role, Slot};
@@ -120,7 +120,13 @@ impl Reads {
     }
 
     /// Sends one read index request for all reads that wait.
-    pub(super) fn request_index(&mut self, now: Time, leader: NodeId, out: &mut Outbox) {
+    pub(super) fn request_index(
+        &mut self,
+        now: Time,
+        leader: NodeId,
+        confirmation: Option<Confirmation>,
+        out: &mut Outbox,
+    ) {
         let has_new_reads = self.queue.new_count() > 0;
         let ask = self.request.next(now, has_new_reads, self.resend_after);
         self.queue.request_index(ask.number);
@@ -129,7 +135,7 @@ impl Reads {
             self.queue.on_index(ask.number, ReadIndex { slot, clock });
         }
         self.index_counts.requested += 1;
-        out.send(leader, Message::ReadPosition { ask });
+        out.send(leader, Message::ReadPosition { ask, confirmation });
     }
 
     /// There is a new leader or a new connection to it: a request that is not answered is sent again with this turn.
@@ -142,9 +148,18 @@ impl Reads {
         self.queue.take_without_index()
     }
 
-    /// A peer requests a read index. Only a leader that serves clients keeps the request.
-    pub(in crate::machine) fn on_read_index_request(&mut self, from: NodeId, request: ReadPositionId) {
-        self.pending.push(from, request);
+    /// A peer requests a read index from this leader. `index`: it is confirmed already, and is answered once this slot is
+    /// applied.
+    pub(in crate::machine) fn on_read_index_request(
+        &mut self,
+        from: NodeId,
+        request: ReadPositionId,
+        index: Option<Slot>,
+    ) {
+        match index {
+            Some(index) => self.pending.push_confirmed(from, request, index),
+            None => self.pending.push(from, request),
+        }
     }
 
     /// The leader sent a read index.

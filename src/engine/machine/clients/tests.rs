@@ -62,6 +62,7 @@ impl Node {
 
     fn with<T>(&mut self, call: impl FnOnce(&mut Clients, &Agreement<'_>, &mut Vec<Effect>) -> T) -> T {
         let agreement = Agreement {
+            is_backlogged: false,
             role: self.role,
             leader: self.leader,
             chosen_upto: self.state.applied(),
@@ -93,7 +94,7 @@ impl Node {
 
     fn end_turn(&mut self) -> Vec<Message> {
         let mut out = std::mem::take(&mut self.out);
-        self.with(|clients, agreement, effects| clients.request_read_index(NOW, agreement, &mut out, effects));
+        self.with(|clients, agreement, effects| clients.request_read_index(NOW, agreement, || None, &mut out, effects));
         let sent = out.drain().map(|output| match output {
             Output::Send { to: PEER, message } => message,
             other => panic!("{other:?}"),
@@ -147,7 +148,7 @@ fn a_follower_forwards_a_write_and_reads_at_the_index_that_the_leader_sends() {
     assert!(matches!(effects[..], [Effect::Forward { to: PEER, .. }]), "{effects:?}");
     node.request(client(2), get());
     let sent = node.end_turn();
-    let [Message::ReadPosition { ask }] = sent[..] else {
+    let [Message::ReadPosition { ask, .. }] = sent[..] else {
         panic!("{sent:?}")
     };
     let other_process = ReadPositionId { start: 1, ..ask };

@@ -105,7 +105,7 @@ impl Writes {
 
     fn has_window(&self, agreement: &Agreement<'_>) -> bool {
         let slots = agreement.open_slots.max(self.proposed.len());
-        (slots as u64) < self.window_slots && agreement.open_bytes < self.window_bytes
+        (slots as u64) < self.window_slots && agreement.open_bytes < self.window_bytes && !agreement.is_backlogged
     }
 
     /// Whether this turn can propose `bytes` of writes at once.

@@ -64,6 +64,7 @@ impl Fitness<'_> {
             _ if report.is_stopping => Err("is shutting down".into()),
             _ if report.is_diverged => Err("has diverged".into()),
             _ if report.is_recovering => Err("is recovering".into()),
+            _ if report.is_stalled => Err("waits for its disk".into()),
             None => Err(format!("is {} slots behind", self.lag(node).unwrap_or(0))),
             Some(_) if reached.count() <= voters.len() / 2 => Err("reaches no majority of the voters".into()),
             Some(since) => Ok(self.now.since(since)),
@@ -91,6 +92,14 @@ impl Fitness<'_> {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Whether the syncs of `node` take so long that it would hand over again as a leader.
+    pub(super) fn has_slow_disk(self, node: NodeId) -> bool {
+        let median = self
+            .report(node)
+            .map(|report| Duration::from_micros(report.sync_median_us.into()));
+        median.is_some_and(|median| median > self.machine.settings.heartbeat)
     }
 
     /// What prevents the leader from giving all `members` their target roles; empty if nothing does.

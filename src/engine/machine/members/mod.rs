@@ -19,7 +19,7 @@ use super::clients::{Requester, not_done, not_supported, refuse, reply};
 use super::io::Effect;
 use super::machine::Machine;
 use fitness::Fitness;
-use leadership::Transfer;
+use leadership::{Cause, Transfer};
 use plan::Refusal;
 use std::time::Duration;
 use synod_paxos::ballot::CONFIG_MAX;
@@ -221,15 +221,35 @@ impl Machine {
             return;
         }
         let is_preferred = current.member(self.settings.node).is_some_and(|own| own.is_preferred);
-        let Some(wait) = self.leadership.preference_wait(now).filter(|_| !is_preferred) else {
+        let Some(wait) = self.leadership.for_preference.wait(now).filter(|_| !is_preferred) else {
             return;
         };
         let voters = self.replica.membership().voters();
         let mut preferred = members.iter().filter(|member| member.is_preferred);
-        if let Some(to) = preferred.find(|member| self.fitness(now).check_ready(member.node, voters, wait).is_ok()) {
-            self.leadership.on_attempt(now, wait);
-            self.hold_writes_for(now, to.node, None);
+        let fitness = self.fitness(now);
+        let is_fit = |node| fitness.check_ready(node, voters, wait).is_ok() && !fitness.has_slow_disk(node);
+        if let Some(to) = preferred.find(|member| is_fit(member.node)) {
+            self.leadership.for_preference.on_attempt(now, wait);
+            self.hold_writes_for(now, to.node, Cause::Preference);
         }
+    }
+
+    /// `slow-leader-hands-over`. A disk that hangs ignores the backoff: its node could stop all writes for minutes.
+    pub(super) fn hand_over_if_slow(&mut self, now: Time) {
+        let Some(slow) = self
+            .replica
+            .slow_leader(now)
+            .filter(|_| !self.leadership.holds_writes())
+        else {
+            return;
+        };
+        match self.leadership.for_slow_disk.wait(now) {
+            Some(wait) => self.leadership.for_slow_disk.on_attempt(now, wait),
+            None if slow.hangs => {}
+            None => return,
+        }
+        self.out.note(synod_paxos::Note::DiskTrails { by: slow.lag });
+        self.hold_writes_for(now, slow.fastest, Cause::SlowDisk);
     }
 
     /// `Err`: the outcome is known at once.
@@ -250,16 +270,16 @@ impl Machine {
             .fitness(now)
             .check_ready(to, &plan::voters(&members), Duration::ZERO);
         ready.map_err(|problem| refused(format!("{problem}, so it cannot lead now: check `synod members`")))?;
-        self.hold_writes_for(now, to, Some(requester));
+        self.hold_writes_for(now, to, Cause::Request(requester));
         Ok(())
     }
 
-    fn hold_writes_for(&mut self, now: Time, to: NodeId, requester: Option<Requester>) {
+    fn hold_writes_for(&mut self, now: Time, to: NodeId, cause: Cause) {
         self.leadership.transfer = Some(Transfer {
             to,
             until: now + self.settings.election_timeout,
             announced: None,
-            requester,
+            cause,
         });
     }
 
@@ -268,9 +288,7 @@ impl Machine {
         let Some(transfer) = &mut self.leadership.transfer else {
             return;
         };
-        let Transfer {
-            to, until, requester, ..
-        } = *transfer;
+        let Transfer { to, until, cause, .. } = *transfer;
         let applied = self.state.applied();
         let is_drained = self.replica.first_open() == applied.next();
         let peers = self.replica.peer_progress();
@@ -279,7 +297,7 @@ impl Machine {
             .any(|(node, peer)| *node == to && peer.chosen_upto >= applied);
         let outcome = if !matches!(self.replica.role(), Role::Leader(_)) {
             not_done(Code::NotLeader)
-        } else if is_drained && has_all {
+        } else if is_drained && has_all || now >= until && matches!(cause, Cause::SlowDisk) {
             let outcome = self.members_outcome(now);
             self.replica.hand_over_to(now, to, &mut self.out);
             outcome
@@ -294,7 +312,7 @@ impl Machine {
             return;
         };
         self.leadership.transfer = None;
-        if let Some(requester) = requester {
+        if let Cause::Request(requester) = cause {
             reply(
                 requester,
                 outcome,

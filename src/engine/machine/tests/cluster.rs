@@ -303,6 +303,10 @@ impl Cluster {
         self.carry_out(id, effects);
     }
 
+    pub(super) fn machine_mut(&mut self, id: NodeId) -> &mut Machine {
+        &mut self.nodes.get_mut(&id).expect("the node runs").machine
+    }
+
     fn sync(&mut self, id: NodeId) {
         while let Some(node) = self.nodes.get_mut(&id) {
             let (mut effects, up_to) = (Vec::new(), node.appended);

@@ -2,7 +2,7 @@
 
 use super::cluster::Cluster;
 use crate::kv::Op;
-use crate::machine::vote_wait::WRITES_MIN;
+use crate::machine::batch_wait::WRITES_MIN;
 use std::time::Duration;
 use synod_paxos::NodeId;
 use synod_proto::wire::{Outcome, RequestOp};
@@ -83,18 +83,20 @@ fn a_silent_member_of_that_quorum_delays_reads_once_by_five_milliseconds() {
 }
 
 /// A cluster whose votes have just arrived in time.
-fn cluster_with_quick_votes() -> (Cluster, NodeId) {
+fn cluster_with_quick_votes(sync: Duration) -> (Cluster, NodeId) {
     let (mut cluster, leader) = cluster_of(3);
-    write(&mut cluster, leader, WRITES_MIN, SYNC);
+    cluster.machine_mut(leader).note_sync_time(sync);
+    write(&mut cluster, leader, WRITES_MIN, Duration::ZERO);
     cluster.deliver();
     (cluster, leader)
 }
 
 #[test]
-fn the_next_batch_waits_for_the_votes_on_a_large_one() {
-    for (writes, open) in [(WRITES_MIN, 1), (WRITES_MIN - 1, 2)] {
-        let (mut cluster, leader) = cluster_with_quick_votes();
-        write(&mut cluster, leader, writes, SYNC);
+fn the_next_batch_waits_for_the_votes_on_the_last_one_unless_that_is_small_and_the_disk_fast() {
+    let fast = Duration::from_micros(100);
+    for (sync, writes, open) in [(fast, WRITES_MIN, 1), (fast, WRITES_MIN - 1, 2), (SYNC, 1, 1)] {
+        let (mut cluster, leader) = cluster_with_quick_votes(sync);
+        write(&mut cluster, leader, writes, Duration::ZERO);
         assert_eq!(write(&mut cluster, leader, 1, Duration::ZERO), open);
         cluster.deliver();
         assert!(cluster.machine(leader).clients.is_idle(), "the votes end the wait");
@@ -102,20 +104,18 @@ fn the_next_batch_waits_for_the_votes_on_a_large_one() {
 }
 
 #[test]
-fn late_votes_are_awaited_once_for_the_time_of_a_sync() {
-    for (sync, wait) in [(SYNC, SYNC), (MS(20), MS(10))] {
-        let (mut cluster, leader) = cluster_with_quick_votes();
-        cluster.cut_off.insert(leader);
-        write(&mut cluster, leader, WRITES_MIN, sync);
-        write(&mut cluster, leader, 1, Duration::ZERO);
-        cluster.run(wait - MS(1));
-        assert_eq!(open_slots(&cluster, leader), 1);
-        let machine = cluster.machine(leader);
-        assert_eq!(machine.deadline(), machine.next_batch_at());
-        cluster.run(MS(1));
-        assert_eq!(open_slots(&cluster, leader), 2);
-        for open in 3..6 {
-            assert_eq!(write(&mut cluster, leader, WRITES_MIN, SYNC), open);
-        }
+fn late_votes_are_awaited_once_for_the_time_of_two_syncs() {
+    let (mut cluster, leader) = cluster_with_quick_votes(SYNC);
+    cluster.cut_off.insert(leader);
+    write(&mut cluster, leader, 1, Duration::ZERO);
+    write(&mut cluster, leader, 1, Duration::ZERO);
+    cluster.run(2 * SYNC);
+    assert_eq!(open_slots(&cluster, leader), 1);
+    let machine = cluster.machine(leader);
+    assert_eq!(machine.deadline(), machine.next_batch_at());
+    cluster.run(MS(1));
+    assert_eq!(open_slots(&cluster, leader), 2);
+    for open in 3..6 {
+        assert_eq!(write(&mut cluster, leader, 1, Duration::ZERO), open);
     }
 }

@@ -22,7 +22,7 @@ pub use inode::SECTOR_BYTES;
 use super::files::{File, Files, LockError};
 use fastrand::Rng;
 use inode::Inode;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
 use std::rc::Rc;
@@ -101,6 +101,8 @@ struct Inner {
     fired: BTreeMap<(Op, Fault), u64>,
     /// Number of changing operations so far.
     changes: u64,
+    /// Rises with every call of a process.
+    calls: Cell<u64>,
     /// Number of the operation at which the power fails.
     cut_at: Option<u64>,
 }
@@ -127,6 +129,7 @@ impl SimDisk {
             faults: Vec::new(),
             fired: BTreeMap::new(),
             changes: 0,
+            calls: Cell::new(0),
             cut_at: None,
         };
         SimDisk {
@@ -220,6 +223,11 @@ impl SimDisk {
     /// Number of changing operations so far: writes, truncations, syncs, and changes of names.
     pub fn changes(&self) -> u64 {
         self.inner.borrow().changes
+    }
+
+    /// A number that rises with every call that would wait for a real disk, reads included.
+    pub fn calls(&self) -> u64 {
+        self.inner.borrow().calls.get()
     }
 
     /// How often each fault fired.
@@ -518,6 +526,7 @@ impl Inner {
     }
 
     fn check_power(&self) -> io::Result<()> {
+        self.calls.set(self.calls.get() + 1);
         match self.cut_at {
             Some(at) if self.changes >= at => Err(io::Error::other("simulated: the power is off")),
             _ => Ok(()),

@@ -52,7 +52,7 @@ impl<Fs: Files> Wal<Fs> {
         let synced = end;
         let is_left = false;
         self.state = State::Open(Tip {
-            file,
+            file: Some(file),
             end,
             synced,
             is_left,
@@ -151,7 +151,7 @@ impl<Fs: Files> Wal<Fs> {
     }
 
     /// The next records of the log, about a mebibyte, and whether there are more. `restart`: from the beginning. Used
-    /// for the restart of the acceptor, when everything is synced.
+    /// for the restart of the acceptor, between two syncs.
     ///
     /// # Errors
     /// [`StorageError::Damage`] if the disk does not return the synced bytes.

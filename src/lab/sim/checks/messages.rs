@@ -20,7 +20,11 @@ impl Checks {
     ) -> CheckResult {
         self.elections.on_send(node, to, message, now, &self.configurations);
         self.followed.on_send(node, message, now);
-        if !is_synced {
+        let is_claim = matches!(
+            message,
+            Message::Promise(_) | Message::Accepted { .. } | Message::RecoverAnswer(_)
+        );
+        if is_claim && !is_synced {
             self.report(
                 "sync-before-promise",
                 format!("{node} says {message} while its log is not synced"),
@@ -35,7 +39,11 @@ impl Checks {
                 | Message::PreVoteAnswer { .. }
                 | Message::RecoverAnswer(_)
         );
-        if let Some(config) = message.config().filter(|_| counts) {
+        let confirmed = match message {
+            Message::ReadPosition { confirmation, .. } => confirmation.as_ref().map(|confirmation| confirmation.ballot),
+            _ => None,
+        };
+        if let Some(config) = message.config().filter(|_| counts).or(confirmed.map(Ballot::config)) {
             self.check_voter(node, config, || format!("says {message}"))?;
             if !(self.configurations.numbered(config)).is_some_and(|config| self.is_entitled(node, config)) {
                 let rule = match message {
@@ -56,9 +64,10 @@ impl Checks {
                 let shows_vote = |slot| disk.shows_vote(Slot(slot), *ballot);
                 disk.founded && disk.promised >= *ballot && (first.0..=last.0).all(shows_vote)
             }
+            Message::Recover { incarnation, .. } => self.incarnation_of(node) == *incarnation,
             // The reply claims that no higher ballot is promised.
             Message::HeartbeatAck(ack) => disk.promised <= ack.ballot,
-            _ => true,
+            _ => confirmed.is_none_or(|ballot| disk.promised <= ballot),
         };
         if let Message::Promise(promise) = message {
             let told = &mut self.disk_mut(node).told;
@@ -87,7 +96,7 @@ impl Checks {
             }
             Message::Heartbeat(heartbeat) => self.check_watermark(node, message, heartbeat.chosen_upto),
             Message::HeartbeatAck(ack) => self.check_watermark(node, message, ack.chosen_upto),
-            Message::ReadPosition { ask } => {
+            Message::ReadPosition { ask, .. } => {
                 let acknowledged = self.acknowledged.by(now);
                 self.asked_positions.on_ask(ask, acknowledged);
                 Ok(())

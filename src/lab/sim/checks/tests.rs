@@ -13,7 +13,7 @@ fn life(generation: u32) -> Record {
 
 /// Makes these records durable.
 fn syncs(checks: &mut Checks, records: &[Record]) {
-    checks.on_append(NODE, records, Time::ZERO);
+    checks.on_append(NODE, records);
     checks.on_sync(NODE).expect("these break no rule");
 }
 
@@ -80,13 +80,13 @@ fn votes(checks: &mut Checks, slots: impl Iterator<Item = u64>) {
     for slot in slots.map(Slot) {
         let ballot = Ballot { round: 4, node: NODE };
         let entry = body::noop(LogTime::default());
-        checks.on_append(NODE, &[Record::Accepted { slot, ballot, entry }], Time::ZERO);
+        checks.on_append(NODE, &[Record::Accepted { slot, ballot, entry }]);
     }
 }
 
 fn learns(checks: &mut Checks, slot: u64) {
     let (slot, entry) = (Slot(slot), body::noop(LogTime::default()));
-    checks.on_append(NODE, &[Record::Learned { slot, entry }], Time::ZERO);
+    checks.on_append(NODE, &[Record::Learned { slot, entry }]);
 }
 
 fn applies(checks: &mut Checks, slot: u64) {

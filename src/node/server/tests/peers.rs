@@ -314,7 +314,7 @@ fn a_host_name_that_no_server_answers_for_hinders_nobody() {
     let (answers, answer) = mpsc::channel::<io::Result<Vec<SocketAddr>>>();
     node.ask(move |node| {
         let server = node.server_mut();
-        let waker = mio::Waker::new(server.poll.registry(), RESOLVER).unwrap();
+        let waker = server.waker.clone();
         let look_up = move |name: &str| {
             questions.send(name.to_owned()).unwrap();
             answer

@@ -13,7 +13,7 @@ use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::select;
 use synod_paxos::message::{
-    AcceptedEntry, Heartbeat, HeartbeatAck, HeartbeatId, Promise, ReadPositionId, RecoverAnswer,
+    AcceptedEntry, Confirmation, Heartbeat, HeartbeatAck, HeartbeatId, Promise, ReadPositionId, RecoverAnswer,
 };
 use synod_paxos::{Ballot, Entry, Incarnation, LogTime, Message, NodeId, PeerIdentity, Slot, Start, Voter};
 
@@ -269,6 +269,9 @@ fn message() -> BoxedStrategy<Message> {
         ballot,
         slot,
     });
+    let confirmation = (ballot(), voter()).prop_map(|(ballot, voter)| Confirmation { ballot, voter });
+    let position = (position_ask(), option::of(confirmation))
+        .prop_map(|(ask, confirmation)| Message::ReadPosition { ask, confirmation });
     prop_oneof![
         5 => phase_messages(),
         1 => pre_vote,
@@ -279,7 +282,7 @@ fn message() -> BoxedStrategy<Message> {
         1 => chosen,
         1 => hand_over,
         1 => ballot().prop_map(|ballot| Message::Release { ballot }),
-        1 => position_ask().prop_map(|ask| Message::ReadPosition { ask }),
+        1 => position,
         1 => position_answer(),
         1 => recover,
         1 => recover_answer(),
@@ -396,15 +399,16 @@ fn transfer() -> impl Strategy<Value = Transfer> {
 fn progress() -> impl Strategy<Value = Progress> {
     let numbers = (count(), any::<u64>(), count(), any::<u64>(), any::<u32>());
     let connected = btree_set(1..=u16::MAX, 0..7);
-    (numbers, any::<[bool; 3]>(), connected, announcement()).prop_map(|(numbers, health, connected, config)| {
+    (numbers, any::<[bool; 4]>(), connected, announcement()).prop_map(|(numbers, health, connected, config)| {
         let (applied, free_bytes, clock_ms, quota_bytes, sync_median_us) = numbers;
-        let [is_recovering, is_diverged, is_stopping] = health;
+        let [is_recovering, is_diverged, is_stopping, is_stalled] = health;
         Progress {
             applied: Slot(applied),
             free_bytes,
             is_recovering,
             is_diverged,
             is_stopping,
+            is_stalled,
             clock_ms,
             quota_bytes,
             sync_median_us,

@@ -1,0 +1,175 @@
+//! All work on files beside the log's units: reads, the next segment, snapshots, the scrub and repairs.
+//!
+//! Invariants:
+//! * `files-between-syncs`: This work is done in bounded steps between two syncs. So the loop never touches a disk on which
+//!   a sync hangs, and waiting work lets the poll sleep.
+//! * `log-read-after-sync`: The log is read once all records are synced that were requested before the read. Otherwise it
+//!   could return a vote that has lost, while the chosen entry or INSTALLED waits in memory.
+
+use super::Turn;
+use crate::env::Environment;
+use crate::fatal::Fatal;
+use crate::input::TurnInput;
+use crate::machine::Input;
+use crate::snapshots::transfer::Remote;
+use crate::storage::scrub::Finding;
+use crate::storage::{Files, StorageError};
+use synod_paxos::time::Time;
+use synod_paxos::{NodeId, Slot};
+use synod_proto::wire::Transfer;
+
+/// Most offers and pieces of snapshots that wait for the end of a sync. A node requests fewer pieces at once.
+const TRANSFERS_WAITING_MAX: usize = 32;
+
+/// A read that the machine has requested.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Read {
+    /// Entries from `first` to `last` for a peer.
+    Chosen {
+        to: NodeId,
+        first: Slot,
+        last: Slot,
+        bytes_max: usize,
+    },
+    /// The records of the acceptor, after it has failed.
+    Reread { restart: bool },
+}
+
+/// Reads that wait, each with the number of the last record before it: at most one for each peer and for the acceptor.
+#[derive(Debug, Default)]
+pub(super) struct Reads(Vec<(u64, Read)>);
+
+impl Reads {
+    /// A repeated request keeps its place, or syncs that are slower than the peer's timeout would postpone it for ever.
+    /// Another one replaces the last: an acceptor that restarts again must not take a later part for the first.
+    pub(super) fn push(&mut self, record: u64, read: Read) {
+        let key = |read: &Read| match *read {
+            Read::Chosen { to, first, .. } => Some((to, first)),
+            Read::Reread { .. } => None,
+        };
+        if key(&read).is_none() || self.0.iter().all(|(_, waiting)| key(waiting) != key(&read)) {
+            let reader = |read: &Read| key(read).map(|(to, _)| to);
+            self.0.retain(|(_, waiting)| reader(waiting) != reader(&read));
+            self.0.push((record, read));
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+impl<F: Files> Turn<F> {
+    /// One bounded step of each kind of work. No sync may be running.
+    pub(super) fn work_on_files(&mut self, now: Time, env: &mut impl Environment<F::File>) -> Result<(), Fatal> {
+        self.read(now)?;
+        self.storage.wal_mut().prepare_ahead().map_err(Fatal::Storage)?;
+        let now = self.advance_snapshots(env)?;
+        self.raise_format()?;
+        self.ended = self.scrub_and_repair(now, env)?;
+        Ok(())
+    }
+
+    /// When [`Turn::work_on_files`] has something to do, if nothing comes before.
+    pub(super) fn file_work_at(&self, now: Time) -> Option<Time> {
+        let has_work = !self.records.is_empty() || !self.reads.is_empty() || self.snapshots.is_busy();
+        let deadlines = [
+            self.records.retry_at().or(has_work.then_some(now)),
+            self.snapshots.fetch_deadline(),
+            self.snapshots.repair_at(now),
+            self.scrub.next_at(),
+        ];
+        deadlines.into_iter().flatten().min()
+    }
+
+    /// A message about a snapshot. One that would touch a file waits for the end of the sync.
+    pub(super) fn on_transfer(&mut self, now: Time, from: Remote, transfer: Transfer) -> Result<(), Fatal> {
+        if self.syncing.is_none() || matches!(transfer, Transfer::Ask { .. }) {
+            let (snapshots, mut context) = self.snapshots_at(now);
+            return snapshots.on_transfer(from, transfer, &mut context);
+        }
+        if self.after_sync.len() < TRANSFERS_WAITING_MAX {
+            self.after_sync.push(TurnInput::Transfer { from, transfer });
+        }
+        Ok(())
+    }
+
+    /// Does the reads whose records are synced; the machine gets the results in the next turn.
+    fn read(&mut self, now: Time) -> Result<(), Fatal> {
+        let due = self
+            .reads
+            .0
+            .partition_point(|(record, _)| self.machine.is_synced(*record));
+        for _ in 0..due {
+            match self.reads.0.remove(0).1 {
+                Read::Chosen {
+                    to,
+                    first,
+                    last,
+                    bytes_max,
+                } => self.read_chosen(now, to, (first, last), bytes_max)?,
+                Read::Reread { restart } => {
+                    let (records, more) = self.storage.wal_mut().reread(restart).map_err(Fatal::Storage)?;
+                    self.inputs.push(Input::Reread { records, more }.into());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads entries for a peer. If the log does not contain them, the peer is offered a snapshot instead.
+    fn read_chosen(
+        &mut self,
+        now: Time,
+        to: NodeId,
+        (first, last): (Slot, Slot),
+        bytes_max: usize,
+    ) -> Result<(), Fatal> {
+        let entries = match self.storage.wal_mut().read_chosen(first, last, bytes_max) {
+            Ok(entries) => entries,
+            // Other nodes have them too, and soon a snapshot here contains them.
+            Err(StorageError::Damage(damage)) => {
+                self.damage.push(damage);
+                Vec::new()
+            }
+            Err(error) => return Err(Fatal::Storage(error)),
+        };
+        let (snapshots, mut context) = self.snapshots_at(now);
+        if !entries.is_empty() || !snapshots.offer(to, first, &mut context) {
+            self.inputs.push(Input::ChosenRead { to, first, entries }.into());
+        }
+        Ok(())
+    }
+
+    /// Does the next part of the work on snapshots.
+    fn advance_snapshots(&mut self, env: &mut impl Environment<F::File>) -> Result<Time, Fatal> {
+        let now = env.now();
+        let was_busy = self.snapshots.is_busy();
+        let (appended, has_room) = (self.records.take_appended_bytes(), self.records.retry_at().is_none());
+        let (snapshots, mut context) = self.snapshots_at(now);
+        snapshots.step(appended, has_room, &mut context)?;
+        let mut ended = now;
+        if was_busy || self.snapshots.is_busy() {
+            ended = env.now();
+            env.sliced(ended.since(now));
+        }
+        self.carry_out(now, env)?;
+        Ok(ended)
+    }
+
+    /// Does the next part of the scrub, if it is due, and begins to repair all damage that was found.
+    fn scrub_and_repair(&mut self, now: Time, env: &mut impl Environment<F::File>) -> Result<Time, Fatal> {
+        if !self.scrub.is_due(now) && self.damage.is_empty() {
+            return Ok(now);
+        }
+        let kept = self.snapshots.kept_slots();
+        let found = self.scrub.step(now, &self.storage, &kept)?;
+        let others = std::mem::take(&mut self.damage).into_iter().filter_map(Finding::of);
+        for finding in found.into_iter().chain(others) {
+            let (snapshots, mut context) = self.snapshots_at(now);
+            snapshots.on_damage(finding, &mut context)?;
+        }
+        self.carry_out(now, env)?;
+        Ok(env.now())
+    }
+}

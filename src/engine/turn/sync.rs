@@ -1,0 +1,154 @@
+//! The way of records to the disk: room for them, one unit at a time, and its sync.
+//!
+//! A fast disk syncs on the loop, within the turn. Otherwise the environment syncs in the background, and turns go on.
+//! Either way the machine learns of it by [`Input::Synced`]. Invariants:
+//! * `sync-covers-its-unit`: `Synced` names the last record of the unit that was synced, not the newest record.
+//! * `failed-sync-is-final`: A failed write or sync ends the loop when it sees the failure, and nothing is retried. If the
+//!   disk is full, however, the records wait, and with them everything that depends on them. They are written again
+//!   later; meanwhile, new entries are refused.
+
+use super::Turn;
+use super::arrivals::entry_bytes;
+use super::unsynced::Unit;
+use crate::env::{Environment, Synced};
+use crate::event::Event;
+use crate::fatal::Fatal;
+use crate::input::TurnInput;
+use crate::limits::FREE_SPACE_EVERY;
+use crate::machine::Input;
+use crate::storage::Files;
+use std::time::Duration;
+use synod_paxos::time::Time;
+
+impl<F: Files> Turn<F> {
+    /// Writes the next unit, if records wait, and syncs it within this turn.
+    pub(super) fn sync(&mut self, env: &mut impl Environment<F::File>) -> Result<(), Fatal> {
+        let Some((unit, file)) = self.write_unit(env)? else {
+            return Ok(());
+        };
+        let synced = env.sync(file);
+        let input = self.on_synced(unit, synced, env)?;
+        self.step_now(input, env)
+    }
+
+    /// Writes the next unit, if records wait, and leaves its sync to the environment.
+    pub(super) fn begin_sync(&mut self, env: &mut impl Environment<F::File>) -> Result<(), Fatal> {
+        if let Some((unit, file)) = self.write_unit(env)? {
+            self.syncing = Some(unit);
+            env.begin_sync(file);
+        }
+        Ok(())
+    }
+
+    /// The input that reports the end of a sync in the background, if it has ended. `wait`: waits for that.
+    pub(super) fn end_sync(&mut self, wait: bool, env: &mut impl Environment<F::File>) -> Result<Option<Input>, Fatal> {
+        let Some(unit) = self.syncing else { return Ok(None) };
+        let Some(synced) = env.end_sync(wait) else {
+            return Ok(None);
+        };
+        self.syncing = None;
+        self.on_synced(unit, synced, env).map(Some)
+    }
+
+    fn write_unit(&mut self, env: &mut impl Environment<F::File>) -> Result<Option<(Unit, F::File)>, Fatal> {
+        if self.records.is_empty() {
+            return Ok(None);
+        }
+        let began = env.now();
+        if self.records.retry_at().is_some_and(|at| began < at) {
+            return Ok(None);
+        }
+        self.raise_format()?;
+        let wal = self.storage.wal_mut();
+        let records = self.records.write(began, wal, |records| env.appended(records))?;
+        if records == 0 {
+            return Ok(None);
+        }
+        let (up_to, took) = (self.records.appended, env.now().since(began));
+        let file = wal.begin_sync().map_err(Fatal::Storage)?;
+        Ok(Some((Unit { records, up_to, took }, file)))
+    }
+
+    fn on_synced(
+        &mut self,
+        unit: Unit,
+        synced: Synced<F::File>,
+        env: &mut impl Environment<F::File>,
+    ) -> Result<Input, Fatal> {
+        let Unit { records, up_to, took } = unit;
+        let took = took + synced.as_ref().map_or(Duration::ZERO, |(_, took)| *took);
+        let file = synced.map(|(file, _)| file);
+        self.storage.wal_mut().end_sync(file).map_err(Fatal::Storage)?;
+        let now = env.now();
+        env.event(now, Event::Synced { records, up_to, took });
+        self.machine.note_sync_time(took);
+        let up_to = match self.machine.rules().sync_covers_its_unit {
+            true => up_to,
+            false => self.records.last(),
+        };
+        Ok(Input::Synced { up_to })
+    }
+
+    /// `format-follows-version`: the state may have got another version by an entry, by a snapshot, or at the start.
+    pub(super) fn raise_format(&mut self) -> Result<(), Fatal> {
+        let version = self.machine.state().version();
+        self.storage.raise_format(version).map_err(Fatal::Storage)
+    }
+
+    /// Reports the free space to the machine from time to time, and in every turn while it is short: a leader must stop
+    /// proposing before the log has no room for its proposals. As long as the log's own segments have room for
+    /// everything that this turn may propose, the disk need not be asked.
+    pub(super) fn report_free_space(&mut self, now: Time) -> Result<(), Fatal> {
+        let needed = self
+            .machine
+            .proposable_bytes(self.inputs.iter().filter_map(TurnInput::as_machine)) as u64
+            + self.records.bytes();
+        let is_well = !self.is_short && !self.storage.wal().is_refused();
+        if now < self.free_space_at && is_well && 2 * needed <= self.storage.wal().sure_bytes() {
+            return Ok(());
+        }
+        let bytes = self.storage.wal().free_bytes().map_err(Fatal::Storage)?;
+        let bytes = bytes.saturating_sub(self.records.bytes());
+        self.snapshots.set_room(bytes >= 2 * self.machine.disk_reserve());
+        let is_short = bytes < 2 * self.proposal_bytes || self.storage.wal().is_refused();
+        let was_short = std::mem::replace(&mut self.is_short, is_short);
+        if now >= self.free_space_at || was_short || self.is_short {
+            self.free_space_at = now + FREE_SPACE_EVERY;
+            self.inputs.insert(0, Input::FreeSpace { bytes }.into());
+        }
+        Ok(())
+    }
+
+    /// If the log has no room for this turn's entries, messages with entries are dropped, as if the network had lost
+    /// them. The room that is left is for promises and used ballots.
+    pub(super) fn drop_entries_without_room(&mut self) -> Result<(), Fatal> {
+        let waiting = self.records.bytes();
+        let needed = self.inputs.iter().map(entry_bytes).sum::<usize>() + waiting as usize;
+        let is_stuck = self.records.retry_at().is_some();
+        if is_stuck || !self.has_room_for(needed)? {
+            self.inputs.retain(|input| entry_bytes(input) == 0);
+            // More may have arrived at once than a segment holds, although the disk has room. The next turn measures
+            // it.
+            self.is_short = true;
+            // Entries that the machine writes by itself, as a leader or after promises, must fit as well.
+            let sure = if is_stuck { 0 } else { self.storage.wal().sure_bytes() };
+            let bytes = sure.saturating_sub(waiting);
+            let is_reported = matches!(self.inputs.first(), Some(TurnInput::Machine(Input::FreeSpace { .. })));
+            self.inputs
+                .insert(is_reported.into(), Input::FreeSpace { bytes }.into());
+        }
+        Ok(())
+    }
+
+    /// Behind a slow disk, more may wait than the segments hold that exist. Then the last measurement of the disk decides:
+    /// a slow disk must not look full.
+    fn has_room_for(&mut self, bytes: usize) -> Result<bool, Fatal> {
+        let is_slow = self.syncing.is_some() || !self.syncs_on_loop();
+        let wal = self.storage.wal_mut();
+        let fits = match self.syncing {
+            Some(_) => bytes as u64 <= wal.sure_bytes(),
+            None => wal.room_for(bytes).map_err(Fatal::Storage)?,
+        };
+        Ok(fits || is_slow && !self.is_short && !wal.is_refused())
+    }
+}

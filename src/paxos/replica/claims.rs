@@ -1,0 +1,105 @@
+//! Claims: messages and votes that say that something is on this node's disk. They wait in one queue.
+//!
+//! A claim waits for all records that were requested before it, even if it adds none: a repeated ACCEPT finds its vote
+//! in memory, while the record of that vote may still wait for the disk.
+//!
+//! Not here: what a released claim causes ([`Replica::release`](super::Replica::release)).
+
+use crate::message::{AcceptedEntry, RecoverAnswer};
+use crate::{Ballot, Message, NodeId, Slot};
+use std::collections::VecDeque;
+
+/// An action that waits until the records before it are durable (`sync-before-promise`).
+#[derive(Clone, Debug)]
+pub(super) enum Claim {
+    Send { to: NodeId, message: Message },
+    OwnVote { ballot: Ballot, slot: Slot },
+    BallotUsed { ballot: Ballot },
+    Recovered,
+}
+
+/// Claims in order, each with the number of the last record that it waits for.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Claims {
+    queue: VecDeque<(u64, Claim)>,
+    bytes: usize,
+}
+
+impl Claim {
+    /// Its memory. The bodies of entries are shared with the acceptor.
+    fn bytes(&self) -> usize {
+        let listed = match self {
+            Claim::Send {
+                message: Message::Promise(promise) | Message::RecoverAnswer(RecoverAnswer { promise, .. }),
+                ..
+            } => promise.accepted.len(),
+            _ => 0,
+        };
+        size_of::<(u64, Claim)>() + listed * size_of::<AcceptedEntry>()
+    }
+
+    /// Extends this ACCEPTED by `next`, if that is one for the following slots. A vote names the newest incarnations that
+    /// its node knows, so votes from before and after a change are not joined.
+    fn join(&mut self, next: &Claim) -> bool {
+        let (
+            Claim::Send { to, message },
+            Claim::Send {
+                to: next_to,
+                message: next,
+            },
+        ) = (self, next)
+        else {
+            return false;
+        };
+        match (message, next) {
+            (
+                Message::Accepted {
+                    ballot, last, voter, ..
+                },
+                Message::Accepted {
+                    ballot: next_ballot,
+                    first,
+                    last: next_last,
+                    voter: next_voter,
+                },
+            ) if (&*to, &*ballot, last.next(), &*voter) == (next_to, next_ballot, *first, next_voter) => {
+                *last = *next_last;
+                true
+            }
+            _ => false,
+        }
+    }
+}
+
+impl Claims {
+    pub(super) fn push(&mut self, record: u64, claim: Claim) {
+        self.bytes += claim.bytes();
+        self.queue.push_back((record, claim));
+    }
+
+    /// The next claim whose records are among the first `synced`. Votes are joined only here: one that joined a waiting
+    /// vote would postpone it to the next sync, and under load for ever.
+    pub(super) fn pop_durable(&mut self, synced: u64) -> Option<Claim> {
+        let mut claim = self.pop_if(synced, |_| true)?;
+        while self.pop_if(synced, |next| claim.join(next)).is_some() {}
+        Some(claim)
+    }
+
+    fn pop_if(&mut self, synced: u64, is_taken: impl FnOnce(&Claim) -> bool) -> Option<Claim> {
+        self.queue
+            .front()
+            .filter(|(record, claim)| *record <= synced && is_taken(claim))?;
+        let (_, claim) = self.queue.pop_front()?;
+        self.bytes -= claim.bytes();
+        Some(claim)
+    }
+
+    pub(super) fn retain(&mut self, is_kept: impl Fn(&Claim) -> bool) {
+        self.queue.retain(|(_, claim)| is_kept(claim));
+        self.bytes = self.queue.iter().map(|(_, claim)| claim.bytes()).sum();
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+}

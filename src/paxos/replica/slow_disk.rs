@@ -1,0 +1,152 @@
+//! What a replica does while its disk is slow or hangs. The event loop goes on meanwhile, so heartbeats do not show it.
+//! Invariants:
+//! * `backlog-is-bounded`: At [`Config::backlog_bytes`](super::Config::backlog_bytes) of waiting records and claims, a
+//!   node drops the messages that would add more, and fetches nothing.
+//! * `stalled-node-does-not-campaign`: A node does not campaign once records have waited an election timeout for a sync.
+//! * `slow-leader-hands-over`: A leader hands over if its own votes keep trailing those of a quorum of other voters.
+//!
+//! Not here: the hand-over itself, which drains the open writes first (the machine).
+
+use super::{Proposer, Replica};
+use crate::outbox::Outbox;
+use crate::time::Time;
+use crate::{Membership, Message, NodeId, Slot};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// A leader is slow once its votes have trailed for this time in all, without a prompt one in between.
+const TRAILING_MAX: Duration = Duration::from_secs(1);
+
+/// The records and claims that wait for the disk, as of the last step.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Backlog {
+    bytes: usize,
+    /// The last synced record, and since when later ones wait. `None`: no record waits.
+    waiting: Option<(u64, Time)>,
+}
+
+/// How far a leader's own votes trail those of the other voters.
+#[derive(Clone, Debug, Default)]
+pub(super) struct VoteLag {
+    /// The highest vote of each other voter, and when it arrived.
+    votes: BTreeMap<NodeId, (Slot, Time)>,
+    /// The highest slot that the own acceptor has accepted, and the highest one that it has synced.
+    accepted: Slot,
+    synced: Slot,
+    /// A slot that a quorum of others has voted for and this node has not, and since when.
+    probe: Option<(Slot, Time)>,
+    /// The sum of the lags since the last prompt vote.
+    trailed: Duration,
+}
+
+/// The evidence that a leader's disk is slower than those of a quorum.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SlowLeader {
+    /// The voter whose votes are earliest.
+    pub fastest: NodeId,
+    /// For how long the oldest missing vote has trailed.
+    pub lag: Duration,
+    /// Whether that one vote has trailed so long that the disk probably hangs.
+    pub hangs: bool,
+}
+
+impl VoteLag {
+    pub(super) fn on_own_accept(&mut self, slot: Slot) {
+        self.accepted = self.accepted.max(slot);
+    }
+
+    /// A vote of another voter. It is evidence even if it does not count yet: the record of its sender's start may wait
+    /// for the same disk.
+    pub(super) fn on_vote(&mut self, now: Time, members: &Membership, from: NodeId, slot: Slot) {
+        let highest = self.votes.entry(from).or_insert((slot, now));
+        if slot > highest.0 {
+            *highest = (slot, now);
+        }
+        self.begin_probe(now, members);
+    }
+
+    /// The own votes up to `slot` are durable. A lag up to `tolerance` is prompt.
+    pub(super) fn on_own_vote(&mut self, now: Time, members: &Membership, slot: Slot, tolerance: Duration) {
+        self.synced = self.synced.max(slot);
+        match self.probe {
+            Some((probed, _)) if probed > self.synced => return,
+            // One sync has released several votes.
+            Some((_, since)) if since == now => {}
+            Some((_, since)) if now.since(since) > tolerance => self.trailed += now.since(since),
+            Some(_) | None => self.trailed = Duration::ZERO,
+        }
+        self.probe = None;
+        self.begin_probe(now, members);
+    }
+
+    fn begin_probe(&mut self, now: Time, members: &Membership) {
+        let next = self.synced.next();
+        let ahead = self.votes.values().filter(|(slot, _)| *slot >= next);
+        if next <= self.accepted && ahead.count() >= members.quorum() {
+            self.probe.get_or_insert((next, now));
+        }
+    }
+}
+
+impl Replica {
+    /// Called at the end of each step.
+    pub(super) fn update_backlog(&mut self, now: Time, out: &Outbox) {
+        let since = self.backlog.waiting.filter(|(synced, _)| *synced == out.synced());
+        self.backlog = Backlog {
+            bytes: out.unsynced_bytes() + self.claims.bytes(),
+            waiting: (out.written() > out.synced()).then(|| since.unwrap_or((out.synced(), now))),
+        };
+    }
+
+    /// Bytes of records and claims that wait for the disk.
+    pub fn backlog_bytes(&self) -> usize {
+        self.backlog.bytes
+    }
+
+    /// `backlog-is-bounded`: whether this node takes on no further entries.
+    pub fn is_backlogged(&self) -> bool {
+        self.backlog.bytes >= self.config.backlog_bytes
+    }
+
+    /// Whether `message` is dropped because of the backlog, as if it had been lost.
+    pub fn drops_for_backlog(&self, message: &Message) -> bool {
+        self.is_backlogged()
+            && matches!(
+                message,
+                Message::Accept { .. }
+                    | Message::Chosen { .. }
+                    | Message::Prepare { .. }
+                    | Message::Recover { .. }
+                    | Message::RecoverAnswer(_)
+            )
+    }
+
+    /// Whether records have waited for an election timeout, and no sync has ended in that time.
+    pub fn is_stalled(&self, now: Time) -> bool {
+        let timeout = self.config.timing.election_timeout;
+        self.backlog
+            .waiting
+            .is_some_and(|(_, since)| now.since(since) >= timeout)
+    }
+
+    /// `slow-leader-hands-over`: `Some` if this node leads, and should not.
+    pub fn slow_leader(&self, now: Time) -> Option<SlowLeader> {
+        let Proposer::Leader(leader) = &self.proposer else {
+            return None;
+        };
+        let VoteLag {
+            votes, probe, trailed, ..
+        } = &leader.lag;
+        let lag = now.since(probe.as_ref()?.1);
+        if lag <= self.config.timing.heartbeat || *trailed + lag < TRAILING_MAX && !self.is_backlogged() {
+            return None;
+        }
+        let (fastest, _) = votes.iter().max_by_key(|(_, (slot, at))| (*slot, Reverse(*at)))?;
+        Some(SlowLeader {
+            fastest: *fastest,
+            lag,
+            hangs: lag >= TRAILING_MAX,
+        })
+    }
+}
