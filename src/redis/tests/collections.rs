@@ -158,3 +158,14 @@ fn random_members_are_distinct_and_all_get_their_turn() {
     all.sort();
     assert_eq!(all, Vec::from_iter(seen));
 }
+
+#[test]
+fn the_manual_lists_every_command() {
+    let page = include_str!("../../../docs/redis-types.md");
+    for name in super::collection_commands() {
+        assert!(
+            page.contains(&format!("`{}`", name.to_uppercase().replace('|', " "))),
+            "{name}"
+        );
+    }
+}

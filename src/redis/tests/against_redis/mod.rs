@@ -251,6 +251,7 @@ fn commands_on_collections_behave_as_on_a_real_server() {
             }
         }
     }
+    println!("{intended} of the sequences {seeds:?} ended at an intended difference");
     let differences: Vec<String> = differences.into_values().collect();
     assert!(
         differences.is_empty(),
@@ -260,12 +261,8 @@ fn commands_on_collections_behave_as_on_a_real_server() {
     );
     if seeds.end - seeds.start >= SEQUENCES {
         assert!(intended < seeds.end / 3, "{intended} sequences ended early");
-        let groups = ["hash", "set", "list", "sorted-set", "stream"];
-        let names = table::all()
-            .filter(|spec| groups.contains(&spec.group()))
-            .map(|spec| spec.name);
-        let missed: Vec<_> = names
-            .filter(|name| !succeeded.contains(name) && !name.ends_with("|help"))
+        let missed: Vec<_> = super::collection_commands()
+            .filter(|name| !succeeded.contains(name))
             .collect();
         assert!(missed.is_empty(), "these commands never succeeded: {missed:?}");
     }
