@@ -14,7 +14,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 use synod::cluster::local::{LocalCluster, REDIS_ADDRESS};
-use synod::redis::command::table::TABLE;
+use synod::redis::command::table;
 
 const PATIENCE: Duration = Duration::from_secs(20);
 /// The reply to the command that ends each exchange.
@@ -312,12 +312,25 @@ fn a_web_page_reaches_no_command() {
 
 #[test]
 fn the_documentation_has_a_row_for_every_command() {
-    let page = include_str!("../docs/redis.md");
-    let (_, table) = page.split_once("\n## Commands\n").unwrap();
-    let (table, _) = table.split_once("\n## ").unwrap();
-    let rows = table.lines().filter(|line| line.starts_with('|'));
+    let pages = [include_str!("../docs/redis.md"), include_str!("../docs/redis-types.md")];
+    let tables = pages.map(|page| {
+        page.split_once("\n## Commands\n")
+            .unwrap()
+            .1
+            .split_once("\n## ")
+            .unwrap()
+            .0
+    });
+    let rows = tables
+        .iter()
+        .flat_map(|table| table.lines())
+        .filter(|line| line.starts_with('|'));
     let quoted = rows.flat_map(|row| row.split('`').skip(1).step_by(2));
     let documented: BTreeSet<String> = quoted.map(str::to_lowercase).collect();
-    let known: BTreeSet<String> = TABLE.iter().map(|spec| spec.name.to_string()).collect();
+    let known: BTreeSet<String> = table::descriptions()
+        .iter()
+        .map(|command| command.name.replace('|', " "))
+        .filter(|name| !name.ends_with(" help")) // every command with subcommands has HELP
+        .collect();
     assert_eq!(documented, known);
 }

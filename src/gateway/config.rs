@@ -64,6 +64,8 @@ pub struct Config {
     pub sentinel_listen: Option<String>,
     /// Where clients reach the two.
     pub redis_advertise: RedisAddresses,
+    pub redis_steps: u64,
+    pub redis_scripts: bool,
     /// The names of `--http-host`.
     pub http_hosts: Vec<String>,
     /// `None`: the node speaks no TLS.
@@ -124,6 +126,8 @@ impl Config {
             redis_listen: None,
             sentinel_listen: None,
             redis_advertise: RedisAddresses::default(),
+            redis_steps: synod_engine::program::UNIT_STEPS,
+            redis_scripts: true,
             http_hosts: Vec::new(),
             tls: None,
             users: None,
@@ -184,6 +188,7 @@ impl Config {
             cache_bytes: self.cache_bytes,
             disk_reserve: self.disk_reserve,
             quota: self.quota,
+            unit_steps: self.redis_steps,
             progress_every: self.heartbeat,
             addresses: (self.members.iter())
                 .map(|member| (member.node, member.address.clone()))

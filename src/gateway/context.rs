@@ -5,6 +5,7 @@
 
 use crate::access::{Denied, Right};
 use crate::client::{Client, State};
+use crate::cluster::collector::Purpose;
 use crate::host::{Action, Node};
 use crate::limits::ANSWER_HEAD_BYTES;
 use crate::monitor::metrics::{Arrival, RequestKind};
@@ -200,16 +201,23 @@ impl Context<'_> {
 
     /// Has these nodes run a command of the debug port. The session gets all answers at once, within `timeout`. Returns
     /// `false` if too many questions are open.
-    pub(crate) fn ask_nodes(&mut self, node: &Node<'_>, nodes: &[NodeId], line: &[u8], timeout: Duration) -> bool {
+    pub(crate) fn ask_nodes(
+        &mut self,
+        node: &Node<'_>,
+        nodes: &[NodeId],
+        line: &[u8],
+        (purpose, timeout): (Purpose, Duration),
+    ) -> bool {
         let Shared {
             queries,
             actions,
             config,
             ..
         } = &mut *self.shared;
-        let Some(question) = queries
-            .collector
-            .begin(self.now, self.client.id, nodes.iter().copied(), timeout)
+        let Some(question) =
+            queries
+                .collector
+                .begin(self.now, self.client.id, nodes.iter().copied(), (purpose, timeout))
         else {
             return false;
         };
@@ -241,6 +249,11 @@ impl Context<'_> {
             nodes.push(self.shared.config.node);
         }
         let line = crate::cluster::trace::report_command(events, is_for_page);
-        self.ask_nodes(node, &nodes, line.as_bytes(), crate::limits::TRACE_TIMEOUT)
+        self.ask_nodes(
+            node,
+            &nodes,
+            line.as_bytes(),
+            (Purpose::Debug, crate::limits::TRACE_TIMEOUT),
+        )
     }
 }

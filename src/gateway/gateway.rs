@@ -14,6 +14,7 @@ use crate::monitor::Monitor;
 use crate::monitor::metrics::Gauges;
 use crate::port::Port;
 use crate::protocols::{self, Requester, Room, binary};
+use crate::redis::questions::Question;
 use crate::session::Session;
 use crate::shared::Shared;
 use crate::table::{Connection, Table};
@@ -22,6 +23,7 @@ use std::net::SocketAddr;
 use synod_engine::connections::Channel;
 use synod_engine::input::TurnInput;
 use synod_engine::machine::{Input, Machine, RequestId};
+use synod_engine::program::Executor;
 use synod_paxos::NodeId;
 use synod_paxos::time::{Time, earliest};
 use synod_proto::name::Name;
@@ -66,6 +68,11 @@ impl Gateway {
         }
     }
 
+    /// The executor for this node's machine. With `clocks`, scripts are also charged for the time that they take.
+    pub fn executor(&mut self, clocks: Option<crate::redis::Clocks>) -> Box<dyn Executor> {
+        Box::new(self.shared.redis.shared.executor(clocks))
+    }
+
     /// Reports the address that a port listens on.
     pub fn listening(&mut self, port: Port, address: SocketAddr) {
         protocols::listening(&mut self.shared, port, address);
@@ -91,6 +98,7 @@ impl Gateway {
             self.shared.inputs.push(Input::ForbidWatches { watches }.into());
         }
         self.shared.users = Some(users);
+        self.shared.redis.shared.check_rights();
     }
 
     /// The node begins to shut down.
@@ -140,6 +148,7 @@ impl Gateway {
     ) -> Result<(), &'static [u8]> {
         if let Room::Full(refusal) = protocols::room(&self.shared, port, has_descriptors) {
             self.shared.monitor.metrics.refused += 1;
+            self.shared.redis.shared.counts.rejected_connections += u64::from(port == Port::Redis);
             return Err(refusal);
         }
         let mut client = Client::new(id, Some(remote), Buffers::default());
@@ -192,6 +201,13 @@ impl Gateway {
         }
     }
 
+    /// Closes the connections that CLIENT KILL has named, and subscribers that do not read.
+    fn close_killed(&mut self, now: Time) {
+        while let Some(id) = self.shared.redis.shared.killed.pop() {
+            self.close(id, now);
+        }
+    }
+
     /// The TLS handshake of a connection is complete. `name`: the client has presented this certificate.
     pub fn secured(&mut self, id: u64, name: Option<Name>) {
         if let Some(Connection { client, .. }) = self.table.get_mut(id) {
@@ -234,6 +250,7 @@ impl Gateway {
         });
         self.run_own_commands(node, now);
         self.evict(id, now);
+        self.close_killed(now);
         may_read == Some(true)
     }
 
@@ -304,8 +321,12 @@ impl Gateway {
         for (port, is_open) in protocols::open_ports(&mut self.shared, node.machine, now) {
             self.keep_port(port, is_open, now);
         }
-        for id in protocols::notified(&self.shared) {
-            self.step(id, now, |driver| driver.session.on_notice(&mut driver.context));
+        for id in protocols::notified(&mut self.shared, node, now) {
+            self.step(id, now, |driver| {
+                driver.session.on_notice(&mut driver.context);
+                driver.resume();
+            });
+            self.shared.redis.shared.after_notice(id);
         }
         for id in self.shared.timers.due(now) {
             self.step(id, now, |driver| driver.on_timer(node));
@@ -322,6 +343,7 @@ impl Gateway {
                 driver.resume();
             });
         }
+        self.close_killed(now);
         let mut faults = Vec::new();
         self.shared.faults.end_due(now, &mut faults);
         self.shared.inputs.extend(faults.into_iter().map(TurnInput::from));
@@ -372,6 +394,11 @@ impl Gateway {
             || queries.joiner.is_busy()
             // Output that left after a watch was refused room may have made that room, and no event reports it.
             || self.watch_waits_at.is_some_and(|unsent| budget.outgoing() < unsent)
+    }
+
+    /// Whether what the machine has applied concerns subscribers or blocked clients, so that the next turn must not wait.
+    pub fn has_news(&self, machine: &Machine) -> bool {
+        self.shared.redis.shared.is_due(machine.state())
     }
 
     /// When [`Gateway::on_turn`] is due.
@@ -439,6 +466,15 @@ impl Gateway {
 impl Gateway {
     /// A peer asks this node to run a command, in a DEBUG frame with this request id.
     pub fn on_peer_command(&mut self, (connection, request): (u64, u64), line: &[u8], node: &Node<'_>, now: Time) {
+        if let Some(question) = Question::parse(line) {
+            let frame = Frame::DebugReply {
+                text: self.shared.redis.shared.answer(&question),
+            };
+            return self
+                .shared
+                .actions
+                .push(Action::Send(connection, request, Box::new(frame)));
+        }
         self.run_command(Requester::Peer { connection, request }, line, node, now);
         self.run_own_commands(node, now);
     }

@@ -19,6 +19,8 @@ pub const SLOW_READER_TIMEOUT: Duration = Duration::from_secs(10);
 pub const REDIS_READER_PATIENCE: Duration = Duration::from_secs(50);
 /// A node that has no leader for this time refuses Redis clients.
 pub const REDIS_LEADERLESS_MAX: Duration = Duration::from_secs(5);
+/// A node that has no leader for this time disconnects its Redis subscribers, which would miss messages.
+pub const SUBSCRIBER_LEADERLESS_MAX: Duration = Duration::from_secs(3);
 /// Time for a refused connection to read its error message before it is closed.
 pub const LINGER: Duration = Duration::from_secs(1);
 /// Above this many bytes of encoded replies, a client is not read. Further replies wait unencoded, and share their
@@ -56,6 +58,10 @@ pub const RELAY_TIMEOUT: Duration = Duration::from_secs(3);
 pub const PAGE_COMMAND_TIMEOUT: Duration = Duration::from_secs(8);
 /// Maximum number of questions to other nodes that are open, each with a reply of up to 1 MiB from each node.
 pub const QUESTIONS_MAX: usize = 8;
+/// The same for the questions of Redis clients, whose replies are usually short.
+pub const REDIS_QUESTIONS_MAX: usize = 256;
+/// Time for a peer to answer one of those. After it, the peer counts as having no subscribers and no scripts.
+pub const REDIS_QUESTION_TIMEOUT: Duration = Duration::from_millis(500);
 /// Maximum number of commands that a node carries out for others in one turn.
 pub const NODE_COMMANDS_PER_TURN: usize = 8;
 /// Maximum number of data commands that a node carries out for others at the same time.

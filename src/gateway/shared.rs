@@ -77,6 +77,8 @@ impl Shared {
             ids: 0,
             config,
         };
+        shared.redis.shared.refuses_scripts = !shared.config.redis_scripts;
+        shared.redis.shared.runner.unit_steps = shared.config.redis_steps;
         shared.redis.facts.run_id = shared.random_id();
         shared
     }

@@ -194,7 +194,7 @@ fn a_client_that_has_closed_its_side_still_gets_its_reply() {
 
 #[test]
 fn the_machine_learns_when_a_watching_client_closes() {
-    for port in PROTOCOLS {
+    for port in [Port::Binary, Port::Debug] {
         let mut bench = Bench::new(None);
         let id = bench.connect(port, "alice");
         bench.watch(id, port);
@@ -206,14 +206,14 @@ fn the_machine_learns_when_a_watching_client_closes() {
 }
 
 #[test]
-fn a_redis_client_that_loses_its_user_can_still_end_its_watch() {
-    let mut bench = Bench::new(Some(USERS));
-    let id = bench.connect(Port::Redis, "alice");
-    bench.watch(id, Port::Redis);
-    bench.requests();
-    bench.gateway.secured(id, None);
-    bench.send(id, b"RESET\r\n");
-    assert!(matches!(bench.requests()[..], [(_, RequestOp::Unwatch { .. })]));
+fn a_killed_subscriber_leaves_no_subscription_behind() {
+    let mut bench = Bench::new(None);
+    let [subscriber, admin] = ["alice", "bob"].map(|user| bench.connect(Port::Redis, user));
+    bench.watch(subscriber, Port::Redis);
+    bench.send(admin, b"CLIENT KILL TYPE pubsub\r\nINFO stats\r\n");
+    assert!(bench.text(admin).contains("pubsub_channels:1\r\n") && !bench.is_open(subscriber));
+    bench.send(admin, b"INFO stats\r\n");
+    assert!(bench.text(admin).contains("pubsub_channels:0\r\n"));
 }
 
 #[test]

@@ -16,6 +16,7 @@ use std::time::Duration;
 pub use synod_client::probe::DEBUG_PORT_OFFSET;
 use synod_client::tls::Files;
 use synod_engine::machine::io::CLOCK_RATE_BOUND_PPM;
+use synod_engine::program::UNIT_STEPS;
 use synod_engine::version::VERSION;
 use synod_gateway::command::AcceptorFailures;
 use synod_gateway::config::split_port;
@@ -109,6 +110,15 @@ pub struct Flags {
     /// Address to listen on for Redis Sentinel clients; the service name is the cluster name [default: none]
     #[arg(long, env = "SYNOD_SENTINEL_LISTEN", value_name = "HOST:PORT")]
     pub sentinel_listen: Option<String>,
+
+    /// Budget of one Redis command, transaction or script, in steps of about 10 ns. The node does nothing else meanwhile,
+    /// so keep it well below --election-timeout
+    #[arg(long, env = "SYNOD_REDIS_STEPS", value_name = "STEPS", default_value_t = UNIT_STEPS, value_parser = clap::value_parser!(u64).range(100_000..=100_000_000_000))]
+    pub redis_steps: u64,
+
+    /// Whether this node runs Lua scripts, for its own Redis clients and, as the leader, for those of other nodes
+    #[arg(long, env = "SYNOD_REDIS_SCRIPTS", value_name = "on|off", default_value = "on", value_parser = ["on", "off"], hide_possible_values = true)]
+    pub redis_scripts: String,
 
     /// Extra host name to accept in HTTP requests; can be repeated. IP addresses, localhost and the hosts of --cluster
     /// and --advertise are always accepted
@@ -336,6 +346,8 @@ impl Flags {
             redis_listen,
             sentinel_listen,
             redis_advertise,
+            redis_steps: self.redis_steps,
+            redis_scripts: self.redis_scripts == "on",
             http_hosts: self.http_host,
             tls,
             users: self.users,

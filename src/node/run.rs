@@ -96,6 +96,7 @@ impl Node {
         let mut server = Server::new(&config, room.sockets, secret).map_err(StartError::Server)?;
         let seed = getrandom::u64().map_err(StartError::Randomness)?;
         let mut turn = open_directory(&config, seed)?;
+        turn.set_executor(server.executor());
         log_quota(turn.machine());
         log::info!("{}", describe_ports(&config, &server));
         turn.start(&mut server).map_err(StartError::Fatal)?;

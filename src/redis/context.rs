@@ -7,6 +7,7 @@ use crate::cursors::Cursors;
 use crate::database;
 use crate::error::{self, Error};
 use crate::event::Event;
+use crate::executor::Options;
 use crate::layout::Kind;
 use crate::lua::Scripts;
 use crate::program::Program;
@@ -40,6 +41,7 @@ pub struct Context<'a> {
     view: &'a mut dyn View,
     program: &'a Program,
     pub(crate) caches: &'a mut Caches,
+    pub(crate) options: &'a Options,
     /// The selected database, below [`database::COUNT`].
     pub db: u8,
     /// The protocol that decides on the shape of replies. A script has its own.
@@ -108,11 +110,18 @@ fn remember(first: &mut Option<Halt>, halt: Halt) -> Error {
 
 /// Running commands.
 impl<'a> Context<'a> {
-    pub(crate) fn new(view: &'a mut dyn View, program: &'a Program, caches: &'a mut Caches, db: u8) -> Context<'a> {
+    pub(crate) fn new(
+        view: &'a mut dyn View,
+        program: &'a Program,
+        caches: &'a mut Caches,
+        options: &'a Options,
+        db: u8,
+    ) -> Context<'a> {
         Context {
             view,
             program,
             caches,
+            options,
             db,
             protocol: program.protocol,
             halt: None,

@@ -5,6 +5,7 @@ use crate::error::{self, Error};
 use crate::lua::Clocks;
 use crate::program::{Body, Outcome, Program, Unit};
 use crate::reply::{Protocol, Reply};
+use crate::subscribers::SubscriberCounts;
 use crate::table;
 use bytes::Bytes;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -19,6 +20,18 @@ const UNIT_REPLY_BYTES_MAX: usize = PROGRAM_REPLY_BYTES_MAX - 16;
 #[derive(Debug, Default)]
 pub struct Executor {
     caches: Caches,
+    options: Options,
+}
+
+/// What an executor knows of its node.
+#[derive(Clone, Debug, Default)]
+pub struct Options {
+    /// With them, a script is also charged for the time that it takes. A real node needs that; the simulator does not.
+    pub clocks: Option<Clocks>,
+    /// Whether every script fails (`--redis-scripts off`).
+    pub refuses_scripts: bool,
+    /// The node's subscribers, for the reply of PUBLISH.
+    pub subscribers: SubscriberCounts,
 }
 
 impl program::Executor for Executor {
@@ -34,11 +47,11 @@ impl program::Executor for Executor {
 }
 
 impl Executor {
-    /// With `clocks`, a script is also charged for the time that it takes. A real node needs that; the simulator does not.
-    pub fn new(clocks: Option<Clocks>) -> Executor {
-        let mut executor = Executor::default();
-        executor.caches.scripts.clocks = clocks;
-        executor
+    /// An executor that knows no script yet.
+    pub fn new(options: Options) -> Executor {
+        let mut caches = Caches::default();
+        caches.scripts.clocks = options.clocks;
+        Executor { caches, options }
     }
 
     /// Runs units until one must wait or ends the program. Returns the outcomes of those that ran.
@@ -70,9 +83,9 @@ impl Executor {
         view: &mut dyn View,
     ) -> Option<Outcome> {
         let ended = view.begin_unit().map_err(Halt::from).and_then(|()| {
-            let ran = catch_unwind(AssertUnwindSafe(|| run_body(program, unit, &mut self.caches, view)));
+            let ran = catch_unwind(AssertUnwindSafe(|| run_body(program, unit, self, view)));
             let ran = ran.unwrap_or_else(|_| {
-                *self = Executor::new(self.caches.scripts.clocks);
+                *self = Executor::new(self.options.clone());
                 Err(Halt::Failed(Error::new(
                     "ERR nothing was done: internal error, see the log of the node",
                 )))
@@ -97,7 +110,7 @@ impl Executor {
     }
 }
 
-fn run_body(program: &Program, unit: &Unit, caches: &mut Caches, view: &mut dyn View) -> Result<Outcome, Halt> {
+fn run_body(program: &Program, unit: &Unit, executor: &mut Executor, view: &mut dyn View) -> Result<Outcome, Halt> {
     if let Body::Transaction { watched, .. } = &unit.body
         && !watched.is_empty()
     {
@@ -106,7 +119,7 @@ fn run_body(program: &Program, unit: &Unit, caches: &mut Caches, view: &mut dyn 
         }
         view.mark_conditional();
     }
-    let cx = &mut Context::new(view, program, caches, unit.db);
+    let cx = &mut Context::new(view, program, &mut executor.caches, &executor.options, unit.db);
     let outcome = match &unit.body {
         Body::Command(words) => run_command(cx, words),
         Body::Transaction { commands, .. } => run_transaction(cx, commands),

@@ -33,6 +33,7 @@ pub mod number;
 pub mod program;
 pub mod reply;
 pub mod rights;
+pub mod subscribers;
 pub mod table;
 #[doc(hidden)]
 pub mod testing;

@@ -4,7 +4,8 @@ use super::driver::{Target, fuzz};
 use super::store::{Store, UNIX_MS};
 use bytes::BytesMut;
 use synod::access::{Identity, Users};
-use synod::redis::session::{Context, Facts, Node, Session, Shared};
+use synod::redis::session::{Ask, Context, Facts, Node, Session, Shared};
+use synod::redis::subscribers::Position;
 use synod::time::Time;
 
 impl Node for Store {
@@ -16,8 +17,12 @@ impl Node for Store {
         None
     }
 
-    fn revision(&self) -> u64 {
-        self.state.revision()
+    fn position(&self) -> Position {
+        Position::of(&self.state)
+    }
+
+    fn has_programs(&self) -> bool {
+        synod::redis::has_programs(self.state.version())
     }
 
     fn facts(&self) -> Facts {
@@ -29,33 +34,51 @@ impl Node for Store {
     }
 }
 
-/// All replies to input that arrives in pieces of this length.
+/// All replies to input that arrives in pieces of this length, before and after `finish-upgrade`.
 pub(super) fn replies(input: &[u8], piece: usize) -> Vec<u8> {
-    let (mut store, mut shared) = (Store::default(), Shared::default());
+    [2, 3]
+        .map(|version| replies_of(Store::of_version(version), input, piece))
+        .concat()
+}
+
+fn replies_of(mut store: Store, input: &[u8], piece: usize) -> Vec<u8> {
+    let mut shared = Shared::default();
     let mut session = Session::new(1, "client".into(), Time::ZERO);
     let (mut unread, mut out) = (BytesMut::new(), Vec::new());
     for piece in input.chunks(piece.max(1)) {
         unread.extend_from_slice(piece);
-        let mut outcome = None;
+        let mut ask = None;
         loop {
+            let asked = ask.take().map(|ask| match ask {
+                Ask::Cluster { op, .. } => Some(store.serve(op)),
+                Ask::Peers(_) => None,
+            });
+            let is_noticed = !shared.advance(&store.state, || store.view()).is_empty();
             let mut context = Context {
                 now: Time::ZERO,
                 node: &store,
                 identity: &mut Identity::Nobody,
                 shared: &mut shared,
                 unsent_bytes: 0,
+                is_memory_full: false,
                 out: &mut out,
-                asides: &mut Vec::new(),
             };
-            let follows = outcome
-                .take()
-                .and_then(|outcome| session.on_outcome(outcome, &mut context));
-            let Some(ask) = follows.or_else(|| session.receive(&mut unread, &mut context)) else {
+            if is_noticed {
+                ask = session.on_notice(&mut context);
+            }
+            match asked {
+                Some(Some(outcome)) => ask = session.on_outcome(outcome, &mut context),
+                Some(None) => session.on_answers(Some(&[]), &mut context),
+                None => {}
+            }
+            ask = ask.or_else(|| session.receive(&mut unread, &mut context));
+            // No other client ends a wait.
+            ask = ask.or_else(|| session.on_timeout(&mut context));
+            if ask.is_none() && !shared.is_due(&store.state) {
                 break;
-            };
-            outcome = Some(store.serve(ask.op));
+            }
         }
-        assert!(!session.is_waiting(), "nothing is under way, and the session waits");
+        assert!(!session.is_waiting(), "nothing is in flight, and the session waits");
     }
     store.check_snapshot();
     out
@@ -63,7 +86,17 @@ pub(super) fn replies(input: &[u8], piece: usize) -> Vec<u8> {
 
 #[test]
 fn fuzzed_redis_requests_have_the_same_replies_however_their_bytes_arrive() {
-    const WORDS: [&str; 72] = [
+    const WORDS: [&str; 82] = [
+        "SELECT 1\n",
+        "MOVE k 1\n",
+        "LPUSH ",
+        "BLPOP ",
+        "HSET ",
+        "SADD ",
+        "ZADD ",
+        "XADD k * ",
+        "BZPOPMIN ",
+        "PUBLISH ",
         "GET k\n",
         "SET k v\n",
         "SET ",

@@ -5,7 +5,6 @@ use bytes::{Bytes, BytesMut};
 use synod::redis::command::table;
 use synod::redis::resp::reader::REQUEST_BYTES_MAX;
 use synod::redis::resp::{Reader, Request, inline};
-use synod::redis::scripts::Loaded;
 
 /// All requests in the input, which arrives in pieces of this length, and the error that ends them.
 fn requests(input: &[u8], piece: usize, is_stranger: bool) -> String {
@@ -77,35 +76,41 @@ fn command(line: &[u8]) -> String {
     let Ok(words) = inline::split(line) else {
         return "unbalanced".into();
     };
-    // The same text may be that of a script.
-    let script = Loaded::default().load(line).map(|(_, script)| format!("{script:?}"));
     if words.is_empty() {
         return "nothing".into();
     }
-    match table::parse(&words) {
+    match table::parse(words.clone()) {
         Err(error) => {
             let kind: Vec<&str> = error.0.split(' ').take(5).collect();
             format!("refused {}", kind.join(" "))
         }
-        Ok((spec, command)) => {
-            let keys = command.keys();
-            assert!(keys.iter().all(|key| words.contains(key)), "a key is one of the words");
-            let mut judged = 0;
-            let judgement = spec.judge(&command, |_| {
-                judged += 1;
-                Ok::<(), ()>(())
-            });
-            assert_eq!(judgement, Ok(()));
+        Ok(table::Request::Own(spec, command)) => {
             let command = format!("{command:?}");
             let kind: Vec<&str> = command.split([' ', '{', '(']).take(3).collect();
-            format!("{} {} {} rights {script:?}", spec.name, kind.join(" "), judged.min(2))
+            format!("{} {}", spec.name, kind.join(" "))
+        }
+        Ok(table::Request::Data(command)) => {
+            let keys = command.spec.keys(&words);
+            assert!(
+                keys.iter().all(|named| words[1..].contains(named.key)),
+                "a key is one of the arguments"
+            );
+            format!(
+                "{} {} keys {:?}",
+                command.spec.name,
+                keys.len().min(2),
+                command.spec.timeout(&words).is_some()
+            )
         }
     }
 }
 
 #[test]
 fn fuzzed_lines_are_commands_or_errors() {
-    let words: Vec<&str> = table::TABLE.iter().map(|spec| spec.name).collect();
+    let words: Vec<&str> = table::descriptions()
+        .iter()
+        .flat_map(|command| command.name.split('|'))
+        .collect();
     let options = [
         " ",
         " a",

@@ -1,16 +1,18 @@
 //! A cluster in memory, in which a request takes the path that it takes between real nodes: it is checked, forwarded in
 //! a frame, encoded into an entry, decoded and applied, and its reply travels back in a frame.
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use synod::kv::clients::VALID_MS_REFUSED;
 use synod::kv::snapshot::Loader;
-use synod::kv::{Applied, Command, EntryContent, SessionRef, State};
+use synod::kv::{Applied, Command, EntryContent, Op, Overlay, Run, SessionRef, State, Terms, Writer};
 use synod::paxos::{Entry, LogTime, Slot};
+use synod::redis::session::Shared;
 use synod::wire::body::{self, Batch};
 use synod::wire::bytes::Reader;
 use synod::wire::frame::{self, FRAME_BYTES_MAX};
 use synod::wire::state::{put_item, take_item};
 use synod::wire::{Code, Frame, Outcome, Reply, Request, RequestOp, Served};
+use synod_engine::program::Executor as _;
 
 pub(super) const UNIX_MS: u64 = 1_700_000_000_000;
 pub(super) const NOW: LogTime = LogTime(1_000);
@@ -23,16 +25,48 @@ pub(super) struct Store {
 
 impl Default for Store {
     fn default() -> Store {
-        let state = State::new();
-        let mut store = Store { state, writes: 0 };
-        store.apply(&body::version(NOW, 2));
-        store
+        Store::of_version(2)
     }
 }
 
 impl Store {
+    pub(super) fn of_version(version: u16) -> Store {
+        let state = State::new();
+        let mut store = Store { state, writes: 0 };
+        store.apply(&body::version(NOW, version));
+        store
+    }
+
+    /// The state as a program sees it.
+    pub(super) fn view(&self) -> Run<'_> {
+        Run::new(&self.state, Overlay::default(), Terms::after(&self.state, NOW, UNIX_MS))
+    }
+
+    /// Runs a program as a leader does, and logs its effects.
+    fn run(&mut self, program: &Bytes) -> Outcome {
+        let mut view = self.view();
+        let reply = Shared::default()
+            .executor(None)
+            .run(program, &mut view)
+            .expect("no write is open");
+        let effects = view.finish().effects(self.state.applied(), Some(reply.into()));
+        self.writes += 1;
+        self.write(&Command {
+            writer: Writer::Client {
+                id: 7,
+                valid_until: LogTime(5_000),
+            },
+            number: self.writes,
+            low: self.writes,
+            op: Op::Effects(Box::new(effects)),
+        })
+    }
+
     /// Serves an operation of the Redis port or the debug port, whose writes the node's own client numbers.
     pub(super) fn serve(&mut self, op: RequestOp) -> Outcome {
+        if let RequestOp::Write(Op::Program(program)) | RequestOp::ReadProgram(program) = &op {
+            return self.run(program);
+        }
         let RequestOp::Write(op) = op else {
             return self.request(Request::without_session(op));
         };

@@ -19,7 +19,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use synod::certs::Holder;
-use synod::redis::command::table::TABLE;
+use synod::redis::command::table;
 
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients");
 
@@ -63,8 +63,9 @@ fn the_scripts_run_every_command() {
             ]
         })
         .collect();
-    // They would end the dialogue or change its form.
+    // They would end the dialogue or change its form, or always fail.
     let left_out = [
+        "script kill",
         "quit",
         "reset",
         "subscribe",
@@ -72,10 +73,11 @@ fn the_scripts_run_every_command() {
         "unsubscribe",
         "punsubscribe",
     ];
-    let missing: Vec<&str> = TABLE
+    let names = table::descriptions()
         .iter()
-        .map(|spec| spec.name)
-        .filter(|name| !run.contains(*name) && !left_out.contains(name))
+        .map(|command| command.name.replace('|', " "));
+    let missing: Vec<String> = names
+        .filter(|name| !run.contains(name) && !left_out.contains(&&**name))
         .collect();
     assert!(missing.is_empty(), "not in commands.json: {missing:?}");
 }

@@ -11,8 +11,8 @@ use synod_paxos::Slot;
 
 /// Most memory of the notices, bytes. Only a turn that catches up adds so much.
 const NOTICES_BYTES_MAX: usize = 64 << 20;
-/// Memory of the notices that are kept after their turn, bytes.
-const KEPT_BYTES: usize = 256 << 10;
+/// Turns for which a notice is kept. The gateway spreads the delivery to many subscribers over several turns.
+const KEPT_TURNS: usize = 64;
 
 /// A message or an event.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,6 +42,8 @@ pub(super) struct Notices {
     bytes: usize,
     /// All notices after this slot are here.
     complete_after: Slot,
+    /// The slot of the newest notice at the beginning of each recent turn.
+    turns: VecDeque<Slot>,
 }
 
 impl Notices {
@@ -66,16 +68,26 @@ impl Notices {
         let notice = Notice { slot, revision, what };
         self.bytes += notice.bytes();
         self.recent.push_back(notice);
-        self.forget(NOTICES_BYTES_MAX);
+        self.forget(Slot::ZERO);
     }
 
-    /// A turn begins, so the subscribers have all notices so far.
+    /// A turn begins.
     pub(super) fn on_turn(&mut self) {
-        self.forget(KEPT_BYTES);
+        self.turns
+            .push_back(self.recent.back().map_or(self.complete_after, |last| last.slot));
+        if self.turns.len() > KEPT_TURNS
+            && let Some(old) = self.turns.pop_front()
+        {
+            self.forget(old);
+        }
     }
 
-    fn forget(&mut self, bytes_max: usize) {
-        while self.bytes > bytes_max
+    /// Forgets the notices up to a slot, and those that exceed the memory.
+    fn forget(&mut self, old: Slot) {
+        while self
+            .recent
+            .front()
+            .is_some_and(|first| first.slot <= old || self.bytes > NOTICES_BYTES_MAX)
             && let Some(first) = self.recent.pop_front()
         {
             self.bytes -= first.bytes();

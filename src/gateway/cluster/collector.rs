@@ -7,7 +7,7 @@
 //!
 //! Not here: how a question reaches a node ([`super`]), and what is made of the answers (the session that asked).
 
-use crate::limits::QUESTIONS_MAX;
+use crate::limits::{QUESTIONS_MAX, REDIS_QUESTIONS_MAX};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,9 +21,17 @@ pub(crate) type Answer = Result<Bytes, String>;
 /// The reason if the link with a node closed while a question was open.
 pub(crate) const CONNECTION_LOST: &str = "the connection closed before it answered";
 
+/// Whom a question serves. Each purpose has its own limit, so that Redis clients cannot crowd out an operator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Debug,
+    Redis,
+}
+
 /// A question that some nodes have not answered yet.
 #[derive(Debug)]
 struct Question {
+    purpose: Purpose,
     connection: u64,
     /// `None`: the node has not answered yet.
     answers: BTreeMap<NodeId, Option<Answer>>,
@@ -40,7 +48,7 @@ pub(crate) struct Answered {
     pub(crate) answers: BTreeMap<NodeId, Answer>,
 }
 
-/// The open questions of one node, at most [`QUESTIONS_MAX`].
+/// The open questions of one node.
 #[derive(Debug, Default)]
 pub(crate) struct Collector {
     questions: BTreeMap<u64, Question>,
@@ -55,13 +63,18 @@ impl Collector {
         now: Time,
         connection: u64,
         nodes: impl IntoIterator<Item = NodeId>,
-        patience: Duration,
+        (purpose, patience): (Purpose, Duration),
     ) -> Option<u64> {
-        if self.questions.len() >= QUESTIONS_MAX {
+        let limit = match purpose {
+            Purpose::Debug => QUESTIONS_MAX,
+            Purpose::Redis => REDIS_QUESTIONS_MAX,
+        };
+        if self.questions.values().filter(|open| open.purpose == purpose).count() >= limit {
             return None;
         }
         self.last += 1;
         let question = Question {
+            purpose,
             connection,
             answers: nodes.into_iter().map(|node| (node, None)).collect(),
             began: now,
@@ -131,7 +144,7 @@ impl Question {
 mod tests {
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(1);
+    const PATIENCE: (Purpose, Duration) = (Purpose::Debug, Duration::from_secs(1));
     const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
     fn begin(collector: &mut Collector, ms: u64, connection: u64) -> u64 {

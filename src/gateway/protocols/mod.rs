@@ -18,6 +18,7 @@ pub(crate) use remote::{Requester, open_command};
 pub(crate) use wrong_port::wrong_port;
 
 use crate::client::Client;
+use crate::host::Node;
 use crate::limits::{DEBUG_CONNECTIONS_MAX, HTTP_CONNECTIONS_MAX};
 use crate::port::Port;
 use crate::session::Session;
@@ -88,10 +89,17 @@ pub(crate) fn open_ports(shared: &mut Shared, machine: &Machine, now: Time) -> V
     }
 }
 
-/// The sessions for which [`open_ports`] has found news.
-pub(crate) fn notified(shared: &Shared) -> Vec<u64> {
-    match shared.redis.switch {
-        Some(_) => shared.connections(Port::Sentinel).iter().copied().collect(),
-        None => Vec::new(),
+/// The sessions that have news: from [`open_ports`], or from what the machine has applied.
+pub(crate) fn notified(shared: &mut Shared, node: &Node<'_>, now: Time) -> Vec<u64> {
+    let mut sessions = shared
+        .redis
+        .shared
+        .advance(node.machine.state(), || node.machine.scratch(now));
+    if !sessions.is_empty() {
+        redis::observe(shared, node, now);
     }
+    if shared.redis.switch.is_some() {
+        sessions.extend(shared.connections(Port::Sentinel));
+    }
+    sessions
 }

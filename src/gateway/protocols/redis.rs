@@ -4,18 +4,22 @@
 use crate::access::Users;
 use crate::budget::Pressure;
 use crate::client::Client;
+use crate::cluster::collector::{Answer, Purpose};
 use crate::context::{Context, Cost, OtherClients};
 use crate::host::Node;
-use crate::limits::REDIS_READER_PATIENCE;
+use crate::limits::{REDIS_QUESTION_TIMEOUT, REDIS_READER_PATIENCE, TYPED_BYTES_MAX};
 use crate::local_client::{LocalClient, Next, Task};
+use crate::redis::questions::Question;
 use crate::redis::sentinel::{Sentinel, Switch, View};
-use crate::redis::session::pubsub::WATCH_BIT;
 use crate::redis::session::{self, Ask, Facts};
+use crate::redis::subscribers::Position;
 use crate::reply_size::answer_size;
 use crate::session::{Session, Step};
 use crate::shared::Shared;
 use bytes::{Bytes, BytesMut};
+use std::collections::BTreeMap;
 use std::time::Duration;
+use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Reply, Request};
@@ -35,6 +39,7 @@ pub(super) struct SentinelSession(Sentinel);
 impl RedisSession {
     pub(super) fn new(shared: &mut Shared, client: &mut Client, now: Time) -> RedisSession {
         client.buffers.keep_input();
+        shared.redis.shared.counts.connections += 1;
         RedisSession {
             commands: session::Session::new(client.id, client.address(), now),
             cluster: LocalClient::default(),
@@ -42,27 +47,49 @@ impl RedisSession {
         }
     }
 
-    fn begin(&mut self, context: &mut Context<'_>, ask: Ask) -> Next {
-        if self.commands.is_flushing() {
-            crate::audit::deletion(context, &ask.op);
+    /// Continues until a request is in flight, or the commands that were begun have their replies or are blocked.
+    fn go_on(&mut self, context: &mut Context<'_>, mut ask: Option<Ask>) {
+        while let Some(Ask::Cluster { op, timeout }) = ask {
+            if self.commands.is_flushing() {
+                crate::audit::deletion(context, &op);
+            }
+            self.cluster.set_cluster(context.shared.redis.cluster);
+            let next = self
+                .cluster
+                .begin(context.now, Task::Request(op), timeout, self.client_id);
+            ask = self.follow(context, next);
         }
-        self.cluster.set_cluster(context.shared.redis.cluster);
-        self.cluster
-            .begin(context.now, Task::Request(ask.op), ask.timeout, self.client_id)
     }
 
-    /// Continues until a request is under way, or the commands that were begun have their replies.
-    fn go_on(&mut self, context: &mut Context<'_>, mut next: Next) {
-        loop {
-            let outcome = match next {
-                Next::Ask(id, request) => return admit(context, id, request),
-                Next::Wait => return,
-                Next::End(outcome) => outcome,
-            };
-            match run(context, |_, _, inner| self.commands.on_outcome(outcome, inner)) {
-                Some(ask) => next = self.begin(context, ask),
-                None => return,
-            }
+    /// Carries out what the local client wants. Returns the session's next request if the last one has ended.
+    fn follow(&mut self, context: &mut Context<'_>, next: Next) -> Option<Ask> {
+        match next {
+            Next::Ask(id, request) => admit(context, id, request),
+            Next::Wait => {}
+            Next::End(outcome) => return run(context, |_, _, inner| self.commands.on_outcome(outcome, inner)),
+        }
+        None
+    }
+
+    /// Runs a step that no input has caused. If it ends a wait, the input that was read meanwhile is due.
+    fn wake(&mut self, context: &mut Context<'_>, step: impl FnOnce(&mut Self, &mut Context<'_>) -> Option<Ask>) {
+        let was_waiting = self.commands.is_waiting();
+        let ask = step(self, context);
+        self.go_on(context, ask);
+        context.client.is_paused |= was_waiting && !self.commands.is_waiting();
+    }
+
+    fn ask_peers(&mut self, context: &mut Context<'_>, node: &Node<'_>, question: &Question) {
+        let members = node
+            .machine
+            .node_list(context.now)
+            .nodes
+            .into_iter()
+            .map(|member| member.node);
+        let peers: Vec<NodeId> = members.filter(|id| *id != context.shared.config.node).collect();
+        let line = question.line();
+        if !context.ask_nodes(node, &peers, line.as_bytes(), (Purpose::Redis, REDIS_QUESTION_TIMEOUT)) {
+            run(context, |_, _, inner| self.commands.on_answers(None, inner));
         }
     }
 }
@@ -82,22 +109,35 @@ fn admit(context: &mut Context<'_>, id: u64, request: Request) {
 
 impl Session for RedisSession {
     fn on_input(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
-        if prepare(&self.commands, context, node)
-            && let Some(ask) = run(context, |input, _, inner| self.commands.receive(input, inner))
-        {
-            let next = self.begin(context, ask);
-            self.go_on(context, next);
-            return Step::Taken;
+        if self.commands.is_waiting() {
+            // A repeat of its attempt must not take an element for a client that is gone.
+            if context.client.has_input_ended && self.commands.has_waited() {
+                context.close();
+            }
+        } else if prepare(&self.commands, context, node) {
+            let ask = run(context, |input, _, inner| self.commands.receive(input, inner));
+            let is_taken = ask.is_some() || self.commands.is_waiting();
+            match ask {
+                Some(Ask::Peers(question)) => self.ask_peers(context, node, &question),
+                ask => self.go_on(context, ask),
+            }
+            if is_taken {
+                return Step::Taken;
+            }
         }
         await_input(&self.commands, context)
     }
 
+    /// While a command waits, the rest of a pipeline is read ahead, so that the next batch is full. A blocked client is
+    /// read so that the node notices when it closes.
     fn must_pause(&self, client: &Client, pressure: Pressure) -> bool {
-        self.commands.is_waiting() || is_hoarding(client, pressure)
+        let held = client.buffers.input.len();
+        let reads_ahead = held < TYPED_BYTES_MAX && (held > 0 || self.commands.is_blocked());
+        (self.commands.is_waiting() && !reads_ahead) || is_hoarding(client, pressure)
     }
 
     fn is_waiting(&self, _: &Client) -> bool {
-        self.commands.is_waiting()
+        self.commands.is_waiting() && !self.commands.is_parked()
     }
 
     fn refusal(&self, _: ErrorCode, detail: &str) -> Bytes {
@@ -105,16 +145,23 @@ impl Session for RedisSession {
     }
 
     fn on_reply(&mut self, context: &mut Context<'_>, request: u64, reply: Reply) {
-        // Otherwise a watch has ended, as the session wanted.
-        if request & WATCH_BIT == 0 {
-            let next = self.cluster.on_reply(context.now, request, reply);
-            self.go_on(context, next);
-        }
+        let next = self.cluster.on_reply(context.now, request, reply);
+        self.wake(context, |session, context| session.follow(context, next));
     }
 
-    fn on_changes(&mut self, context: &mut Context<'_>, request: u64, reply: Reply, expired: &[u64]) {
-        run(context, |_, _, inner| {
-            self.commands.on_watch(request, &reply.outcome, expired, inner)
+    fn on_answers(&mut self, context: &mut Context<'_>, _: &Node<'_>, answers: BTreeMap<NodeId, Answer>) {
+        let answers: Vec<Bytes> = answers.into_values().flatten().collect();
+        self.wake(context, |session, context| {
+            run(context, |_, _, inner| {
+                session.commands.on_answers(Some(&answers), inner)
+            });
+            None
+        });
+    }
+
+    fn on_notice(&mut self, context: &mut Context<'_>) {
+        self.wake(context, |session, context| {
+            run(context, |_, _, inner| session.commands.on_notice(inner))
         });
     }
 
@@ -123,24 +170,30 @@ impl Session for RedisSession {
     }
 
     fn deadline(&self) -> Option<Time> {
-        self.cluster.deadline()
+        self.cluster.deadline().or(self.commands.timeout())
     }
 
     fn on_deadline(&mut self, context: &mut Context<'_>, node: &Node<'_>) {
-        observe(context, node);
-        self.cluster.set_cluster(context.shared.redis.cluster);
-        let next = self.cluster.on_deadline(context.now);
-        self.go_on(context, next);
+        observe(context.shared, node, context.now);
+        self.wake(context, |session, context| {
+            if !session.cluster.is_busy() {
+                return run(context, |_, _, inner| session.commands.on_timeout(inner));
+            }
+            session.cluster.set_cluster(context.shared.redis.cluster);
+            let next = session.cluster.on_deadline(context.now);
+            session.follow(context, next)
+        });
     }
 
     fn on_close(&mut self, context: &mut Context<'_>) {
+        self.commands.close(&mut context.shared.redis.shared);
         if let Some((id, request)) = self.cluster.close(context.shared.config.request_timeout) {
             admit(context, id, request);
         }
     }
 
     fn has_quit(&self) -> bool {
-        self.commands.has_ended() && !self.commands.is_waiting()
+        self.commands.has_ended() && (!self.commands.is_waiting() || self.commands.is_parked())
     }
 
     fn reader_patience(&self) -> Option<Duration> {
@@ -222,15 +275,14 @@ fn prepare(commands: &session::Session, context: &mut Context<'_>, node: &Node<'
     }
     let has_commands = !commands.needs_input() || !context.client.buffers.input.is_empty();
     if has_commands {
-        observe(context, node);
+        observe(context.shared, node, context.now);
     }
     has_commands
 }
 
-fn observe(context: &mut Context<'_>, node: &Node<'_>) {
-    let shared = &mut *context.shared;
+pub(super) fn observe(shared: &mut Shared, node: &Node<'_>, now: Time) {
     let clients = shared.redis_connections();
-    shared.redis.observe(&shared.config, node.machine, clients, context.now);
+    shared.redis.observe(&shared.config, node.machine, clients, now);
 }
 
 fn await_input(commands: &session::Session, context: &mut Context<'_>) -> Step {
@@ -240,7 +292,7 @@ fn await_input(commands: &session::Session, context: &mut Context<'_>) -> Step {
     Step::NeedsInput
 }
 
-/// Runs one step of the Redis protocol, and passes on its replies, denials and watches.
+/// Runs one step of the Redis protocol, and passes on its replies and denials.
 fn run<T>(context: &mut Context<'_>, step: impl FnOnce(&mut BytesMut, &View, &mut session::Context<'_>) -> T) -> T {
     let unix_us = context.unix_us();
     let Context {
@@ -251,14 +303,15 @@ fn run<T>(context: &mut Context<'_>, step: impl FnOnce(&mut BytesMut, &View, &mu
         ..
     } = context;
     let port = &mut shared.redis;
-    let (mut out, mut asides) = (std::mem::take(&mut port.out), Vec::new());
+    let mut out = std::mem::take(&mut port.out);
     let mut inner = session::Context {
         now: *now,
         node: &NodeView {
             now: *now,
             unix_us,
             facts: &port.facts,
-            revision: port.revision,
+            position: port.position,
+            version: port.cluster.version,
             users: shared.users.as_ref(),
             others: *others,
         },
@@ -266,7 +319,7 @@ fn run<T>(context: &mut Context<'_>, step: impl FnOnce(&mut BytesMut, &View, &mu
         shared: &mut port.shared,
         unsent_bytes: client.buffers.output.len(),
         out: &mut out,
-        asides: &mut asides,
+        is_memory_full: shared.budget.is_full(),
     };
     let result = step(&mut client.buffers.input, &port.view, &mut inner);
     client.identify_by_certificate(); // after RESET
@@ -275,9 +328,6 @@ fn run<T>(context: &mut Context<'_>, step: impl FnOnce(&mut BytesMut, &View, &mu
     }
     context.write(&mut out);
     context.shared.redis.out = out;
-    for aside in asides {
-        context.admit(aside.id, Request::without_session(aside.op), Cost::SMALL);
-    }
     result
 }
 
@@ -286,7 +336,8 @@ struct NodeView<'a> {
     now: Time,
     unix_us: u64,
     facts: &'a Facts,
-    revision: u64,
+    position: Position,
+    version: u16,
     users: Option<&'a Users>,
     others: &'a dyn OtherClients,
 }
@@ -300,8 +351,12 @@ impl session::Node for NodeView<'_> {
         self.users
     }
 
-    fn revision(&self) -> u64 {
-        self.revision
+    fn position(&self) -> Position {
+        self.position
+    }
+
+    fn has_programs(&self) -> bool {
+        crate::redis::has_programs(self.version)
     }
 
     fn facts(&self) -> Facts {

@@ -1,87 +1,69 @@
-//! Channels: what SUBSCRIBE and PSUBSCRIBE show of the changes of keys.
+//! Channels and patterns, and the rights that a subscription needs.
 //!
-//! Each change has a message on `__keyspace@0__:KEY` with what has happened, and one on `__keyevent@0__:EVENT` with the
-//! key. The events are `set`, `del` and `expired`. A key that is gone also has a message on `NAME-channel:KEY`, if it
-//! begins with `NAME:`. The locks of Spring Integration wait for that: their script publishes it in Redis.
+//! Rights treat a channel as a key. There are two exceptions. Keyspace channels need the right to read the keys that they
+//! report. `NAME-channel:KEY`, on which the locks of Spring Integration wait, needs the right to read the keys below `NAME:`.
 //!
-//! Not here: the subscriptions of a connection (`session::pubsub`).
+//! Not here: the messages of keyspace channels (`notifications`), and their delivery (`subscribers`).
 
-use super::glob;
+use crate::access::Right;
 use bytes::Bytes;
-use synod_proto::kv::command::KEY_BYTES_MAX;
-use synod_proto::kv::{KeyChange, Range, RangeContent};
+use synod_proto::kv::Range;
+use synod_redis::{database, glob};
 
-const KEYSPACE: &[u8] = b"__keyspace@0__:";
-const KEYEVENT: &[u8] = b"__keyevent@0__:";
+const KEYSPACE: &[u8] = b"__keyspace@";
+const KEYEVENT: &[u8] = b"__keyevent@";
 const RELEASES: &[u8] = b"-channel:";
 
 /// A channel, or a pattern of channels.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Channel {
-    /// The name or the pattern.
-    pub name: Bytes,
     /// Whether it is a pattern.
     pub is_pattern: bool,
-}
-
-/// A message on a channel.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Message {
-    /// The channel.
-    pub channel: Bytes,
-    /// The content.
-    pub content: Bytes,
+    /// The name or the pattern.
+    pub name: Bytes,
 }
 
 impl Channel {
-    /// The keys whose changes the channel shows. `None`: it never has a message.
-    pub fn range(&self) -> Option<Range> {
+    /// Calls `judge` for the right to subscribe. `has_publish`: the cluster supports PUBLISH. Without it, an ordinary
+    /// channel has no messages and needs no right.
+    pub fn judge<E>(&self, has_publish: bool, mut judge: impl FnMut(Right<'_>) -> Result<(), E>) -> Result<(), E> {
+        let beginning = self.beginning();
+        let mut judge_keys = |keys: &[u8], is_prefix: bool| match is_prefix {
+            true => judge(Right::ReadRange(&Range::of_prefix(keys.to_vec()))),
+            false => judge(Right::Read(keys)),
+        };
+        if let Some(key) = stored_key(&beginning) {
+            return judge_keys(&key, self.is_pattern);
+        }
+        if self.is_keyspace() {
+            return judge_keys(b"", true);
+        }
+        let of_locks = lock_prefix(&beginning).map(|prefix| judge_keys(&prefix, true));
+        match of_locks {
+            Some(Ok(())) => Ok(()),
+            _ if has_publish => judge_keys(&beginning, self.is_pattern),
+            denied => denied.unwrap_or(Ok(())),
+        }
+    }
+
+    /// Whether Spring's locks may wait here.
+    pub(super) fn is_of_locks(&self) -> bool {
+        lock_prefix(&self.beginning()).is_some()
+    }
+
+    /// Whether keyspace notifications may arrive here.
+    pub(super) fn is_keyspace(&self) -> bool {
         let beginning = self.beginning();
         let may_begin = |with: &[u8]| beginning.starts_with(with) || self.is_pattern && with.starts_with(&beginning);
-        let range = if let Some(key) = beginning.strip_prefix(KEYSPACE) {
-            match self.is_pattern {
-                true => Range::of_prefix(key.to_vec()),
-                false if (1..=KEY_BYTES_MAX).contains(&key.len()) => Range::of_key(key.to_vec()),
-                false => return None,
-            }
-        } else if may_begin(KEYSPACE) || may_begin(KEYEVENT) {
-            Range::default()
-        } else {
-            let mut prefix = self.lock_registry()?;
-            prefix.push(b':');
-            Range::of_prefix(prefix)
-        };
-        let content = RangeContent::Keys;
-        Some(Range { content, ..range }).filter(|range| range.start.len() <= KEY_BYTES_MAX)
+        may_begin(KEYSPACE) || may_begin(KEYEVENT)
     }
 
-    /// The key whose changes the channel shows, if it is a single one.
-    pub fn key(&self) -> Option<&[u8]> {
-        self.name.strip_prefix(KEYSPACE).filter(|_| !self.is_pattern)
-    }
-
-    /// The messages of a change on this channel, or on those of the pattern.
-    pub fn messages(&self, change: &KeyChange, has_expired: bool) -> Vec<Message> {
-        let event: &[u8] = match change.value {
-            Some(_) => b"set",
-            None if has_expired => b"expired",
-            None => b"del",
-        };
-        let message = |parts: &[&[u8]], content: &[u8]| Message {
-            channel: parts.concat().into(),
-            content: Bytes::copy_from_slice(content),
-        };
-        let mut messages = vec![
-            message(&[KEYSPACE, &change.key], event),
-            message(&[KEYEVENT, event], &change.key),
-        ];
-        let registry = self.lock_registry().filter(|_| change.value.is_none());
-        messages.extend(registry.map(|registry| message(&[&registry, RELEASES, &change.key], &change.key)));
-        messages.retain(|message| match self.is_pattern {
-            true => glob::matches(&self.name, &message.channel),
-            false => self.name == message.channel,
-        });
-        messages
+    /// Whether a message on `channel` belongs to this subscription.
+    pub(super) fn matches(&self, channel: &[u8]) -> bool {
+        match self.is_pattern {
+            true => glob::matches(&self.name, channel),
+            false => self.name == channel,
+        }
     }
 
     /// The bytes with which all channels of the pattern begin.
@@ -92,84 +74,68 @@ impl Channel {
         }
     }
 
-    /// NAME in `NAME-channel:`.
-    fn lock_registry(&self) -> Option<Vec<u8>> {
-        let mut beginning = self.beginning();
-        let end = beginning.windows(RELEASES.len()).position(|part| part == RELEASES)?;
-        beginning.truncate(end);
-        Some(beginning)
+    /// The channel `NAME-channel:KEY` for a removed key below `NAME:`, if this subscription is for such channels. Before
+    /// `finish-upgrade`, this replaces the PUBLISH in Spring's script.
+    pub(super) fn release_channel(&self, key: &[u8]) -> Option<Bytes> {
+        let prefix = lock_prefix(&self.beginning()).filter(|prefix| key.starts_with(prefix))?;
+        Some([&prefix[..prefix.len() - 1], RELEASES, key].concat().into()).filter(|name: &Bytes| self.matches(name))
     }
+}
+
+/// The channel that reports the events of a key.
+pub(super) fn keyspace_channel(db: u8, key: &[u8]) -> Bytes {
+    [KEYSPACE, format!("{db}__:").as_bytes(), key].concat().into()
+}
+
+/// The channel that reports the keys of an event.
+pub(super) fn keyevent_channel(db: u8, event: &str) -> Bytes {
+    [KEYEVENT, format!("{db}__:{event}").as_bytes()].concat().into()
+}
+
+/// The stored form of KEY in `__keyspace@N__:KEY`.
+fn stored_key(channel: &[u8]) -> Option<Vec<u8>> {
+    (0..database::COUNT).find_map(|db| {
+        let key = channel.strip_prefix(&keyspace_channel(db, b"")[..])?;
+        Some([database::prefix(db), key].concat())
+    })
+}
+
+/// `NAME:` for `NAME-channel:`.
+fn lock_prefix(channel: &[u8]) -> Option<Vec<u8>> {
+    let end = channel.windows(RELEASES.len()).position(|part| part == RELEASES)?;
+    Some([&channel[..end], b":"].concat())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn channel(name: &'static str) -> Channel {
-        Channel {
-            name: Bytes::from_static(name.as_bytes()),
-            is_pattern: name.contains('*'),
-        }
-    }
-
-    fn change(key: &'static str, value: Option<&'static str>) -> KeyChange {
-        KeyChange {
-            revision: 1,
-            key: Bytes::from_static(key.as_bytes()),
-            value: value.map(|value| Bytes::from_static(value.as_bytes())),
-        }
-    }
+    use crate::access::Grant;
 
     #[test]
-    fn a_channel_needs_only_the_keys_that_it_shows() {
-        let all = Some(Range::default());
-        for (name, range) in [
-            ("__keyspace@0__:a", Some(Range::of_key("a"))),
-            ("__keyspace@0__:a*", Some(Range::of_prefix("a"))),
-            ("__keyspace@0__:", None),
-            ("__keyevent@0__:del", all.clone()),
-            ("__key*__:a", all.clone()),
-            ("*", all),
-            ("locks-channel:*", Some(Range::of_prefix("locks:"))),
-            ("__keyspace@1__:a", None),
-            ("news", None),
+    fn a_subscription_needs_the_right_to_read_what_it_shows() {
+        for (name, grant, before_upgrade, after_upgrade) in [
+            ("__keyspace@0__:a", "read=a", true, true),
+            ("__keyspace@0__:a*", "read=a", true, true),
+            ("__keyspace@0__:*", "read=a", false, false),
+            ("__keyspace@1__:a", "read=a", false, false),
+            ("__keyspace@1__:a", "read=__db1__:", true, true),
+            ("__keyevent@0__:del", "read=__key", false, false),
+            ("__key*__:a", "read=__key", false, false),
+            ("*", "read", true, true),
+            ("locks-channel:*", "read=locks:", true, true),
+            ("locks-channel:*", "read=locks-", false, true),
+            ("locks-channel:*", "read=a", false, false),
+            ("news", "read=a", true, false),
+            ("news.*", "read=news", true, true),
         ] {
-            let content = RangeContent::Keys;
-            assert_eq!(
-                channel(name).range(),
-                range.map(|range| Range { content, ..range }),
-                "{name}"
-            );
+            let channel = Channel {
+                name: name.into(),
+                is_pattern: name.contains('*'),
+            };
+            let grant: Grant = grant.parse().unwrap();
+            let judge = |needed: Right<'_>| grant.permits(needed).then_some(()).ok_or(());
+            let found = [false, true].map(|has_publish| channel.judge(has_publish, judge).is_ok());
+            assert_eq!(found, [before_upgrade, after_upgrade], "{name} with {grant}");
         }
-    }
-
-    #[test]
-    fn each_change_has_its_messages() {
-        let shown = |name, change: &KeyChange, has_expired| {
-            let messages = channel(name).messages(change, has_expired).into_iter();
-            let text = |bytes: Bytes| String::from_utf8(bytes.to_vec()).unwrap();
-            messages
-                .map(|message| (text(message.channel), text(message.content)))
-                .collect::<Vec<_>>()
-        };
-        let pair = |channel: &str, content: &str| (channel.to_string(), content.to_string());
-        let (set, gone) = (change("a", Some("")), change("a", None));
-        assert_eq!(
-            shown("__keyspace@0__:a", &set, false),
-            [pair("__keyspace@0__:a", "set")]
-        );
-        assert_eq!(shown("__keyevent@0__:del", &set, false), []);
-        assert_eq!(
-            shown("__keyevent@0__:del", &gone, false),
-            [pair("__keyevent@0__:del", "a")]
-        );
-        let both = [pair("__keyspace@0__:a", "expired"), pair("__keyevent@0__:expired", "a")];
-        assert_eq!(shown("__key*", &gone, true), both);
-        let released = change("locks:a", None);
-        assert_eq!(
-            shown("locks-channel:*", &released, true),
-            [pair("locks-channel:locks:a", "locks:a")]
-        );
-        assert_eq!(shown("locks-channel:*", &change("locks:a", Some("")), false), []);
     }
 }

@@ -1,14 +1,17 @@
-//! Commands on all keys, which read them page by page.
+//! Commands on all keys of a database, which read them page by page. They are not atomic, but have no limit.
 //!
 //! SCAN goes through the keys in their order. A cursor is a number, so it cannot contain the last key: it is a hash of
 //! that key, and the node remembers the key itself ([`Cursors`]). A node that does not know a cursor, because another node
 //! gave it, looks for the key with this hash. If that key is gone, the scan begins again: keys may come twice, as clients
 //! of SCAN expect, but none is left out.
+//!
+//! Not here: the same commands in transactions and scripts (`synod_redis`).
 
-use super::command::KeyspaceCommand;
 use super::error::Error;
 use super::glob;
 use super::resp::reply::{OK, Reply};
+use super::run::DataCommand;
+use crate::access::Right;
 use bytes::Bytes;
 use fastrand::Rng;
 use std::collections::{BTreeMap, VecDeque};
@@ -16,66 +19,75 @@ use synod_client::tasks::Task as _;
 use synod_client::tasks::count::Count;
 use synod_client::tasks::removal::Removal;
 use synod_proto::kv::command::KEY_BYTES_MAX;
-use synod_proto::kv::query::{PAGE_KEYS_MAX, next_key};
-use synod_proto::kv::{Answer, Done, Entry, Page, Query, Range, RangeContent};
+use synod_proto::kv::query::{PAGE_KEYS_MAX, end_of_prefix, next_key};
+use synod_proto::kv::{Answer, Done, Page, Query, Range, RangeContent};
 use synod_proto::wire::{RequestOp, Served};
+use synod_redis::program::{Body, Outcome, Program, Unit};
+use synod_redis::table::is;
+use synod_redis::{ScanOptions, check_flush, cursor_after, database};
 
 /// Most bytes of keys in the answer of KEYS.
 const KEYS_BYTES_MAX: usize = 64 << 20;
 /// Most cursors that a node remembers.
 const CURSORS_MAX: usize = 4096;
-/// Cursors have 53 bits, because some clients, such as node-redis 4, keep them in a double.
-const CURSOR_MASK: u64 = (1 << 53) - 1;
 
-/// A command under way.
+/// A command in progress.
 #[derive(Debug)]
-pub struct Task {
-    way: Way,
+pub struct Task(Kind);
+
+#[derive(Debug)]
+enum Kind {
+    Scan(Scan),
+    Keys {
+        pages: Pages,
+        pattern: Bytes,
+        keys: Vec<Bytes>,
+        bytes: usize,
+    },
+    /// `seen`: the number of keys so far.
+    Random {
+        pages: Pages,
+        rng: Rng,
+        seen: u64,
+        chosen: Option<Bytes>,
+    },
+    Count {
+        ranges: Ranges,
+        current: Option<Box<Count>>,
+        keys: u64,
+    },
+    Flush {
+        ranges: Ranges,
+        current: Option<Removal>,
+    },
 }
 
+/// The keys of a database that may match a pattern, as far as they were not read.
 #[derive(Debug)]
-enum Way {
-    Scan(Scan),
-    Keys(Keys),
-    Count(Box<Count>),
-    Random(Random),
-    Flush(Removal),
+struct Pages {
+    db: u8,
+    /// `None`: all were read.
+    range: Option<Range>,
+}
+
+/// The ranges that make up a database, as far as they were not begun.
+#[derive(Debug)]
+enum Ranges {
+    /// Database 0 is one range if the others are empty, which the next request finds out.
+    Unknown,
+    Known(Vec<Range>),
 }
 
 #[derive(Debug)]
 struct Scan {
-    /// What is left of the keys that may match.
-    range: Range,
-    pattern: Option<Bytes>,
-    /// The hash of a key that must be found first.
-    sought: Option<u64>,
-    limit: u32,
-    found: Option<Found>,
-}
-
-/// The answer of SCAN.
-#[derive(Debug, Default)]
-struct Found {
-    keys: Vec<Bytes>,
-    /// The key after which the next page begins; `None`: this was the last one.
+    pages: Pages,
+    options: ScanOptions,
+    /// The key of the cursor must be found first.
+    is_seeking: bool,
+    /// The matches of the page; `None`: it was not read yet.
+    keys: Option<Vec<Bytes>>,
+    /// The key after which the next page begins; `None`: there is no other.
     last: Option<Bytes>,
-}
-
-#[derive(Debug)]
-struct Keys {
-    query: Option<Query>,
-    pattern: Bytes,
-    keys: Vec<Bytes>,
-    bytes: usize,
-}
-
-#[derive(Debug)]
-struct Random {
-    query: Option<Query>,
-    rng: Rng,
-    /// Number of keys so far.
-    seen: u64,
-    chosen: Option<Bytes>,
 }
 
 /// The last keys of the latest pages of SCAN, by their cursors.
@@ -90,193 +102,332 @@ pub struct Cursors {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Unexpected;
 
+/// Whether a command concerns all keys.
+pub fn is_paged(command: &DataCommand) -> bool {
+    matches!(
+        command.spec.name,
+        "dbsize" | "flushall" | "flushdb" | "keys" | "randomkey" | "scan"
+    )
+}
+
+/// Calls `judge` for the right that such a command needs.
+pub fn judge<E>(command: &DataCommand, db: u8, mut judge: impl FnMut(Right<'_>) -> Result<(), E>) -> Result<(), E> {
+    let pattern = match (command.spec.name, &command.words[1..]) {
+        // Only the prefix of all keys covers the empty one.
+        ("flushall", _) => return judge(Right::Write(b"")),
+        ("flushdb", _) => return judge(Right::Write(database::prefix(db))),
+        ("scan", args) => match ScanOptions::parse(args) {
+            Ok(options) => options.pattern,
+            Err(_) => return Ok(()), // it does not run
+        },
+        (_, args) => args.first().cloned(),
+    };
+    judge(Right::ReadRange(&keys_like(db, &pattern.unwrap_or_default())))
+}
+
 impl Task {
-    /// Begins a command. `seed`: for RANDOMKEY.
-    pub fn new(command: &KeyspaceCommand, cursors: &Cursors, seed: u64) -> Task {
-        let way = match command {
-            KeyspaceCommand::Scan {
-                cursor,
-                pattern,
-                count,
-                is_other_type,
-            } => Way::Scan(Scan::new(*cursor, pattern.clone(), *count, *is_other_type, cursors)),
-            KeyspaceCommand::Keys { pattern } => Way::Keys(Keys {
-                query: Some(Query::Range(keys_like(pattern))),
-                pattern: pattern.clone(),
+    /// Begins a command for which [`is_paged`] holds. `seed`: for RANDOMKEY.
+    pub fn new(command: &DataCommand, db: u8, has_types: bool, cursors: &Cursors, seed: u64) -> Result<Task, Error> {
+        let args = &command.words[1..];
+        let ranges = match db {
+            _ if command.spec.name == "flushall" => Ranges::Known(vec![Range::default()]),
+            0 => Ranges::Unknown,
+            _ => Ranges::Known(vec![Range::of_prefix(database::prefix(db))]),
+        };
+        let mut task = Task(match command.spec.name {
+            "scan" => Kind::Scan(Scan::new(ScanOptions::parse(args)?, db, has_types, cursors)),
+            "keys" => Kind::Keys {
+                pages: Pages::new(db, &args[0]),
+                pattern: args[0].clone(),
                 keys: Vec::new(),
                 bytes: 0,
-            }),
-            KeyspaceCommand::DbSize => Way::Count(Box::new(Count::new(Range::default()))),
-            KeyspaceCommand::RandomKey => Way::Random(Random {
-                query: Some(Query::Range(keys_like(b""))),
+            },
+            "randomkey" => Kind::Random {
+                pages: Pages::new(db, b""),
                 rng: Rng::with_seed(seed),
                 seen: 0,
                 chosen: None,
-            }),
-            KeyspaceCommand::Flush => Way::Flush(Removal::new(Range::default())),
-        };
-        Task { way }
+            },
+            "dbsize" => Kind::Count {
+                ranges,
+                current: None,
+                keys: 0,
+            },
+            _ => check_flush(args).map(|()| Kind::Flush { ranges, current: None })?,
+        });
+        task.begin_next_range();
+        Ok(task)
     }
 
     /// The next request; `None`: the command has its reply.
     pub fn next_op(&self) -> Option<RequestOp> {
-        let query = match &self.way {
-            Way::Scan(scan) => scan.next_query(),
-            Way::Keys(keys) => keys.query.clone(),
-            Way::Random(random) => random.query.clone(),
-            Way::Count(count) => return count.next_op(),
-            Way::Flush(removal) => return removal.next_op(),
-        };
-        query.map(RequestOp::Query)
+        match &self.0 {
+            Kind::Scan(scan) => scan.next_op(),
+            Kind::Keys { bytes, .. } if *bytes > KEYS_BYTES_MAX => None,
+            Kind::Keys { pages, .. } | Kind::Random { pages, .. } => pages.next_op(0),
+            Kind::Count {
+                ranges: Ranges::Unknown,
+                ..
+            }
+            | Kind::Flush {
+                ranges: Ranges::Unknown,
+                ..
+            } => {
+                let content = RangeContent::Count;
+                Some(RequestOp::Query(Query::Range(Range {
+                    content,
+                    limit: 1,
+                    ..other_databases()
+                })))
+            }
+            Kind::Count { current, .. } => current.as_ref()?.next_op(),
+            Kind::Flush { current, .. } => current.as_ref()?.next_op(),
+        }
     }
 
     /// Handles the answer to the last request.
-    ///
-    /// # Errors
-    /// [`Unexpected`].
-    pub fn receive(&mut self, served: Served) -> Result<(), Unexpected> {
-        match &mut self.way {
-            Way::Scan(scan) => scan.receive(page_of(served)?),
-            Way::Keys(keys) => keys.receive(page_of(served)?),
-            Way::Random(random) => random.receive(page_of(served)?),
-            Way::Count(count) => count.receive(served).map_err(|_| Unexpected)?,
-            Way::Flush(removal) => removal.receive(served).map_err(|_| Unexpected)?,
+    pub fn receive(&mut self, done: Done) -> Result<(), Unexpected> {
+        match &mut self.0 {
+            Kind::Scan(scan) => scan.receive(done)?,
+            Kind::Keys {
+                pages,
+                pattern,
+                keys,
+                bytes,
+            } => {
+                for key in pages
+                    .receive(page_of(done)?, 0)
+                    .into_iter()
+                    .filter(|key| glob::matches(pattern, key))
+                {
+                    *bytes += key.len() + size_of::<Bytes>();
+                    keys.push(key);
+                }
+            }
+            // Each key replaces the chosen one with a probability that makes all equally likely.
+            Kind::Random {
+                pages,
+                rng,
+                seen,
+                chosen,
+            } => {
+                for key in pages.receive(page_of(done)?, 0) {
+                    *seen += 1;
+                    *chosen = if rng.u64(0..*seen) == 0 {
+                        Some(key)
+                    } else {
+                        chosen.take()
+                    };
+                }
+            }
+            Kind::Count {
+                current: Some(count), ..
+            } => count.receive(Served::Done(done)).map_err(|_| Unexpected)?,
+            Kind::Flush {
+                current: Some(removal), ..
+            } => removal.receive(Served::Done(done)).map_err(|_| Unexpected)?,
+            Kind::Count { ranges, .. } | Kind::Flush { ranges, .. } => {
+                *ranges = Ranges::Known(if page_of(done)?.count == 0 {
+                    vec![Range::default()]
+                } else {
+                    first_database()
+                });
+            }
         }
+        self.begin_next_range();
         Ok(())
+    }
+
+    fn begin_next_range(&mut self) {
+        if self.next_op().is_some() {
+            return;
+        }
+        match &mut self.0 {
+            Kind::Count {
+                ranges: Ranges::Known(ranges),
+                current,
+                keys,
+            } => {
+                *keys += current
+                    .take()
+                    .and_then(|count| count.into_count())
+                    .map_or(0, |(keys, _)| keys);
+                *current = ranges.pop().map(|range| Box::new(Count::new(range)));
+            }
+            Kind::Flush {
+                ranges: Ranges::Known(ranges),
+                current,
+            } => *current = ranges.pop().map(Removal::new),
+            _ => {}
+        }
     }
 
     /// Bytes of the keys in memory.
     pub fn held_bytes(&self) -> usize {
-        match &self.way {
-            Way::Keys(keys) => keys.bytes,
-            Way::Scan(_) | Way::Count(_) | Way::Random(_) | Way::Flush(_) => 0,
+        match &self.0 {
+            Kind::Keys { bytes, .. } => *bytes,
+            _ => 0,
         }
     }
 
     /// Whether keys may have been removed.
     pub fn has_changed_keys(&self) -> bool {
-        matches!(self.way, Way::Flush(_))
+        matches!(self.0, Kind::Flush { .. })
     }
 
     /// The reply, after the last request.
     pub fn into_reply(self, cursors: &mut Cursors) -> Reply {
-        match self.way {
-            Way::Scan(scan) => scan.into_reply(cursors),
-            Way::Keys(keys) if keys.bytes > KEYS_BYTES_MAX => Error::new("ERR the keys exceed 64 MiB: use SCAN").into(),
-            Way::Keys(keys) => bulks(keys.keys),
-            Way::Count(count) => {
-                let keys = count.into_count().map_or(0, |(keys, _)| keys);
-                Reply::Number(i64::try_from(keys).unwrap_or(i64::MAX))
+        match self.0 {
+            Kind::Scan(Scan { keys, last, .. }) => {
+                let cursor = last.map_or(0, |last| cursors.remember(last));
+                Reply::Array(vec![Reply::text(cursor.to_string()), bulks(keys.unwrap_or_default())])
             }
-            Way::Random(random) => Reply::optional(random.chosen),
-            Way::Flush(_) => OK,
+            Kind::Keys { bytes, .. } if bytes > KEYS_BYTES_MAX => {
+                Error::new("ERR the keys exceed 64 MiB: use SCAN").into()
+            }
+            Kind::Keys { keys, .. } => bulks(keys),
+            Kind::Random { chosen, .. } => Reply::optional(chosen),
+            Kind::Count { keys, .. } => Reply::count(keys as usize),
+            Kind::Flush { .. } => OK,
         }
+    }
+}
+
+impl Pages {
+    fn new(db: u8, pattern: &[u8]) -> Pages {
+        Pages {
+            db,
+            range: Some(keys_like(db, pattern)),
+        }
+    }
+
+    fn next_op(&self, limit: u32) -> Option<RequestOp> {
+        Some(RequestOp::Query(Query::Range(Range {
+            limit,
+            ..self.range.clone()?
+        })))
+    }
+
+    /// Returns the names in a page that was read with this limit.
+    fn receive(&mut self, page: Page, limit: u32) -> Vec<Bytes> {
+        let has_more = page.next.is_some() || limit > 0 && page.count >= limit.into();
+        match page.entries.last().filter(|_| has_more) {
+            Some(last) => self.go_on_after(&last.key),
+            None => self.range = None,
+        }
+        let name = |stored: Bytes| match database::split(&stored) {
+            (db, name) if db == self.db => Some(stored.slice_ref(name)),
+            _ => None,
+        };
+        page.entries.into_iter().filter_map(|entry| name(entry.key)).collect()
+    }
+
+    /// After a key of another database, skips all of that database.
+    fn go_on_after(&mut self, stored: &[u8]) {
+        let start = match database::split(stored).0 {
+            db if db == self.db || db == 0 => next_key(stored),
+            other => end_of_prefix(database::prefix(other)),
+        };
+        let range = self
+            .range
+            .take()
+            .filter(|range| !start.is_empty() && range.contains(&start));
+        self.range = range.map(|range| Range { start, ..range });
     }
 }
 
 impl Scan {
-    fn new(cursor: u64, pattern: Option<Bytes>, count: u32, is_other_type: bool, cursors: &Cursors) -> Scan {
-        let mut scan = Scan {
-            range: keys_like(pattern.as_deref().unwrap_or_default()),
-            pattern,
-            sought: None,
-            limit: count.min(PAGE_KEYS_MAX as u32),
-            found: is_other_type.then(Found::default),
-        };
-        // Version 0.2.0 gives cursors with more bits of the same hash.
-        let cursor = cursor & CURSOR_MASK;
+    fn new(mut options: ScanOptions, db: u8, has_types: bool, cursors: &Cursors) -> Scan {
+        let mut pages = Pages::new(db, options.pattern.as_deref().unwrap_or_default());
+        options.count = options.count.min(PAGE_KEYS_MAX as u32);
+        if !has_types && options.kind.take().is_some_and(|kind| !is(&kind, "string")) {
+            pages.range = None;
+        }
         // A key outside the range is from another scan, perhaps of another user, and must have no effect.
-        match cursors.keys.get(&cursor).filter(|last| scan.range.contains(last)) {
-            _ if cursor == 0 => {}
-            Some(last) => scan.go_on_after(last),
-            None => scan.sought = Some(cursor),
+        let last = cursors
+            .keys
+            .get(&options.cursor)
+            .map(|name| database::stored_key(db, name));
+        let last = last.filter(|last| pages.range.as_ref().is_some_and(|range| range.contains(last)));
+        if let Some(last) = &last {
+            pages.go_on_after(last);
         }
-        scan
+        Scan {
+            pages,
+            is_seeking: options.cursor != 0 && last.is_none(),
+            options,
+            keys: None,
+            last: None,
+        }
     }
 
-    fn go_on_after(&mut self, last: &[u8]) {
-        self.sought = None;
-        match next_key(last) {
-            none if none.is_empty() => self.found = Some(Found::default()),
-            next => self.range.start = next.max(self.range.start.clone()),
-        }
+    fn limit(&self) -> u32 {
+        if self.is_seeking { 0 } else { self.options.count }
     }
 
-    fn next_query(&self) -> Option<Query> {
-        if self.found.is_some() {
+    fn next_op(&self) -> Option<RequestOp> {
+        let Some(keys) = &self.keys else {
+            return self.pages.next_op(self.limit());
+        };
+        // Pages do not show types, so a program reads them.
+        self.options.kind.as_ref().filter(|_| !keys.is_empty())?;
+        let commands = keys.iter().map(|key| vec!["type".into(), key.clone()]).collect();
+        let units = vec![Unit {
+            db: self.pages.db,
+            body: Body::Transaction {
+                watched: Vec::new(),
+                commands,
+            },
+        }];
+        Some(RequestOp::ReadProgram(
+            Program {
+                units,
+                ..Program::default()
+            }
+            .encode(),
+        ))
+    }
+
+    fn receive(&mut self, done: Done) -> Result<(), Unexpected> {
+        if let Answer::Program(reply) = &done.answer {
+            return self.filter_types(reply).ok_or(Unexpected);
+        }
+        let (unread, limit) = (self.pages.range.clone(), self.limit());
+        let mut keys = self.pages.receive(page_of(done)?, limit);
+        let pattern = self.options.pattern.as_deref().unwrap_or(b"*");
+        if !self.is_seeking {
+            if !keys.is_empty() {
+                self.last = keys.last().filter(|_| self.pages.range.is_some()).cloned();
+                keys.retain(|key| glob::matches(pattern, key));
+                self.keys = Some(keys);
+            }
+        } else if let Some(last) = keys.iter().find(|key| cursor_after(key) == self.options.cursor) {
+            (self.is_seeking, self.pages.range) = (false, unread);
+            self.pages.go_on_after(&database::stored_key(self.pages.db, last));
+        } else if self.pages.range.is_none() {
+            (self.is_seeking, self.pages) = (false, Pages::new(self.pages.db, pattern));
+        }
+        Ok(())
+    }
+
+    fn filter_types(&mut self, reply: &Bytes) -> Option<()> {
+        let Outcome::Committed(types) = Outcome::decode_all(reply).ok()?.pop()? else {
             return None;
-        }
-        let limit = if self.sought.is_some() { 0 } else { self.limit };
-        let range = self.range.clone();
-        Some(Query::Range(Range { limit, ..range }))
-    }
-
-    fn receive(&mut self, page: Page) {
-        if let Some(sought) = self.sought {
-            return self.seek(sought, &page);
-        }
-        let is_last = page.next.is_none() && page.count < self.limit.into();
-        let mut keys: Vec<Bytes> = page.entries.into_iter().map(|entry| entry.key).collect();
-        let last = keys.last().filter(|_| !is_last).cloned();
-        if let Some(pattern) = &self.pattern {
-            keys.retain(|key| glob::matches(pattern, key));
-        }
-        self.found = Some(Found { keys, last });
-    }
-
-    /// Looks for the key after which another node has ended its page.
-    fn seek(&mut self, sought: u64, page: &Page) {
-        let is_sought = |entry: &&Entry| cursor_of(&entry.key) == sought;
-        if let Some(last) = page.entries.iter().find(is_sought) {
-            return self.go_on_after(&last.key);
-        }
-        match &page.next {
-            Some(next) => self.range.start = next.clone(),
-            None => {
-                self.sought = None;
-                self.range = keys_like(self.pattern.as_deref().unwrap_or_default());
-            }
-        }
-    }
-
-    fn into_reply(self, cursors: &mut Cursors) -> Reply {
-        let Found { keys, last } = self.found.unwrap_or_default();
-        let cursor = last.map_or(0, |last| cursors.remember(last));
-        Reply::Array(vec![Reply::text(cursor.to_string()), bulks(keys)])
-    }
-}
-
-impl Keys {
-    fn receive(&mut self, page: Page) {
-        let next = self.query.take().and_then(|query| query.after(&page));
-        for Entry { key, .. } in page.entries {
-            if glob::matches(&self.pattern, &key) {
-                self.bytes += key.len() + size_of::<Bytes>();
-                self.keys.push(key);
-            }
-        }
-        self.query = next.filter(|_| self.bytes <= KEYS_BYTES_MAX);
-    }
-}
-
-impl Random {
-    /// Each key replaces the one that was chosen so far with a probability that makes all equally likely.
-    fn receive(&mut self, page: Page) {
-        self.query = self.query.take().and_then(|query| query.after(&page));
-        for Entry { key, .. } in page.entries {
-            self.seen += 1;
-            if self.rng.u64(0..self.seen) == 0 {
-                self.chosen = Some(key);
-            }
-        }
+        };
+        let wanted = [b"+", &self.options.kind.take()?[..], b"\r\n"].concat();
+        let mut types = types.iter();
+        self.keys
+            .as_mut()?
+            .retain(|_| types.next().is_some_and(|kind| kind.eq_ignore_ascii_case(&wanted)));
+        Some(())
     }
 }
 
 impl Cursors {
     /// The cursor for the page after this key.
     fn remember(&mut self, last: Bytes) -> u64 {
-        let cursor = cursor_of(&last);
-        if self.keys.insert(cursor, last).is_none() {
+        let cursor = cursor_after(&last);
+        if self.keys.insert(cursor, Bytes::copy_from_slice(&last)).is_none() {
             self.order.push_back(cursor);
         }
         if self.order.len() > CURSORS_MAX
@@ -288,9 +439,9 @@ impl Cursors {
     }
 }
 
-/// The range of all keys that may match a pattern.
-pub(super) fn keys_like(pattern: &[u8]) -> Range {
-    let mut prefix = glob::prefix(pattern);
+/// The range of all keys of a database that may match a pattern.
+fn keys_like(db: u8, pattern: &[u8]) -> Range {
+    let mut prefix = [database::prefix(db), &glob::prefix(pattern)].concat();
     prefix.truncate(KEY_BYTES_MAX);
     Range {
         content: RangeContent::Keys,
@@ -298,24 +449,47 @@ pub(super) fn keys_like(pattern: &[u8]) -> Range {
     }
 }
 
-fn page_of(served: Served) -> Result<Page, Unexpected> {
-    match served {
-        Served::Done(Done {
-            answer: Answer::Page(page),
-            ..
-        }) => Ok(*page),
+/// The prefixes of databases 1 to 15, in the order of their keys.
+fn other_prefixes() -> Vec<&'static [u8]> {
+    let mut prefixes: Vec<&[u8]> = (1..database::COUNT).map(database::prefix).collect();
+    prefixes.sort_unstable();
+    prefixes
+}
+
+/// A range with all keys of databases 1 to 15, and hardly any of database 0.
+pub(super) fn other_databases() -> Range {
+    let prefixes = other_prefixes();
+    Range {
+        start: prefixes[0].into(),
+        end: end_of_prefix(prefixes[prefixes.len() - 1]),
+        ..Range::default()
+    }
+}
+
+/// The ranges between the other databases.
+fn first_database() -> Vec<Range> {
+    let prefixes = other_prefixes();
+    let starts = [Bytes::new()]
+        .into_iter()
+        .chain(prefixes.iter().map(|prefix| end_of_prefix(prefix)));
+    let ends = prefixes.iter().map(|prefix| Bytes::from(*prefix)).chain([Bytes::new()]);
+    starts
+        .zip(ends)
+        .map(|(start, end)| Range {
+            start,
+            end,
+            ..Range::default()
+        })
+        .collect()
+}
+
+fn page_of(done: Done) -> Result<Page, Unexpected> {
+    match done.answer {
+        Answer::Page(page) => Ok(*page),
         _ => Err(Unexpected),
     }
 }
 
 fn bulks(keys: Vec<Bytes>) -> Reply {
     Reply::Array(keys.into_iter().map(Reply::Bulk).collect())
-}
-
-/// The cursor after this key, the same on every node (FNV-1a).
-fn cursor_of(key: &[u8]) -> u64 {
-    let hash = key.iter().fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
-        (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
-    });
-    ((hash >> 1) & CURSOR_MASK).max(1)
 }

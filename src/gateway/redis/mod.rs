@@ -1,28 +1,36 @@
-//! The protocol of Redis, so that its clients work with this store. No I/O: bytes and replies of the node in, bytes and
-//! requests out.
+//! The Redis protocol, without I/O: bytes and outcomes of requests in, bytes and requests out.
 //!
-//! * [`resp`]: bytes to requests, and replies to bytes.
-//! * [`command`]: requests to typed commands, by one table of all commands.
-//! * [`run`]: runs commands on the keys that they name: as one transaction, or on a copy of the keys that a conditional
-//!   transaction writes back. [`keyspace`]: commands on all keys.
-//! * [`session`]: one connection: its order, transactions, watches and settings.
-//! * [`channels`]: changes of keys as messages of channels.
-//! * [`scripts`]: the scripts of lock libraries, which are recognised and not interpreted.
+//! * [`resp`]: bytes to requests. [`command`]: the commands that concern a connection or a node.
+//! * [`session`]: one connection: its order, transactions, blocked command, subscriptions and settings.
+//! * [`run`]: data commands as requests to the cluster. [`keyspace`]: commands on all keys, page by page.
+//! * [`shared`]: what the connections of a node share: `waiters`, [`subscribers`], [`scripts`] and `key_counts`.
+//! * [`channels`], [`notifications`]: channel names and keyspace notifications. [`questions`]: what a node asks its peers.
 //! * [`sentinel`]: a view of the cluster for clients that ask a Sentinel for an address.
-//! * `port`: what all connections share, and when the ports are open.
-//! * [`error`]: the errors that clients recognise. [`number`], [`glob`]: numbers and patterns as Redis reads them.
+//! * `port`: the figures of the node, and when the ports are open.
 //!
-//! Not here: admission, retries and the connection itself (`protocols::redis`).
+//! Not here: what data commands and scripts do ([`synod_redis`]); admission, retries and the connection itself
+//! (`protocols::redis`).
 
 pub mod channels;
 pub mod command;
-pub mod error;
-pub mod glob;
+mod key_counts;
 pub mod keyspace;
-pub mod number;
+pub mod notifications;
 pub(crate) mod port;
+pub mod questions;
 pub mod resp;
 pub mod run;
 pub mod scripts;
 pub mod sentinel;
 pub mod session;
+pub mod shared;
+pub mod subscribers;
+mod waiters;
+
+pub use synod_redis::lua::Clocks;
+pub use synod_redis::{error, glob, number};
+
+/// Whether a cluster of this protocol version runs programs.
+pub fn has_programs(version: u16) -> bool {
+    version >= 3
+}

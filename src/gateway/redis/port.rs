@@ -6,11 +6,12 @@
 
 use super::sentinel::{Place, Switch, Switches, View};
 use super::session::{Facts, Shared};
+use super::subscribers::Position;
 use crate::config::Config;
-use crate::limits::REDIS_LEADERLESS_MAX;
+use crate::limits::{REDIS_LEADERLESS_MAX, SUBSCRIBER_LEADERLESS_MAX};
 use crate::local_client::ClusterView;
 use std::time::Duration;
-use synod_engine::machine::Machine;
+use synod_engine::machine::{Machine, Quota};
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 
@@ -24,7 +25,7 @@ pub(crate) struct RedisPort {
     /// These three are as of the last [`RedisPort::observe`], because replies arrive without access to the machine.
     pub(crate) facts: Facts,
     pub(crate) cluster: ClusterView,
-    pub(crate) revision: u64,
+    pub(crate) position: Position,
     /// Empty between steps. Replies are encoded here first, so that they need no allocation.
     pub(crate) out: Vec<u8>,
     /// What Sentinel clients are told.
@@ -35,6 +36,8 @@ pub(crate) struct RedisPort {
     next_look: Time,
     leaderless_since: Option<Time>,
     was_lost: bool,
+    /// When the commands were last counted for their rate, and that count.
+    sample: (Time, u64),
 }
 
 /// Which ports should be open.
@@ -48,12 +51,12 @@ impl RedisPort {
     pub(crate) fn observe(&mut self, config: &Config, machine: &Machine, clients: usize, now: Time) {
         let (state, facts) = (machine.state(), &mut self.facts);
         self.cluster = ClusterView::of(machine, now);
-        self.revision = state.revision();
+        self.position = Position::of(state);
         (facts.node, facts.nodes) = (config.node.0, machine.replica().membership().voters().len());
         facts.uptime = now.since(Time::ZERO);
-        facts.clients = clients;
-        facts.keys = state.keys();
-        facts.expiring_keys = state.expiring_keys();
+        facts.clients = (clients, config.max_connections);
+        facts.memory_bytes = (state.usage(), state.usage().max(facts.memory_bytes.1));
+        facts.expired_keys = machine.expired_keys();
         facts.has_leader = machine.leader_hint().is_some();
     }
 
@@ -72,6 +75,15 @@ impl RedisPort {
         let is_lost = self
             .leaderless_since
             .is_some_and(|since| now.since(since) >= REDIS_LEADERLESS_MAX);
+        if is_ending {
+            self.shared.end_subscriptions("this node is shutting down");
+        } else if self
+            .leaderless_since
+            .is_some_and(|since| now.since(since) >= SUBSCRIBER_LEADERLESS_MAX)
+        {
+            self.shared.end_subscriptions("this node is cut off from the majority");
+        }
+        self.update_figures(machine, now);
         let places = places(machine, config.node);
         // A leader that was killed still counts as heard for a moment, but its connection is gone.
         let leader = machine.leader_hint().map(|(leader, _)| leader.0);
@@ -98,6 +110,17 @@ impl RedisPort {
             redis: self.view.is_serving,
             sentinel: !is_lost,
         })
+    }
+
+    /// The figures of INFO that cost too much for every command.
+    fn update_figures(&mut self, machine: &Machine, now: Time) {
+        let (quota, _) = machine.quota().lowest;
+        self.facts.quota_bytes = if quota == Quota::NONE.bytes { 0 } else { quota };
+        let ((since, before), commands) = (self.sample, self.shared.counts.commands);
+        if now.since(since) >= Duration::from_secs(1) {
+            self.facts.commands_per_second = (commands - before) * 1000 / now.since(since).as_millis() as u64;
+            self.sample = (now, commands);
+        }
     }
 }
 

@@ -327,6 +327,16 @@ impl SimEnvironment {
         self.sockets.must_follow(machine.identity())
     }
 
+    /// Whether the gateway has something for subscribers or blocked clients.
+    pub(super) fn has_news(&self, machine: &Machine) -> bool {
+        self.gateway.gateway.has_news(machine)
+    }
+
+    /// The executor for the machine.
+    pub(super) fn executor(&mut self) -> Box<dyn synod_engine::program::Executor> {
+        self.gateway.gateway.executor(None)
+    }
+
     /// Whether the connection is open at this end.
     pub(super) fn has(&self, connection: u64) -> bool {
         self.sockets.role(connection).is_some() || self.gateway.port(connection).is_some()

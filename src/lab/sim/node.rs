@@ -354,6 +354,7 @@ impl SimNode {
         if self.never_blocks {
             process.turn.never_block();
         }
+        process.turn.set_executor(process.env.executor());
         let started = process.turn.start(&mut process.env);
         self.process = Some(process);
         self.busy_until = now;
@@ -417,7 +418,8 @@ impl SimNode {
     pub(crate) fn next_turn(&self) -> Option<Time> {
         let process = self.process.as_ref()?;
         let end = self.busy_until;
-        if process.env.has_arrivals() || process.env.must_follow(process.turn.machine()) {
+        let machine = process.turn.machine();
+        if process.env.has_arrivals() || process.env.must_follow(machine) || process.env.has_news(machine) {
             return Some(end);
         }
         let local = self.clock.at(end);

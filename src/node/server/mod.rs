@@ -242,6 +242,12 @@ impl Server {
         }
     }
 
+    /// The executor for the machine, with this computer's clocks.
+    pub(crate) fn executor(&mut self) -> Box<dyn synod_engine::program::Executor> {
+        let (wall, cpu) = (synod_platform::boottime, synod_platform::process::cpu_time);
+        self.gateway.executor(Some(synod_gateway::redis::Clocks { wall, cpu }))
+    }
+
     /// Whether all output was written.
     pub fn is_flushed(&mut self) -> bool {
         self.gateway.budget().held().output == 0
@@ -271,6 +277,11 @@ impl Server {
         self.pause();
         self.reload_users(machine);
         self.follow_peers(machine);
+        let wait = if self.gateway.has_news(machine) {
+            Some(Duration::ZERO)
+        } else {
+            wait
+        };
         self.poll_and_read_peers(machine, wait)?;
         if !self.should_answer_first(machine) {
             self.read_clients(machine);

@@ -8,7 +8,7 @@ use crate::reply::{OK, Reply};
 use crate::table::{ALL_KEYS, Keys, ONE_KEY, READ, SUBCOMMAND_KEY, Spec, TWO_KEYS, WRITE, is, spec};
 use crate::{database, number};
 use bytes::Bytes;
-use synod_engine::kv::Tree;
+use synod_engine::kv::{Tree, key_usage};
 use synod_engine::program::Value;
 use synod_proto::kv::Effect;
 
@@ -19,8 +19,6 @@ const EMBEDDED_BYTES_MAX: usize = 44;
 const COMPACT_ELEMENTS_MAX: usize = 128;
 const COMPACT_BYTES_MAX: usize = 64;
 const INTSET_ELEMENTS_MAX: usize = 512;
-/// The memory of a key in addition to its name and value, as the quota counts it.
-const KEY_OVERHEAD_BYTES: u64 = 160;
 
 const SAME_KEY: Error = error::fixed("ERR source and destination objects are the same");
 
@@ -156,7 +154,7 @@ fn collection_encoding(kind: Kind, elements: &Tree) -> &'static str {
     }
 }
 
-/// A collection knows its size, so SAMPLES is only checked.
+/// The memory as the quota counts it. A collection knows its size, so SAMPLES is only checked.
 fn memory_usage(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     for option in args[1..].chunks(2) {
         match option {
@@ -165,12 +163,6 @@ fn memory_usage(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
         }
     }
     let key = cx.key(&args[0])?;
-    let value_bytes = match cx.get(&key)?.map(|found| found.value) {
-        None => return Ok(Reply::Null),
-        Some(Value::String(value)) => value.len() as u64,
-        Some(Value::Collection { elements, .. }) => {
-            elements.bytes() + elements.len() as u64 * Tree::ELEMENT_OVERHEAD_BYTES
-        }
-    };
-    Ok(Reply::count((KEY_OVERHEAD_BYTES + value_bytes) as usize + key.len()))
+    let bytes = cx.get(&key)?.map(|found| key_usage(&key, found.value));
+    Ok(bytes.map_or(Reply::Null, |bytes| Reply::count(bytes as usize)))
 }

@@ -41,8 +41,9 @@ fn publish(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
             "ERR a channel name has at most {CHANNEL_BYTES_MAX} bytes"
         )));
     }
+    cx.spend(cx.options.subscribers.patterns() as u64 * (1 + channel.len() as u64 / 8))?;
     cx.emit(Effect::Publish { channel, message })?;
-    Ok(Reply::count(0))
+    Ok(Reply::count(cx.options.subscribers.receivers(channel)))
 }
 
 fn ping(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {

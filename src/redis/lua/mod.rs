@@ -46,6 +46,9 @@ const SCRIPT_OVERHEAD_BYTES: usize = 1024;
 const START_STEPS: u64 = 200;
 const HASH_BYTES: usize = 40;
 
+/// The error of a node that runs no scripts.
+pub const TURNED_OFF: Error = error::fixed("ERR scripts are turned off (--redis-scripts off)");
+
 #[rustfmt::skip]
 pub(crate) static COMMANDS: &[Spec] = &[
     spec("eval", -3, WRITE | NO_SCRIPT, Keys::Counted(2), |cx, args| eval(cx, args, false), "Runs a Lua script."),
@@ -207,6 +210,9 @@ fn run(
     input: (&[Bytes], &[Bytes]),
     is_read_only: bool,
 ) -> Result<Reply, Error> {
+    if cx.options.refuses_scripts {
+        return Err(TURNED_OFF);
+    }
     let vm = cx.caches.scripts.vm();
     let script = load(cx, &vm, hash, text)?;
     cx.spend(START_STEPS)?;

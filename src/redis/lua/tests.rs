@@ -161,7 +161,10 @@ fn counted_steps_end_a_script() {
 fn every_long_computation_looks_at_the_clock() {
     static READINGS: AtomicU64 = AtomicU64::new(0);
     let now = || Duration::from_micros(100 * READINGS.fetch_add(1, Ordering::Relaxed));
-    let executor = Executor::new(Some(Clocks { wall: now, cpu: now }));
+    let executor = Executor::new(crate::executor::Options {
+        clocks: Some(Clocks { wall: now, cpu: now }),
+        ..Default::default()
+    });
     let mut store = Store {
         executor,
         ..Store::default()

@@ -5,7 +5,7 @@
 use super::command::{self, Command, Line};
 use super::reply;
 use crate::cluster::TOO_MANY_QUESTIONS;
-use crate::cluster::collector::{Answer, CONNECTION_LOST};
+use crate::cluster::collector::{Answer, CONNECTION_LOST, Purpose};
 use crate::context::Context;
 use crate::host::Node;
 use crate::limits::RELAY_TIMEOUT;
@@ -50,7 +50,7 @@ pub(super) fn begin(
         })) => RELAY_TIMEOUT + context.shared.config.request_timeout,
         _ => RELAY_TIMEOUT,
     };
-    match context.ask_nodes(node, &[to], line, timeout) {
+    match context.ask_nodes(node, &[to], line, (Purpose::Debug, timeout)) {
         true => Ok(()),
         false => Err((Code::Busy.name(), TOO_MANY_QUESTIONS.into())),
     }

@@ -244,6 +244,8 @@ pub(super) fn config(config: &Config) -> Value {
         "http_hosts": config.http_hosts,
         "users": config.users.as_ref().map(|path| path.to_string_lossy()),
         "redis_listen": config.redis_listen,
+        "redis_steps": config.redis_steps,
+        "redis_scripts": config.redis_scripts,
         "redis_advertise": config.redis_listen.as_ref().map(|_| &config.redis_advertise.store),
         "sentinel_listen": config.sentinel_listen,
         "tls_ca": files.map(|files| text(&files.ca)),

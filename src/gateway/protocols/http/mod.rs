@@ -10,7 +10,7 @@ use crate::access::{Identity, SecretHash};
 use crate::budget::Pressure;
 use crate::client::{Client, Limits};
 use crate::cluster::TOO_MANY_QUESTIONS;
-use crate::cluster::collector::Answer;
+use crate::cluster::collector::{Answer, Purpose};
 use crate::cluster::trace::{TraceForm, split_reply};
 use crate::command::parse_node;
 use crate::config::{Config, split_port};
@@ -181,7 +181,7 @@ impl HttpSession {
             Page::Live | Page::Ready | Page::Metrics => return Some(observe(context, node, request.page)),
             Page::Trace { events } => context.ask_for_reports(node, events, true),
             Page::Command => match parse_command(context, node, &request.body) {
-                Ok((id, line)) => context.ask_nodes(node, &[id], &line, PAGE_COMMAND_TIMEOUT),
+                Ok((id, line)) => context.ask_nodes(node, &[id], &line, (Purpose::Debug, PAGE_COMMAND_TIMEOUT)),
                 Err(response) => return Some(response),
             },
         };

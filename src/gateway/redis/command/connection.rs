@@ -1,12 +1,13 @@
-//! Commands on the connection and the node, and those of transactions.
+//! Commands on the connection itself: its settings, subscriptions and transactions.
 
-use super::keys::database;
-use super::{Command, ConnectionCommand, Login, Parsed, ReplyMode, TransactionCommand, Words, is, keys, whole};
+use super::clients::client_name;
+use super::{Command, ConnectionCommand, Login, Parsed, TransactionCommand, Words, is};
 use crate::redis::channels::Channel;
 use crate::redis::error::{self, Error};
 use crate::redis::number;
 use crate::redis::resp::Protocol;
 use bytes::Bytes;
+use synod_redis::database;
 
 pub(super) fn hello(words: Words<'_>) -> Parsed {
     let (mut protocol, mut login, mut name) = (None, None, None);
@@ -66,8 +67,7 @@ pub(super) fn echo(words: Words<'_>) -> Parsed {
 }
 
 pub(super) fn select(words: Words<'_>) -> Parsed {
-    database(&words[0])?;
-    Ok(ConnectionCommand::Select.into())
+    Ok(ConnectionCommand::Select(database::parse(&words[0])?).into())
 }
 
 pub(super) fn quit(_: Words<'_>) -> Parsed {
@@ -76,70 +76,6 @@ pub(super) fn quit(_: Words<'_>) -> Parsed {
 
 pub(super) fn reset(_: Words<'_>) -> Parsed {
     Ok(ConnectionCommand::Reset.into())
-}
-
-pub(super) fn role(_: Words<'_>) -> Parsed {
-    Ok(ConnectionCommand::Role.into())
-}
-
-pub(super) fn time(_: Words<'_>) -> Parsed {
-    Ok(ConnectionCommand::Time.into())
-}
-
-pub(super) fn wait(words: Words<'_>) -> Parsed {
-    whole(&words[0])?;
-    match number::parse(&words[1]) {
-        None => Err(Error::new("ERR timeout is not an integer or out of range")),
-        Some(..0) => Err(Error::new("ERR timeout is negative")),
-        Some(_) => Ok(ConnectionCommand::Wait.into()),
-    }
-}
-
-pub(super) fn info(words: Words<'_>) -> Parsed {
-    let sections = words.to_vec();
-    Ok(ConnectionCommand::Info { sections }.into())
-}
-
-pub(super) fn command(_: Words<'_>) -> Parsed {
-    Ok(ConnectionCommand::CommandInfo { names: vec![] }.into())
-}
-
-pub(super) fn command_count(_: Words<'_>) -> Parsed {
-    Ok(ConnectionCommand::CommandCount.into())
-}
-
-pub(super) fn command_list(_: Words<'_>) -> Parsed {
-    Ok(ConnectionCommand::CommandList.into())
-}
-
-pub(super) fn command_info(words: Words<'_>) -> Parsed {
-    let names = words.to_vec();
-    Ok(ConnectionCommand::CommandInfo { names }.into())
-}
-
-pub(super) fn command_docs(words: Words<'_>) -> Parsed {
-    let names = words.to_vec();
-    Ok(ConnectionCommand::CommandDocs { names }.into())
-}
-
-pub(super) fn config_get(words: Words<'_>) -> Parsed {
-    let patterns = words.to_vec();
-    Ok(ConnectionCommand::ConfigGet { patterns }.into())
-}
-
-/// Notifications are always on, and nothing else can be set.
-pub(super) fn config_set(words: Words<'_>) -> Parsed {
-    let (pairs, []) = words.as_chunks::<2>() else {
-        return Err(Error::arity("config|set"));
-    };
-    match pairs.iter().find(|[name, _]| !is(name, "notify-keyspace-events")) {
-        None => Ok(ConnectionCommand::Accepted.into()),
-        Some([name, _]) => {
-            let name = String::from_utf8_lossy(name);
-            let text = format!("ERR Unknown option or number of arguments for CONFIG SET - '{name}'");
-            Err(Error::new(text))
-        }
-    }
 }
 
 pub(super) fn subscribe(words: Words<'_>) -> Parsed {
@@ -169,104 +105,6 @@ pub(super) fn punsubscribe(words: Words<'_>) -> Parsed {
     Ok(ConnectionCommand::Unsubscribe { names, is_pattern }.into())
 }
 
-pub(super) fn client_id(_: Words<'_>) -> Parsed {
-    Ok(ConnectionCommand::ClientId.into())
-}
-
-pub(super) fn client_info(_: Words<'_>) -> Parsed {
-    Ok(ConnectionCommand::ClientInfo.into())
-}
-
-/// The types of connections that Redis has, with their flags in CLIENT LIST.
-const CLIENT_TYPES: [(&str, &str); 5] = [
-    ("normal", "N"),
-    ("pubsub", "P"),
-    ("master", "M"),
-    ("replica", "S"),
-    ("slave", "S"),
-];
-
-/// All connections are of type `normal`, or `pubsub` while they subscribe to something.
-pub(super) fn client_list(words: Words<'_>) -> Parsed {
-    let (mut ids, mut flag) = (None, None);
-    match words {
-        [] => {}
-        [option, kind] if is(option, "TYPE") => {
-            let Some((_, of_type)) = CLIENT_TYPES.iter().find(|(name, _)| is(kind, name)) else {
-                let kind = String::from_utf8_lossy(kind);
-                return Err(Error::new(format!("ERR Unknown client type '{kind}'")));
-            };
-            flag = Some(*of_type);
-        }
-        [option, numbers @ ..] if is(option, "ID") && !numbers.is_empty() => {
-            let number = |word: &Bytes| number::parse(word).and_then(|number| u64::try_from(number).ok());
-            let numbers = numbers
-                .iter()
-                .map(|word| number(word).ok_or(Error::new("ERR Invalid client ID")));
-            ids = Some(numbers.collect::<Parsed<_>>()?);
-        }
-        _ => return Err(error::SYNTAX),
-    }
-    Ok(ConnectionCommand::ClientList { ids, flag }.into())
-}
-
-pub(super) fn client_getname(_: Words<'_>) -> Parsed {
-    Ok(ConnectionCommand::ClientGetName.into())
-}
-
-pub(super) fn client_setname(words: Words<'_>) -> Parsed {
-    let name = client_name(&words[0])?;
-    Ok(ConnectionCommand::ClientSetName { name }.into())
-}
-
-/// A name that stays one word in CLIENT LIST.
-fn client_name(name: &Bytes) -> Parsed<Bytes> {
-    match name.iter().all(u8::is_ascii_graphic) {
-        true => Ok(name.clone()),
-        false => {
-            let text = "ERR Client names cannot contain spaces, newlines or special characters.";
-            Err(Error::new(text))
-        }
-    }
-}
-
-pub(super) fn client_setinfo(words: Words<'_>) -> Parsed {
-    let [name, value] = words else {
-        return Err(Error::arity("client|setinfo"));
-    };
-    let is_version = is(name, "lib-ver");
-    if !is_version && !is(name, "lib-name") {
-        let name = String::from_utf8_lossy(name);
-        return Err(Error::new(format!("ERR Unrecognized option '{name}'")));
-    }
-    if !value.iter().all(u8::is_ascii_graphic) {
-        let name = String::from_utf8_lossy(name).to_lowercase();
-        let text = format!("ERR {name} cannot contain spaces, newlines or special characters.");
-        return Err(Error::new(text));
-    }
-    let value = value.clone();
-    Ok(ConnectionCommand::ClientSetInfo { is_version, value }.into())
-}
-
-pub(super) fn client_reply(words: Words<'_>) -> Parsed {
-    let table = [
-        ("ON", ReplyMode::On),
-        ("OFF", ReplyMode::Off),
-        ("SKIP", ReplyMode::Skip),
-    ];
-    let found = table.into_iter().find(|(name, _)| is(&words[0], name));
-    let (_, mode) = found.ok_or(error::SYNTAX)?;
-    Ok(ConnectionCommand::ClientReply(mode).into())
-}
-
-/// CLIENT NO-EVICT and NO-TOUCH: this store evicts nothing, and keeps no time of the last access.
-pub(super) fn client_switch(words: Words<'_>) -> Parsed {
-    match is(&words[0], "ON") || is(&words[0], "OFF") {
-        true => Ok(ConnectionCommand::Accepted.into()),
-        false => Err(error::SYNTAX),
-    }
-}
-
 pub(super) fn multi(_: Words<'_>) -> Parsed {
     Ok(TransactionCommand::Multi.into())
 }
@@ -280,7 +118,7 @@ pub(super) fn discard(_: Words<'_>) -> Parsed {
 }
 
 pub(super) fn watch(words: Words<'_>) -> Parsed {
-    let keys = keys(words)?;
+    let keys = words.to_vec();
     Ok(TransactionCommand::Watch { keys }.into())
 }
 

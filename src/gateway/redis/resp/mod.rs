@@ -4,7 +4,6 @@
 
 pub mod inline;
 pub mod reader;
-pub mod reply;
 
 pub use reader::{ProtocolError, Reader, Request};
-pub use reply::{Protocol, Reply};
+pub use synod_redis::reply::{self, Protocol, Reply};

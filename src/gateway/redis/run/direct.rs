@@ -1,192 +1,192 @@
-//! Commands that are the same as actions of the store, so that they need no draft.
+//! Commands that equal actions of a native transaction. Without programs, this keeps INCR and SET NX fast on a hot key.
 
-use super::commands::sum_error;
-use crate::redis::command::{KeyCommand, Only, OnlyExpiry, SetAnswer};
-use crate::redis::error;
-use crate::redis::resp::reply::{OK, Reply};
+use super::native::valid_key;
 use bytes::Bytes;
-use synod_proto::kv::{Action, ActionAnswer, ActionError, Condition, Op, Test, Ttl, Txn};
+use synod_engine::kv::decimal;
+use synod_proto::kv::{Action, ActionAnswer, ActionError, Condition, Test, Ttl};
+use synod_redis::reply::{OK, Reply};
+use synod_redis::{SetCondition, SetOptions, TimeUnit, error, number};
 
-impl KeyCommand {
-    /// Appends the actions that do the same as the command. `false`: it depends on the present values in another way.
-    pub fn push_actions(&self, actions: &mut Vec<Action>) -> bool {
-        match self {
-            KeyCommand::Get { key } => actions.push(get(key)),
-            KeyCommand::GetDel { key } => actions.extend([get(key), del(key)]),
-            KeyCommand::GetEx {
-                key,
-                ttl: Ok(ttl @ (Ttl::After(_) | Ttl::At(_))),
-            } => actions.extend([get(key), expire(key, *ttl)]),
-            KeyCommand::Set {
-                key,
+/// A command as a part of a transaction.
+#[derive(Debug)]
+pub(super) struct Direct {
+    /// A command with conditions must be alone in its transaction.
+    pub(super) conditions: Vec<Condition>,
+    pub(super) actions: Vec<Action>,
+    pub(super) form: Form,
+}
+
+/// How the reply follows from the answers to the actions.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Form {
+    /// The first answer; a null reply if the conditions do not hold.
+    First,
+    /// The same for INCR, whose overflow has its own text.
+    Sum,
+    /// The number of actions that took effect.
+    Count,
+    /// Whether the conditions held.
+    Held,
+}
+
+impl Direct {
+    /// `None`: the command needs a draft, also to report what is wrong with its arguments.
+    pub(super) fn of(words: &[Bytes]) -> Option<Direct> {
+        let name = words[0].to_ascii_lowercase();
+        let key = valid_key(0, words.get(1)?)?;
+        let get = Action::Get { key: key.clone() };
+        let add = |by| (vec![Action::Add { key: key.clone(), by }], Form::Sum);
+        let expire = |ttl| Action::Expire { key: key.clone(), ttl };
+        let expire_in = |unit: TimeUnit, time: &Bytes| Some((vec![expire(unit.ttl(time, "").ok()?)], Form::Count));
+        let set = |value, options| Direct::set(&key, value, options);
+        let set_for = |unit: TimeUnit, time: &Bytes, value| {
+            set(
                 value,
-                only: Only::Always,
-                ttl,
-                answer,
-            } => match answer {
-                SetAnswer::Previous => actions.extend([get(key), put(key, value, *ttl)]),
-                SetAnswer::Done | SetAnswer::Number => actions.push(put(key, value, *ttl)),
-            },
-            KeyCommand::MSet {
-                pairs,
-                if_absent: false,
-            } => actions.extend(put_all(pairs)),
-            KeyCommand::Append { key, suffix } => actions.push(Action::Append {
-                key: key.clone(),
-                suffix: suffix.clone(),
-            }),
-            KeyCommand::SetRange { key, offset, part } => actions.push(Action::SetRange {
-                key: key.clone(),
-                offset: *offset,
-                part: part.clone(),
-            }),
-            KeyCommand::Add { key, by } => actions.push(Action::Add {
-                key: key.clone(),
-                by: *by,
-            }),
-            KeyCommand::IncrByFloat { key, by } => actions.push(Action::AddDecimal {
-                key: key.clone(),
-                by: by.clone(),
-            }),
-            KeyCommand::Del { keys } => actions.extend(keys.iter().map(del)),
-            KeyCommand::Expire { key, ttl, only } if *only == OnlyExpiry::default() => actions.push(expire(key, *ttl)),
-            _ => return false,
-        }
-        true
-    }
-
-    /// The reply from the answers to [`KeyCommand::push_actions`]. It takes as many as there were actions.
-    pub fn reply(&self, answers: &mut impl Iterator<Item = ActionAnswer>) -> Reply {
-        let mut next = || answers.next().unwrap_or(ActionAnswer::Absent);
-        match self {
-            KeyCommand::GetDel { .. }
-            | KeyCommand::GetEx { .. }
-            | KeyCommand::Set {
-                answer: SetAnswer::Previous,
-                ..
-            } => {
-                let value = reply_of(next());
-                next();
-                value
-            }
-            KeyCommand::MSet { pairs, .. } => {
-                pairs.iter().for_each(|_| drop(next()));
-                OK
-            }
-            KeyCommand::Del { keys } => {
-                let removed = keys.iter().filter(|_| next() == ActionAnswer::Done);
-                Reply::count(removed.count())
-            }
-            KeyCommand::Expire { .. } => Reply::yes(next() == ActionAnswer::Done),
-            KeyCommand::Add { .. } => match next() {
-                ActionAnswer::Failed(ActionError::Overflow) => error::WOULD_OVERFLOW.into(),
-                answer => reply_of(answer),
-            },
-            _ => reply_of(next()),
-        }
-    }
-
-    /// The command as a write without a transaction, which is the quickest.
-    pub fn plain_put(&self) -> Option<Op> {
-        let KeyCommand::Set {
-            key,
-            value,
-            only: Only::Always,
-            ttl: Ttl::Never,
-            answer: SetAnswer::Done,
-        } = self
-        else {
-            return None;
+                SetOptions {
+                    ttl: unit.positive(time, "").ok()?,
+                    ..SetOptions::PLAIN
+                },
+            )
         };
-        Some(Op::Put {
-            key: key.clone(),
-            value: value.clone(),
-            if_absent: false,
-            want_previous: false,
-        })
-    }
-
-    /// The command as a transaction of its own, whose conditions are those of the command.
-    pub fn conditional(&self) -> Option<Txn> {
-        let (conditions, then) = match self {
-            KeyCommand::Set {
-                key,
-                value,
-                only,
-                ttl,
-                answer: SetAnswer::Done | SetAnswer::Number,
-            } => {
-                let test = match only {
-                    Only::Always => return None,
-                    Only::Absent => Test::Absent,
-                    Only::Existing => Test::Exists,
-                    Only::Equal(value) => Test::Value(value.clone()),
-                };
-                (vec![condition(key, test)], vec![put(key, value, *ttl)])
+        let (actions, form) = match (&name[..], &words[2..]) {
+            (b"set", [value, options @ ..]) => return set(value, SetOptions::parse(options).ok()?),
+            (b"setex", [time, value]) => return set_for(TimeUnit::Ex, time, value),
+            (b"psetex", [time, value]) => return set_for(TimeUnit::Px, time, value),
+            (b"getset", [value]) => {
+                return set(
+                    value,
+                    SetOptions {
+                        returns_previous: true,
+                        ..SetOptions::PLAIN
+                    },
+                );
             }
-            KeyCommand::MSet { pairs, if_absent: true } => {
-                let conditions = pairs.iter().map(|(key, _)| condition(key, Test::Absent));
-                (conditions.collect(), put_all(pairs))
+            (b"mset", _) => return Direct::set_all(&words[1..], false),
+            (b"setnx" | b"msetnx", _) => return Direct::set_all(&words[1..], true),
+            (b"delifeq", [value]) => {
+                let conditions = vec![Condition {
+                    key: key.clone(),
+                    test: Test::Value(value.clone()),
+                }];
+                return Some(Direct {
+                    conditions,
+                    actions: vec![Action::Del { key }],
+                    form: Form::Held,
+                });
             }
-            KeyCommand::DelIfEqual { key, value } => (vec![condition(key, Test::Value(value.clone()))], vec![del(key)]),
+            (b"get", []) => (vec![get], Form::First),
+            (b"getdel", []) => (vec![get, Action::Del { key }], Form::First),
+            (b"getex", options) => {
+                let (unit, time) = TimeUnit::of_options(options)?;
+                (vec![get, expire(unit.positive(time, "").ok()?)], Form::First)
+            }
+            (b"append", [suffix]) => (
+                vec![Action::Append {
+                    key,
+                    suffix: suffix.clone(),
+                }],
+                Form::First,
+            ),
+            (b"setrange", [offset, part]) => {
+                let (offset, part) = (u32::try_from(number::parse(offset)?).ok()?, part.clone());
+                (vec![Action::SetRange { key, offset, part }], Form::First)
+            }
+            (b"incr", []) => add(1),
+            (b"decr", []) => add(-1),
+            (b"incrby", [by]) => add(number::parse(by)?),
+            (b"decrby", [by]) => add(number::parse(by)?.checked_neg()?),
+            (b"incrbyfloat", [by]) if decimal::add(by, b"0").is_ok() => {
+                (vec![Action::AddDecimal { key, by: by.clone() }], Form::First)
+            }
+            (b"del" | b"unlink", _) => {
+                let actions = words[1..].iter().map(|key| {
+                    Some(Action::Del {
+                        key: valid_key(0, key)?,
+                    })
+                });
+                (actions.collect::<Option<_>>()?, Form::Count)
+            }
+            (b"expire", [time]) => expire_in(TimeUnit::Ex, time)?,
+            (b"pexpire", [time]) => expire_in(TimeUnit::Px, time)?,
+            (b"expireat", [time]) => expire_in(TimeUnit::Exat, time)?,
+            (b"pexpireat", [time]) => expire_in(TimeUnit::Pxat, time)?,
             _ => return None,
         };
-        Some(Txn {
-            conditions,
-            then,
-            otherwise: vec![],
+        Some(Direct {
+            conditions: Vec::new(),
+            actions,
+            form,
         })
     }
 
-    /// The reply to [`KeyCommand::conditional`]. `held`: whether the conditions held.
-    pub fn conditional_reply(&self, held: bool) -> Reply {
-        match self {
-            KeyCommand::Set {
-                answer: SetAnswer::Done,
-                ..
-            } => match held {
-                true => OK,
-                false => Reply::Null,
-            },
-            _ => Reply::yes(held),
+    fn set(key: &Bytes, value: &Bytes, options: SetOptions) -> Option<Direct> {
+        let test = options.condition.map(|condition| match condition {
+            SetCondition::Absent => Test::Absent,
+            SetCondition::Exists => Test::Exists,
+            SetCondition::Equals(value) => Test::Value(value),
+        });
+        if test.is_some() && options.returns_previous {
+            return None;
         }
+        let get = options.returns_previous.then(|| Action::Get { key: key.clone() });
+        let put = Action::Put {
+            key: key.clone(),
+            value: value.clone(),
+            ttl: options.ttl,
+        };
+        Some(Direct {
+            conditions: test
+                .map(|test| Condition { key: key.clone(), test })
+                .into_iter()
+                .collect(),
+            actions: get.into_iter().chain([put]).collect(),
+            form: Form::First,
+        })
+    }
+
+    fn set_all(words: &[Bytes], if_absent: bool) -> Option<Direct> {
+        let (pairs, []) = words.as_chunks::<2>() else {
+            return None;
+        };
+        let put = |[key, value]: &[Bytes; 2]| {
+            Some(Action::Put {
+                key: valid_key(0, key)?,
+                value: value.clone(),
+                ttl: Ttl::Never,
+            })
+        };
+        let absent = |[key, _]: &[Bytes; 2]| Condition {
+            key: key.clone(),
+            test: Test::Absent,
+        };
+        Some(Direct {
+            conditions: pairs.iter().filter(|_| if_absent).map(absent).collect(),
+            actions: pairs.iter().map(put).collect::<Option<_>>()?,
+            form: if if_absent { Form::Held } else { Form::First },
+        })
     }
 }
 
-fn get(key: &Bytes) -> Action {
-    Action::Get { key: key.clone() }
-}
-
-fn put(key: &Bytes, value: &Bytes, ttl: Ttl) -> Action {
-    let (key, value) = (key.clone(), value.clone());
-    Action::Put { key, value, ttl }
-}
-
-fn put_all(pairs: &[(Bytes, Bytes)]) -> Vec<Action> {
-    let actions = pairs.iter().map(|(key, value)| put(key, value, Ttl::Never));
-    actions.collect()
-}
-
-fn del(key: &Bytes) -> Action {
-    Action::Del { key: key.clone() }
-}
-
-fn expire(key: &Bytes, ttl: Ttl) -> Action {
-    Action::Expire { key: key.clone(), ttl }
-}
-
-fn condition(key: &Bytes, test: Test) -> Condition {
-    Condition { key: key.clone(), test }
-}
-
-fn reply_of(answer: ActionAnswer) -> Reply {
-    match answer {
-        ActionAnswer::Done => OK,
-        ActionAnswer::Absent => Reply::Null,
-        ActionAnswer::Found { value, .. } => Reply::Bulk(value.value),
-        ActionAnswer::Number(number) => Reply::Number(number),
-        ActionAnswer::Decimal(text) => Reply::Bulk(text),
-        ActionAnswer::Length(length) => Reply::Number(i64::try_from(length).unwrap_or(i64::MAX)),
-        ActionAnswer::Failed(error) => sum_error(error).into(),
+impl Form {
+    /// The reply from the answers to the command's actions. There are none if its conditions did not hold.
+    pub(super) fn reply(self, answers: Vec<ActionAnswer>) -> Reply {
+        let done = answers.iter().filter(|answer| **answer == ActionAnswer::Done).count();
+        match (self, answers.into_iter().next()) {
+            (Form::Count, _) => Reply::count(done),
+            (Form::Held, first) => Reply::yes(first.is_some()),
+            (_, None | Some(ActionAnswer::Absent)) => Reply::Null,
+            (_, Some(ActionAnswer::Done)) => OK,
+            (_, Some(ActionAnswer::Found { value, .. })) => Reply::Bulk(value.value),
+            (_, Some(ActionAnswer::Number(number))) => Reply::Number(number),
+            (_, Some(ActionAnswer::Decimal(text))) => Reply::Bulk(text),
+            (_, Some(ActionAnswer::Length(length))) => Reply::count(length as usize),
+            (form, Some(ActionAnswer::Failed(failure))) => Reply::Error(match (form, failure) {
+                (_, ActionError::NotANumber) => error::NOT_AN_INTEGER,
+                (_, ActionError::NotADecimal) => error::NOT_A_FLOAT,
+                (Form::Sum, ActionError::Overflow) => error::WOULD_OVERFLOW,
+                (_, ActionError::Overflow) => error::FLOAT_OVERFLOW,
+                (_, ActionError::TooLarge) => error::TOO_LONG,
+            }),
+        }
     }
 }

@@ -1,181 +1,233 @@
-//! A draft of some keys, on which commands run before their changes are written.
+//! A copy of some string keys, on which commands and scripts run at the client's node before `finish-upgrade`.
 
 use bytes::Bytes;
+use fastrand::Rng;
 use std::collections::BTreeMap;
+use std::ops::Bound;
+use synod_engine::program::{BYTES_PER_STEP, Found, Stop, Value, View, Visitor};
+use synod_paxos::LogTime;
 use synod_proto::kv::txn::TTL_MS_MAX;
-use synod_proto::kv::{Action, Condition, Entry, Test, Ttl};
+use synod_proto::kv::{Action, Condition, Deadline, Effect, Entry, Test, Ttl};
 
-/// The present Unix time in milliseconds, and the keys as they are after the commands so far.
+const UNDECLARED: Stop = Stop::Unsupported(
+    "until synod finish-upgrade has run, there is only database 0, and a script can use only the keys that it declares",
+);
+const ONLY_STRINGS: Stop = Stop::Unsupported("until synod finish-upgrade has run, all values are strings");
+/// No further unit begins after this many steps, about 10 ms.
+const TURN_STEPS_MAX: u64 = 1_000_000;
+/// Steps for one access.
+const ACCESS_STEPS: u64 = 20;
+
+/// The keys as they are after the units so far. Its log time is the node's Unix time.
 #[derive(Debug)]
-pub struct Draft {
-    unix_ms: u64,
+pub(super) struct Draft {
     keys: BTreeMap<Bytes, Slot>,
+    unix_ms: u64,
+    rng: Rng,
+    /// The budget of a unit.
+    pub(super) unit_steps: u64,
+    steps_left: u64,
+    steps_spent: u64,
+    /// The slots as they were before the current unit changed them.
+    undo: BTreeMap<Bytes, Slot>,
 }
 
-/// One key.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Slot {
     /// The version that was read; `None`: the key was absent.
     version: Option<u64>,
-    value: Option<Value>,
-    change: Change,
-}
-
-/// A value with its time to live.
-#[derive(Clone, Debug)]
-pub struct Value {
-    /// The value.
-    pub bytes: Bytes,
-    /// Remaining time to live in milliseconds; `None`: the key does not expire.
-    pub left_ms: Option<u64>,
-    /// How the same is written.
-    ttl: Ttl,
-}
-
-/// What differs from the store.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-enum Change {
-    #[default]
-    Nothing,
-    Ttl,
-    Value,
+    value: Option<Bytes>,
+    deadline: Option<LogTime>,
+    has_new_value: bool,
+    has_new_deadline: bool,
 }
 
 impl Draft {
-    /// These keys, all of them absent so far. `unix_ms`: the time that the commands see.
-    pub fn new(keys: impl IntoIterator<Item = Bytes>, unix_ms: u64) -> Draft {
-        let keys = keys.into_iter().map(|key| (key, Slot::default()));
+    /// These keys, all of them absent so far.
+    pub(super) fn new(keys: impl IntoIterator<Item = Bytes>, unix_ms: u64) -> Draft {
         Draft {
+            keys: keys.into_iter().map(|key| (key, Slot::default())).collect(),
             unix_ms,
-            keys: keys.collect(),
+            rng: Rng::with_seed(unix_ms),
+            unit_steps: 0,
+            steps_left: 0,
+            steps_spent: 0,
+            undo: BTreeMap::new(),
         }
     }
 
-    /// The Unix time in milliseconds that the commands see.
-    pub fn unix_ms(&self) -> u64 {
-        self.unix_ms
-    }
-
     /// All keys, sorted.
-    pub fn keys(&self) -> impl Iterator<Item = &Bytes> {
-        self.keys.keys()
+    pub(super) fn keys(&self) -> Vec<Bytes> {
+        self.keys.keys().cloned().collect()
     }
 
     /// Takes a key as it was read.
-    pub fn load(&mut self, entry: Entry) {
+    pub(super) fn load(&mut self, entry: Entry) {
         let slot = Slot {
             version: Some(entry.value.version),
-            value: Some(Value {
-                bytes: entry.value.value,
-                left_ms: entry.ttl_ms,
-                ttl: Ttl::Keep,
-            }),
-            change: Change::Nothing,
+            value: Some(entry.value.value),
+            deadline: entry.ttl_ms.map(|left| LogTime(self.unix_ms + left)),
+            ..Slot::default()
         };
         self.keys.insert(entry.key, slot);
     }
 
-    /// The version of a key that was read; `None`: it was absent.
-    pub fn version(&self, key: &[u8]) -> Option<u64> {
-        self.keys.get(key)?.version
-    }
-
-    /// The key as it is now.
-    pub fn get(&self, key: &[u8]) -> Option<&Value> {
-        self.keys.get(key)?.value.as_ref()
-    }
-
-    /// Whether a command has changed the key.
-    pub fn has_changed(&self, key: &[u8]) -> bool {
-        self.keys.get(key).is_some_and(|slot| slot.change != Change::Nothing)
-    }
-
-    /// Sets a key. A time to live that is over removes it.
-    pub fn put(&mut self, key: &Bytes, bytes: Bytes, ttl: Ttl) {
-        let unix_ms = self.unix_ms;
-        let slot = self.keys.entry(key.clone()).or_default();
-        let before = slot.value.take();
-        slot.change = Change::Value;
-        slot.value = expiry(ttl, before.as_ref(), unix_ms).map(|(left_ms, ttl)| Value { bytes, left_ms, ttl });
-    }
-
-    /// Sets a new value, and leaves the time to live as it is.
-    pub fn rewrite(&mut self, key: &Bytes, bytes: Bytes) {
-        self.put(key, bytes, Ttl::Keep);
-    }
-
-    /// Sets the time to live of a key, if it exists.
-    pub fn expire(&mut self, key: &[u8], ttl: Ttl) {
-        let unix_ms = self.unix_ms;
-        let Some(slot) = self.keys.get_mut(key) else {
-            return;
-        };
-        let Some(value) = slot.value.take() else {
-            return;
-        };
-        slot.value = expiry(ttl, Some(&value), unix_ms).map(|(left_ms, ttl)| Value { left_ms, ttl, ..value });
-        slot.change = match slot.value {
-            Some(_) => slot.change.max(Change::Ttl),
-            None => Change::Value,
-        };
-    }
-
-    /// Removes a key. Returns what it was.
-    pub fn remove(&mut self, key: &[u8]) -> Option<Value> {
-        let slot = self.keys.get_mut(key)?;
-        let removed = slot.value.take()?;
-        slot.change = Change::Value;
-        Some(removed)
-    }
-
-    /// The time to live of a value, for another key.
-    pub fn ttl_of(&self, value: &Value) -> Ttl {
-        match value.left_ms {
-            None => Ttl::Never,
-            Some(left) if left > TTL_MS_MAX => Ttl::At(self.unix_ms + left),
-            Some(left) => Ttl::After(left.max(1)),
-        }
+    /// Whether a key was read with another version, or a unit has changed it.
+    pub(super) fn differs(&self, key: &[u8], version: Option<u64>) -> bool {
+        self.keys
+            .get(key)
+            .is_some_and(|slot| slot.version != version || slot.has_new_value || slot.has_new_deadline)
     }
 
     /// The conditions under which the changes may be written: no key has changed since it was read.
-    pub fn conditions(&self) -> Vec<Condition> {
-        let conditions = self.keys.iter().map(|(key, slot)| Condition {
+    pub(super) fn conditions(&self) -> Vec<Condition> {
+        let condition = |(key, slot): (&Bytes, &Slot)| Condition {
             key: key.clone(),
             test: slot.version.map_or(Test::Absent, Test::Version),
-        });
-        conditions.collect()
+        };
+        self.keys.iter().map(condition).collect()
     }
 
     /// The actions that write the changes.
-    pub fn changes(&self) -> Vec<Action> {
-        self.keys.iter().filter_map(|(key, slot)| slot.action(key)).collect()
+    pub(super) fn changes(&self) -> Vec<Action> {
+        let changed = self
+            .keys
+            .iter()
+            .filter(|(_, slot)| slot.has_new_value || slot.has_new_deadline);
+        changed
+            .filter_map(|(key, slot)| self.action(key.clone(), slot))
+            .collect()
     }
-}
 
-impl Slot {
-    fn action(&self, key: &Bytes) -> Option<Action> {
-        let key = key.clone();
-        match (self.change, &self.value) {
-            (Change::Nothing, _) => None,
-            (Change::Value | Change::Ttl, None) => self.version.map(|_| Action::Del { key }),
-            (Change::Ttl, Some(value)) => Some(Action::Expire { key, ttl: value.ttl }),
-            (Change::Value, Some(value)) => Some(Action::Put {
-                key,
-                value: value.bytes.clone(),
-                ttl: value.ttl,
-            }),
+    fn action(&self, key: Bytes, slot: &Slot) -> Option<Action> {
+        let ttl = match slot.deadline.map(|deadline| deadline.0.saturating_sub(self.unix_ms)) {
+            _ if !slot.has_new_deadline => Ttl::Keep,
+            None => Ttl::Never,
+            Some(left) if left > TTL_MS_MAX => Ttl::At(self.unix_ms + left),
+            Some(left) => Ttl::After(left.max(1)),
+        };
+        match slot.value.clone() {
+            None => slot.version.map(|_| Action::Del { key }),
+            Some(value) if slot.has_new_value => Some(Action::Put { key, value, ttl }),
+            Some(_) => Some(Action::Expire { key, ttl }),
         }
     }
+
+    fn slot(&self, key: &[u8]) -> Result<&Slot, Stop> {
+        self.keys.get(key).ok_or(UNDECLARED)
+    }
+
+    /// Sets the value unless it is `None`, and the deadline. An absent key then has none.
+    fn change(&mut self, key: &[u8], value: Option<Option<Bytes>>, deadline: Deadline) -> Result<(), Stop> {
+        let bytes = value.as_ref().and_then(Option::as_ref).map_or(0, Bytes::len);
+        self.spend(ACCESS_STEPS + (bytes / BYTES_PER_STEP) as u64)?;
+        let now = self.now();
+        let slot = self.keys.get_mut(key).ok_or(UNDECLARED)?;
+        self.undo
+            .entry(Bytes::copy_from_slice(key))
+            .or_insert_with(|| slot.clone());
+        if let Some(value) = value {
+            (slot.value, slot.has_new_value) = (value, true);
+        }
+        match deadline {
+            Deadline::Keep => return Ok(()),
+            Deadline::At(time) if time <= now => (slot.value, slot.deadline) = (None, None),
+            Deadline::At(time) => slot.deadline = slot.value.as_ref().map(|_| time),
+            Deadline::Never => slot.deadline = None,
+        }
+        slot.has_new_deadline = true;
+        Ok(())
+    }
 }
 
-/// What is left of a time to live, and how it is written. `None`: it is over.
-fn expiry(ttl: Ttl, before: Option<&Value>, unix_ms: u64) -> Option<(Option<u64>, Ttl)> {
-    match ttl {
-        Ttl::Never => Some((None, ttl)),
-        // A key that was removed and set again has lost its time to live, though the store still has it.
-        Ttl::Keep => Some(before.map_or((None, Ttl::Never), |value| (value.left_ms, value.ttl))),
-        Ttl::After(ms) => Some((Some(ms), ttl)),
-        Ttl::At(at) => (at > unix_ms).then(|| (Some(at - unix_ms), ttl)),
+impl View for Draft {
+    fn now(&self) -> LogTime {
+        LogTime(self.unix_ms)
+    }
+
+    fn unix_ms(&self) -> u64 {
+        self.unix_ms
+    }
+
+    fn random(&mut self) -> u64 {
+        self.rng.u64(..)
+    }
+
+    fn get(&mut self, key: &[u8]) -> Result<Option<Found<'_>>, Stop> {
+        self.spend(ACCESS_STEPS)?;
+        let Slot { value, deadline, .. } = self.slot(key)?;
+        Ok(value.as_ref().map(|value| Found {
+            value: Value::String(value),
+            deadline: *deadline,
+        }))
+    }
+
+    fn scan(&mut self, _: (Bound<&[u8]>, Bound<&[u8]>), _: &mut Visitor<'_>) -> Result<(), Stop> {
+        Err(UNDECLARED)
+    }
+
+    fn any_changed(&mut self, keys: &[(Bytes, u64)]) -> Result<bool, Stop> {
+        // A key that was deleted has no version, so the owner of the draft checks for those.
+        let is_newer =
+            |(key, revision): &(Bytes, u64)| self.keys.get(key).is_none_or(|slot| slot.version > Some(*revision));
+        Ok(keys.iter().any(is_newer))
+    }
+
+    fn emit(&mut self, effect: Effect<'_>) -> Result<(), Stop> {
+        effect.check().map_err(Stop::Invalid)?;
+        match effect {
+            Effect::Put { key, value, deadline } => {
+                self.change(key, Some(Some(Bytes::copy_from_slice(value))), deadline)
+            }
+            Effect::Write { key, offset, part } => {
+                let mut value = self.slot(key)?.value.as_deref().unwrap_or_default().to_vec();
+                let end = offset as usize + part.len();
+                value.resize(value.len().max(end), 0);
+                value[offset as usize..end].copy_from_slice(part);
+                self.change(key, Some(Some(value.into())), Deadline::Keep)
+            }
+            Effect::SetDeadline { key, deadline } => self.change(key, None, deadline),
+            Effect::Remove { key } => self.change(key, Some(None), Deadline::Never),
+            Effect::Copy { from, to } => {
+                let Slot { value, deadline, .. } = self.slot(from)?.clone();
+                // A key that was read just before its deadline must not vanish in the copy.
+                let deadline = deadline.map(|time| time.max(LogTime(self.unix_ms + 1)));
+                self.change(to, Some(value), deadline.into())
+            }
+            Effect::Create { .. } | Effect::Insert { .. } | Effect::Cut { .. } => Err(ONLY_STRINGS),
+            Effect::Publish { .. } | Effect::Event { .. } => Ok(()),
+        }
+    }
+
+    fn mark_conditional(&mut self) {} // the changes of a draft always have conditions
+
+    fn spend(&mut self, steps: u64) -> Result<(), Stop> {
+        self.steps_spent = self.steps_spent.saturating_add(steps);
+        let left = self.steps_left.checked_sub(steps);
+        self.steps_left = left.unwrap_or(0);
+        left.map(drop).ok_or(Stop::Steps(self.unit_steps))
+    }
+
+    fn steps_left(&self) -> u64 {
+        self.steps_left
+    }
+
+    fn begin_unit(&mut self) -> Result<(), Stop> {
+        self.steps_left = self.unit_steps;
+        if self.steps_spent > TURN_STEPS_MAX {
+            Err(Stop::Later)
+        } else {
+            Ok(())
+        }
+    }
+
+    fn end_unit(&mut self) -> Result<(), Stop> {
+        self.undo.clear();
+        Ok(())
+    }
+
+    fn undo_unit(&mut self) {
+        self.keys.extend(std::mem::take(&mut self.undo));
     }
 }
 
@@ -184,19 +236,25 @@ mod tests {
     use super::*;
     use synod_engine::kv::testing::versioned;
 
-    fn bytes(text: &'static str) -> Bytes {
-        Bytes::from_static(text.as_bytes())
-    }
-
     /// Key `a` expires in a second, and `b` is absent.
     fn draft() -> Draft {
-        let mut draft = Draft::new([bytes("a"), bytes("b")], 5_000);
+        let mut draft = Draft::new(["a".into(), "b".into()], 5_000);
         draft.load(Entry {
-            key: bytes("a"),
+            key: "a".into(),
             value: versioned("1", 3, 7),
             ttl_ms: Some(1_000),
         });
+        draft.unit_steps = 1_000;
+        draft.begin_unit().unwrap();
         draft
+    }
+
+    fn put(key: &'static str, deadline: Deadline) -> Effect<'static> {
+        Effect::Put {
+            key: key.as_bytes(),
+            value: b"2",
+            deadline,
+        }
     }
 
     #[test]
@@ -205,30 +263,41 @@ mod tests {
         assert_eq!(draft.changes(), []);
         let tests: Vec<Test> = draft.conditions().into_iter().map(|condition| condition.test).collect();
         assert_eq!(tests, [Test::Version(7), Test::Absent]);
-        draft.expire(b"a", Ttl::Never);
-        draft.put(&bytes("b"), bytes("2"), Ttl::At(4_000));
-        let (key, ttl) = (bytes("a"), Ttl::Never);
-        assert_eq!(draft.changes(), [Action::Expire { key, ttl }], "b would have expired");
+        draft
+            .emit(Effect::SetDeadline {
+                key: b"a",
+                deadline: Deadline::Never,
+            })
+            .unwrap();
+        draft.emit(put("b", Deadline::At(LogTime(4_000)))).unwrap();
+        assert_eq!(
+            draft.changes(),
+            [Action::Expire {
+                key: "a".into(),
+                ttl: Ttl::Never
+            }],
+            "b has expired"
+        );
+        assert_eq!(draft.emit(put("c", Deadline::Never)), Err(UNDECLARED));
+        draft.undo_unit();
+        assert_eq!(draft.changes(), []);
     }
 
     #[test]
-    fn a_time_to_live_stays_with_its_key_until_the_key_is_removed() {
-        let put = |value, ttl| Action::Put {
-            key: bytes("a"),
-            value: bytes(value),
-            ttl,
+    fn a_ttl_stays_with_its_key_until_the_key_is_removed() {
+        let written = |ttl| {
+            [Action::Put {
+                key: "a".into(),
+                value: "2".into(),
+                ttl,
+            }]
         };
         let mut draft = draft();
-        draft.rewrite(&bytes("a"), bytes("2"));
-        assert_eq!(draft.get(b"a").unwrap().left_ms, Some(1_000));
-        assert_eq!(draft.changes(), [put("2", Ttl::Keep)]);
-        assert!(draft.remove(b"a").is_some());
-        assert_eq!(draft.changes(), [Action::Del { key: bytes("a") }]);
-        draft.rewrite(&bytes("a"), bytes("3"));
-        assert_eq!(draft.changes(), [put("3", Ttl::Never)]);
-        draft.expire(b"a", Ttl::At(5_001));
-        assert_eq!(draft.get(b"a").unwrap().left_ms, Some(1));
-        draft.expire(b"a", Ttl::At(5_000));
-        assert!(draft.get(b"a").is_none());
+        draft.emit(put("a", Deadline::Keep)).unwrap();
+        assert_eq!(draft.changes(), written(Ttl::Keep));
+        draft.emit(Effect::Remove { key: b"a" }).unwrap();
+        assert_eq!(draft.changes(), [Action::Del { key: "a".into() }]);
+        draft.emit(put("a", Deadline::Keep)).unwrap();
+        assert_eq!(draft.changes(), written(Ttl::Never));
     }
 }

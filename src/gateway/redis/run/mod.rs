@@ -1,19 +1,19 @@
-//! Runs commands on the keys that they name.
+//! Turns the data commands of a connection into requests to the cluster.
 //!
-//! Commands that follow each other on a connection, and those of one transaction, run together as a [`group`]. There are
-//! two ways:
-//! * [`direct`]: each command is the same as actions of the store, so all are one transaction without conditions.
-//! * [`draft`]: the keys are read, the commands run on a copy of them (`commands`, `bits`, `lcs`, `scripts`), and one transaction writes the
-//!   changes. Its conditions are the versions that were read. If they do not hold, all begins again.
+//! Consecutive commands and transactions form a [`Batch`], which is normally sent as one program. Plain GET and SET are
+//! native requests, which cost less (`native`).
+//!
+//! Until `synod finish-upgrade`, a cluster runs no programs (`version2`). Commands that equal actions of a native
+//! transaction are then sent as one (`direct`). The others run at this node on a `draft` of their keys, whose changes
+//! are written if the keys still have the versions that were read.
 
-mod bits;
-mod commands;
-pub mod direct;
-pub mod draft;
-pub mod group;
-mod lcs;
-mod scripts;
+mod batch;
+mod direct;
+mod draft;
+mod native;
+mod split;
+mod version2;
 
-pub use draft::Draft;
-pub use group::{Failure, Group, Next, Watched};
-pub use scripts::Call;
+pub use batch::{Batch, DataCommand, Ended, Failure, Next, Watched};
+pub use split::Split;
+pub use version2::{Runner, UPGRADE_NEEDED, is_supported};

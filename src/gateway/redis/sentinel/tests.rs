@@ -16,8 +16,12 @@ impl Node for TestNode {
         self.0.as_ref()
     }
 
-    fn revision(&self) -> u64 {
-        0
+    fn position(&self) -> crate::redis::subscribers::Position {
+        Default::default()
+    }
+
+    fn has_programs(&self) -> bool {
+        true
     }
 
     fn facts(&self) -> Facts {
@@ -38,7 +42,7 @@ fn talk_as(node: &TestNode, sentinel: &mut Sentinel, view: &View, lines: &str) -
         shared: &mut shared,
         unsent_bytes: 0,
         out: &mut out,
-        asides: &mut Vec::new(),
+        is_memory_full: false,
     };
     let mut input = BytesMut::from(&(lines.replace(" | ", "\r\n") + "\r\n")[..]);
     sentinel.receive(&mut input, view, &mut context);

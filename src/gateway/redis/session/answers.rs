@@ -1,31 +1,26 @@
 //! What the node answers without the cluster, so also without a leader.
 
-use super::transaction::Transaction;
-use super::{Context, Facts, Session, scripts};
-use crate::access::{Identity, Right, SecretHash, Users};
-use crate::redis::command::table::{self, Spec};
+use super::info::{self, REDIS_VERSION};
+use super::rights::DEFAULT_USER;
+use super::{Context, Session, pubsub, scripts};
+use crate::access::{Identity, SecretHash, Users};
+use crate::redis::command::table::{self, Description, ENCODING_SETTINGS};
 use crate::redis::command::{Command, ConnectionCommand, Login, ReplyMode};
 use crate::redis::error::Error;
 use crate::redis::glob;
+use crate::redis::notifications::Flags;
+use crate::redis::questions::Question;
 use crate::redis::resp::Protocol;
 use crate::redis::resp::reply::{OK, Reply};
+use crate::redis::run::UPGRADE_NEEDED;
 use bytes::Bytes;
-use synod_paxos::time::Time;
-
-/// The version of Redis that clients see. They use the features of that version, and no later ones.
-pub(in crate::redis) const REDIS_VERSION: &str = "7.2.4";
-
-/// The user that Redis has without any configuration.
-const DEFAULT_USER: &str = "default";
 
 /// The settings that clients ask for.
-const SETTINGS: [(&str, &str); 11] = [
+const SETTINGS: [(&str, &str); 9] = [
     ("appendfsync", "always"),
     ("appendonly", "yes"),
-    ("databases", "1"),
-    ("maxmemory", "0"),
+    ("databases", "16"),
     ("maxmemory-policy", "noeviction"),
-    ("notify-keyspace-events", "g$xKE"),
     ("proto-max-bulk-len", "1048576"),
     ("replica-read-only", "no"),
     ("save", ""),
@@ -41,6 +36,22 @@ pub(super) fn is_immediate(command: &Command) -> bool {
     )
 }
 
+/// The question to the peers that a command needs. Within a transaction, it concerns only this node.
+pub(super) fn question(command: &ConnectionCommand, context: &Context<'_>) -> Option<Question> {
+    match command {
+        ConnectionCommand::Pubsub(question) => Some(question.clone()),
+        ConnectionCommand::ScriptFlush => Some(Question::FlushScripts),
+        ConnectionCommand::SetNotifications(flags) if context.is_admin() => Some(Question::Notify(*flags)),
+        // Other users must not turn off the notifications that somebody else relies on.
+        ConnectionCommand::SetNotifications(flags) => Some(Question::Notify(flags.union(notifications(context)))),
+        _ => None,
+    }
+}
+
+fn notifications(context: &Context<'_>) -> Flags {
+    context.shared.subscribers.flags.unwrap_or(Flags::DEFAULT)
+}
+
 impl Session {
     pub(super) fn answer(&mut self, command: ConnectionCommand, context: &mut Context<'_>) -> Reply {
         match command {
@@ -48,14 +59,19 @@ impl Session {
             ConnectionCommand::Auth(login) => self.log_in(&login, context).map_or_else(Reply::Error, |()| OK),
             ConnectionCommand::Ping { message } => self.pong(message),
             ConnectionCommand::Echo { message } => Reply::Bulk(message),
-            ConnectionCommand::Select | ConnectionCommand::Accepted => OK,
+            ConnectionCommand::Accepted => OK,
+            ConnectionCommand::Select(1..) if !context.node.has_programs() => UPGRADE_NEEDED.into(),
+            ConnectionCommand::Select(db) => {
+                self.db = db;
+                OK
+            }
             ConnectionCommand::Quit => {
                 self.has_ended = true;
                 OK
             }
             ConnectionCommand::Reset => {
                 self.reset();
-                self.end_subscriptions(|_| true, context);
+                self.subscriptions.clear(self.id, context.shared);
                 // A certificate stays valid.
                 if matches!(context.identity, Identity::Secret(_)) {
                     *context.identity = Identity::Nobody;
@@ -73,21 +89,39 @@ impl Session {
             }
             // Every write is on the disks of a majority before its reply.
             ConnectionCommand::Wait => Reply::count(context.node.facts().nodes / 2),
-            ConnectionCommand::Info { sections } => {
-                Reply::Text(info(&context.node.facts(), &sections, context.is_admin()))
-            }
-            ConnectionCommand::CommandCount => Reply::count(table::TABLE.len()),
-            ConnectionCommand::CommandList => {
-                Reply::Array(table::TABLE.iter().map(|spec| Reply::text(spec.full_name())).collect())
-            }
+            ConnectionCommand::Info { sections } => info::reply(&sections, context),
+            ConnectionCommand::CommandCount => Reply::count(table::descriptions().len()),
+            ConnectionCommand::CommandList => Reply::Array(
+                table::descriptions()
+                    .iter()
+                    .map(|command| Reply::text(command.name))
+                    .collect(),
+            ),
             ConnectionCommand::CommandInfo { names } => {
-                let described = specs(&names).map(|spec| spec.map_or(Reply::NullArray, Spec::describe));
-                Reply::Array(described.collect())
+                let described = descriptions(&names).into_iter();
+                Reply::Array(
+                    described
+                        .map(|found| found.map_or(Reply::NullArray, Description::info))
+                        .collect(),
+                )
             }
-            ConnectionCommand::CommandDocs { names } => {
-                Reply::Map(specs(&names).flatten().map(Spec::explain).collect())
+            ConnectionCommand::CommandDocs { names } => Reply::Map(
+                descriptions(&names)
+                    .into_iter()
+                    .flatten()
+                    .map(Description::docs)
+                    .collect(),
+            ),
+            ConnectionCommand::ConfigGet { patterns } => settings(&patterns, context),
+            ConnectionCommand::Pubsub(question) => pubsub::describe(&question, &[], context),
+            ConnectionCommand::ScriptFlush | ConnectionCommand::SetNotifications(_) => {
+                if let Some(question) = question(&command, context) {
+                    context.shared.answer(&question);
+                }
+                OK
             }
-            ConnectionCommand::ConfigGet { patterns } => settings(&patterns),
+            ConnectionCommand::ClientKill(filter) => self.kill_clients(&filter, context),
+            ConnectionCommand::ClientUnblock { id, is_error } => self.unblock_client(id, is_error, context),
             ConnectionCommand::Help { container } => help(container),
             ConnectionCommand::ClientId => Reply::Number(i64::try_from(self.id).unwrap_or(i64::MAX)),
             ConnectionCommand::ClientInfo => Reply::Text(self.describe(context.now, context.user()) + "\n"),
@@ -111,13 +145,10 @@ impl Session {
             ConnectionCommand::ClientReply(_) => OK, // it runs at once
             // They have replies of their own.
             ConnectionCommand::Subscribe { .. } | ConnectionCommand::Unsubscribe { .. } => OK,
-            ConnectionCommand::ScriptLoad { text } => scripts::load(&text, &mut context.shared.scripts),
-            ConnectionCommand::ScriptExists { names } => scripts::exist(&names, &context.shared.scripts),
-            ConnectionCommand::ScriptFlush => {
-                context.shared.scripts.flush();
-                OK
+            ConnectionCommand::ScriptLoad { text } => {
+                scripts::load(&text, context.shared).map_or_else(Reply::Error, Reply::Bulk)
             }
-            ConnectionCommand::Eval(_) | ConnectionCommand::EvalSha(_) => OK, // replaced by what they mean
+            ConnectionCommand::ScriptExists { names } => scripts::exist(&names, context.shared),
             ConnectionCommand::Invalid(error) => error.into(),
         }
     }
@@ -193,58 +224,9 @@ impl Session {
         self.protocol = Protocol::default();
         self.reply_mode = ReplyMode::default();
         self.name = Bytes::new();
+        self.db = 0;
         self.transaction = None;
         self.unwatch();
-    }
-
-    /// The reply to CLIENT LIST. Names have no spaces, so none can pass for another field.
-    fn list_clients(&self, ids: Option<&[u64]>, flag: Option<&str>, context: &Context<'_>) -> Reply {
-        let mut lines = context.node.other_clients();
-        if !context.is_admin() {
-            let own_user = format!(" user={} ", context.user());
-            lines.retain(|(_, line)| line.contains(&own_user));
-        }
-        lines.push((self.id, self.describe(context.now, context.user())));
-        if let Some(ids) = ids {
-            lines.retain(|(id, _)| ids.contains(id));
-        }
-        if let Some(field) = flag.map(|flag| format!(" flags={flag} ")) {
-            lines.retain(|(_, line)| line.contains(&field));
-        }
-        Reply::Text(lines.into_iter().map(|(_, line)| line + "\n").collect())
-    }
-
-    /// The line of this connection in CLIENT LIST. `user`: the name of its user.
-    pub fn describe(&self, now: Time, user: &str) -> String {
-        let name = String::from_utf8_lossy(&self.name);
-        let library = String::from_utf8_lossy(&self.library.0);
-        let version = String::from_utf8_lossy(&self.library.1);
-        let queued = self.transaction.as_ref().map_or(-1, Transaction::len);
-        let protocol = self.protocol.number();
-        let flags = if self.subscriptions.is_empty() { "N" } else { "P" };
-        let [channels, patterns] = [false, true].map(|is_pattern| self.subscriptions.count(is_pattern));
-        format!(
-            "id={} addr={} name={name} age={} flags={flags} db=0 sub={channels} psub={patterns} multi={queued} watch={} resp={protocol} \
-             user={user} lib-name={library} lib-ver={version}",
-            self.id,
-            self.address,
-            now.since(self.begun).as_secs(),
-            self.watched.len(),
-        )
-    }
-}
-
-impl Context<'_> {
-    /// Without users, everybody is.
-    fn is_admin(&self) -> bool {
-        let users = self.node.users();
-        users.is_none_or(|users| users.judge(self.identity, Right::Admin).is_ok())
-    }
-
-    /// The name of the connection's user.
-    fn user(&self) -> &str {
-        let user = self.node.users().and_then(|users| users.user(self.identity));
-        user.map_or(DEFAULT_USER, |user| &user.name)
     }
 }
 
@@ -257,11 +239,11 @@ fn identity(users: &Users, login: &Login) -> Option<Identity> {
     login.user.as_ref().is_none_or(is_named).then_some(identity)
 }
 
-/// The rows with these names, or all rows.
-fn specs(names: &[Bytes]) -> Box<dyn Iterator<Item = Option<&'static Spec>> + '_> {
+/// The commands with these names, or all.
+fn descriptions(names: &[Bytes]) -> Vec<Option<&'static Description>> {
     match names.is_empty() {
-        true => Box::new(table::TABLE.iter().map(Some)),
-        false => Box::new(names.iter().map(|name| table::by_name(name))),
+        true => table::descriptions().iter().map(Some).collect(),
+        false => names.iter().map(|name| table::description(name)).collect(),
     }
 }
 
@@ -272,8 +254,8 @@ fn help(container: &str) -> Reply {
         container.to_uppercase()
     );
     let mut lines = vec![title];
-    for spec in table::TABLE {
-        if let Some((first, subcommand)) = spec.name.split_once(' ')
+    for spec in table::descriptions() {
+        if let Some((first, subcommand)) = spec.name.split_once('|')
             && first == container
         {
             lines.push(subcommand.to_uppercase());
@@ -284,70 +266,25 @@ fn help(container: &str) -> Reply {
     Reply::Array(lines.into_iter().map(Reply::Line).collect())
 }
 
-fn settings(patterns: &[Bytes]) -> Reply {
+fn settings(patterns: &[Bytes], context: &Context<'_>) -> Reply {
     let is_wanted = |name: &str| {
         let matches = |pattern: &Bytes| glob::matches(&pattern.to_ascii_lowercase(), name.as_bytes());
         patterns.iter().any(matches)
     };
-    let settings = SETTINGS.into_iter().filter(|(name, _)| is_wanted(name));
+    let facts = context.node.facts();
+    let variable = [
+        ("maxclients", facts.clients.1.to_string()),
+        ("maxmemory", facts.quota_bytes.to_string()),
+        ("notify-keyspace-events", notifications(context).to_string()),
+    ];
+    let fixed = SETTINGS
+        .into_iter()
+        .chain(ENCODING_SETTINGS)
+        .map(|(name, value)| (name, value.to_string()));
+    let settings = fixed.chain(variable).filter(|(name, _)| is_wanted(name));
     Reply::Map(
         settings
             .map(|(name, value)| (Reply::text(name), Reply::text(value)))
             .collect(),
     )
-}
-
-/// The text of INFO: its sections, or those with these names. As in the status, only admins see the number of keys.
-fn info(facts: &Facts, wanted: &[Bytes], is_admin: bool) -> String {
-    let seconds = facts.uptime.as_secs();
-    let sections: [(&str, String); 6] = [
-        (
-            "Server",
-            format!(
-                "redis_version:{REDIS_VERSION}\nserver_name:synod\nsynod_version:{}\nredis_mode:standalone\n\
-                 arch_bits:64\nrun_id:{:040x}\ntcp_port:{}\nuptime_in_seconds:{seconds}\nuptime_in_days:{}\n\
-                 synod_node:{}\n",
-                env!("CARGO_PKG_VERSION"),
-                facts.run_id,
-                facts.port,
-                seconds / 86_400,
-                facts.node,
-            ),
-        ),
-        ("Clients", format!("connected_clients:{}\n", facts.clients)),
-        // Clients that see `loading` wait, and ask again after this number of seconds.
-        (
-            "Persistence",
-            match facts.has_leader {
-                true => "loading:0\n".into(),
-                false => "loading:1\nloading_eta_seconds:1\n".into(),
-            },
-        ),
-        ("Replication", "role:master\nconnected_slaves:0\n".into()),
-        ("Cluster", "cluster_enabled:0\n".into()),
-        (
-            "Keyspace",
-            match facts.keys {
-                keys @ 1.. if is_admin => format!("db0:keys={keys},expires={},avg_ttl=0\n", facts.expiring_keys),
-                _ => String::new(),
-            },
-        ),
-    ];
-    chosen_sections(&sections, wanted)
-}
-
-/// The text of these sections of INFO, or of those with the wanted names.
-pub(in crate::redis) fn chosen_sections(sections: &[(&str, String)], wanted: &[Bytes]) -> String {
-    let is_wanted = |name: &str| {
-        let is_it = |section: &Bytes| {
-            let all = ["all", "default", "everything"]
-                .iter()
-                .any(|all| section.eq_ignore_ascii_case(all.as_bytes()));
-            all || section.eq_ignore_ascii_case(name.as_bytes())
-        };
-        wanted.is_empty() || wanted.iter().any(is_it)
-    };
-    let shown = sections.iter().filter(|(name, _)| is_wanted(name));
-    let shown: Vec<String> = shown.map(|(name, lines)| format!("# {name}\n{lines}")).collect();
-    shown.join("\n").replace('\n', "\r\n")
 }

@@ -57,6 +57,7 @@ fn error_of(failure: &Failure, has_changed_keys: bool) -> Error {
         }
         Code::NoSpace => return Error::new("MISCONF no space left on the disks, nothing was done"),
         Code::NotSupported => return Error::new("ERR the cluster is being upgraded: see synod finish-upgrade"),
+        Code::WrongType => return crate::redis::error::WRONG_TYPE,
         Code::Forbidden => return Error::new(format!("NOPERM {}", failure.detail)),
         Code::BadRequest | Code::TooLarge => return Error::new(format!("ERR {}", failure.detail)),
         Code::ShuttingDown => ("LOADING", "this node is shutting down"),

@@ -1,162 +1,72 @@
 //! One connection: from its bytes to requests to the cluster, and from their outcomes to replies.
 //!
 //! The owner passes the input to [`Session::receive`], and the outcome of each request to [`Session::on_outcome`]. One
-//! request is under way at a time, so commands run in the order in which they were sent. Commands on keys that follow
-//! each other run together as one group.
+//! request is in flight at a time, so commands run in the order in which they were sent. Consecutive data commands and
+//! transactions run together as one batch.
 //!
-//! * `answers`: what the node answers without the cluster. `failure`: failed requests in the words of Redis.
-//! * `transaction`: MULTI, EXEC and WATCH. `scripts`: EVAL. [`pubsub`]: SUBSCRIBE. `other_ports`: connections with other
-//!   commands.
+//! * `data`: batches and their replies. `transaction`: MULTI, EXEC and WATCH. `blocking`: BLPOP and its family.
+//! * `scripts`: EVAL and SCRIPT. `pubsub`: SUBSCRIBE and PUBSUB.
+//! * `answers`, `clients`, `info`: what the node answers without the cluster. `other_ports`: the same for Sentinel.
+//! * `context`: the node as a session sees it. `rights`: who may run what. `failure`: failed requests as Redis errors.
 //!
 //! Not here: repeated attempts of a request, which are the work of a client within the node.
 
 mod answers;
+mod blocking;
+mod clients;
+mod context;
+mod data;
 mod failure;
+mod info;
 mod other_ports;
-pub mod pubsub;
+mod pubsub;
+mod rights;
 mod scripts;
 #[cfg(test)]
 mod tests;
 mod transaction;
 
-pub(super) use answers::{REDIS_VERSION, chosen_sections};
+pub use super::shared::{COUNTED_ERRORS, Counts, Shared};
+pub use context::{Context, Facts, Node};
+pub(super) use info::{REDIS_VERSION, chosen_sections};
 
-use super::command::table::{self, Needs, Spec};
+use super::command::table::{self, Spec};
 use super::command::{Command, ConnectionCommand, ReplyMode};
 use super::error::{self, Error};
-use super::keyspace::{Cursors, Task};
+use super::keyspace::Task;
+use super::questions::Question;
 use super::resp::{Protocol, ProtocolError, Reader, Reply, Request};
-use super::run::{Failure, Group, Next, Watched};
-use super::scripts::Loaded;
-use crate::access::{Denied, Identity, Users};
+use super::run::{Batch, DataCommand, Failure, Watched};
+use super::shared::Signal;
+use blocking::Blocked;
 use bytes::{Bytes, BytesMut};
+use data::Pending;
 use failure::Pipeline;
 use pubsub::Subscriptions;
+use std::collections::VecDeque;
 use std::time::Duration;
 use synod_paxos::time::Time;
-use synod_proto::wire::{Code, Outcome, RequestOp, Served};
+use synod_proto::kv::Query;
+use synod_proto::wire::{Code, Outcome, RequestOp};
 use transaction::{Transaction, Watching};
 
-/// Time for a group of commands. Some clients send a command again after two seconds without an answer.
+/// Time for a request. Some clients send a command again after two seconds without an answer.
 pub const TIMEOUT: Duration = Duration::from_millis(1500);
 /// While a connection has this many bytes of unread replies, its commands are refused.
 pub const OUTPUT_BYTES_MAX: usize = 64 << 20;
 
-/// The node of a session.
-pub trait Node {
-    /// The Unix time in microseconds.
-    fn unix_us(&self) -> u64;
-    /// The users of the node. `None`: everybody may do everything.
-    fn users(&self) -> Option<&Users>;
-    /// The revision of the node's state.
-    fn revision(&self) -> u64;
-    /// What INFO shows.
-    fn facts(&self) -> Facts;
-    /// The other connections of this kind: their numbers, and a line for each.
-    fn other_clients(&self) -> Vec<(u64, String)>;
-}
-
-/// What INFO shows of a node.
-#[derive(Clone, Debug, Default)]
-pub struct Facts {
-    /// The number of the node.
-    pub node: u16,
-    /// Number of nodes in the cluster.
-    pub nodes: usize,
-    /// Differs for every start of a node.
-    pub run_id: u128,
-    /// The port of the connection.
-    pub port: u16,
-    /// Time since the start.
-    pub uptime: Duration,
-    /// Number of connections of this kind.
-    pub clients: usize,
-    /// Number of keys.
-    pub keys: usize,
-    /// Number of keys that expire.
-    pub expiring_keys: usize,
-    /// Whether the node knows a leader.
-    pub has_leader: bool,
-}
-
-/// What all connections of a node share.
-#[derive(Debug, Default)]
-pub struct Shared {
-    /// The latest cursors of SCAN.
-    pub cursors: Cursors,
-    /// The scripts that were loaded.
-    pub scripts: Loaded,
-    /// What the connections have done.
-    pub counts: Counts,
-    /// The first command that was denied since the node last took this for its log, with the reason.
-    pub denial: Option<String>,
-}
-
-/// The codes of errors that are counted. The others count as `ERR`.
-pub const COUNTED_ERRORS: [&str; 10] = [
-    "ERR",
-    "LOADING",
-    "TRYAGAIN",
-    "NOTDONE",
-    "UNCERTAIN",
-    "MISCONF",
-    "NOAUTH",
-    "WRONGPASS",
-    "NOPERM",
-    "EXECABORT",
-];
-
-/// Numbers of commands since the start.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Counts {
-    /// All commands.
-    pub commands: u64,
-    /// Replies that were errors, by their codes as in [`COUNTED_ERRORS`]. Those within the reply to EXEC are not counted.
-    pub errors: [u64; COUNTED_ERRORS.len()],
-}
-
-impl Counts {
-    fn note(&mut self, error: &Error) {
-        let code = error.0.split(' ').next().unwrap_or_default();
-        let place = COUNTED_ERRORS.iter().position(|counted| *counted == code);
-        self.errors[place.unwrap_or(0)] += 1;
-    }
-}
-
-/// Everything around one step of a session.
-pub struct Context<'a> {
-    /// The present time.
-    pub now: Time,
-    /// The node.
-    pub node: &'a dyn Node,
-    /// Who the client has shown to be.
-    pub identity: &'a mut Identity,
-    /// What all connections of the node share.
-    pub shared: &'a mut Shared,
-    /// Unsent bytes of this connection, without `out`.
-    pub unsent_bytes: usize,
-    /// The replies go here.
-    pub out: &'a mut Vec<u8>,
-    /// Requests for which no command waits go here.
-    pub asides: &'a mut Vec<Aside>,
-}
-
-/// A request for which no command waits: the beginning or the end of a watch.
+/// What a session needs in order to go on.
 #[derive(Debug, PartialEq)]
-pub struct Aside {
-    /// Its id among the requests of the connection.
-    pub id: u64,
-    /// What is asked.
-    pub op: RequestOp,
-}
-
-/// A request to the cluster.
-#[derive(Debug, PartialEq)]
-pub struct Ask {
-    /// What is asked.
-    pub op: RequestOp,
-    /// The time for it.
-    pub timeout: Duration,
+pub enum Ask {
+    /// The outcome of a request, for [`Session::on_outcome`].
+    Cluster {
+        /// What is asked.
+        op: RequestOp,
+        /// The time for it.
+        timeout: Duration,
+    },
+    /// The answers of the other members, for [`Session::on_answers`]. Only [`Session::receive`] asks for this.
+    Peers(Question),
 }
 
 /// One connection.
@@ -167,9 +77,12 @@ pub struct Session {
     id: u64,
     address: String,
     begun: Time,
+    /// The name and time of the last command.
+    last: (&'static str, Time),
     reader: Reader,
     protocol: Protocol,
     reply_mode: ReplyMode,
+    db: u8,
     name: Bytes,
     /// Name and version of the client's library.
     library: (Bytes, Bytes),
@@ -182,10 +95,15 @@ pub struct Session {
     has_failed_watch: bool,
     /// Memory of the last request that was read.
     request_bytes: usize,
-    /// A request that was read, and waits for the end of the ones before it.
+    /// A request that was read, and waits for the end of the ones before it or for its preparation.
     ahead: Option<Item>,
+    prepared: Prepared,
+    /// The units that have not ended, and the replies that are due for them and between them.
+    batch: Batch,
+    pending: VecDeque<Pending>,
+    blocked: Option<Box<Blocked>>,
     work: Work,
-    /// When the present work is given up.
+    /// When the current work is given up.
     deadline: Time,
     pipeline: Pipeline,
     has_ended: bool,
@@ -195,30 +113,38 @@ pub struct Session {
 #[derive(Debug)]
 enum Item {
     Command(&'static Spec, Command),
+    Data(DataCommand),
     /// It is answered with this error.
     Refused(Error),
     /// The connection ends.
     Broken(ProtocolError),
 }
 
-/// What the cluster does for the session.
+/// What has been done for the next request before it runs.
+#[derive(Debug, Default)]
+struct Prepared {
+    /// This node has applied everything that was acknowledged before the request arrived.
+    is_caught_up: bool,
+    /// The hashes of the scripts that the peers were asked for.
+    asked: Vec<Bytes>,
+}
+
+/// What the session waits for.
 #[derive(Debug, Default)]
 enum Work {
     #[default]
     Nothing,
-    Group(Group),
-    /// EXEC, with the commands that the node answers itself. `None`: the reply comes from the group.
-    Transaction(Group, Vec<Option<ConnectionCommand>>),
-    Watch(Watching),
-    Keyspace(Task),
+    Batch,
+    Watch(Box<Watching>),
+    Keyspace(Box<Task>),
+    /// A read that brings this node up to date, before the next request runs or a blocked command times out.
+    CatchUp,
+    Peers(Question),
+    /// The numbers of keys, for INFO with these sections.
+    KeyCounts(Vec<Bytes>),
 }
 
 impl Session {
-    /// Whether FLUSHDB or FLUSHALL is running.
-    pub(crate) fn is_flushing(&self) -> bool {
-        matches!(&self.work, Work::Keyspace(task) if task.has_changed_keys())
-    }
-
     /// A new connection, with its number and the address of the client.
     pub fn new(id: u64, address: String, now: Time) -> Session {
         Session {
@@ -226,9 +152,11 @@ impl Session {
             id,
             address,
             begun: now,
+            last: ("NULL", now),
             reader: Reader::default(),
             protocol: Protocol::default(),
             reply_mode: ReplyMode::default(),
+            db: 0,
             name: Bytes::new(),
             library: (Bytes::new(), Bytes::new()),
             transaction: None,
@@ -238,6 +166,10 @@ impl Session {
             has_failed_watch: false,
             request_bytes: 0,
             ahead: None,
+            prepared: Prepared::default(),
+            batch: Batch::default(),
+            pending: VecDeque::new(),
+            blocked: None,
             work: Work::default(),
             deadline: now,
             pipeline: Pipeline::default(),
@@ -245,9 +177,14 @@ impl Session {
         }
     }
 
-    /// Whether a request is under way, so that the input must wait.
+    /// Whether FLUSHDB or FLUSHALL is running.
+    pub(crate) fn is_flushing(&self) -> bool {
+        matches!(&self.work, Work::Keyspace(task) if task.has_changed_keys())
+    }
+
+    /// Whether a command is in progress, so that the input must wait.
     pub fn is_waiting(&self) -> bool {
-        !matches!(self.work, Work::Nothing)
+        !matches!(self.work, Work::Nothing) || self.blocked.is_some()
     }
 
     /// Whether there is nothing to do without further input.
@@ -265,15 +202,18 @@ impl Session {
         self.protocol
     }
 
-    /// Bytes of values that wait for EXEC, or belong to the commands under way.
+    /// Bytes of subscriptions, and of the commands that wait for EXEC or are in progress.
     pub fn held_bytes(&self) -> usize {
-        let queued = self.transaction.as_ref().map_or(0, Transaction::bytes);
-        queued
-            + match &self.work {
-                Work::Group(group) | Work::Transaction(group, _) => group.held_bytes(),
-                Work::Keyspace(task) => task.held_bytes(),
-                Work::Nothing | Work::Watch(_) => 0,
-            }
+        let of_task = match &self.work {
+            Work::Keyspace(task) => task.held_bytes(),
+            _ => 0,
+        };
+        of_task
+            + self.transaction.as_ref().map_or(0, Transaction::bytes)
+            + self.batch.held_bytes()
+            + self.pending.front().map_or(0, Pending::held_bytes)
+            + self.blocked.as_ref().map_or(0, |blocked| blocked.held_bytes())
+            + self.subscriptions.bytes()
     }
 
     /// How many bytes of a long word are missing, if the input has `held` bytes; 0: unknown.
@@ -292,39 +232,22 @@ impl Session {
         rests
     }
 
-    /// Runs commands from the input until one needs the cluster, or the input has no whole one. No request may be under
-    /// way.
+    /// Runs commands from the input until one must wait, or the input has no whole one.
     pub fn receive(&mut self, input: &mut BytesMut, context: &mut Context<'_>) -> Option<Ask> {
-        let mut group = Group::default();
         self.reader.is_stranger = context.needs_login();
-        while !self.has_ended {
-            let next = self.ahead.take().or_else(|| self.next_item(input, context.shared));
-            // A group ends before anything else, and at the end of the input.
-            match next {
-                Some(Item::Command(spec, command @ Command::Keys(_)))
-                    if self.transaction.is_none()
-                        && let Some(error) = self.refusal(spec, &command, context) =>
-                {
-                    self.ahead = Some(Item::Refused(error));
-                    continue;
+        while !self.has_ended && !self.is_waiting() {
+            let ask = match self.ahead.take().or_else(|| self.next_item(input, context)) {
+                Some(item) if self.batch.is_empty() || self.joins_batch(&item, context) => {
+                    self.prepare_and_run(item, context)
                 }
-                Some(Item::Command(spec, Command::Keys(command))) if self.transaction.is_none() => {
-                    let Err(command) = group.push(command) else {
-                        continue;
-                    };
-                    self.ahead = Some(Item::Command(spec, command.into()));
+                None if self.batch.is_empty() => return None,
+                next => {
+                    self.ahead = next;
+                    self.begin_batch(context)
                 }
-                next if !group.is_empty() => self.ahead = next,
-                Some(item) => {
-                    if let Some(ask) = self.run(item, context) {
-                        return Some(ask);
-                    }
-                    continue;
-                }
-                None => return None,
-            }
-            if let Some(ask) = self.begin_group(std::mem::take(&mut group), context) {
-                return Some(ask);
+            };
+            if ask.is_some() {
+                return ask;
             }
         }
         None
@@ -333,191 +256,194 @@ impl Session {
     /// Handles the outcome of the last request. Returns the next one, if it follows from that. If not, the session goes on
     /// with [`Session::receive`].
     pub fn on_outcome(&mut self, outcome: Outcome, context: &mut Context<'_>) -> Option<Ask> {
-        let unix_ms = context.node.unix_us() / 1000;
         match std::mem::take(&mut self.work) {
-            Work::Nothing => None,
-            Work::Group(mut group) => {
-                let next = group.receive(outcome, unix_ms);
-                self.go_on(group, next, context)
-            }
-            Work::Transaction(mut group, local) => {
-                let next = group.receive(outcome, unix_ms);
-                self.go_on_transaction(group, local, next, context)
-            }
+            Work::Batch => self.on_batch(outcome, context),
             Work::Watch(watching) => self.on_watched(watching, outcome, context),
             Work::Keyspace(task) => self.on_keyspace(task, outcome, context),
+            Work::CatchUp => {
+                self.on_caught_up(outcome, context);
+                None
+            }
+            other @ (Work::Nothing | Work::Peers(_) | Work::KeyCounts(_)) => {
+                self.work = other;
+                None
+            }
         }
     }
 
-    fn next_item(&mut self, input: &mut BytesMut, shared: &mut Shared) -> Option<Item> {
-        let item = match self.reader.next(input) {
-            Ok(None) => return None,
-            Ok(Some(Request::TooLarge)) => Item::Refused(error::TOO_LONG),
-            Ok(Some(Request::Words(words))) => {
-                shared.counts.commands += 1;
-                self.request_bytes = words.iter().map(|word| size_of::<Bytes>() + word.len()).sum();
-                match table::parse(&words) {
-                    Ok((spec, command)) => Item::Command(spec, scripts::resolve(command, &mut shared.scripts)),
-                    Err(error) => Item::Refused(error),
-                }
-            }
-            Err(error) => Item::Broken(error),
+    /// Handles the answers of the peers that could be reached. `None`: the node has too many open questions.
+    pub fn on_answers(&mut self, answers: Option<&[Bytes]>, context: &mut Context<'_>) {
+        let Work::Peers(question) = std::mem::take(&mut self.work) else {
+            return;
         };
+        let reply = match (&question, answers) {
+            (Question::Script(hash), _) => return self.on_script(hash, answers.unwrap_or_default(), context),
+            (_, None) => self
+                .fail(&overload("too many questions to other nodes"), context.now)
+                .0
+                .into(),
+            (Question::FlushScripts | Question::Notify(_), _) => {
+                context.shared.answer(&question);
+                super::resp::reply::OK
+            }
+            (_, Some(answers)) => pubsub::describe(&question, answers, context),
+        };
+        self.reply(&reply, context);
+    }
+
+    /// Handles what [`Shared::advance`] has found for this connection.
+    pub fn on_notice(&mut self, context: &mut Context<'_>) -> Option<Ask> {
+        let ask = self.on_verdict(context);
+        for signal in context.shared.signals.remove(&self.id).unwrap_or_default() {
+            match signal {
+                Signal::Unblock(error) => self.unblock(error, context),
+                Signal::EndSubscriptions(why) => self.end_subscriptions(why, context),
+                Signal::CheckRights => self.check_subscriptions(context),
+                Signal::KeysCounted => self.on_keys_counted(context),
+            }
+        }
+        self.deliver(context);
+        ask
+    }
+
+    /// The connection has closed.
+    pub fn close(&mut self, shared: &mut Shared) {
+        self.subscriptions.clear(self.id, shared);
+        self.end_block(shared);
+    }
+
+    fn next_item(&mut self, input: &mut BytesMut, context: &mut Context<'_>) -> Option<Item> {
+        let words = match self.reader.next(input).transpose()? {
+            Ok(Request::Words(words)) => words,
+            Ok(Request::TooLarge) => return Some(Item::Refused(error::TOO_LONG)),
+            Err(error) => return Some(Item::Broken(error)),
+        };
+        context.shared.counts.commands += 1;
+        self.prepared = Prepared::default();
+        self.request_bytes = words.iter().map(|word| size_of::<Bytes>() + word.len()).sum();
+        let item = Item::of(words);
+        self.last = (item.name(), context.now);
         Some(item)
     }
 
-    /// Why a command may not run: its user may not do that, or no such command may run at present.
-    fn refusal(&self, spec: &Spec, command: &Command, context: &mut Context<'_>) -> Option<Error> {
-        if let Some(error) = self.subscriber_refusal(spec.name) {
-            return Some(error);
-        }
-        if let Some(users) = context.node.users()
-            && let Err(Denied(why)) = spec.judge(command, |needed| users.judge(context.identity, needed))
-        {
-            return Some(context.deny(spec.name, &why));
-        }
-        let is_unread = context.unsent_bytes + context.out.len() > OUTPUT_BYTES_MAX;
-        match spec.needs {
-            // These have short replies, or must always run, such as EXEC and QUIT.
-            Needs::Nothing => None,
-            _ if is_unread => Some(error::UNREAD),
-            // These need no cluster, so the failure of an earlier command does not concern them.
-            Needs::User => None,
-            _ => self.pipeline.refusal(context.now),
+    /// Whether a request can be handled before the batch has run.
+    fn joins_batch(&self, item: &Item, context: &mut Context<'_>) -> bool {
+        self.has_room_in_batch()
+            && self.preparation(item, context).is_none()
+            && match item {
+                Item::Refused(_) => true,
+                Item::Broken(_) => false,
+                Item::Data(command) => self.transaction.is_some() || self.data_joins_batch(command, context),
+                Item::Command(_, Command::Transaction(command)) => self.transaction_joins_batch(command),
+                Item::Command(_, command) => self.transaction.is_some() && !answers::is_immediate(command),
+            }
+    }
+
+    /// What must be done before a request can run.
+    fn preparation(&self, item: &Item, context: &mut Context<'_>) -> Option<Work> {
+        let has_programs = context.node.has_programs();
+        let must_catch_up = match item {
+            // A node that has just started may not have applied the upgrade yet.
+            Item::Data(command) => !has_programs && (self.needs_programs(command) || scripts::is_call(command)),
+            Item::Command(_, Command::Connection(ConnectionCommand::Select(db))) => !has_programs && *db > 0,
+            // Otherwise a subscriber could get messages from before its subscription.
+            Item::Command(_, Command::Connection(ConnectionCommand::Subscribe { .. })) => {
+                has_programs && self.transaction.is_none()
+            }
+            _ => false,
+        };
+        match must_catch_up && !self.prepared.is_caught_up {
+            true => Some(Work::CatchUp),
+            false => self
+                .missing_script(item, context)
+                .map(|hash| Work::Peers(Question::Script(hash))),
         }
     }
 
-    /// Runs one request that is in no group.
-    fn run(&mut self, item: Item, context: &mut Context<'_>) -> Option<Ask> {
-        let (spec, command) = match item {
-            Item::Command(spec, command) => (spec, command),
-            Item::Refused(error) => {
-                self.break_transaction();
-                self.reply(&error.into(), context);
-                return None;
-            }
+    fn prepare_and_run(&mut self, item: Item, context: &mut Context<'_>) -> Option<Ask> {
+        if let Some(error) = self.refusal(&item, context) {
+            self.refuse(&item, error, context);
+            return None;
+        }
+        if let Some(work) = self.preparation(&item, context) {
+            self.ahead = Some(item);
+            return Some(match work {
+                Work::Peers(question) => self.ask_peers(question),
+                _ => self.catch_up(),
+            });
+        }
+        match item {
+            Item::Data(command) => self.run_data(command, context),
+            Item::Command(_, command) => self.run(command, context),
+            Item::Refused(_) => None, // it has a refusal
             Item::Broken(error) => {
                 self.has_ended = true;
                 if error != ProtocolError::Http {
-                    let error = Error::new(format!("ERR Protocol error: {error}"));
-                    self.reply(&error.into(), context);
+                    self.reply(&Error::new(format!("ERR Protocol error: {error}")).into(), context);
                 }
-                return None;
+                None
             }
+        }
+    }
+
+    fn refuse(&mut self, item: &Item, error: Error, context: &mut Context<'_>) {
+        self.has_failed_watch |= item.name() == "watch" && self.transaction.is_none();
+        self.break_transaction();
+        self.reply(&error.into(), context);
+    }
+
+    fn run(&mut self, command: Command, context: &mut Context<'_>) -> Option<Ask> {
+        let is_immediate = answers::is_immediate(&command);
+        let command = match command {
+            Command::Transaction(command) => return self.run_transaction(command, context),
+            Command::Connection(command) => command,
         };
-        let refusal = self.refusal(spec, &command, context);
-        if spec.name == "watch" && self.transaction.is_none() {
-            self.has_failed_watch |= refusal.is_some() || !matches!(command, Command::Transaction(_));
-        }
-        if let Some(error) = refusal {
-            self.break_transaction();
-            self.reply(&error.into(), context);
-            return None;
-        }
-        if let Command::Transaction(command) = command {
-            return self.run_transaction(command, context);
-        }
-        if let Some(transaction) = &mut self.transaction
-            && !answers::is_immediate(&command)
-        {
-            let reply = transaction.queue(command, self.request_bytes);
-            self.reply(&reply, context);
-            return None;
-        }
         match command {
-            Command::Connection(ConnectionCommand::ClientReply(mode)) => {
-                self.set_reply_mode(mode, context);
-                None
+            _ if self.transaction.is_some() && !is_immediate => self.queue_local(command, context),
+            ConnectionCommand::ClientReply(mode) => self.set_reply_mode(mode, context),
+            ConnectionCommand::Subscribe { channels } => self.subscribe(channels, context),
+            ConnectionCommand::Unsubscribe { names, is_pattern } => self.unsubscribe(names, is_pattern, context),
+            ConnectionCommand::Info { sections } if info::needs_key_counts(&sections, context) => {
+                context.shared.key_counts.request(self.id);
+                self.work = Work::KeyCounts(sections);
             }
-            Command::Connection(ConnectionCommand::Subscribe { channels }) => {
-                self.subscribe(channels, context);
-                None
-            }
-            Command::Connection(ConnectionCommand::Unsubscribe { names, is_pattern }) => {
-                self.unsubscribe(names, is_pattern, context);
-                None
-            }
-            Command::Connection(command) => {
-                let reply = self.answer(command, context);
-                self.reply(&reply, context);
-                None
-            }
-            Command::Keyspace(command) => {
-                let task = Task::new(&command, &context.shared.cursors, context.node.unix_us());
-                self.go_on_keyspace(task, context)
-            }
-            Command::Keys(_) | Command::Transaction(_) => None, // handled above
-        }
-    }
-
-    fn begin_group(&mut self, mut group: Group, context: &mut Context<'_>) -> Option<Ask> {
-        if !self.watched.is_empty() {
-            group.observe(&self.watched);
-        }
-        let unread = context.unsent_bytes + context.out.len();
-        group.limit_replies(OUTPUT_BYTES_MAX.saturating_sub(unread));
-        self.deadline = context.now + TIMEOUT;
-        let next = group.begin(context.node.unix_us() / 1000);
-        self.go_on(group, next, context)
-    }
-
-    fn go_on(&mut self, group: Group, next: Next, context: &mut Context<'_>) -> Option<Ask> {
-        self.is_watch_broken |= group.saw_watched_change();
-        self.pipeline.has_changed_keys |= group.has_changed_keys();
-        let failure = match next {
-            Next::Ask(op) => match self.ask(op, context.now) {
-                Ok(ask) => {
-                    self.work = Work::Group(group);
-                    return Some(ask);
+            command => match answers::question(&command, context) {
+                Some(question) => return Some(self.ask_peers(question)),
+                None => {
+                    let reply = self.answer(command, context);
+                    self.reply(&reply, context);
                 }
-                Err(failure) => failure,
             },
-            Next::Done(replies) => {
-                replies.iter().for_each(|reply| self.reply(reply, context));
-                return None;
-            }
-            Next::Changed => busy(), // only a transaction ends like this
-            Next::Failed(failure) => failure,
-        };
-        let (error, rest) = self.fail(&group.explain(failure), context.now);
-        let replies = group.fail(&error, &rest);
-        replies.iter().for_each(|reply| self.reply(reply, context));
+        }
         None
     }
 
-    fn on_keyspace(&mut self, mut task: Task, outcome: Outcome, context: &mut Context<'_>) -> Option<Ask> {
-        let received = served(outcome).and_then(|served| {
-            let unexpected = |_| Failure::unexpected(Code::Other);
-            task.receive(served).map_err(unexpected)
-        });
-        self.pipeline.has_changed_keys |= task.has_changed_keys();
-        match received {
-            Ok(()) => self.go_on_keyspace(task, context),
-            Err(failure) => {
-                let (error, _) = self.fail(&failure, context.now);
-                self.reply(&error.into(), context);
-                None
-            }
+    fn ask_peers(&mut self, question: Question) -> Ask {
+        self.work = Work::Peers(question.clone());
+        Ask::Peers(question)
+    }
+
+    /// A read of no key is answered once this node has applied all acknowledged writes.
+    fn catch_up(&mut self) -> Ask {
+        self.work = Work::CatchUp;
+        Ask::Cluster {
+            op: RequestOp::Query(Query::Keys(Vec::new())),
+            timeout: TIMEOUT,
         }
     }
 
-    /// Each request of a command on all keys has its own time.
-    fn go_on_keyspace(&mut self, task: Task, context: &mut Context<'_>) -> Option<Ask> {
-        let Some(op) = task.next_op() else {
-            let reply = task.into_reply(&mut context.shared.cursors);
-            self.reply(&reply, context);
-            return None;
-        };
-        self.work = Work::Keyspace(task);
-        Some(Ask { op, timeout: TIMEOUT })
-    }
-
-    /// A request within the time of the present work.
-    fn ask(&self, op: RequestOp, now: Time) -> Result<Ask, Failure> {
-        let timeout = self.deadline.since(now);
-        match timeout.is_zero() {
-            true => Err(busy()),
-            false => Ok(Ask { op, timeout }),
+    fn on_caught_up(&mut self, outcome: Outcome, context: &mut Context<'_>) {
+        match Failure::check(outcome) {
+            Ok(_) if self.blocked.is_some() => self.try_last_time(context),
+            Ok(_) => self.prepared.is_caught_up = true,
+            Err(failure) => {
+                let (error, _) = self.fail(&failure, context.now);
+                if !self.end_block(context.shared) {
+                    self.ahead = None;
+                    self.break_transaction();
+                }
+                self.reply(&error.into(), context);
+            }
         }
     }
 
@@ -527,16 +453,30 @@ impl Session {
         self.pipeline.fail(failure, now)
     }
 
-    /// Writes a reply, if the client wants one.
+    /// Writes a reply after those that are still due.
     pub(super) fn reply(&mut self, reply: &Reply, context: &mut Context<'_>) {
+        match self.pending.is_empty() {
+            true => self.write(reply, context),
+            false => self.pending.push_back(Pending::Ready(reply.clone())),
+        }
+    }
+
+    fn write(&mut self, reply: &Reply, context: &mut Context<'_>) {
         if let Reply::Error(error) = reply {
-            context.shared.counts.note(error);
+            context.shared.counts.note_error(error.0.as_bytes());
         }
-        match self.reply_mode {
-            ReplyMode::On => reply.write(self.protocol, context.out),
-            ReplyMode::Off => {}
-            ReplyMode::Skip => self.reply_mode = ReplyMode::On,
+        if self.wants_reply() {
+            reply.write(self.protocol, context.out);
         }
+    }
+
+    /// Whether the client wants the next reply.
+    fn wants_reply(&mut self) -> bool {
+        let mode = self.reply_mode;
+        if mode == ReplyMode::Skip {
+            self.reply_mode = ReplyMode::On;
+        }
+        mode == ReplyMode::On
     }
 
     fn set_reply_mode(&mut self, mode: ReplyMode, context: &mut Context<'_>) {
@@ -550,46 +490,29 @@ impl Session {
     }
 }
 
-impl Context<'_> {
-    /// Notes for the log that a command was denied, and returns the error for the client.
-    pub(super) fn deny(&mut self, command: &str, why: &str) -> Error {
-        self.note_denial(command, why);
-        match self.needs_login() {
-            true => Error::new("NOAUTH Authentication required."),
-            false => Error::new(format!("NOPERM {why}")),
+impl Item {
+    fn of(words: Vec<Bytes>) -> Item {
+        match table::parse(words) {
+            Ok(table::Request::Own(spec, command)) => Item::Command(spec, command),
+            Ok(table::Request::Data(command)) => Item::Data(command),
+            Err(error) => Item::Refused(error),
         }
     }
 
-    fn note_denial(&mut self, command: &str, why: &str) {
-        let line = || format!("Redis {}: {why}", command.to_uppercase());
-        self.shared.denial.get_or_insert_with(line);
-    }
-
-    /// Whether the client has yet to show that it is one of the node's users.
-    pub(super) fn needs_login(&self) -> bool {
-        let users = self.node.users();
-        users.is_some_and(|users| users.user(self.identity).is_none())
+    fn name(&self) -> &'static str {
+        match self {
+            Item::Command(spec, _) if !spec.name.is_empty() => spec.name,
+            Item::Data(command) => command.spec.name,
+            _ => "NULL",
+        }
     }
 }
 
-/// The keys changed again and again while commands ran on them.
-fn busy() -> Failure {
+/// Nothing was done, and the client should try again.
+fn overload(why: &str) -> Failure {
     Failure {
         code: Code::Busy,
-        detail: "others change the same keys".into(),
+        detail: why.into(),
         is_unknown: false,
-    }
-}
-
-/// The result of a request, or why there is none.
-fn served(outcome: Outcome) -> Result<Served, Failure> {
-    match outcome {
-        Outcome::Done(served) => Ok(served),
-        Outcome::NotDone { code, detail, .. } => Err(Failure {
-            code,
-            detail,
-            is_unknown: false,
-        }),
-        Outcome::Unknown { code } => Err(Failure::unexpected(code)),
     }
 }

@@ -2,7 +2,6 @@
 //! on the connection itself.
 
 use super::{Context, Item, Session};
-use crate::redis::command::table;
 use crate::redis::error::{self, Error};
 use crate::redis::resp::Request;
 use bytes::{Bytes, BytesMut};
@@ -26,7 +25,7 @@ impl Session {
                 Ok(Some(Request::Words(words))) => return Some(words),
                 Ok(Some(Request::TooLarge)) => self.reply(&error::TOO_LONG.into(), context),
                 Err(error) => {
-                    self.run(Item::Broken(error), context);
+                    self.prepare_and_run(Item::Broken(error), context);
                 }
             }
         }
@@ -36,12 +35,12 @@ impl Session {
     /// Runs a command on the connection itself. Others are unknown.
     pub(in crate::redis) fn run_own(&mut self, words: &[Bytes], context: &mut Context<'_>) {
         let is_own = OWN.iter().any(|own| words[0].eq_ignore_ascii_case(own.as_bytes()));
-        let parsed = match is_own {
-            true => table::parse(words),
-            false => Err(Error::unknown_command(words)),
+        let item = match is_own {
+            true => Item::of(words.to_vec()),
+            false => Item::Refused(Error::unknown_command(words)),
         };
-        let item = parsed.map_or_else(Item::Refused, |(spec, command)| Item::Command(spec, command));
-        // None of them asks the cluster.
-        self.run(item, context);
+        // None of them asks the cluster. SELECT would, to find out whether it has other databases.
+        self.prepared.is_caught_up = true;
+        self.prepare_and_run(item, context);
     }
 }

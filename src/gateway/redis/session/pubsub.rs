@@ -1,179 +1,210 @@
-//! SUBSCRIBE and its family: the channels of a connection, each with a watch of the store behind it.
+//! SUBSCRIBE and its family, and the replies of PUBSUB.
 //!
-//! The answer comes at once, and every change after it has its message. A subscription that cannot go on, because the node
-//! has forgotten a change, is cut off or shuts down, ends the connection: clients then connect and subscribe again.
+//! A subscriber gets every message after its confirmation. If that is impossible, because it reads too slowly or the node
+//! has missed messages, is cut off or shuts down, the connection ends: clients then connect and subscribe again.
 //!
-//! Not here: which messages a change has (`redis::channels`).
+//! Not here: which connections get a message (`redis::subscribers`).
 
-use super::{Aside, Context, Session};
+use super::{Context, Session};
+use crate::access::Right;
+use crate::limits::SMALL_ANSWER_BYTES;
 use crate::redis::channels::Channel;
 use crate::redis::error::Error;
+use crate::redis::glob;
+use crate::redis::questions::Question;
 use crate::redis::resp::{Protocol, Reply};
+use crate::redis::shared::Shared;
+use crate::redis::subscribers::Delivery;
 use bytes::Bytes;
-use synod_proto::kv::KeyChange;
-use synod_proto::wire::{Code, Outcome, RequestOp, Served};
+use std::collections::BTreeSet;
 
-/// Most channels and patterns of a connection.
-const SUBSCRIPTIONS_MAX: usize = 1024;
-/// Most bytes of their names.
-const NAMES_BYTES_MAX: usize = 1 << 20;
-/// The ids of watches have this bit, and those of other requests do not.
-pub const WATCH_BIT: u64 = 1 << 63;
+/// Most memory of the subscriptions of a connection. Celery subscribes to one channel for each pending task.
+const BYTES_MAX: usize = 32 << 20;
+/// Memory of a subscription in addition to its name.
+const SUBSCRIPTION_BYTES: usize = 512;
+/// Most patterns of a connection, and most bytes of one. Each message is matched against all of them.
+const PATTERNS_MAX: usize = 1024;
+const PATTERN_BYTES_MAX: usize = 4096;
+/// A subscriber with more unread bytes is disconnected, as in Redis.
+const UNREAD_BYTES_MAX: usize = 32 << 20;
 
 /// The channels and patterns of a connection.
 #[derive(Debug, Default)]
 pub(super) struct Subscriptions {
-    list: Vec<Subscription>,
-    /// Number of watches so far.
-    watches: u64,
-}
-
-#[derive(Debug)]
-struct Subscription {
-    channel: Channel,
-    /// The id of its watch. `None`: the channel never has a message.
-    watch: Option<u64>,
+    all: BTreeSet<Channel>,
+    patterns: usize,
+    bytes: usize,
 }
 
 impl Subscriptions {
     pub(super) fn is_empty(&self) -> bool {
-        self.list.is_empty()
+        self.all.is_empty()
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
     }
 
     /// Number of channels, or of patterns.
     pub(super) fn count(&self, is_pattern: bool) -> usize {
-        let is_it = |subscription: &&Subscription| subscription.channel.is_pattern == is_pattern;
-        self.list.iter().filter(is_it).count()
+        if is_pattern {
+            self.patterns
+        } else {
+            self.all.len() - self.patterns
+        }
     }
 
-    fn has_room_for(&self, name: &Bytes) -> bool {
-        let bytes: usize = self
-            .list
-            .iter()
-            .map(|subscription| subscription.channel.name.len())
-            .sum();
-        self.list.len() < SUBSCRIPTIONS_MAX && bytes + name.len() <= NAMES_BYTES_MAX
+    fn add(&mut self, connection: u64, channel: &Channel, context: &mut Context<'_>) -> Result<(), Error> {
+        let bytes = SUBSCRIPTION_BYTES + channel.name.len();
+        if self.all.contains(channel) {
+            return Ok(());
+        }
+        if channel.is_pattern && (self.patterns == PATTERNS_MAX || channel.name.len() > PATTERN_BYTES_MAX) {
+            return Err(Error::new(
+                "ERR too many subscriptions: at most 1024 patterns of 4096 bytes each",
+            ));
+        }
+        if self.bytes + bytes > BYTES_MAX {
+            return Err(Error::new(
+                "ERR too many subscriptions: at most 32 MiB, with 512 bytes of overhead for each",
+            ));
+        }
+        // The name must not keep the memory of all input that came with it.
+        let channel = Channel {
+            name: Bytes::copy_from_slice(&channel.name),
+            ..*channel
+        };
+        context
+            .shared
+            .subscribers
+            .add(connection, &channel, context.node.position());
+        self.patterns += usize::from(channel.is_pattern);
+        self.bytes += bytes;
+        self.all.insert(channel);
+        Ok(())
     }
 
-    fn next_watch(&mut self) -> u64 {
-        self.watches += 1;
-        WATCH_BIT | self.watches
+    fn remove(&mut self, connection: u64, channel: &Channel, shared: &mut Shared) {
+        if self.all.remove(channel) {
+            shared.subscribers.remove(connection, channel);
+            self.patterns -= usize::from(channel.is_pattern);
+            self.bytes -= SUBSCRIPTION_BYTES + channel.name.len();
+        }
+    }
+
+    pub(super) fn clear(&mut self, connection: u64, shared: &mut Shared) {
+        for channel in std::mem::take(self).all {
+            shared.subscribers.remove(connection, &channel);
+        }
+    }
+}
+
+/// The reply to PUBSUB, from the subscribers of this node and the answers of its peers.
+pub(super) fn describe(question: &Question, answers: &[Bytes], context: &Context<'_>) -> Reply {
+    let counts = match question.counts(&context.shared.subscribers, answers) {
+        Ok(counts) => counts,
+        Err(error) => return error.into(),
+    };
+    match question {
+        Question::Channels(pattern) => {
+            let is_shown = |name: &Bytes| glob::matches(pattern, name) && context.judge(Right::Read(name)).is_ok();
+            Reply::Array(counts.into_keys().filter(is_shown).map(Reply::Bulk).collect())
+        }
+        Question::Subscribers(names) => {
+            let pair = |name: &Bytes| {
+                [
+                    Reply::Bulk(name.clone()),
+                    Reply::count(counts.get(name).copied().unwrap_or(0)),
+                ]
+            };
+            Reply::Array(names.iter().flat_map(pair).collect())
+        }
+        _ => Reply::count(counts.len()),
     }
 }
 
 impl Session {
     pub(super) fn subscribe(&mut self, channels: Vec<Channel>, context: &mut Context<'_>) {
         for channel in channels {
-            let is_new = !self.subscriptions.list.iter().any(|present| present.channel == channel);
-            if is_new && !self.subscriptions.has_room_for(&channel.name) {
-                let error = Error::new("ERR too many subscriptions: at most 1024, with 1 MiB of names");
-                self.push(&error.into(), context);
-                continue;
+            match self.subscriptions.add(self.id, &channel, context) {
+                Ok(()) => self.confirm("subscribe", channel.is_pattern, Reply::Bulk(channel.name), context),
+                Err(error) => self.push(&error.into(), context),
             }
-            // The name must not keep the memory of all input that came with it.
-            let name = Bytes::copy_from_slice(&channel.name);
-            let channel = Channel { name, ..channel };
-            if is_new {
-                self.begin(channel.clone(), context);
-            }
-            self.confirm("subscribe", channel.is_pattern, Reply::Bulk(channel.name), context);
         }
-    }
-
-    fn begin(&mut self, channel: Channel, context: &mut Context<'_>) {
-        let watch = channel.range().map(|range| {
-            let (id, after) = (self.subscriptions.next_watch(), context.node.revision());
-            context.asides.push(Aside {
-                id,
-                op: RequestOp::Watch { range, after },
-            });
-            id
-        });
-        self.subscriptions.list.push(Subscription { channel, watch });
     }
 
     /// Ends these subscriptions, or all of this kind. Each has a confirmation, and there is at least one.
     pub(super) fn unsubscribe(&mut self, names: Vec<Bytes>, is_pattern: bool, context: &mut Context<'_>) {
-        let present = self.subscriptions.list.iter().map(|subscription| &subscription.channel);
-        let of_kind = present.filter(|channel| channel.is_pattern == is_pattern);
-        let names: Vec<Bytes> = match names.is_empty() {
-            true => of_kind.map(|channel| channel.name.clone()).collect(),
-            false => names,
+        let channels: Vec<Channel> = match names.is_empty() {
+            true => self
+                .subscriptions
+                .all
+                .iter()
+                .filter(|channel| channel.is_pattern == is_pattern)
+                .cloned()
+                .collect(),
+            false => names.into_iter().map(|name| Channel { is_pattern, name }).collect(),
         };
-        if names.is_empty() {
+        if channels.is_empty() {
             return self.confirm("unsubscribe", is_pattern, Reply::Null, context);
         }
-        for name in names {
-            self.end_subscriptions(
-                |channel| channel.is_pattern == is_pattern && channel.name == name,
+        for channel in channels {
+            self.subscriptions.remove(self.id, &channel, context.shared);
+            self.confirm("unsubscribe", is_pattern, Reply::Bulk(channel.name), context);
+        }
+    }
+
+    /// Writes the messages that are due to this connection.
+    pub(super) fn deliver(&mut self, context: &mut Context<'_>) {
+        for Delivery {
+            pattern,
+            channel,
+            message,
+        } in context.shared.subscribers.take(self.id)
+        {
+            if self.has_ended {
+                return;
+            }
+            // At the node's memory limit, only subscribers that keep up get more, and only a little.
+            let is_over_budget = context.is_memory_full && context.unread_bytes() + message.len() > SMALL_ANSWER_BYTES;
+            if is_over_budget || context.unread_bytes() > UNREAD_BYTES_MAX {
+                // It would not read an error either.
+                context.shared.killed.push(self.id);
+                self.has_ended = true;
+                return;
+            }
+            let kind = Reply::Bulk(if pattern.is_some() { "pmessage" } else { "message" }.into());
+            let parts = pattern.into_iter().chain([channel, message]).map(Reply::Bulk);
+            self.push(&Reply::Push([kind].into_iter().chain(parts).collect()), context);
+        }
+    }
+
+    /// Ends the connection if its user has lost the right for a subscription (`permit-by-present-file`).
+    pub(super) fn check_subscriptions(&mut self, context: &mut Context<'_>) {
+        let is_denied = |channel: &Channel| {
+            channel
+                .judge(context.node.has_programs(), |needed| context.judge(needed))
+                .is_err()
+        };
+        if context.node.users().is_some() && self.subscriptions.all.iter().any(is_denied) {
+            self.end_subscriptions("its user may not read these keys any more", context);
+        }
+    }
+
+    /// Ends the connection, because it would miss messages.
+    pub(super) fn end_subscriptions(&mut self, why: &str, context: &mut Context<'_>) {
+        if self.subscriptions.is_empty() {
+            return;
+        }
+        self.subscriptions.clear(self.id, context.shared);
+        self.has_ended = true;
+        // Otherwise the next reply belongs to a command.
+        if !self.is_waiting() {
+            self.push(
+                &Error::new(format!("ERR the subscription has ended: {why}")).into(),
                 context,
             );
-            self.confirm("unsubscribe", is_pattern, Reply::Bulk(name), context);
         }
-    }
-
-    pub(super) fn end_subscriptions(&mut self, is_it: impl Fn(&Channel) -> bool, context: &mut Context<'_>) {
-        let (ended, kept) = std::mem::take(&mut self.subscriptions.list)
-            .into_iter()
-            .partition(|subscription| is_it(&subscription.channel));
-        self.subscriptions.list = kept;
-        let ended: Vec<Subscription> = ended;
-        for request_id in ended.into_iter().filter_map(|subscription| subscription.watch) {
-            let (id, op) = (self.subscriptions.next_watch(), RequestOp::Unwatch { request_id });
-            context.asides.push(Aside { id, op });
-        }
-    }
-
-    /// Handles a report of the watch with this id. `expired`: the revisions at which a key has expired.
-    pub fn on_watch(&mut self, id: u64, outcome: &Outcome, expired: &[u64], context: &mut Context<'_>) {
-        let mut subscriptions = self.subscriptions.list.iter();
-        let Some(subscription) = subscriptions.find(|subscription| subscription.watch == Some(id)) else {
-            return; // it has ended since
-        };
-        match outcome {
-            Outcome::Done(Served::Changes(changes)) => {
-                let channel = subscription.channel.clone();
-                for change in &changes.changes {
-                    self.publish(&channel, change, expired.contains(&change.revision), context);
-                }
-            }
-            _ => self.end_watch(outcome, context),
-        }
-    }
-
-    fn publish(&mut self, to: &Channel, change: &KeyChange, has_expired: bool, context: &mut Context<'_>) {
-        for message in to.messages(change, has_expired) {
-            let (channel, content) = (Reply::Bulk(message.channel), Reply::Bulk(message.content));
-            let message = match to.is_pattern {
-                true => vec![Reply::text("pmessage"), Reply::Bulk(to.name.clone()), channel, content],
-                false => vec![Reply::text("message"), channel, content],
-            };
-            self.push(&Reply::Push(message), context);
-        }
-    }
-
-    fn end_watch(&mut self, outcome: &Outcome, context: &mut Context<'_>) {
-        self.has_ended = true;
-        if self.is_waiting() {
-            return; // the next reply belongs to a command
-        }
-        let why = match outcome {
-            Outcome::Done(Served::Compacted { .. }) => "the client has read too slowly",
-            Outcome::NotDone { code: Code::Busy, .. } => "this node has too many",
-            Outcome::NotDone {
-                code: Code::Forbidden, ..
-            } => "its user may not read these keys any more",
-            Outcome::NotDone {
-                code: Code::ShuttingDown,
-                ..
-            } => "this node is shutting down",
-            Outcome::NotDone {
-                code: Code::NoLeader, ..
-            } => "this node is cut off from the majority",
-            _ => "this node does not serve at present",
-        };
-        let error = Error::new(format!("ERR the subscription has ended: {why}"));
-        self.push(&error.into(), context);
     }
 
     fn confirm(&mut self, what: &str, is_pattern: bool, name: Reply, context: &mut Context<'_>) {
@@ -182,7 +213,7 @@ impl Session {
         } else {
             what.to_string()
         };
-        let count = Reply::count(self.subscriptions.list.len());
+        let count = Reply::count(self.subscriptions.all.len());
         self.push(&Reply::Push(vec![Reply::text(kind), name, count]), context);
     }
 
@@ -206,9 +237,8 @@ impl Session {
         let is_refused = self.protocol == Protocol::Resp2 && !self.subscriptions.is_empty() && !ALLOWED.contains(&name);
         is_refused.then(|| {
             Error::new(format!(
-                "ERR Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this \
-                 context",
-                name.replace(' ', "|")
+                "ERR Can't execute '{name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are \
+                 allowed in this context"
             ))
         })
     }

@@ -1,57 +1,89 @@
-//! The scripts that a node knows.
+//! EVAL and SCRIPT: the node keeps the texts, and programs name scripts by their hashes.
 
-use crate::redis::command::{Command, ConnectionCommand, KeyCommand, ScriptCall};
+use super::{Context, Item, Session};
+use crate::redis::command::{Command, ConnectionCommand};
 use crate::redis::error::{self, Error};
+use crate::redis::questions;
 use crate::redis::resp::Reply;
-use crate::redis::run::Call;
-use crate::redis::scripts::{Loaded, RELEASE, Script};
+use crate::redis::run::DataCommand;
+use crate::redis::shared::Shared;
 use bytes::Bytes;
+use synod_redis::{lua, table};
 
-const UNKNOWN: &str = "ERR this script is not known: only those of common lock libraries are, see docs/redis.md";
+/// Length of a SHA-1 in hexadecimal digits.
+const HASH_BYTES: usize = 40;
+/// Most scripts for which one request asks the peers.
+const ASKED_MAX: usize = 64;
 
-/// Replaces the call of a script by what the script means.
-pub(super) fn resolve(command: Command, loaded: &mut Loaded) -> Command {
-    let resolved = match command {
-        Command::Connection(ConnectionCommand::Eval(call)) => {
-            let known = loaded.load(&call.script).ok_or(Error::new(UNKNOWN));
-            known.map(|(_, script)| meaning(script, call))
-        }
-        Command::Connection(ConnectionCommand::EvalSha(call)) => {
-            let known = loaded.get(&call.script).ok_or(error::NO_SCRIPT);
-            known.map(|script| meaning(script, call))
-        }
-        other => return other,
+/// Whether a command calls a script.
+pub(super) fn is_call(command: &DataCommand) -> bool {
+    command.spec.name.starts_with("eval")
+}
+
+/// Turns the call of a script into one by its hash, and attaches the text.
+pub(super) fn resolve(command: &mut DataCommand, shared: &mut Shared) -> Result<(), Error> {
+    if !is_call(command) {
+        return Ok(());
+    }
+    if shared.refuses_scripts {
+        return Err(lua::TURNED_OFF);
+    }
+    let (name, hash) = match command.spec.name {
+        "eval" => ("evalsha", load(&command.words[1], shared)?),
+        "eval_ro" => ("evalsha_ro", load(&command.words[1], shared)?),
+        name => (name, command.words[1].to_ascii_lowercase().into()),
     };
-    match resolved {
-        Ok(command) => command.into(),
-        Err(error) => ConnectionCommand::Invalid(error).into(),
+    command.script = Some(shared.scripts.get(&hash).ok_or(error::NO_SCRIPT)?);
+    (command.words[0], command.words[1]) = (name.into(), hash);
+    command.spec = table::find(&command.words)?;
+    Ok(())
+}
+
+/// Keeps a script if it compiles. Returns its hash.
+pub(super) fn load(text: &[u8], shared: &mut Shared) -> Result<Bytes, Error> {
+    if shared.refuses_scripts {
+        return Err(lua::TURNED_OFF);
     }
-}
-
-pub(super) fn load(text: &[u8], loaded: &mut Loaded) -> Reply {
-    match loaded.load(text) {
-        Some((name, _)) => Reply::text(name),
-        None => Error::new(UNKNOWN).into(),
+    let hash = Bytes::from(lua::sha1_hex(text));
+    if shared.scripts.get(&hash).is_none() {
+        lua::check(text)?;
+        shared.scripts.insert(&hash, text);
     }
+    Ok(hash)
 }
 
-pub(super) fn exist(names: &[Bytes], loaded: &Loaded) -> Reply {
-    let exist = names.iter().map(|name| Reply::yes(loaded.get(name).is_some()));
-    Reply::Array(exist.collect())
+pub(super) fn exist(hashes: &[Bytes], shared: &mut Shared) -> Reply {
+    Reply::Array(
+        hashes
+            .iter()
+            .map(|hash| Reply::yes(shared.scripts.get(hash).is_some()))
+            .collect(),
+    )
 }
 
-fn meaning(script: Script, call: ScriptCall) -> KeyCommand {
-    let ScriptCall { keys, arguments, .. } = call;
-    match (script, &keys[..], &arguments[..]) {
-        // This takes one request, as a command of the store.
-        (RELEASE, [key], [value, ..]) => KeyCommand::DelIfEqual {
-            key: key.clone(),
-            value: value.clone(),
-        },
-        _ => KeyCommand::Script(Call {
-            script,
-            keys,
-            arguments,
-        }),
+impl Session {
+    /// A script that a request names, that this node does not have, and that the peers were not asked for yet. A client
+    /// may load a script at one node and call it at another.
+    pub(super) fn missing_script(&self, item: &Item, context: &mut Context<'_>) -> Option<Bytes> {
+        let hashes = match item {
+            Item::Data(command) if command.spec.name.starts_with("evalsha") => &command.words[1..2],
+            Item::Command(_, Command::Connection(ConnectionCommand::ScriptExists { names })) => names,
+            _ => return None,
+        };
+        let (asked, shared) = (&self.prepared.asked, &mut *context.shared);
+        if shared.refuses_scripts || asked.len() >= ASKED_MAX {
+            return None;
+        }
+        let hashes = hashes.iter().filter(|hash| hash.len() == HASH_BYTES);
+        let mut hashes = hashes.map(|hash| Bytes::from(hash.to_ascii_lowercase()));
+        hashes.find(|hash| !asked.contains(hash) && shared.scripts.get(hash).is_none())
+    }
+
+    pub(super) fn on_script(&mut self, hash: &Bytes, answers: &[Bytes], context: &mut Context<'_>) {
+        self.prepared.asked.push(hash.clone());
+        let mut texts = questions::contents(answers).filter(|text| !text.is_empty());
+        if let Some(text) = texts.find(|text| lua::sha1_hex(text) == *hash) {
+            context.shared.scripts.insert(hash, text);
+        }
     }
 }

@@ -1,192 +1,40 @@
 //! Sessions with a real store, without sockets.
 
 mod against_redis;
+mod blocking;
+mod databases;
+mod harness;
 mod newer;
+mod programs;
 mod pubsub;
 mod rights;
 
 use super::*;
-use crate::access::SecretHash;
-use std::collections::VecDeque;
-use synod_engine::kv::testing::ClientLog;
-use synod_paxos::LogTime;
-use synod_proto::kv::Answer;
+use crate::access::{Identity, SecretHash};
+use harness::{Client, Store, not_done};
 
-#[derive(Default)]
-struct TestNode {
-    users: Option<Users>,
-    /// The Unix time in milliseconds.
-    unix_ms: u64,
-    other_clients: Vec<(u64, String)>,
-}
-
-impl Node for TestNode {
-    fn unix_us(&self) -> u64 {
-        self.unix_ms * 1000
-    }
-
-    fn users(&self) -> Option<&Users> {
-        self.users.as_ref()
-    }
-
-    fn revision(&self) -> u64 {
-        7
-    }
-
-    fn facts(&self) -> Facts {
-        Facts {
-            nodes: 3,
-            keys: 5,
-            has_leader: true,
-            ..Facts::default()
-        }
-    }
-
-    fn other_clients(&self) -> Vec<(u64, String)> {
-        self.other_clients.clone()
-    }
-}
-
-/// A store, and what comes between it and its clients.
-struct Store {
-    log: ClientLog,
-    shared: Shared,
-    requests: usize,
-    /// Most bytes that a session held while it waited.
-    held_most: usize,
-    /// Outcomes of the next requests, in place of the store's; `None`: the request is served.
-    plan: VecDeque<Option<Outcome>>,
-    /// A command of another client, which runs before the next write.
-    intruder: Option<&'static str>,
-}
-
-impl Store {
-    fn new() -> Store {
-        Store {
-            log: ClientLog::new(),
-            shared: Shared::default(),
-            requests: 0,
-            held_most: 0,
-            plan: VecDeque::new(),
-            intruder: None,
-        }
-    }
-
-    fn serve(&mut self, op: RequestOp) -> Outcome {
-        self.requests += 1;
-        if let Some(Some(failure)) = self.plan.pop_front() {
-            return failure;
-        }
-        if let Err((code, detail)) = op.check() {
-            return not_done(code, &detail);
-        }
-        if matches!(op, RequestOp::Write(_))
-            && let Some(line) = self.intruder.take()
-        {
-            Client::new().talk(self, line);
-        }
-        let (state, now) = (&self.log.state, self.log.now);
-        let answer = match op {
-            RequestOp::Get { key } => state.get(&key).map_or(Answer::NotFound, Answer::Found),
-            RequestOp::Query(query) => Answer::Page(Box::new(state.query(&query, now))),
-            RequestOp::Write(op) => return Outcome::Done(Served::Done(self.log.write(op))),
-            other => panic!("{other:?}"),
-        };
-        let (slot, revision) = (state.applied(), state.revision());
-        Outcome::Done(Served::Done(synod_proto::kv::Done { slot, revision, answer }))
-    }
-
-    fn sleep(&mut self, ms: u64) {
-        self.log.now = LogTime(self.log.now.0 + ms);
-        self.log.unix_ms += ms;
-        self.log.entry(&[]);
-    }
-}
-
-fn not_done(code: Code, detail: &str) -> Outcome {
-    Outcome::NotDone {
-        code,
-        retry_after_ms: 0,
-        detail: detail.into(),
-    }
-}
-
-struct Client {
-    session: Session,
-    node: TestNode,
-    identity: Identity,
-    now: Time,
-    asides: Vec<Aside>,
-}
-
-impl Client {
-    fn new() -> Client {
-        Client {
-            session: Session::new(1, "127.0.0.1:9".into(), Time::ZERO),
-            node: TestNode::default(),
-            identity: Identity::Nobody,
-            now: Time::ZERO,
-            asides: Vec::new(),
-        }
-    }
-
-    /// Sends these bytes at once. Returns all replies.
-    fn send(&mut self, store: &mut Store, bytes: &[u8]) -> Vec<u8> {
-        self.node.unix_ms = store.log.unix_ms;
-        let (mut input, mut out) = (BytesMut::from(bytes), Vec::new());
-        let mut shared = std::mem::take(&mut store.shared);
-        let mut outcome = None;
-        loop {
-            let mut context = Context {
-                now: self.now,
-                node: &self.node,
-                identity: &mut self.identity,
-                shared: &mut shared,
-                unsent_bytes: 0,
-                out: &mut out,
-                asides: &mut self.asides,
-            };
-            let follows = outcome
-                .take()
-                .and_then(|outcome| self.session.on_outcome(outcome, &mut context));
-            let Some(ask) = follows.or_else(|| self.session.receive(&mut input, &mut context)) else {
-                break;
-            };
-            assert!(self.session.is_waiting());
-            assert!(ask.timeout <= TIMEOUT);
-            store.held_most = store.held_most.max(self.session.held_bytes());
-            outcome = Some(store.serve(ask.op));
-        }
-        assert!(!self.session.is_waiting());
-        store.shared = shared;
-        self.session.on_pause();
-        out
-    }
-
-    /// Sends lines at once, and returns the replies in one line.
-    fn talk(&mut self, store: &mut Store, lines: &str) -> String {
-        let out = self.send(store, (lines.replace(" | ", "\n") + "\n").as_bytes());
-        let words: Vec<&str> = std::str::from_utf8(&out).unwrap().split_ascii_whitespace().collect();
-        words.join(" ")
-    }
-}
-
-/// Each line must have this reply, whether the lines come alone, all at once, or in a transaction.
+/// Each line must have this reply, whether the lines come alone, all at once, or in a transaction, and both before
+/// and after `finish-upgrade`.
 fn check(script: &[(&str, &str)]) {
-    let (mut store, mut client) = (Store::new(), Client::new());
+    check_with(Store::new, script);
+    check_with(Store::version2, script);
+}
+
+fn check_with(new_store: fn() -> Store, script: &[(&str, &str)]) {
+    let (mut store, mut client) = (new_store(), Client::new());
     for (line, reply) in script {
         assert_eq!(client.talk(&mut store, line), *reply, "{line}");
     }
     let lines: Vec<&str> = script.iter().map(|(line, _)| *line).collect();
     let replies: Vec<&str> = script.iter().map(|(_, reply)| *reply).collect();
     assert_eq!(
-        Client::new().talk(&mut Store::new(), &lines.join(" | ")),
+        Client::new().talk(&mut new_store(), &lines.join(" | ")),
         replies.join(" ")
     );
     let queued = "+QUEUED ".repeat(lines.len());
     let expected = format!("+OK {queued}*{} {}", lines.len(), replies.join(" "));
     let transaction = format!("MULTI | {} | EXEC", lines.join(" | "));
-    assert_eq!(Client::new().talk(&mut Store::new(), &transaction), expected);
+    assert_eq!(Client::new().talk(&mut new_store(), &transaction), expected);
 }
 
 #[test]
@@ -298,75 +146,82 @@ fn a_key_that_was_set_with_a_time_to_live_is_gone_after_it() {
 
 #[test]
 fn a_transaction_runs_completely_or_not_at_all() {
-    let (mut store, mut client) = (Store::new(), Client::new());
-    let script = [
-        ("EXEC", "-ERR EXEC without MULTI"),
-        ("DISCARD", "-ERR DISCARD without MULTI"),
-        ("MULTI", "+OK"),
-        ("MULTI", "-ERR MULTI calls can not be nested"),
-        ("WATCH k", "-ERR WATCH inside MULTI is not allowed"),
-        ("INCR k", "+QUEUED"),
-        ("PING", "+QUEUED"),
-        ("APPEND k x", "+QUEUED"),
-        ("INCR k", "+QUEUED"),
-        ("GET k", "+QUEUED"),
-        (
-            "EXEC",
-            "*5 :1 +PONG :2 -ERR value is not an integer or out of range $2 1x",
-        ),
-        ("MULTI", "+OK"),
-        ("SET k lost", "+QUEUED"),
-        ("DISCARD", "+OK"),
-        ("MULTI", "+OK"),
-        ("SET k lost", "+QUEUED"),
-        ("NONSENSE", "-ERR unknown command 'NONSENSE', with args beginning with:"),
-        ("EXEC", "-EXECABORT Transaction discarded because of previous errors."),
-        ("GET k", "$2 1x"),
-        ("MULTI", "+OK"),
-        ("EXEC", "*0"),
-    ];
-    for (line, reply) in script {
-        assert_eq!(client.talk(&mut store, line), reply, "{line}");
+    for mut store in [Store::new(), Store::version2()] {
+        let mut client = Client::new();
+        let script = [
+            ("EXEC", "-ERR EXEC without MULTI"),
+            ("DISCARD", "-ERR DISCARD without MULTI"),
+            ("MULTI", "+OK"),
+            ("MULTI", "-ERR MULTI calls can not be nested"),
+            ("WATCH k", "-ERR WATCH inside MULTI is not allowed"),
+            ("INCR k", "+QUEUED"),
+            ("PING", "+QUEUED"),
+            ("APPEND k x", "+QUEUED"),
+            ("INCR k", "+QUEUED"),
+            ("GET k", "+QUEUED"),
+            (
+                "EXEC",
+                "*5 :1 +PONG :2 -ERR value is not an integer or out of range $2 1x",
+            ),
+            ("MULTI", "+OK"),
+            ("SET k lost", "+QUEUED"),
+            ("DISCARD", "+OK"),
+            ("MULTI", "+OK"),
+            ("SET k lost", "+QUEUED"),
+            (
+                "NONSENSE",
+                "-ERR unknown command 'NONSENSE', with args beginning with: (COMMAND LIST shows the commands that Synod supports)",
+            ),
+            ("EXEC", "-EXECABORT Transaction discarded because of previous errors."),
+            ("GET k", "$2 1x"),
+            ("MULTI", "+OK"),
+            ("EXEC", "*0"),
+        ];
+        for (line, reply) in script {
+            assert_eq!(client.talk(&mut store, line), reply, "{line}");
+        }
     }
 }
 
 #[test]
 fn a_transaction_does_not_run_if_a_watched_key_has_changed() {
-    let (mut store, mut client, mut other) = (Store::new(), Client::new(), Client::new());
-    for (before, watched, change, expected) in [
-        ("SET k 1", "WATCH k", "GET k", "*1 +OK"),
-        ("SET k 1", "WATCH k", "SET k 1", "*-1"),
-        ("SET k 1", "WATCH k", "DEL k", "*-1"),
-        ("DEL k", "WATCH k", "SET k 1", "*-1"),
-        ("DEL k", "WATCH j k", "DEL k", "*1 +OK"),
-        ("SET k 1", "WATCH k | UNWATCH", "SET k 2", "*1 +OK"),
-        ("SET k 1", "WATCH k | MULTI | DISCARD", "SET k 2", "*1 +OK"),
-    ] {
-        client.talk(&mut store, before);
-        client.talk(&mut store, watched);
-        other.talk(&mut store, change);
-        let replies = client.talk(&mut store, "MULTI | SET l v | EXEC");
-        assert_eq!(
-            replies,
-            format!("+OK +QUEUED {expected}"),
-            "{before}, {watched}, {change}"
-        );
+    for mut store in [Store::new(), Store::version2()] {
+        let (mut client, mut other) = (Client::new(), Client::new());
+        for (before, watched, change, expected) in [
+            ("SET k 1", "WATCH k", "GET k", "*1 +OK"),
+            ("SET k 1", "WATCH k", "SET k 1", "*-1"),
+            ("SET k 1", "WATCH k", "DEL k", "*-1"),
+            ("DEL k", "WATCH k", "SET k 1", "*-1"),
+            ("DEL k", "WATCH j k", "DEL k", "*1 +OK"),
+            ("SET k 1", "WATCH k | UNWATCH", "SET k 2", "*1 +OK"),
+            ("SET k 1", "WATCH k | MULTI | DISCARD", "SET k 2", "*1 +OK"),
+        ] {
+            client.talk(&mut store, before);
+            client.talk(&mut store, watched);
+            other.talk(&mut store, change);
+            let replies = client.talk(&mut store, "MULTI | SET l v | EXEC");
+            assert_eq!(
+                replies,
+                format!("+OK +QUEUED {expected}"),
+                "{before}, {watched}, {change}"
+            );
+        }
+        // The client has seen a value that is gone again.
+        client.talk(&mut store, "DEL k | WATCH k");
+        other.talk(&mut store, "SET k 1");
+        assert_eq!(client.talk(&mut store, "GET k"), "$1 1");
+        other.talk(&mut store, "DEL k");
+        assert_eq!(client.talk(&mut store, "MULTI | SET l v | EXEC"), "+OK +QUEUED *-1");
+        // A transaction that only reads checks the keys, too.
+        client.talk(&mut store, "WATCH k");
+        other.talk(&mut store, "SET k 1");
+        assert_eq!(client.talk(&mut store, "MULTI | GET l | EXEC"), "+OK +QUEUED *-1");
     }
-    // The client has seen a value that is gone again.
-    client.talk(&mut store, "DEL k | WATCH k");
-    other.talk(&mut store, "SET k 1");
-    assert_eq!(client.talk(&mut store, "GET k"), "$1 1");
-    other.talk(&mut store, "DEL k");
-    assert_eq!(client.talk(&mut store, "MULTI | SET l v | EXEC"), "+OK +QUEUED *-1");
-    // A transaction that only reads checks the keys, too.
-    client.talk(&mut store, "WATCH k");
-    other.talk(&mut store, "SET k 1");
-    assert_eq!(client.talk(&mut store, "MULTI | GET l | EXEC"), "+OK +QUEUED *-1");
 }
 
 #[test]
 fn a_transaction_does_not_run_after_a_failed_watch() {
-    let (mut store, mut client) = (Store::new(), Client::new());
+    let (mut store, mut client) = (Store::version2(), Client::new());
     let transaction = "MULTI | INCR n | EXEC";
     let many: String = (0..2000).map(|number| format!(" k{number}")).collect();
     let no_leader = || [Some(not_done(Code::NoLeader, ""))].into();
@@ -394,7 +249,7 @@ fn a_transaction_does_not_run_after_a_failed_watch() {
 
 #[test]
 fn commands_that_read_first_begin_again_if_others_change_their_keys() {
-    let (mut store, mut client) = (Store::new(), Client::new());
+    let (mut store, mut client) = (Store::version2(), Client::new());
     client.talk(&mut store, "SET k a");
     store.intruder = Some("SET k b");
     assert_eq!(client.talk(&mut store, "RENAME k l"), "+OK");
@@ -406,19 +261,21 @@ fn commands_that_read_first_begin_again_if_others_change_their_keys() {
 
 #[test]
 fn a_pipeline_of_many_commands_takes_few_requests() {
-    let (mut store, mut client) = (Store::new(), Client::new());
-    let lines: Vec<String> = (0..5000)
-        .map(|number| format!("SET k{} {number}", number % 100))
-        .collect();
-    let out = client.send(&mut store, (lines.join("\r\n") + "\r\n").as_bytes());
-    assert_eq!(out, b"+OK\r\n".repeat(5000));
-    assert!(store.requests <= 10, "{}", store.requests);
-    assert_eq!(client.talk(&mut store, "GET k99 | DBSIZE"), "$4 4999 :100");
+    for mut store in [Store::new(), Store::version2()] {
+        let mut client = Client::new();
+        let lines: Vec<String> = (0..5000)
+            .map(|number| format!("SET k{} {number}", number % 100))
+            .collect();
+        let out = client.send(&mut store, (lines.join("\r\n") + "\r\n").as_bytes());
+        assert_eq!(out, b"+OK\r\n".repeat(5000));
+        assert!(store.requests <= 10, "{}", store.requests);
+        assert_eq!(client.talk(&mut store, "GET k99 | DBSIZE"), "$4 4999 :100");
+    }
 }
 
 #[test]
 fn long_values_fit_into_a_pipeline_but_not_into_one_transaction() {
-    let (mut store, mut client) = (Store::new(), Client::new());
+    let (mut store, mut client) = (Store::version2(), Client::new());
     let value = "v".repeat(1 << 20);
     let set = |key| format!("*3\r\n$3\r\nSET\r\n$1\r\n{key}\r\n${}\r\n{value}\r\n", value.len());
     let sets: String = ["a", "b", "c"].map(set).concat();
@@ -427,7 +284,7 @@ fn long_values_fit_into_a_pipeline_but_not_into_one_transaction() {
     let one = format!("${}\r\n{value}\r\n", value.len());
     assert!(out == format!("*3\r\n{one}{one}{one}+OK\r\n+OK\r\n+OK\r\n").as_bytes());
     let replies = client.talk(&mut store, "MULTI | RENAME d a | RENAME e b | RENAME f c | EXEC");
-    assert!(replies.contains("*3 -ERR too much at once"), "{replies}");
+    assert!(replies.contains("+QUEUED -ERR too much at once"), "{replies}");
     assert_eq!(client.talk(&mut store, "EXISTS d e f"), ":3");
 }
 
@@ -469,34 +326,36 @@ fn commands_that_read_much_run_in_small_groups() {
 
 #[test]
 fn scan_returns_every_key_once_also_if_another_node_gave_the_cursor() {
-    let (mut store, mut client) = (Store::new(), Client::new());
-    let sets: Vec<String> = (0..95).map(|number| format!("SET k{number} v")).collect();
-    client.talk(&mut store, &sets.join(" | "));
-    client.talk(&mut store, "SET other v");
-    for forgets in [false, true] {
-        let (mut cursor, mut keys, mut pages) = ("0".to_string(), vec![], 0);
-        loop {
-            let reply = client.talk(&mut store, &format!("SCAN {cursor} MATCH k* COUNT 10"));
-            let words: Vec<&str> = reply.split(' ').collect();
-            // As a client that keeps the cursor in a double.
-            cursor = format!("{:.0}", words[2].parse::<f64>().unwrap());
-            assert_eq!(cursor, words[2]);
-            keys.extend(words[4..].iter().skip(1).step_by(2).map(ToString::to_string));
-            pages += 1;
-            if cursor == "0" {
-                break;
+    for mut store in [Store::new(), Store::version2()] {
+        let mut client = Client::new();
+        let sets: Vec<String> = (0..95).map(|number| format!("SET k{number} v")).collect();
+        client.talk(&mut store, &sets.join(" | "));
+        client.talk(&mut store, "SET other v");
+        for forgets in [false, true] {
+            let (mut cursor, mut keys, mut pages) = ("0".to_string(), vec![], 0);
+            loop {
+                let reply = client.talk(&mut store, &format!("SCAN {cursor} MATCH k* COUNT 10"));
+                let words: Vec<&str> = reply.split(' ').collect();
+                // As a client that keeps the cursor in a double.
+                cursor = format!("{:.0}", words[2].parse::<f64>().unwrap());
+                assert_eq!(cursor, words[2]);
+                keys.extend(words[4..].iter().skip(1).step_by(2).map(ToString::to_string));
+                pages += 1;
+                if cursor == "0" {
+                    break;
+                }
+                if forgets {
+                    store.shared = Shared::default();
+                }
             }
-            if forgets {
-                store.shared = Shared::default();
-            }
+            keys.sort();
+            keys.dedup();
+            assert_eq!((keys.len(), pages), (95, 10));
         }
-        keys.sort();
-        keys.dedup();
-        assert_eq!((keys.len(), pages), (95, 10));
+        assert_eq!(client.talk(&mut store, "SCAN 0 TYPE list COUNT 100"), "*2 $1 0 *0");
+        assert_eq!(client.talk(&mut store, "KEYS o*"), "*1 $5 other");
+        assert_eq!(client.talk(&mut store, "FLUSHALL | DBSIZE | RANDOMKEY"), "+OK :0 $-1");
     }
-    assert_eq!(client.talk(&mut store, "SCAN 0 TYPE list"), "*2 $1 0 *0");
-    assert_eq!(client.talk(&mut store, "KEYS o*"), "*1 $5 other");
-    assert_eq!(client.talk(&mut store, "FLUSHALL | DBSIZE | RANDOMKEY"), "+OK :0 $-1");
 }
 
 #[test]
@@ -567,12 +426,12 @@ fn connection_commands_need_no_cluster() {
         ("ROLE", "*3 $6 master :0 *0"),
         ("WAIT 1 0", ":1"),
         ("TIME", "*2 $10 1700000000 $1 0"),
-        ("CONFIG GET data*", "*2 $9 databases $1 1"),
+        ("CONFIG GET data*", "*2 $9 databases $2 16"),
         (
             "HELLO 3",
             "%7 $6 server $5 redis $7 version $5 7.2.4 $5 proto :3 $2 id :1 $4 mode $10 standalone $4 role $6 master $7 modules *0",
         ),
-        ("CONFIG GET data*", "%1 $9 databases $1 1"),
+        ("CONFIG GET data*", "%1 $9 databases $2 16"),
         ("CLIENT REPLY SKIP | PING | PING", "+PONG"),
         ("CLIENT REPLY OFF | PING | CLIENT REPLY ON", "+OK"),
         ("RESET", "+RESET"),
@@ -645,46 +504,44 @@ fn a_user_gets_no_further_than_its_rights() {
 
 #[test]
 fn a_lock_is_taken_renewed_and_released_by_scripts() {
-    let (mut store, mut client) = (Store::new(), Client::new());
-    let renew =
-        "if redis.call('get',KEYS[1]) == ARGV[1] then return redis.call('pexpire',KEYS[1],ARGV[2]) else return 0 end";
-    let release = "if redis.call('get',KEYS[1]) == ARGV[1] then return redis.call('del',KEYS[1]) else return 0 end";
-    let name = crate::redis::scripts::name(release.as_bytes());
-    let script = [
-        ("SET lock me NX PX 1000", "+OK"),
-        ("EVAL RENEW 1 lock other 5000", ":0"),
-        ("EVAL RENEW 1 lock me 5000", ":1"),
-        ("PTTL lock", ":5000"),
-        (
-            "EVALSHA NAME 1 lock me",
-            "-NOSCRIPT No matching script. Please use EVAL.",
-        ),
-        ("SCRIPT LOAD RELEASE", "$40 NAME"),
-        ("SCRIPT EXISTS NAME x", "*2 :1 :0"),
-        ("EVALSHA NAME 1 lock other", ":0"),
-        ("MULTI | EVALSHA NAME 1 lock me | EXEC", "+OK +QUEUED *1 :1"),
-        ("EXISTS lock", ":0"),
-        (
-            "EVAL 'return 1' 0",
-            "-ERR this script is not known: only those of common lock libraries are, see docs/redis.md",
-        ),
-        (
-            "EVAL RENEW 2 lock",
-            "-ERR Number of keys can't be greater than number of args",
-        ),
-    ];
-    for (line, reply) in script {
-        let line = line
-            .replace("RENEW", &format!("\"{renew}\""))
-            .replace("RELEASE", &format!("\"{release}\""));
-        let reply = reply.replace("NAME", &name);
-        assert_eq!(client.talk(&mut store, &line.replace("NAME", &name)), reply, "{line}");
+    for mut store in [Store::new(), Store::version2()] {
+        let mut client = Client::new();
+        let renew = "if redis.call('get',KEYS[1]) == ARGV[1] then return redis.call('pexpire',KEYS[1],ARGV[2]) else return 0 end";
+        let release = "if redis.call('get',KEYS[1]) == ARGV[1] then return redis.call('del',KEYS[1]) else return 0 end";
+        let name = synod_redis::lua::sha1_hex(release.as_bytes());
+        let script = [
+            ("SET lock me NX PX 1000", "+OK"),
+            ("EVAL RENEW 1 lock other 5000", ":0"),
+            ("EVAL RENEW 1 lock me 5000", ":1"),
+            ("PTTL lock", ":5000"),
+            (
+                "EVALSHA NAME 1 lock me",
+                "-NOSCRIPT No matching script. Please use EVAL.",
+            ),
+            ("SCRIPT LOAD RELEASE", "$40 NAME"),
+            ("SCRIPT EXISTS NAME x", "*2 :1 :0"),
+            ("EVALSHA NAME 1 lock other", ":0"),
+            ("MULTI | EVALSHA NAME 1 lock me | EXEC", "+OK +QUEUED *1 :1"),
+            ("EXISTS lock", ":0"),
+            ("EVAL 'return 1' 0", ":1"),
+            (
+                "EVAL RENEW 2 lock",
+                "-ERR Number of keys can't be greater than number of args",
+            ),
+        ];
+        for (line, reply) in script {
+            let line = line
+                .replace("RENEW", &format!("\"{renew}\""))
+                .replace("RELEASE", &format!("\"{release}\""));
+            let reply = reply.replace("NAME", &name);
+            assert_eq!(client.talk(&mut store, &line.replace("NAME", &name)), reply, "{line}");
+        }
     }
 }
 
 #[test]
 fn some_commands_take_any_number_of_keys() {
-    let (mut store, mut client) = (Store::new(), Client::new());
+    let (mut store, mut client) = (Store::version2(), Client::new());
     let keys: Vec<String> = (0..3000).map(|number| format!("k{number}")).collect();
     let keys = keys.join(" ");
     client.talk(&mut store, "SET k0 a | SET k2999 b");
@@ -709,9 +566,9 @@ fn some_commands_take_any_number_of_keys() {
 #[test]
 fn a_transaction_of_long_replies_stays_within_the_limit_of_output() {
     let (mut store, mut client) = (Store::new(), Client::new());
-    let description = client.send(&mut store, b"COMMAND\r\n").len();
-    let count = OUTPUT_BYTES_MAX / description + 100;
-    let transaction = format!("MULTI\r\n{}EXEC\r\n", "COMMAND\r\n".repeat(count));
+    client.talk(&mut store, &format!("CLIENT SETNAME {}", "n".repeat(60_000)));
+    let count = OUTPUT_BYTES_MAX / 60_000 + 100;
+    let transaction = format!("MULTI\r\n{}EXEC\r\n", "CLIENT GETNAME\r\n".repeat(count));
     let replies = client.send(&mut store, transaction.as_bytes());
     assert!(replies.len() < OUTPUT_BYTES_MAX + (1 << 20), "{} bytes", replies.len());
     assert!(replies.ends_with(b"64 MiB: ask for less at once\r\n"));

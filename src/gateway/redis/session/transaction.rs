@@ -1,66 +1,78 @@
 //! MULTI, EXEC and WATCH.
 
-use super::{Ask, Context, OUTPUT_BYTES_MAX, Session, TIMEOUT, Work, served};
-use crate::redis::command::{Command, ConnectionCommand, KeyCommand, TransactionCommand};
+use super::data::{self, Pending};
+use super::{Ask, Context, OUTPUT_BYTES_MAX, Session, TIMEOUT, Work};
+use crate::redis::command::{ConnectionCommand, TransactionCommand};
 use crate::redis::error::{self, Error};
 use crate::redis::resp::reply::{OK, Reply};
-use crate::redis::run::{Failure, Group, Next, Watched};
+use crate::redis::run::{DataCommand, Failure, UPGRADE_NEEDED, Watched};
 use bytes::Bytes;
+use synod_proto::kv::command::KEY_BYTES_MAX;
 use synod_proto::kv::query::KEYS_MAX;
-use synod_proto::kv::{Answer, Done, Query};
-use synod_proto::wire::{Code, Outcome, RequestOp, Served};
+use synod_proto::kv::{Answer, Query};
+use synod_proto::wire::{Code, Outcome, RequestOp};
+use synod_redis::database;
 
 /// Most memory of the commands that wait for EXEC.
 const BYTES_MAX: usize = 4 << 20;
+/// Most bytes of the watched keys, if there are more than [`KEYS_MAX`]. They are part of the transaction's program.
+const WATCHED_BYTES_MAX: usize = 1 << 20;
 
 /// The commands since MULTI.
 #[derive(Debug, Default)]
 pub(super) struct Transaction {
-    commands: Vec<Command>,
+    /// Those that the cluster runs.
+    commands: Vec<DataCommand>,
+    /// All of them.
+    slots: Vec<Slot>,
     bytes: usize,
+    /// The database of the last SELECT among them.
+    pub(super) db: Option<u8>,
+    /// Whether one of them changes or reads the state of the connection or node.
+    has_local_commands: bool,
     /// A command was refused, so EXEC will be, too.
     is_broken: bool,
 }
 
-/// Keys that are to be watched, while their versions are read.
+/// Where the reply to one command of a transaction comes from.
+#[derive(Debug)]
+pub(super) enum Slot {
+    Data,
+    /// As [`Pending::Publish`].
+    Publish(Bytes),
+    /// SELECT, which runs both in the unit and in the session.
+    Select(u8),
+    /// The node answers it after the unit has run.
+    Local(Box<ConnectionCommand>),
+}
+
+/// Keys that are to be watched, while the revision or their versions are read.
 #[derive(Debug)]
 pub(super) struct Watching {
     query: Query,
     watched: Vec<Watched>,
+    /// That of the first page.
+    revision: Option<u64>,
 }
 
 impl Transaction {
     /// Keeps a command of `bytes` for EXEC. Returns the reply to it.
-    pub(super) fn queue(&mut self, command: Command, bytes: usize) -> Reply {
-        let is_forbidden = match &command {
-            Command::Keyspace(_) | Command::Transaction(_) => true,
-            Command::Connection(command) => matches!(
-                command,
-                ConnectionCommand::Subscribe { .. } | ConnectionCommand::Unsubscribe { .. }
-            ),
-            Command::Keys(_) => false,
-        };
-        if is_forbidden {
-            return self.refuse("ERR Command not allowed inside a transaction");
-        }
-        // It cannot succeed, so the others must not run without it.
-        if let Command::Keys(KeyCommand::OtherType { unknown, .. }) = command {
-            self.break_off();
-            return unknown.into();
-        }
+    fn queue(&mut self, slot: Slot, command: Option<DataCommand>, bytes: usize) -> Reply {
         self.bytes += bytes;
         if self.bytes > BYTES_MAX {
-            return self.refuse("ERR a transaction has at most 4 MiB");
+            return self.refuse(Error::new("ERR a transaction has at most 4 MiB"));
         }
         if !self.is_broken {
-            self.commands.push(command);
+            self.has_local_commands |= matches!(slot, Slot::Select(_) | Slot::Local(_));
+            self.slots.push(slot);
+            self.commands.extend(command);
         }
         Reply::Status("QUEUED")
     }
 
     /// Number of commands.
     pub(super) fn len(&self) -> i64 {
-        i64::try_from(self.commands.len()).unwrap_or(i64::MAX)
+        i64::try_from(self.slots.len()).unwrap_or(i64::MAX)
     }
 
     /// Memory of the commands.
@@ -68,15 +80,16 @@ impl Transaction {
         self.bytes
     }
 
-    fn refuse(&mut self, words: &'static str) -> Reply {
+    fn refuse(&mut self, error: Error) -> Reply {
         self.break_off();
-        Error::new(words).into()
+        error.into()
     }
 
     fn break_off(&mut self) {
-        self.is_broken = true;
-        self.commands = Vec::new();
-        self.bytes = 0;
+        *self = Transaction {
+            is_broken: true,
+            ..Transaction::default()
+        };
     }
 }
 
@@ -85,6 +98,54 @@ impl Session {
     pub(super) fn break_transaction(&mut self) {
         if let Some(transaction) = &mut self.transaction {
             transaction.break_off();
+        }
+    }
+
+    pub(super) fn queue_data(&mut self, command: DataCommand, context: &mut Context<'_>) {
+        if let Some(transaction) = &mut self.transaction {
+            let slot = data::published(&command).map_or(Slot::Data, Slot::Publish);
+            let reply = transaction.queue(slot, Some(command), self.request_bytes);
+            self.reply(&reply, context);
+        }
+    }
+
+    pub(super) fn queue_local(&mut self, command: ConnectionCommand, context: &mut Context<'_>) {
+        let Some(transaction) = &mut self.transaction else {
+            return;
+        };
+        let reply = match command {
+            ConnectionCommand::Subscribe { .. } | ConnectionCommand::Unsubscribe { .. } => {
+                transaction.refuse(Error::new("ERR Command not allowed inside a transaction"))
+            }
+            ConnectionCommand::Select(1..) if !context.node.has_programs() => transaction.refuse(UPGRADE_NEEDED),
+            ConnectionCommand::Select(db) if context.node.has_programs() => {
+                transaction.db = Some(db);
+                let words = vec![Bytes::from("select"), db.to_string().into()];
+                let command = synod_redis::table::find(&words).ok().map(|spec| DataCommand {
+                    spec,
+                    words,
+                    script: None,
+                });
+                transaction.queue(Slot::Select(db), command, self.request_bytes)
+            }
+            // Later commands of the transaction may call the script.
+            ConnectionCommand::ScriptLoad { ref text } => {
+                let _ = super::scripts::load(text, context.shared); // EXEC reports the error
+                transaction.queue(Slot::Local(Box::new(command)), None, self.request_bytes)
+            }
+            command => transaction.queue(Slot::Local(Box::new(command)), None, self.request_bytes),
+        };
+        self.reply(&reply, context);
+    }
+
+    /// A transaction joins the commands before it, unless it watches keys or concerns the connection.
+    pub(super) fn transaction_joins_batch(&self, command: &TransactionCommand) -> bool {
+        let is_plain =
+            |transaction: &Transaction| !transaction.has_local_commands && self.batch.has_room(transaction.bytes);
+        match command {
+            TransactionCommand::Multi => true,
+            TransactionCommand::Exec => self.watched.is_empty() && self.transaction.as_ref().is_none_or(is_plain),
+            TransactionCommand::Discard | TransactionCommand::Watch { .. } | TransactionCommand::Unwatch => false,
         }
     }
 
@@ -104,81 +165,117 @@ impl Session {
                 OK
             }
             TransactionCommand::Watch { .. } if is_open => Error::new("ERR WATCH inside MULTI is not allowed").into(),
-            TransactionCommand::Watch { keys } => return self.watch(keys, context),
-            TransactionCommand::Unwatch => match &mut self.transaction {
-                // EXEC forgets the keys anyway.
-                Some(transaction) => transaction.queue(ConnectionCommand::Accepted.into(), 0),
-                None => {
-                    self.unwatch();
-                    OK
+            TransactionCommand::Watch { keys } => match self.watch(&keys, context.node.has_programs()) {
+                Ok(Some(ask)) => return Some(ask),
+                Ok(None) => OK,
+                Err(error) => {
+                    self.has_failed_watch = true;
+                    error.into()
                 }
             },
+            // EXEC forgets the keys anyway.
+            TransactionCommand::Unwatch if is_open => {
+                self.queue_local(ConnectionCommand::Accepted, context);
+                return None;
+            }
+            TransactionCommand::Unwatch => {
+                self.unwatch();
+                OK
+            }
         };
         self.reply(&reply, context);
         None
     }
 
     pub(super) fn unwatch(&mut self) {
-        self.watched.clear();
+        self.watched = Vec::new();
         self.is_watch_broken = false;
         self.has_failed_watch = false;
     }
 
-    fn watch(&mut self, keys: Vec<Bytes>, context: &mut Context<'_>) -> Option<Ask> {
-        let is_new = |key: &Bytes| !self.watched.iter().any(|watched| watched.key == key);
-        // They must not keep the memory of all input that came with them.
-        let copy = |key: Bytes| Bytes::copy_from_slice(&key);
-        let mut keys: Vec<Bytes> = keys.into_iter().filter(is_new).map(copy).collect();
+    /// `None`: all keys are watched already. `self.watched` is sorted by key.
+    fn watch(&mut self, names: &[Bytes], has_programs: bool) -> Result<Option<Ask>, Error> {
+        let prefix = database::prefix(self.db);
+        if names
+            .iter()
+            .any(|name| name.is_empty() || prefix.len() + name.len() > KEY_BYTES_MAX)
+        {
+            return Err(error::KEY_LENGTH);
+        }
+        // These are copies, which do not keep the input in memory.
+        let mut keys: Vec<Bytes> = names.iter().map(|name| [prefix, name].concat().into()).collect();
+        keys.retain(|key| self.watched.binary_search_by(|watched| watched.key.cmp(key)).is_err());
         keys.sort_unstable();
         keys.dedup();
-        if self.watched.len() + keys.len() > KEYS_MAX {
-            let error = Error::new("ERR too many watched keys: at most 1024");
-            self.has_failed_watch = true;
-            self.reply(&error.into(), context);
-            return None;
+        let all = || keys.iter().chain(self.watched.iter().map(|watched| &watched.key));
+        if all().count() > KEYS_MAX {
+            if !has_programs {
+                return Err(Error::new(
+                    "ERR too many watched keys: at most 1024 until synod finish-upgrade has run",
+                ));
+            }
+            if all().map(|key| size_of::<Watched>() + key.len()).sum::<usize>() > WATCHED_BYTES_MAX {
+                return Err(Error::new(
+                    "ERR too many watched keys: at most 1 MiB, with 56 bytes of overhead for each",
+                ));
+            }
         }
         if keys.is_empty() {
-            self.reply(&OK, context);
-            return None;
+            return Ok(None);
         }
-        let query = Query::Keys(keys.clone());
-        let absent = |key| Watched { key, version: None };
-        let watched = keys.into_iter().map(absent).collect();
-        Some(self.ask_versions(Watching { query, watched }))
+        // With programs, the leader finds the changes after a revision.
+        let query = Query::Keys(if has_programs { Vec::new() } else { keys.clone() });
+        let watched = keys
+            .into_iter()
+            .map(|key| Watched {
+                key,
+                revision: 0,
+                version: None,
+            })
+            .collect();
+        Ok(Some(self.ask_versions(Box::new(Watching {
+            query,
+            watched,
+            revision: None,
+        }))))
     }
 
-    fn ask_versions(&mut self, watching: Watching) -> Ask {
+    fn ask_versions(&mut self, watching: Box<Watching>) -> Ask {
         let op = RequestOp::Query(watching.query.clone());
         self.work = Work::Watch(watching);
-        Ask { op, timeout: TIMEOUT }
+        Ask::Cluster { op, timeout: TIMEOUT }
     }
 
-    /// Handles the versions of keys that are to be watched.
+    /// Handles the revision and the versions of keys that are to be watched.
     pub(super) fn on_watched(
         &mut self,
-        mut watching: Watching,
+        mut watching: Box<Watching>,
         outcome: Outcome,
         context: &mut Context<'_>,
     ) -> Option<Ask> {
-        let page = served(outcome).and_then(|served| match served {
-            Served::Done(Done {
-                answer: Answer::Page(page),
-                ..
-            }) => Ok(page),
+        let page = Failure::check(outcome).and_then(|done| match done.answer {
+            Answer::Page(page) => Ok((done.revision, page)),
             _ => Err(Failure::unexpected(Code::Other)),
         });
         let reply = match page {
-            Ok(page) => {
+            Ok((revision, page)) => {
+                let revision = *watching.revision.get_or_insert(revision);
                 for entry in &page.entries {
-                    let place = watching.watched.binary_search_by(|watched| watched.key.cmp(&entry.key));
-                    if let Ok(place) = place {
+                    if let Ok(place) = watching.watched.binary_search_by(|watched| watched.key.cmp(&entry.key)) {
                         watching.watched[place].version = Some(entry.value.version);
                     }
                 }
                 if let Some(query) = watching.query.after(&page) {
-                    return Some(self.ask_versions(Watching { query, ..watching }));
+                    watching.query = query;
+                    return Some(self.ask_versions(watching));
                 }
-                self.watched.append(&mut watching.watched);
+                self.watched.extend(
+                    watching
+                        .watched
+                        .into_iter()
+                        .map(|watched| Watched { revision, ..watched }),
+                );
+                self.watched.sort_by(|one, other| one.key.cmp(&other.key));
                 OK
             }
             Err(failure) => {
@@ -195,74 +292,58 @@ impl Session {
             self.reply(&Error::new("ERR EXEC without MULTI").into(), context);
             return None;
         };
-        let watched = std::mem::take(&mut self.watched);
-        let is_watch_broken = std::mem::take(&mut self.is_watch_broken);
-        let has_failed_watch = std::mem::take(&mut self.has_failed_watch);
-        if transaction.is_broken || is_watch_broken || has_failed_watch {
+        let Transaction {
+            commands,
+            slots,
+            is_broken,
+            has_local_commands,
+            ..
+        } = transaction;
+        let is_watching = !self.watched.is_empty();
+        let mut ask = None;
+        if is_broken || (self.has_failed_watch && !is_watching) {
+            let error = Error::new("EXECABORT Transaction discarded because of previous errors.");
+            self.reply(&error.into(), context);
+        } else if self.is_watch_broken || self.has_failed_watch {
             // A client that watches keys expects a null reply and starts over. Any other might overlook it.
-            let reply = match transaction.is_broken || (has_failed_watch && watched.is_empty()) {
-                true => Error::new("EXECABORT Transaction discarded because of previous errors.").into(),
-                false => Reply::NullArray,
-            };
+            self.reply(&Reply::NullArray, context);
+        } else if commands.is_empty() && !is_watching {
+            let reply = self.committed(slots, Vec::new(), context);
             self.reply(&reply, context);
-            return None;
-        }
-        let (mut commands, mut local) = (Vec::<KeyCommand>::new(), Vec::new());
-        for command in transaction.commands {
-            match command {
-                Command::Keys(command) => {
-                    commands.push(command);
-                    local.push(None);
-                }
-                Command::Connection(command) => local.push(Some(command)),
-                Command::Keyspace(_) | Command::Transaction(_) => {} // never queued
+        } else {
+            self.batch.push_transaction(self.db, commands, &self.watched);
+            self.pending.push_back(Pending::Transaction(slots));
+            if is_watching || has_local_commands {
+                ask = self.begin_batch(context);
             }
         }
-        let mut group = Group::transaction(commands, watched);
-        self.deadline = context.now + TIMEOUT;
-        let next = group.begin(context.node.unix_us() / 1000);
-        self.go_on_transaction(group, local, next, context)
+        self.unwatch();
+        ask
     }
 
-    pub(super) fn go_on_transaction(
-        &mut self,
-        group: Group,
-        local: Vec<Option<ConnectionCommand>>,
-        next: Next,
-        context: &mut Context<'_>,
-    ) -> Option<Ask> {
-        self.pipeline.has_changed_keys |= group.has_changed_keys();
-        let failure = match next {
-            Next::Ask(op) => match self.ask(op, context.now) {
-                Ok(ask) => {
-                    self.work = Work::Transaction(group, local);
-                    return Some(ask);
-                }
-                Err(failure) => failure,
-            },
-            Next::Done(replies) => {
-                let (count, mut written) = (local.len(), Vec::new());
-                let mut replies = replies.into_iter();
-                for command in local {
-                    let reply = match command {
-                        Some(_) if written.len() > OUTPUT_BYTES_MAX => Reply::Error(error::REPLY_TOO_LONG),
-                        Some(command) => self.answer(command, context),
-                        None => replies.next().unwrap_or(Reply::Null),
-                    };
-                    // HELLO changes the form of those after it.
-                    reply.write(self.protocol, &mut written);
-                }
-                self.reply(&Reply::Written { count, items: written }, context);
-                return None;
+    /// The reply to EXEC, from those of the commands that the cluster has run.
+    pub(super) fn committed(&mut self, slots: Vec<Slot>, replies: Vec<Bytes>, context: &mut Context<'_>) -> Reply {
+        let (count, mut items, mut replies) = (slots.len(), Vec::new(), replies.into_iter());
+        for slot in slots {
+            let encoded = if let Slot::Local(_) = slot {
+                None
+            } else {
+                replies.next()
+            };
+            let local = match slot {
+                Slot::Data => None,
+                Slot::Publish(channel) => encoded
+                    .as_ref()
+                    .and_then(|reply| data::receivers(&channel, reply, context)),
+                Slot::Select(db) => Some(self.answer(ConnectionCommand::Select(db), context)),
+                Slot::Local(_) if items.len() > OUTPUT_BYTES_MAX => Some(error::REPLY_TOO_LONG.into()),
+                Slot::Local(command) => Some(self.answer(*command, context)),
+            };
+            match (local, encoded) {
+                (None, Some(encoded)) => items.extend_from_slice(&encoded),
+                (local, _) => local.unwrap_or(Reply::Null).write(self.protocol, &mut items),
             }
-            Next::Changed => {
-                self.reply(&Reply::NullArray, context);
-                return None;
-            }
-            Next::Failed(failure) => failure,
-        };
-        let (error, _) = self.fail(&failure, context.now);
-        self.reply(&error.into(), context);
-        None
+        }
+        Reply::Written { count, items }
     }
 }

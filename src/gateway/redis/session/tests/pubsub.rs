@@ -1,89 +1,33 @@
-//! Subscriptions, with the reports of watches that a node would pass on.
+//! Subscriptions.
 
 use super::*;
-use bytes::Bytes;
-use synod_proto::kv::{KeyChange, KeyChanges, Range, RangeContent};
+use crate::redis::channels::Channel;
 
-impl Client {
-    /// Passes a report on to the session. Returns what it writes.
-    fn report(&mut self, id: u64, outcome: &Outcome, expired: &[u64]) -> String {
-        let mut out = Vec::new();
-        let mut context = Context {
-            now: self.now,
-            node: &self.node,
-            identity: &mut self.identity,
-            shared: &mut Shared::default(),
-            unsent_bytes: 0,
-            out: &mut out,
-            asides: &mut self.asides,
-        };
-        self.session.on_watch(id, outcome, expired, &mut context);
-        String::from_utf8(out)
-            .unwrap()
-            .split_ascii_whitespace()
-            .collect::<Vec<_>>()
-            .join(" ")
-    }
-
-    fn begun(&mut self) -> (u64, Range) {
-        match self.asides.remove(0) {
-            Aside {
-                id,
-                op: RequestOp::Watch { range, after: 7 },
-            } => (id, range),
-            other => panic!("{other:?}"),
-        }
-    }
+fn subscriber(store: &mut Store, id: u64, line: &str) -> Client {
+    let mut client = Client::numbered(id);
+    client.talk(store, line);
+    client
 }
 
-fn gone(key: &'static str, revision: u64) -> Outcome {
-    let key = Bytes::from_static(key.as_bytes());
-    Outcome::Done(Served::Changes(KeyChanges {
-        revision,
-        age_ms: 0,
-        changes: vec![KeyChange {
-            revision,
-            key,
-            value: None,
-        }],
-    }))
+/// The last word of each message.
+fn messages(client: &mut Client, store: &mut Store) -> String {
+    let output = client.listen(store);
+    let contents = output
+        .split('*')
+        .filter_map(|message| message.split_whitespace().last());
+    contents.collect::<Vec<_>>().join(" ")
 }
 
 #[test]
-fn changes_of_keys_are_messages() {
-    let (mut store, mut client) = (Store::new(), Client::new());
-    let replies = client.talk(
-        &mut store,
-        "SUBSCRIBE __keyspace@0__:a news | PSUBSCRIBE __keyevent@0__:*",
-    );
-    let expected = "*3 $9 subscribe $16 __keyspace@0__:a :1 *3 $9 subscribe $4 news :2 \
-                    *3 $10 psubscribe $16 __keyevent@0__:* :3";
-    assert_eq!(replies, expected);
-    let ((one, range), (all, everything)) = (client.begun(), client.begun());
+fn a_message_reaches_the_subscribers_that_were_there_before_it() {
+    let (mut store, mut publisher, mut client) = (Store::new(), Client::new(), Client::numbered(2));
+    publisher.talk(&mut store, "PUBLISH news early");
+    let replies = client.talk(&mut store, "SUBSCRIBE news | PSUBSCRIBE n?ws");
+    assert_eq!(replies, "*3 $9 subscribe $4 news :1 *3 $10 psubscribe $4 n?ws :2");
+    assert_eq!(publisher.talk(&mut store, "PUBLISH news a | PUBLISH other a"), ":2 :0");
     assert_eq!(
-        range,
-        Range {
-            content: RangeContent::Keys,
-            ..Range::of_key("a")
-        }
-    );
-    assert_eq!(
-        everything,
-        Range {
-            content: RangeContent::Keys,
-            ..Range::default()
-        }
-    );
-    assert_eq!(client.asides, [], "news never has a message");
-
-    assert_eq!(
-        client.report(one, &gone("a", 8), &[]),
-        "*3 $7 message $16 __keyspace@0__:a $3 del"
-    );
-    let message = client.report(all, &gone("a", 9), &[9]);
-    assert_eq!(
-        message,
-        "*4 $8 pmessage $16 __keyevent@0__:* $22 __keyevent@0__:expired $1 a"
+        client.listen(&mut store),
+        "*3 $7 message $4 news $1 a *4 $8 pmessage $4 n?ws $4 news $1 a"
     );
     let refusal = "-ERR Can't execute 'get': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in \
                    this context";
@@ -91,38 +35,127 @@ fn changes_of_keys_are_messages() {
         client.talk(&mut store, "GET a | PING"),
         format!("{refusal} *2 $4 pong $0")
     );
-
-    let replies = client.talk(
-        &mut store,
-        "UNSUBSCRIBE | UNSUBSCRIBE x | PUNSUBSCRIBE | PUNSUBSCRIBE | GET a",
+    assert_eq!(
+        client.talk(&mut store, "PUNSUBSCRIBE"),
+        "*3 $12 punsubscribe $4 n?ws :1"
     );
-    let expected = "*3 $11 unsubscribe $16 __keyspace@0__:a :2 *3 $11 unsubscribe $4 news :1 \
-                    *3 $11 unsubscribe $1 x :1 *3 $12 punsubscribe $16 __keyevent@0__:* :0 *3 $12 punsubscribe $-1 :0 $-1";
-    assert_eq!(replies, expected);
-    let ended = client.asides.drain(..).map(|aside| aside.op);
-    let expected = [one, all].map(|request_id| RequestOp::Unwatch { request_id });
-    assert_eq!(ended.collect::<Vec<_>>(), expected);
-    assert_eq!(client.report(one, &gone("a", 10), &[]), "", "it may come later");
+
+    let script = "EVAL \"return redis.call('publish', 'news', 'c')\" 0";
+    let replies = publisher.talk(&mut store, &format!("MULTI | PUBLISH news b | {script} | EXEC"));
+    assert_eq!(replies, "+OK +QUEUED +QUEUED *2 :1 :1");
+    publisher.talk(&mut store, "WATCH k | SET k 1 | MULTI | PUBLISH news aborted | EXEC");
+    assert_eq!(messages(&mut client, &mut store), "b c");
+
+    let replies = client.talk(&mut store, "UNSUBSCRIBE | UNSUBSCRIBE | GET a");
+    assert_eq!(replies, "*3 $11 unsubscribe $4 news :0 *3 $11 unsubscribe $-1 :0 $-1");
+    assert_eq!(publisher.talk(&mut store, "PUBLISH news d"), ":0");
 }
 
 #[test]
-fn newer_clients_use_their_connection_for_both() {
-    let (mut store, mut client) = (Store::new(), Client::new());
-    client.talk(&mut store, "HELLO 3 | CLIENT REPLY OFF");
-    let replies = client.talk(
+fn many_messages_are_spread_over_turns_and_none_is_lost_or_repeated() {
+    let (mut store, mut writer) = (Store::new(), Client::new());
+    let mut clients: Vec<Client> = (2..42)
+        .map(|id| subscriber(&mut store, id, "SUBSCRIBE __keyspace@0__:k c"))
+        .collect();
+    let value = "x".repeat(1 << 16);
+    for _ in 0..10 {
+        // Nothing is delivered meanwhile.
+        for line in [
+            "SET k 1\n".into(),
+            format!("*3\r\n$7\r\nPUBLISH\r\n$1\r\nc\r\n$65536\r\n{value}\r\n"),
+        ] {
+            let ask = writer.step(&mut store, |session, _, context| {
+                session.receive(&mut line[..].into(), context)
+            });
+            writer.serve(&mut store, ask);
+        }
+    }
+    store.advance();
+    assert!(store.shared.is_due(&store.log.state));
+    for client in clients.iter_mut().rev() {
+        let all = [(); 3]
+            .map(|()| messages(client, &mut store).replace(&value, "x"))
+            .join(" ");
+        assert_eq!(all.split_whitespace().collect::<Vec<_>>(), ["set", "x"].repeat(10));
+    }
+}
+
+#[test]
+fn notifications_have_the_names_of_redis_once_they_are_configured() {
+    let (mut store, mut writer) = (Store::new(), Client::new());
+    let mut client = subscriber(&mut store, 2, "SUBSCRIBE __keyspace@3__:k");
+    writer.talk(&mut store, "SET k other | SELECT 3");
+    for (setting, events) in [
+        ("PING", "set set set del rpush lpop del set expired"),
+        (
+            "CONFIG SET notify-keyspace-events KA",
+            "set incrby expire rename_from rpush lpop del set expire expired",
+        ),
+        ("CONFIG SET notify-keyspace-events Klx", "rpush lpop expired"),
+        ("CONFIG SET notify-keyspace-events EA", ""),
+    ] {
+        writer.talk(&mut store, setting);
+        writer.talk(&mut store, "SET k 1");
+        writer.talk(
+            &mut store,
+            "INCR k | EXPIRE k 9 | RENAME k l | RPUSH k x | LPOP k | SET k 1 PX 5",
+        );
+        store.sleep(6);
+        assert_eq!(messages(&mut client, &mut store), events, "{setting}");
+    }
+    assert_eq!(store.peer.subscribers.flags, store.shared.subscribers.flags);
+}
+
+#[test]
+fn before_the_upgrade_changes_of_keys_are_reported_and_release_the_locks_of_spring() {
+    let (mut store, mut writer) = (Store::version2(), Client::new());
+    let mut client = subscriber(
         &mut store,
-        "SUBSCRIBE __keyspace@0__:a | CLIENT REPLY ON | GET a | PING",
+        2,
+        "HELLO 3 | SUBSCRIBE __keyevent@0__:set locks-channel:locks:a",
     );
-    assert_eq!(replies, ">3 $9 subscribe $16 __keyspace@0__:a :1 +OK _ +PONG");
-    let (id, _) = client.begun();
+    writer.talk(&mut store, "SET locks:a 1");
+    writer.talk(&mut store, "DEL locks:a");
+    let expected =
+        ">3 $7 message $18 __keyevent@0__:set $7 locks:a >3 $7 message $21 locks-channel:locks:a $7 locks:a +PONG";
+    assert_eq!(client.talk(&mut store, "PING"), expected);
+    store.upgrade();
+    writer.talk(&mut store, "RPUSH locks:a 1");
+    store.serve(RequestOp::Write(synod_engine::kv::testing::del("locks:a")));
+    assert_eq!(client.listen(&mut store), "", "the script publishes now");
+}
+
+#[test]
+fn pubsub_counts_the_subscribers_of_all_nodes() {
+    let mut store = Store::new();
+    let _own = subscriber(&mut store, 2, "SUBSCRIBE a | PSUBSCRIBE p*");
+    for (name, is_pattern) in [("a", false), ("b", false), ("p*", true), ("q*", true)] {
+        store.peer.subscribers.add(
+            7,
+            &Channel {
+                name: name.into(),
+                is_pattern,
+            },
+            Default::default(),
+        );
+    }
+    let replies = Client::new().talk(
+        &mut store,
+        "PUBSUB NUMSUB a c | PUBSUB CHANNELS | PUBSUB CHANNELS b | PUBSUB NUMPAT",
+    );
+    assert_eq!(replies, "*4 $1 a :2 $1 c :0 *2 $1 a $1 b *1 $1 b :2");
+}
+
+#[test]
+fn a_subscriber_that_does_not_read_is_disconnected() {
+    let mut store = Store::new();
+    let mut client = subscriber(&mut store, 2, "SUBSCRIBE news");
+    client.unsent_bytes = 33 << 20;
+    Client::new().talk(&mut store, "PUBLISH news a");
     assert_eq!(
-        client.report(id, &gone("a", 8), &[]),
-        ">3 $7 message $16 __keyspace@0__:a $3 del"
+        (client.listen(&mut store), store.shared.killed),
+        (String::new(), vec![2])
     );
-    // A client that misses a change must know.
-    let ended = client.report(id, &Outcome::Done(Served::Compacted { after: 9 }), &[]);
-    assert_eq!(ended, "-ERR the subscription has ended: the client has read too slowly");
-    assert!(client.session.has_ended());
 }
 
 #[test]
@@ -135,6 +168,7 @@ fn a_user_subscribes_only_to_keys_that_it_may_read() {
         ("SUBSCRIBE news", "-NOAUTH Authentication required."),
         (&format!("AUTH {secret}"), "+OK"),
         ("SUBSCRIBE __keyspace@0__:other", "-NOPERM app may not read \"other\""),
+        ("SUBSCRIBE news", "-NOPERM app may not read \"news\""),
         ("PSUBSCRIBE *", "-NOPERM app may not read all keys"),
         (
             "PSUBSCRIBE __keyspace@0__:app/*",
@@ -143,7 +177,13 @@ fn a_user_subscribes_only_to_keys_that_it_may_read() {
     ] {
         assert_eq!(client.talk(&mut store, line), reply, "{line}");
     }
-    assert_eq!(client.asides.len(), 1);
+    client.node.users = Some(format!("app {hash} read=other/").parse().unwrap());
+    store.shared.check_rights();
+    assert!(
+        client
+            .listen(&mut store)
+            .starts_with("-ERR the subscription has ended: its user may not")
+    );
 }
 
 #[test]

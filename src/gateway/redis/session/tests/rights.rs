@@ -1,6 +1,7 @@
 //! What users without all rights may do and see.
 
 use super::*;
+use crate::redis::command::table::Needs;
 
 const USERS: &str = "shop no-secret write=cart/ read=catalog/\nops no-secret admin";
 
@@ -66,11 +67,17 @@ fn only_admins_see_the_number_of_keys_and_the_connections_of_other_users() {
                 Session::new(id, "127.0.0.1:9".into(), Time::ZERO).describe(Time::ZERO, user),
             )
         };
-        client.node.other_clients = vec![other(2, "shop"), other(3, "shop2")];
-        assert_eq!(client.talk(&mut store, "INFO").contains("keys=5"), is_admin);
+        client.node.other_clients = vec![other(1002, "shop"), other(1003, "shop2")];
+        client.talk(&mut store, "SET cart/a 1");
+        let info = client.talk(&mut store, "INFO");
+        assert_eq!([info.contains("keys=1"), info.contains("used_memory:")], [is_admin; 2]);
+        assert_eq!(
+            client.talk(&mut store, "CLIENT KILL ID 1003"),
+            if is_admin { ":1" } else { ":0" }
+        );
         let list = client.talk(&mut store, "CLIENT LIST");
-        assert!(list.contains("id=1 ") && list.contains("id=2 "), "{list}");
-        assert_eq!(list.contains("id=3 "), is_admin, "{list}");
+        assert!(list.contains("id=1 ") && list.contains("id=1002 "), "{list}");
+        assert_eq!(list.contains("id=1003 "), is_admin, "{list}");
     }
 }
 
@@ -79,7 +86,7 @@ fn without_a_user_only_commands_on_the_connection_run() {
     let open = table::TABLE.iter().filter(|spec| spec.needs == Needs::Nothing);
     let open: Vec<&str> = open
         .map(|spec| spec.name)
-        .filter(|name| !name.starts_with("client "))
+        .filter(|name| !name.starts_with("client|"))
         .collect();
     assert_eq!(
         open.join(" "),
@@ -97,4 +104,25 @@ fn without_a_user_only_commands_on_the_connection_run() {
         let reply = client_of(Identity::Nobody).talk(&mut Store::new(), line);
         assert_eq!(reply, "-NOAUTH Authentication required.", "{line}");
     }
+}
+
+#[test]
+fn a_script_has_the_rights_of_its_user_for_keys_that_it_does_not_declare() {
+    let (mut store, mut shop) = (Store::new(), user("shop"));
+    for (call, reply) in [
+        ("'set', 'cart/a', 1", "+OK"),
+        ("'get', 'other'", "-NOPERM shop may not read"),
+        ("'set', 'catalog/a', 1", "-NOPERM shop may not write"),
+        ("'keys', '*'", "-NOPERM shop may not read all keys"),
+        ("'flushall'", "-NOPERM shop may not write"),
+        ("'publish', 'cart/news', 1", ":0"),
+        ("'publish', 'news', 1", "-NOPERM shop may not write"),
+    ] {
+        let found = shop.talk(&mut store, &format!("EVAL \"return redis.call({call})\" 0"));
+        assert!(found.starts_with(reply), "{call}: {found}");
+    }
+    assert!(
+        shop.talk(&mut store, "SELECT 1 | GET cart/a")
+            .starts_with("+OK -NOPERM ")
+    );
 }

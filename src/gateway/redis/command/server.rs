@@ -1,0 +1,128 @@
+//! Commands that describe or configure the node, and those that manage scripts.
+
+use super::table::ENCODING_SETTINGS;
+use super::{ConnectionCommand, Parsed, Words, is};
+use crate::redis::error::{self, Error};
+use crate::redis::notifications::Flags;
+use crate::redis::number;
+use crate::redis::questions::Question;
+
+pub(super) fn role(_: Words<'_>) -> Parsed {
+    Ok(ConnectionCommand::Role.into())
+}
+
+pub(super) fn time(_: Words<'_>) -> Parsed {
+    Ok(ConnectionCommand::Time.into())
+}
+
+pub(super) fn wait(words: Words<'_>) -> Parsed {
+    number::integer(&words[0])?;
+    match number::parse(&words[1]) {
+        None => Err(Error::new("ERR timeout is not an integer or out of range")),
+        Some(..0) => Err(Error::new("ERR timeout is negative")),
+        Some(_) => Ok(ConnectionCommand::Wait.into()),
+    }
+}
+
+pub(super) fn info(words: Words<'_>) -> Parsed {
+    let sections = words.to_vec();
+    Ok(ConnectionCommand::Info { sections }.into())
+}
+
+pub(super) fn command(_: Words<'_>) -> Parsed {
+    Ok(ConnectionCommand::CommandInfo { names: vec![] }.into())
+}
+
+pub(super) fn command_count(_: Words<'_>) -> Parsed {
+    Ok(ConnectionCommand::CommandCount.into())
+}
+
+pub(super) fn command_list(_: Words<'_>) -> Parsed {
+    Ok(ConnectionCommand::CommandList.into())
+}
+
+pub(super) fn command_info(words: Words<'_>) -> Parsed {
+    let names = words.to_vec();
+    Ok(ConnectionCommand::CommandInfo { names }.into())
+}
+
+pub(super) fn command_docs(words: Words<'_>) -> Parsed {
+    let names = words.to_vec();
+    Ok(ConnectionCommand::CommandDocs { names }.into())
+}
+
+pub(super) fn config_get(words: Words<'_>) -> Parsed {
+    let patterns = words.to_vec();
+    Ok(ConnectionCommand::ConfigGet { patterns }.into())
+}
+
+/// Only `notify-keyspace-events` has an effect.
+pub(super) fn config_set(words: Words<'_>) -> Parsed {
+    let (pairs, []) = words.as_chunks::<2>() else {
+        return Err(error::SYNTAX);
+    };
+    let mut command = ConnectionCommand::Accepted;
+    for [name, value] in pairs {
+        let shown = String::from_utf8_lossy(&name[..name.len().min(128)]);
+        let failed = |why| {
+            Error::new(format!(
+                "ERR CONFIG SET failed (possibly related to argument '{shown}') - {why}"
+            ))
+        };
+        if is(name, "notify-keyspace-events") {
+            let flags =
+                Flags::parse(value).ok_or_else(|| failed("Invalid event class character. Use 'Ag$lshzxeKEtmdn'."))?;
+            command = ConnectionCommand::SetNotifications(flags);
+        } else if ENCODING_SETTINGS.iter().any(|(setting, _)| is(name, setting)) {
+            // Sizes may have a unit, as in 4kb.
+            let digits = value.iter().rposition(u8::is_ascii_digit).map_or(0, |last| last + 1);
+            number::parse(&value[..digits]).ok_or_else(|| failed("argument couldn't be parsed into an integer"))?;
+        } else if !(is(name, "maxmemory-policy") && is(value, "noeviction")) {
+            return Err(Error::new(format!(
+                "ERR Unknown option or number of arguments for CONFIG SET - '{shown}'"
+            )));
+        }
+    }
+    Ok(command.into())
+}
+
+pub(super) fn pubsub_channels(words: Words<'_>) -> Parsed {
+    match words {
+        [] | [_] => {
+            Ok(ConnectionCommand::Pubsub(Question::Channels(words.first().cloned().unwrap_or("*".into()))).into())
+        }
+        _ => Err(Error::new(
+            "ERR unknown subcommand or wrong number of arguments for 'channels'. Try PUBSUB HELP.",
+        )),
+    }
+}
+
+pub(super) fn pubsub_numsub(words: Words<'_>) -> Parsed {
+    Ok(ConnectionCommand::Pubsub(Question::Subscribers(words.to_vec())).into())
+}
+
+pub(super) fn pubsub_numpat(_: Words<'_>) -> Parsed {
+    Ok(ConnectionCommand::Pubsub(Question::Patterns).into())
+}
+
+pub(super) fn script_load(words: Words<'_>) -> Parsed {
+    let text = words[0].clone();
+    Ok(ConnectionCommand::ScriptLoad { text }.into())
+}
+
+pub(super) fn script_flush(words: Words<'_>) -> Parsed {
+    match synod_redis::check_flush(words) {
+        Ok(()) => Ok(ConnectionCommand::ScriptFlush.into()),
+        Err(_) => Err(Error::new("ERR SCRIPT FLUSH only support SYNC|ASYNC option")),
+    }
+}
+
+pub(super) fn script_exists(words: Words<'_>) -> Parsed {
+    let names = words.iter().map(|name| name.to_ascii_lowercase().into()).collect();
+    Ok(ConnectionCommand::ScriptExists { names }.into())
+}
+
+/// A script ends within its budget, so no command ever finds one running.
+pub(super) fn script_kill(_: Words<'_>) -> Parsed {
+    Err(Error::new("NOTBUSY No scripts in execution right now."))
+}

@@ -1,0 +1,162 @@
+//! What a node asks its peers on behalf of a Redis client: scripts, subscribers, and settings that apply to all nodes.
+//!
+//! A question is the line of a DEBUG frame, and begins with `redis `. An answer begins with `+`. A node of an earlier
+//! build answers with an error, which counts as having nothing. Names are in base64, because they may have any bytes.
+
+use super::notifications::Flags;
+use super::scripts::Scripts;
+use super::subscribers::Subscribers;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use synod_proto::wire::frame::{DEBUG_LINE_BYTES_MAX, DEBUG_REPLY_BYTES_MAX};
+use synod_redis::error::Error;
+use synod_redis::glob;
+
+/// The answer in place of one that does not fit its frame.
+const TOO_LONG: &[u8] = b"-too long";
+
+/// A question to all peers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Question {
+    /// The text of the script with this hash.
+    Script(Bytes),
+    /// Forget all scripts.
+    FlushScripts,
+    /// Set `notify-keyspace-events`.
+    Notify(Flags),
+    /// The channels that match this pattern, with their numbers of subscribers.
+    Channels(Bytes),
+    /// The same for these channels.
+    Subscribers(Vec<Bytes>),
+    /// The same for all patterns.
+    Patterns,
+}
+
+impl Question {
+    /// The line that asks it. If the names do not fit, it asks for all channels.
+    pub(crate) fn line(&self) -> String {
+        let (verb, names) = match self {
+            Question::Script(hash) => ("script", std::slice::from_ref(hash)),
+            Question::FlushScripts => ("flush-scripts", &[][..]),
+            Question::Notify(flags) => ("notify", &[Bytes::from(flags.to_string())][..]),
+            Question::Channels(pattern) => ("channels", std::slice::from_ref(pattern)),
+            Question::Subscribers(channels) => ("subscribers", &channels[..]),
+            Question::Patterns => ("patterns", &[][..]),
+        };
+        let line = names
+            .iter()
+            .fold(format!("redis {verb}"), |line, name| line + " " + &BASE64.encode(name));
+        match line.len() <= DEBUG_LINE_BYTES_MAX {
+            true => line,
+            false => Question::Channels("*".into()).line(),
+        }
+    }
+
+    /// `None`: the line is no question of this kind.
+    pub(crate) fn parse(line: &[u8]) -> Option<Question> {
+        let mut words = line.strip_prefix(b"redis ")?.split(|byte| *byte == b' ');
+        let verb = words.next()?;
+        let names = words.map(|word| BASE64.decode(word).ok().map(Bytes::from));
+        let names: Vec<Bytes> = names.collect::<Option<_>>()?;
+        Some(match (verb, &names[..]) {
+            (b"script", [hash]) => Question::Script(hash.clone()),
+            (b"flush-scripts", []) => Question::FlushScripts,
+            (b"notify", [flags]) => Question::Notify(Flags::parse(flags)?),
+            (b"channels", [pattern]) => Question::Channels(pattern.clone()),
+            (b"subscribers", _) => Question::Subscribers(names),
+            (b"patterns", []) => Question::Patterns,
+            _ => return None,
+        })
+    }
+
+    /// Carries the question out at this node, and returns the answer for a peer.
+    pub(super) fn answer(&self, scripts: &mut Scripts, subscribers: &mut Subscribers) -> Bytes {
+        let mut answer = b"+".to_vec();
+        match self {
+            Question::Script(hash) => answer.extend_from_slice(&scripts.get(hash).unwrap_or_default()),
+            Question::FlushScripts => *scripts = Scripts::default(),
+            Question::Notify(flags) => subscribers.flags = Some(*flags),
+            Question::Channels(_) | Question::Subscribers(_) | Question::Patterns => {
+                for (name, count) in self.own_counts(subscribers) {
+                    answer.extend_from_slice(format!("{} {count}\n", BASE64.encode(name)).as_bytes());
+                }
+            }
+        }
+        if answer.len() > DEBUG_REPLY_BYTES_MAX {
+            TOO_LONG.into()
+        } else {
+            answer.into()
+        }
+    }
+
+    fn own_counts(&self, subscribers: &Subscribers) -> BTreeMap<Bytes, usize> {
+        let owned = |(name, count): (&Bytes, usize)| (name.clone(), count);
+        match self {
+            Question::Channels(pattern) => {
+                let matching = subscribers
+                    .counts(false)
+                    .filter(|(name, _)| glob::matches(pattern, name));
+                matching.map(owned).collect()
+            }
+            Question::Subscribers(names) => names
+                .iter()
+                .map(|name| (name.clone(), subscribers.count(name)))
+                .collect(),
+            Question::Patterns => subscribers.counts(true).map(owned).collect(),
+            Question::Script(_) | Question::FlushScripts | Question::Notify(_) => BTreeMap::new(),
+        }
+    }
+
+    /// The numbers of subscribers at this node and at the peers that have answered. There may be more names than were
+    /// asked for.
+    pub(super) fn counts(&self, subscribers: &Subscribers, answers: &[Bytes]) -> Result<BTreeMap<Bytes, usize>, Error> {
+        if answers.iter().any(|answer| answer == TOO_LONG) {
+            return Err(Error::new(
+                "ERR the channels of another node exceed the limit of 1 MiB: use a narrower pattern",
+            ));
+        }
+        let mut counts = self.own_counts(subscribers);
+        let lines = contents(answers)
+            .filter_map(|content| str::from_utf8(content).ok())
+            .flat_map(str::lines);
+        for (name, count) in lines.filter_map(|line| line.split_once(' ')) {
+            if let (Ok(name), Ok(count)) = (BASE64.decode(name), count.parse::<u32>()) {
+                *counts.entry(name.into()).or_default() += count as usize;
+            }
+        }
+        Ok(counts)
+    }
+}
+
+/// The contents of the answers that are no errors.
+pub(super) fn contents(answers: &[Bytes]) -> impl Iterator<Item = &[u8]> {
+    answers.iter().filter_map(|answer| answer.strip_prefix(b"+"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_question_is_read_as_it_was_asked() {
+        for question in [
+            Question::Script("ab12".into()),
+            Question::FlushScripts,
+            Question::Notify(Flags::DEFAULT),
+            Question::Notify(Flags::parse(b"").unwrap()),
+            Question::Channels("a b\n*".into()),
+            Question::Subscribers(vec!["".into(), "x".into()]),
+            Question::Patterns,
+        ] {
+            assert_eq!(Question::parse(question.line().as_bytes()), Some(question));
+        }
+        let many = Question::Subscribers(vec!["channel".into(); 1000]);
+        assert_eq!(
+            Question::parse(many.line().as_bytes()),
+            Some(Question::Channels("*".into()))
+        );
+        assert_eq!(Question::parse(b"status"), None);
+    }
+}

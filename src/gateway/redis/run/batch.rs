@@ -1,0 +1,366 @@
+//! Consecutive units of one connection, from their first request to their replies.
+//!
+//! `redis-commands-keep-order`: The units of a batch run in their order, and no request is sent before the one before it
+//! is answered.
+//!
+//! `redis-linearizable`: A command or transaction with a result ran exactly once, between its request and its reply. One that
+//! is `UNCERTAIN` runs at most once, and one with any other failure never runs.
+
+use super::native::Native;
+use super::version2::{self, Runner};
+use bytes::Bytes;
+use synod_proto::kv::effect::PROGRAM_BYTES_MAX;
+use synod_proto::kv::{Answer, Done, Op};
+use synod_proto::wire::{Code, Outcome, RequestOp, Served};
+use synod_redis::error::{self, Error};
+use synod_redis::program::{self, Body, Program, Unit};
+use synod_redis::reply::{Protocol, Reply};
+use synod_redis::rights::User;
+use synod_redis::table::Spec;
+
+/// Most bytes and most units of a batch, unless it has only one unit.
+const BYTES_MAX: usize = 1 << 20;
+const UNITS_MAX: usize = 1024;
+
+/// A request that is in the table of data commands.
+#[derive(Clone, Debug)]
+pub struct DataCommand {
+    /// Its row.
+    pub spec: &'static Spec,
+    /// Its words, with the name.
+    pub words: Vec<Bytes>,
+    /// The text of the script whose hash is the second word.
+    pub script: Option<Bytes>,
+}
+
+/// A key whose change prevents a transaction.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Watched {
+    /// The stored key.
+    pub key: Bytes,
+    /// The revision of the store when the watch began.
+    pub revision: u64,
+    /// The key's version then, if it existed. Only a cluster without programs needs this.
+    pub version: Option<u64>,
+}
+
+/// Units that run one after another.
+#[derive(Debug, Default)]
+pub struct Batch {
+    /// The units that have not ended, and the scripts that they call.
+    program: Program,
+    /// For each unit, whether it may write.
+    writes: Vec<bool>,
+    bytes: usize,
+    /// The number of units in the current request.
+    part: usize,
+    /// A limit for `part`, after a request was too large or has met other writes.
+    part_max: Option<usize>,
+    /// The executor has asked for a script.
+    sends_scripts: bool,
+    /// A native request could not answer these commands.
+    avoids_native: bool,
+    /// `None`: the cluster runs programs.
+    version2: Option<version2::State>,
+    request: Request,
+    has_changed_keys: bool,
+}
+
+/// The request that is in flight.
+#[derive(Debug, Default)]
+enum Request {
+    #[default]
+    Program,
+    Native(Native),
+    Version2,
+}
+
+/// How a unit ended.
+#[derive(Debug, PartialEq)]
+pub enum Ended {
+    /// With this reply.
+    Reply(Reply),
+    /// As an executor reports it.
+    Program(program::Outcome),
+}
+
+/// What a batch needs next.
+#[derive(Debug, PartialEq)]
+pub enum Next {
+    /// The outcome of this request, for [`Batch::receive`].
+    Ask(RequestOp),
+    /// The first units have ended. If there are more, [`Batch::begin`] continues with them.
+    Ended(Vec<Ended>),
+    /// The request for the first [`Batch::part`] units has failed.
+    Failed(Failure),
+}
+
+/// Why a request has failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Failure {
+    /// The code of the node.
+    pub code: Code,
+    /// Its explanation; may be empty.
+    pub detail: String,
+    /// Whether the request may have changed keys, in spite of the failure.
+    pub is_unknown: bool,
+}
+
+impl Failure {
+    /// The request may have done anything.
+    pub fn unexpected(code: Code) -> Failure {
+        Failure {
+            code,
+            detail: String::new(),
+            is_unknown: true,
+        }
+    }
+
+    /// The result of a request, or why there is none.
+    pub fn check(outcome: Outcome) -> Result<Done, Failure> {
+        match outcome {
+            Outcome::Done(Served::Done(done)) => Ok(done),
+            Outcome::Done(_) => Err(Failure::unexpected(Code::Other)),
+            Outcome::NotDone { code, detail, .. } => Err(Failure {
+                code,
+                detail,
+                is_unknown: false,
+            }),
+            Outcome::Unknown { code } => Err(Failure::unexpected(code)),
+        }
+    }
+}
+
+impl DataCommand {
+    /// About its memory, and at least the bytes that it adds to a program.
+    pub fn bytes(&self) -> usize {
+        self.words.iter().map(|word| size_of::<Bytes>() + word.len()).sum()
+    }
+}
+
+impl Batch {
+    /// Whether all units have ended.
+    pub fn is_empty(&self) -> bool {
+        self.writes.is_empty()
+    }
+
+    /// The number of units in the last request.
+    pub fn part(&self) -> usize {
+        self.part
+    }
+
+    /// Whether a unit of this size may join.
+    pub fn has_room(&self, bytes: usize) -> bool {
+        self.writes.len() < UNITS_MAX && self.bytes + bytes <= BYTES_MAX
+    }
+
+    /// Adds a command.
+    pub fn push(&mut self, db: u8, command: DataCommand) {
+        self.writes.push(command.spec.is_write());
+        let body = Body::Command(self.take_words(command));
+        self.program.units.push(Unit { db, body });
+    }
+
+    /// Adds a transaction that runs only if the watched keys have not changed.
+    pub fn push_transaction(&mut self, db: u8, commands: Vec<DataCommand>, watched: &[Watched]) {
+        self.writes.push(commands.iter().any(|command| command.spec.is_write()));
+        let body = Body::Transaction {
+            watched: watched
+                .iter()
+                .map(|watched| (watched.key.clone(), watched.revision))
+                .collect(),
+            commands: commands.into_iter().map(|command| self.take_words(command)).collect(),
+        };
+        self.program.units.push(Unit { db, body });
+    }
+
+    fn take_words(&mut self, command: DataCommand) -> Vec<Bytes> {
+        self.bytes += command.bytes();
+        let scripts = &mut self.program.scripts;
+        if let Some(text) = command
+            .script
+            .filter(|_| scripts.iter().all(|(hash, _)| *hash != command.words[1]))
+        {
+            self.bytes += text.len();
+            scripts.push((command.words[1].clone(), text));
+        }
+        command.words
+    }
+
+    /// Lets only one unit run in each request.
+    pub fn run_singly(&mut self) {
+        self.part_max = Some(1);
+    }
+
+    /// Sets for whom the units run. `watched`: the keys of the connection's WATCH, if the cluster runs no programs.
+    pub fn prepare(&mut self, protocol: Protocol, user: Option<User>, watched: Option<Vec<Watched>>) {
+        (self.program.protocol, self.program.user) = (protocol, user);
+        self.version2 = watched.map(version2::State::new);
+    }
+
+    /// Forgets all units, and keeps the memory of a short batch.
+    pub fn clear(&mut self) {
+        let (mut units, mut writes) = (
+            std::mem::take(&mut self.program.units),
+            std::mem::take(&mut self.writes),
+        );
+        *self = Batch::default();
+        if units.capacity() <= 16 {
+            units.clear();
+            writes.clear();
+            (self.program.units, self.writes) = (units, writes);
+        }
+    }
+
+    /// Whether a command has changed a watched key, or has seen another version of it.
+    pub fn saw_watched_change(&self) -> bool {
+        self.version2.as_ref().is_some_and(|state| state.saw_watched_change)
+    }
+
+    /// Bytes of values in memory.
+    pub fn held_bytes(&self) -> usize {
+        self.bytes + self.version2.as_ref().map_or(0, |state| state.read_bytes)
+    }
+
+    /// Whether units have ended that may have changed keys.
+    pub fn has_changed_keys(&self) -> bool {
+        self.has_changed_keys
+    }
+
+    /// The request for the next units, of which there is at least one.
+    pub fn begin(&mut self, unix_ms: u64) -> Next {
+        self.part = self.writes.len().min(self.part_max.unwrap_or(usize::MAX));
+        let is_observed = self.version2.as_ref().is_some_and(version2::State::has_watched_keys);
+        if !self.avoids_native
+            && !is_observed
+            && let Some((native, op)) = Native::of(&self.program.units[..self.part])
+        {
+            self.request = Request::Native(native);
+            return Next::Ask(op);
+        }
+        if let Some(state) = &mut self.version2 {
+            self.request = Request::Version2;
+            let Some((part, op)) = state.begin(&self.program.units[..self.part], unix_ms) else {
+                return self.end(vec![Ended::Reply(version2::TOO_MUCH.into())]);
+            };
+            self.part = part;
+            return Next::Ask(op);
+        }
+        self.request = Request::Program;
+        let program = self.encode();
+        match self.writes[..self.part].contains(&true) {
+            _ if program.len() > PROGRAM_BYTES_MAX => self.on_too_large(unix_ms),
+            true => Next::Ask(RequestOp::Write(Op::Program(program))),
+            false => Next::Ask(RequestOp::ReadProgram(program)),
+        }
+    }
+
+    /// The program of the current part. It has the texts of scripts only on request, because they can be long.
+    fn encode(&mut self) -> Bytes {
+        let later = self.program.units.split_off(self.part);
+        let held_back = (!self.sends_scripts).then(|| std::mem::take(&mut self.program.scripts));
+        let encoded = self.program.encode();
+        self.program.units.extend(later);
+        self.program.scripts.extend(held_back.into_iter().flatten());
+        encoded
+    }
+
+    /// Handles the outcome of the last request.
+    pub fn receive(&mut self, outcome: Outcome, runner: &mut Runner, unix_ms: u64) -> Next {
+        let request = std::mem::take(&mut self.request);
+        let answer = match Failure::check(outcome) {
+            Ok(done) => done.answer,
+            Err(Failure {
+                code: Code::TooLarge, ..
+            }) => return self.on_too_large(unix_ms),
+            Err(Failure {
+                code: Code::WrongType, ..
+            }) if !matches!(request, Request::Program) => {
+                // The cluster has collections, so it runs programs, even if this node has not applied the upgrade.
+                (self.avoids_native, self.version2) = (true, None);
+                return self.begin(unix_ms);
+            }
+            Err(failure) => return Next::Failed(failure),
+        };
+        match (request, answer) {
+            (Request::Program, Answer::Program(reply)) => self.on_reply(&reply, unix_ms),
+            (Request::Program, Answer::ReplyLost) => {
+                let text = "ERR the command ran, but its reply of more than 2 MiB was lost in a leader change";
+                self.end(vec![Ended::Reply(Error::new(text).into())])
+            }
+            (Request::Native(_), Answer::Page(page)) if page.next.is_some() => {
+                self.avoids_native = true; // two pages would be two reads
+                self.begin(unix_ms)
+            }
+            (Request::Native(native), answer) => match native.replies(&self.program.units[..self.part], answer) {
+                Some(replies) => self.end(replies),
+                None => Next::Failed(Failure::unexpected(Code::Other)),
+            },
+            (Request::Version2, answer) => self.on_version2(answer, runner, unix_ms),
+            (Request::Program, _) => Next::Failed(Failure::unexpected(Code::Other)),
+        }
+    }
+
+    fn on_reply(&mut self, reply: &Bytes, unix_ms: u64) -> Next {
+        let outcomes = program::Outcome::decode_all(reply).ok();
+        let Some(mut outcomes) = outcomes.filter(|outcomes| (1..=self.part).contains(&outcomes.len())) else {
+            return Next::Failed(Failure::unexpected(Code::Other));
+        };
+        if matches!(outcomes.last(), Some(program::Outcome::NeedsScript(_))) && !self.sends_scripts {
+            self.sends_scripts = true;
+            outcomes.pop();
+        }
+        match outcomes.is_empty() {
+            true => self.begin(unix_ms),
+            false => self.end(outcomes.into_iter().map(Ended::Program).collect()),
+        }
+    }
+
+    fn on_version2(&mut self, answer: Answer, runner: &mut Runner, unix_ms: u64) -> Next {
+        let state = self.version2.as_mut().expect("it has made the request");
+        match state.receive(answer, (&self.program, self.part), runner) {
+            version2::Step::Ask(part, op) => {
+                (self.part, self.request) = (part, Request::Version2);
+                Next::Ask(op)
+            }
+            version2::Step::Ended(ended) => self.end(ended),
+            version2::Step::Conflict => {
+                self.shrink(); // fewer commands at once meet fewer other writes
+                self.begin(unix_ms)
+            }
+            version2::Step::TooLong if self.shrink() => self.begin(unix_ms),
+            version2::Step::TooLong => self.end(vec![Ended::Reply(error::REPLY_TOO_LONG.into())]),
+            version2::Step::Unexpected => Next::Failed(Failure::unexpected(Code::Other)),
+        }
+    }
+
+    fn on_too_large(&mut self, unix_ms: u64) -> Next {
+        if self.shrink() {
+            return self.begin(unix_ms);
+        }
+        let error = match self.version2 {
+            Some(_) => version2::TOO_MUCH,
+            None => Error::new(format!(
+                "ERR nothing was done: the request exceeds the limit of {PROGRAM_BYTES_MAX} bytes"
+            )),
+        };
+        self.end(vec![Ended::Reply(error.into())])
+    }
+
+    /// Lets fewer units run at once. Returns `false` if that is impossible.
+    fn shrink(&mut self) -> bool {
+        if self.part > 1 {
+            self.part_max = Some(self.part / 2);
+        }
+        self.part > 1
+    }
+
+    fn end(&mut self, ended: Vec<Ended>) -> Next {
+        let has_run = |ended: &Ended| !matches!(ended, Ended::Program(program::Outcome::Blocked(_)));
+        let mut writes = self.writes.drain(..ended.len()).zip(&ended);
+        self.has_changed_keys |= writes.any(|(may_write, ended)| may_write && has_run(ended));
+        self.program.units.drain(..ended.len());
+        drop(writes);
+        Next::Ended(ended)
+    }
+}

@@ -1,0 +1,307 @@
+//! Units in a cluster that runs no programs, because `synod finish-upgrade` has not run yet.
+
+use super::direct::{Direct, Form};
+use super::draft::Draft;
+use super::native::valid_key;
+use super::{DataCommand, Ended, Watched};
+use bytes::Bytes;
+use synod_engine::program::UNIT_STEPS;
+use synod_proto::kv::effect::PROGRAM_REPLY_BYTES_MAX;
+use synod_proto::kv::query::KEYS_MAX;
+use synod_proto::kv::{Action, ActionAnswer, Answer, Condition, Op, Page, Query, Test, Txn};
+use synod_proto::wire::RequestOp;
+use synod_redis::error::{self, Error};
+use synod_redis::program::{Body, Outcome, Program, Unit};
+use synod_redis::reply::{Protocol, Reply};
+use synod_redis::{Executor, table};
+
+/// The error for what only programs can do.
+pub const UPGRADE_NEEDED: Error =
+    error::fixed("ERR this command needs protocol version 3: upgrade all nodes, then run synod finish-upgrade");
+pub(super) const TOO_MUCH: Error = error::fixed(
+    "ERR too much at once: at most 1024 keys and 2 MiB until synod finish-upgrade has run, nothing was done",
+);
+/// Units that read more bytes than this run in smaller parts.
+const READ_BYTES_MAX: usize = 4 << 20;
+/// Reads among the actions of one transaction. Two of the largest values do not fit into its answer.
+const DIRECT_READS_MAX: usize = 1;
+
+/// The executor of a gateway, for drafts and for the trial runs of blocked commands.
+#[derive(Debug)]
+pub struct Runner {
+    /// Runs the programs.
+    pub executor: Executor,
+    /// The budget of a unit.
+    pub unit_steps: u64,
+}
+
+impl Default for Runner {
+    fn default() -> Runner {
+        Runner {
+            executor: Executor::default(),
+            unit_steps: UNIT_STEPS,
+        }
+    }
+}
+
+/// The requests of one batch.
+#[derive(Debug, Default)]
+pub(super) struct State {
+    watched: Vec<Watched>,
+    pub(super) saw_watched_change: bool,
+    /// Bytes of values that were read for the current part.
+    pub(super) read_bytes: usize,
+    request: Option<Request>,
+}
+
+#[derive(Debug)]
+enum Request {
+    /// One transaction. For each command: the form of its reply, and the number of its actions.
+    Direct(Vec<(Form, usize)>),
+    /// A page of the keys of a draft.
+    Read {
+        draft: Box<Draft>,
+        query: Query,
+        is_first: bool,
+    },
+    /// The changes of a draft, or only a check that its pages belong together.
+    Write(Vec<Outcome>),
+}
+
+/// What an answer leads to.
+pub(super) enum Step {
+    /// Another request, which concerns this many units.
+    Ask(usize, RequestOp),
+    Ended(Vec<Ended>),
+    /// Another client has changed a key of the draft.
+    Conflict,
+    /// The values are too long to be read at once.
+    TooLong,
+    Unexpected,
+}
+
+/// Whether a command can run without programs.
+pub fn is_supported(command: &DataCommand) -> bool {
+    let has_strings = ["bitmap", "generic", "scripting", "string"].contains(&command.spec.group());
+    has_strings && !["move", "sort", "sort_ro", "swapdb"].contains(&command.spec.name)
+}
+
+impl State {
+    pub(super) fn new(watched: Vec<Watched>) -> State {
+        State {
+            watched,
+            ..State::default()
+        }
+    }
+
+    pub(super) fn has_watched_keys(&self) -> bool {
+        !self.watched.is_empty()
+    }
+
+    /// How many of the units the first request concerns, and that request. `None`: the first unit has too many keys.
+    pub(super) fn begin(&mut self, units: &[Unit], unix_ms: u64) -> Option<(usize, RequestOp)> {
+        let mut keys: Vec<Bytes> = self.watched.iter().map(|watched| watched.key.clone()).collect();
+        let mut part = 0;
+        for named in units.iter().map(named_keys) {
+            if part > 0 && keys.len() + named.len() > KEYS_MAX {
+                break;
+            }
+            keys.extend(named);
+            part += 1;
+        }
+        self.read_bytes = 0;
+        if let Some(txn) = self.direct(&units[..part]) {
+            return Some((part, write(txn)));
+        }
+        let draft = Box::new(Draft::new(keys, unix_ms));
+        let query = Query::Keys(Some(draft.keys()).filter(|keys| keys.len() <= KEYS_MAX)?);
+        let op = RequestOp::Query(query.clone());
+        self.request = Some(Request::Read {
+            draft,
+            query,
+            is_first: true,
+        });
+        Some((part, op))
+    }
+
+    /// The units as one transaction, if they need nothing else.
+    fn direct(&mut self, units: &[Unit]) -> Option<Txn> {
+        let is_command = |unit: &Unit| matches!(unit.body, Body::Command(_));
+        // Commands between WATCH and EXEC read the watched keys, to notice one that comes and goes.
+        if self.has_watched_keys() && units.iter().any(is_command) {
+            return None;
+        }
+        let mut txn = Txn {
+            conditions: self.watched.iter().map(condition).collect(),
+            ..Txn::default()
+        };
+        let mut forms = Vec::new();
+        for words in units.iter().flat_map(commands) {
+            let direct = Direct::of(words)?;
+            if !direct.conditions.is_empty() && !matches!(units, [unit] if is_command(unit)) {
+                return None;
+            }
+            forms.push((direct.form, direct.actions.len()));
+            txn.conditions.extend(direct.conditions);
+            txn.then.extend(direct.actions);
+        }
+        let reads = txn
+            .then
+            .iter()
+            .filter(|action| matches!(action, Action::Get { .. }))
+            .count();
+        self.request = Some(Request::Direct(forms));
+        (reads <= DIRECT_READS_MAX && reads < txn.then.len()).then_some(txn)
+    }
+
+    /// Handles the answer to the last request, which concerned the first `part` units of the program.
+    pub(super) fn receive(&mut self, answer: Answer, (program, part): (&Program, usize), runner: &mut Runner) -> Step {
+        match (self.request.take(), answer) {
+            (Some(Request::Direct(_)), Answer::Txn(txn)) if !txn.held && self.has_watched_keys() => aborted(),
+            (Some(Request::Direct(forms)), Answer::Txn(txn)) => Step::Ended(direct_replies(
+                &program.units[..part],
+                forms,
+                txn.answers,
+                program.protocol,
+            )),
+            (Some(Request::Write(outcomes)), Answer::Txn(txn)) if txn.held => ended(outcomes),
+            (Some(Request::Write(_)), Answer::Txn(_)) => Step::Conflict,
+            (
+                Some(Request::Read {
+                    mut draft,
+                    query,
+                    is_first,
+                }),
+                Answer::Page(mut page),
+            ) => {
+                if !self.load(&mut draft, &mut page, part) {
+                    return Step::TooLong;
+                }
+                if let Some(query) = query.after(&page) {
+                    let op = RequestOp::Query(query.clone());
+                    self.request = Some(Request::Read {
+                        draft,
+                        query,
+                        is_first: false,
+                    });
+                    return Step::Ask(part, op);
+                }
+                let program = Program {
+                    units: program.units[..part].to_vec(),
+                    ..without_units(program)
+                };
+                self.run(&mut draft, &program, is_first, runner)
+            }
+            _ => Step::Unexpected,
+        }
+    }
+
+    /// Returns `false` if too much was read.
+    fn load(&mut self, draft: &mut Draft, page: &mut Page, part: usize) -> bool {
+        for entry in std::mem::take(&mut page.entries) {
+            self.read_bytes += entry.value.value.len();
+            draft.load(entry);
+        }
+        self.read_bytes
+            <= if part > 1 {
+                READ_BYTES_MAX
+            } else {
+                PROGRAM_REPLY_BYTES_MAX
+            }
+    }
+
+    fn run(&mut self, draft: &mut Draft, program: &Program, is_one_read: bool, runner: &mut Runner) -> Step {
+        let is_broken = |draft: &Draft| {
+            self.watched
+                .iter()
+                .any(|watched| draft.differs(&watched.key, watched.version))
+        };
+        if is_broken(draft) && matches!(program.units[0].body, Body::Transaction { .. }) {
+            return aborted();
+        }
+        draft.unit_steps = runner.unit_steps;
+        let outcomes = runner.executor.run_program(program, draft);
+        self.saw_watched_change |= is_broken(draft);
+        let (part, then) = (outcomes.len(), draft.changes());
+        // Several pages are several reads. Only a transaction shows that they fit together.
+        if then.is_empty() && is_one_read {
+            return ended(outcomes);
+        }
+        self.read_bytes += outcomes.iter().map(Outcome::encoded_bytes).sum::<usize>();
+        self.request = Some(Request::Write(outcomes));
+        Step::Ask(
+            part,
+            write(Txn {
+                conditions: draft.conditions(),
+                then,
+                otherwise: vec![],
+            }),
+        )
+    }
+}
+
+fn without_units(program: &Program) -> Program {
+    Program {
+        protocol: program.protocol,
+        user: program.user.clone(),
+        scripts: program.scripts.clone(),
+        units: Vec::new(),
+    }
+}
+
+fn commands(unit: &Unit) -> &[Vec<Bytes>] {
+    match &unit.body {
+        Body::Command(words) => std::slice::from_ref(words),
+        Body::Transaction { commands, .. } => commands,
+    }
+}
+
+fn named_keys(unit: &Unit) -> Vec<Bytes> {
+    let named = commands(unit)
+        .iter()
+        .flat_map(|words| table::find(words).map(|spec| spec.keys(words)).unwrap_or_default());
+    named.filter_map(|named| valid_key(0, named.key)).collect()
+}
+
+fn direct_replies(
+    units: &[Unit],
+    forms: Vec<(Form, usize)>,
+    answers: Vec<ActionAnswer>,
+    protocol: Protocol,
+) -> Vec<Ended> {
+    let mut answers = answers.into_iter();
+    let mut replies = forms
+        .into_iter()
+        .map(|(form, count)| form.reply(answers.by_ref().take(count).collect()));
+    let encode = |reply: Reply| {
+        let mut bytes = Vec::new();
+        reply.write(protocol, &mut bytes);
+        Bytes::from(bytes)
+    };
+    let of_unit = |unit: &Unit| match &unit.body {
+        Body::Command(_) => Outcome::Reply(encode(replies.next().unwrap_or(Reply::Null))),
+        Body::Transaction { commands, .. } => {
+            Outcome::Committed(replies.by_ref().take(commands.len()).map(encode).collect())
+        }
+    };
+    units.iter().map(of_unit).map(Ended::Program).collect()
+}
+
+fn ended(outcomes: Vec<Outcome>) -> Step {
+    Step::Ended(outcomes.into_iter().map(Ended::Program).collect())
+}
+
+fn aborted() -> Step {
+    ended(vec![Outcome::Aborted])
+}
+
+fn condition(watched: &Watched) -> Condition {
+    Condition {
+        key: watched.key.clone(),
+        test: watched.version.map_or(Test::Absent, Test::Version),
+    }
+}
+
+fn write(txn: Txn) -> RequestOp {
+    RequestOp::Write(Op::Txn(Box::new(txn)))
+}

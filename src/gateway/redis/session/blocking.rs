@@ -1,0 +1,228 @@
+//! Commands that wait for an element: BLPOP, BLMOVE, BZPOPMIN, XREAD with BLOCK and their families.
+//!
+//! `one-attempt-per-waiter`: a blocked command has at most one attempt at a time. While the outcome of that attempt is
+//! unknown, neither the timeout nor CLIENT UNBLOCK answers the client, because the attempt may have taken an element.
+//!
+//! A timeout is a read: it is answered after this node has caught up and has still found nothing.
+//!
+//! Not here: when an attempt is worth making (`redis::waiters`).
+
+use super::data::Pending;
+use super::{Ask, Context, Session, Work};
+use crate::redis::error::Error;
+use crate::redis::resp::Reply;
+use crate::redis::run::DataCommand;
+use crate::redis::shared::Shared;
+use crate::redis::waiters::{self, Trial, Verdict};
+use bytes::Bytes;
+use std::time::Duration;
+use synod_paxos::time::Time;
+use synod_proto::wire::{Outcome, Served};
+use synod_redis::database;
+use synod_redis::layout::Kind;
+use synod_redis::program::{Body, Program, Unit};
+use synod_redis::table::is;
+
+/// A longer timeout is as good as none, and might overflow the clock.
+const TIMEOUT_MAX: Duration = Duration::from_secs(100 * 365 * 86_400);
+
+/// The blocked command of a connection.
+#[derive(Debug)]
+pub(super) struct Blocked {
+    command: DataCommand,
+    ticket: u64,
+    /// When it times out; `None`: never.
+    until: Option<Time>,
+    phase: Phase,
+    /// It has found nothing at least once.
+    has_waited: bool,
+    /// The revision at which its last attempt ended; 0: unknown.
+    revision: u64,
+    /// The reply that CLIENT UNBLOCK has asked for during an attempt.
+    unblocked: Option<Reply>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    /// Its first trial is due.
+    New,
+    Waiting,
+    Attempting,
+    /// Its time is over. The node catches up, and then tries it a last time.
+    Ending,
+}
+
+/// Whether a command may wait if it runs on its own.
+pub(super) fn may_block(command: &DataCommand) -> bool {
+    let has_option = || command.words.iter().any(|word| is(word, "BLOCK"));
+    command.spec.is_blocking() && (!command.spec.name.starts_with("xread") || has_option())
+}
+
+impl Blocked {
+    pub(super) fn held_bytes(&self) -> usize {
+        2 * self.command.bytes()
+    }
+
+    pub(super) fn note_revision(&mut self, outcome: &Outcome) {
+        if let Outcome::Done(Served::Done(done)) = outcome {
+            self.revision = done.revision;
+        }
+    }
+}
+
+impl Session {
+    /// Whether the connection has a blocked command.
+    pub fn is_blocked(&self) -> bool {
+        self.blocked.is_some()
+    }
+
+    /// Whether a blocked command has found nothing so far. If the client is gone, the command must not take an element.
+    pub fn has_waited(&self) -> bool {
+        self.blocked.as_ref().is_some_and(|blocked| blocked.has_waited)
+    }
+
+    /// Whether a command only waits for a change, so that the connection may be closed without losing a reply.
+    pub fn is_parked(&self) -> bool {
+        self.blocked
+            .as_ref()
+            .is_some_and(|blocked| blocked.phase == Phase::Waiting)
+    }
+
+    /// When [`Session::on_timeout`] is due.
+    pub fn timeout(&self) -> Option<Time> {
+        self.blocked.as_ref().filter(|_| self.is_parked())?.until
+    }
+
+    /// The time of the blocked command is over.
+    pub fn on_timeout(&mut self, context: &mut Context<'_>) -> Option<Ask> {
+        let blocked = self
+            .blocked
+            .as_mut()
+            .filter(|blocked| blocked.phase == Phase::Waiting)?;
+        blocked.phase = Phase::Ending;
+        context.shared.waiters.remove(blocked.ticket);
+        Some(self.catch_up())
+    }
+
+    pub(super) fn block(&mut self, command: DataCommand, context: &mut Context<'_>) -> Option<Ask> {
+        let timeout = command
+            .spec
+            .timeout(&command.words)
+            .filter(|timeout| *timeout < TIMEOUT_MAX);
+        // The `$` of XREAD means the last entry now, which only a linearizable read knows.
+        let is_read = !command.spec.is_write();
+        self.blocked = Some(Box::new(Blocked {
+            command,
+            ticket: context.shared.waiters.next_ticket(),
+            until: timeout.map(|timeout| context.now + timeout),
+            phase: Phase::New,
+            has_waited: false,
+            revision: 0,
+            unblocked: None,
+        }));
+        context.shared.blocked.insert(self.id);
+        if is_read {
+            return self.attempt(context);
+        }
+        self.request_trial(Trial::First, context);
+        None
+    }
+
+    fn request_trial(&self, trial: Trial, context: &mut Context<'_>) {
+        let Some(Blocked {
+            command: DataCommand { spec, words, .. },
+            ticket,
+            ..
+        }) = self.blocked.as_deref()
+        else {
+            return;
+        };
+        let units = vec![Unit {
+            db: self.db,
+            body: Body::Command(words.clone()),
+        }];
+        let command = waiters::Command {
+            program: Program {
+                units,
+                ..Program::default()
+            },
+            keys: spec
+                .keys(words)
+                .iter()
+                .map(|named| database::stored_key(self.db, named.key))
+                .collect(),
+            kind: match spec.name {
+                "xreadgroup" => None,
+                "xread" => Some(Kind::Stream),
+                name if name.starts_with("bz") => Some(Kind::SortedSet),
+                _ => Some(Kind::List),
+            },
+        };
+        context.shared.waiters.wait(*ticket, self.id, command, trial);
+    }
+
+    fn attempt(&mut self, context: &mut Context<'_>) -> Option<Ask> {
+        let blocked = self.blocked.as_mut()?;
+        (blocked.phase, blocked.revision) = (Phase::Attempting, 0);
+        self.batch.push(self.db, blocked.command.clone());
+        self.pending.push_back(Pending::Attempt);
+        self.begin_batch(context)
+    }
+
+    pub(super) fn on_verdict(&mut self, context: &mut Context<'_>) -> Option<Ask> {
+        let verdict = context.shared.waiters.take_verdict(self.id)?;
+        let blocked = self.blocked.as_mut()?;
+        match (verdict, blocked.phase) {
+            (Verdict::Attempt, _) => return self.attempt(context),
+            (Verdict::Empty, Phase::Ending) => self.give_up(&Reply::NullArray, context),
+            (Verdict::Empty, _) => (blocked.phase, blocked.has_waited) = (Phase::Waiting, true),
+        }
+        None
+    }
+
+    /// An attempt has found nothing. `words` are those for the next one.
+    pub(super) fn wait_again(&mut self, words: Vec<Bytes>, context: &mut Context<'_>) {
+        let Some(blocked) = &mut self.blocked else { return };
+        let is_over = blocked.until.is_some_and(|until| until <= context.now);
+        if let Some(reply) = blocked.unblocked.take().or(is_over.then_some(Reply::NullArray)) {
+            return self.give_up(&reply, context);
+        }
+        (blocked.command.words, blocked.phase, blocked.has_waited) = (words, Phase::Waiting, true);
+        let trial = Trial::After(blocked.revision);
+        self.request_trial(trial, context);
+    }
+
+    /// The node has caught up after the timeout.
+    pub(super) fn try_last_time(&mut self, context: &mut Context<'_>) {
+        match self.blocked.as_mut().and_then(|blocked| blocked.unblocked.take()) {
+            Some(reply) => self.give_up(&reply, context),
+            None => self.request_trial(Trial::Last, context),
+        }
+    }
+
+    /// CLIENT UNBLOCK.
+    pub(super) fn unblock(&mut self, error: Option<Error>, context: &mut Context<'_>) {
+        let reply = error.map_or(Reply::NullArray, Reply::Error);
+        match (&mut self.blocked, &self.work) {
+            (None, _) => {}
+            (Some(_), Work::Nothing) => self.give_up(&reply, context),
+            (Some(blocked), _) => blocked.unblocked = Some(reply),
+        }
+    }
+
+    fn give_up(&mut self, reply: &Reply, context: &mut Context<'_>) {
+        self.end_block(context.shared);
+        self.write(reply, context);
+    }
+
+    /// Forgets the blocked command. Returns whether there was one.
+    pub(super) fn end_block(&mut self, shared: &mut Shared) -> bool {
+        let Some(blocked) = self.blocked.take() else {
+            return false;
+        };
+        shared.waiters.remove(blocked.ticket);
+        shared.waiters.end_attempt(blocked.ticket, blocked.revision);
+        shared.blocked.remove(&self.id);
+        true
+    }
+}

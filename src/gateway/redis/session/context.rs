@@ -1,0 +1,79 @@
+//! The node as a session sees it during one step.
+
+use crate::access::{Identity, Users};
+use crate::redis::shared::Shared;
+use crate::redis::subscribers::Position;
+use std::time::Duration;
+use synod_paxos::time::Time;
+
+/// The node of a session.
+pub trait Node {
+    /// The Unix time in microseconds.
+    fn unix_us(&self) -> u64;
+    /// The users of the node. `None`: everybody may do everything.
+    fn users(&self) -> Option<&Users>;
+    /// What the node has applied.
+    fn position(&self) -> Position;
+    /// Whether the cluster runs programs, as far as the node has applied the log.
+    fn has_programs(&self) -> bool;
+    /// What INFO shows.
+    fn facts(&self) -> Facts;
+    /// The other connections of this kind: their numbers, and a line for each.
+    fn other_clients(&self) -> Vec<(u64, String)>;
+}
+
+/// What INFO shows of a node.
+#[derive(Clone, Debug, Default)]
+pub struct Facts {
+    /// The number of the node.
+    pub node: u16,
+    /// Number of nodes in the cluster.
+    pub nodes: usize,
+    /// Differs for every start of a node.
+    pub run_id: u128,
+    /// The port of the connection.
+    pub port: u16,
+    /// Time since the start.
+    pub uptime: Duration,
+    /// Number of connections of this kind, and their limit.
+    pub clients: (usize, usize),
+    /// The memory of the data as the quota counts it, in bytes, and the highest value that was seen.
+    pub memory_bytes: (u64, u64),
+    /// The quota in bytes; 0: none.
+    pub quota_bytes: u64,
+    /// Number of keys that have expired since the start.
+    pub expired_keys: u64,
+    /// Commands in the last second.
+    pub commands_per_second: u64,
+    /// Whether the node knows a leader.
+    pub has_leader: bool,
+}
+
+/// Everything around one step of a session.
+pub struct Context<'a> {
+    /// The current time.
+    pub now: Time,
+    /// The node.
+    pub node: &'a dyn Node,
+    /// Who the client has shown to be.
+    pub identity: &'a mut Identity,
+    /// What all connections of the node share.
+    pub shared: &'a mut Shared,
+    /// Unsent bytes of this connection, without `out`.
+    pub unsent_bytes: usize,
+    /// Whether all connections together are at their memory limit.
+    pub is_memory_full: bool,
+    /// The replies go here.
+    pub out: &'a mut Vec<u8>,
+}
+
+impl Context<'_> {
+    /// Bytes of replies that the client has not read.
+    pub(super) fn unread_bytes(&self) -> usize {
+        self.unsent_bytes + self.out.len()
+    }
+
+    pub(super) fn unix_ms(&self) -> u64 {
+        self.node.unix_us() / 1000
+    }
+}

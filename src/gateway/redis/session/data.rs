@@ -1,0 +1,272 @@
+//! Data commands: how they form batches, and how their replies are written in order.
+
+use super::transaction::Slot;
+use super::{Ask, Context, OUTPUT_BYTES_MAX, Session, TIMEOUT, Work, blocking, overload, scripts};
+use crate::redis::error::{self, Error};
+use crate::redis::keyspace::{self, Task};
+use crate::redis::resp::Reply;
+use crate::redis::run::{self, DataCommand, Ended, Failure, Next, Split};
+use bytes::Bytes;
+use synod_proto::wire::{Code, Outcome};
+use synod_redis::program;
+
+/// Most replies that wait for one batch, including each QUEUED.
+const PENDING_MAX: usize = 8192;
+
+/// A reply that is not written yet, because its unit or an earlier one has not ended.
+#[derive(Debug)]
+pub(super) enum Pending {
+    Ready(Reply),
+    Command,
+    /// PUBLISH on this channel. Its reply is the number of subscribers at this node.
+    Publish(Bytes),
+    /// EXEC, with the source of each reply.
+    Transaction(Vec<Slot>),
+    /// A command that runs as several units.
+    Split(Box<Split>),
+    /// An attempt of the blocked command.
+    Attempt,
+}
+
+impl Pending {
+    pub(super) fn held_bytes(&self) -> usize {
+        match self {
+            Pending::Split(split) => split.held_bytes(),
+            _ => 0,
+        }
+    }
+}
+
+/// The channel, if the command is PUBLISH.
+pub(super) fn published(command: &DataCommand) -> Option<Bytes> {
+    (command.spec.name == "publish").then(|| command.words[1].clone())
+}
+
+/// The reply to PUBLISH, unless that has failed.
+pub(super) fn receivers(channel: &[u8], reply: &[u8], context: &Context<'_>) -> Option<Reply> {
+    reply
+        .starts_with(b":")
+        .then(|| Reply::count(context.shared.subscribers.receivers(channel)))
+}
+
+impl Session {
+    pub(super) fn has_room_in_batch(&self) -> bool {
+        self.pending.len() < PENDING_MAX
+    }
+
+    pub(super) fn data_joins_batch(&self, command: &DataCommand, context: &Context<'_>) -> bool {
+        self.batch.has_room(self.request_bytes)
+            && !keyspace::is_paged(command)
+            && !blocking::may_block(command)
+            && Split::of(command, context.node.has_programs()).is_none()
+    }
+
+    /// Whether a command cannot run before `finish-upgrade`.
+    pub(super) fn needs_programs(&self, command: &DataCommand) -> bool {
+        !run::is_supported(command) || self.transaction.is_some() && keyspace::is_paged(command)
+    }
+
+    pub(super) fn run_data(&mut self, mut command: DataCommand, context: &mut Context<'_>) -> Option<Ask> {
+        let has_programs = context.node.has_programs();
+        if !has_programs && self.needs_programs(&command) {
+            self.break_transaction();
+            self.reply(&run::UPGRADE_NEEDED.into(), context);
+            return None;
+        }
+        if let Err(error) = scripts::resolve(&mut command, context.shared) {
+            return self.run(crate::redis::command::ConnectionCommand::Invalid(error).into(), context);
+        }
+        if self.transaction.is_some() {
+            self.queue_data(command, context);
+        } else if keyspace::is_paged(&command) {
+            match Task::new(
+                &command,
+                self.db,
+                has_programs,
+                &context.shared.cursors,
+                context.node.unix_us(),
+            ) {
+                Ok(task) => return self.go_on_keyspace(Box::new(task), context),
+                Err(error) => self.reply(&error.into(), context),
+            }
+        } else if blocking::may_block(&command) {
+            return self.block(command, context);
+        } else if let Some((split, steps)) = Split::of(&command, has_programs) {
+            self.pending.push_back(Pending::Split(Box::new(split)));
+            steps.into_iter().for_each(|step| self.batch.push(self.db, step));
+            self.batch.run_singly();
+            return self.begin_batch(context);
+        } else {
+            self.pending
+                .push_back(published(&command).map_or(Pending::Command, Pending::Publish));
+            self.batch.push(self.db, command);
+        }
+        None
+    }
+
+    pub(super) fn begin_batch(&mut self, context: &mut Context<'_>) -> Option<Ask> {
+        let watched = (!context.node.has_programs()).then(|| self.watched.clone());
+        self.batch.prepare(self.protocol, context.grants(), watched);
+        self.deadline = context.now + TIMEOUT;
+        let next = self.batch.begin(context.unix_ms());
+        self.go_on(next, context)
+    }
+
+    pub(super) fn on_batch(&mut self, outcome: Outcome, context: &mut Context<'_>) -> Option<Ask> {
+        if let Some(blocked) = &mut self.blocked {
+            blocked.note_revision(&outcome);
+        }
+        let unix_ms = context.unix_ms();
+        let next = self.batch.receive(outcome, &mut context.shared.runner, unix_ms);
+        self.go_on(next, context)
+    }
+
+    fn go_on(&mut self, mut next: Next, context: &mut Context<'_>) -> Option<Ask> {
+        let failure = loop {
+            let timeout = self.deadline.since(context.now);
+            match next {
+                Next::Ask(_) if timeout.is_zero() => break overload("others change the same keys"),
+                Next::Ask(op) => {
+                    self.work = Work::Batch;
+                    return Some(Ask::Cluster { op, timeout });
+                }
+                Next::Failed(failure) => break failure,
+                Next::Ended(ended) => {
+                    self.is_watch_broken |= self.batch.saw_watched_change() && !self.watched.is_empty();
+                    self.pipeline.has_changed_keys |= self.batch.has_changed_keys();
+                    ended.into_iter().for_each(|ended| self.end_unit(ended, context));
+                }
+            }
+            if self.batch.is_empty() {
+                self.batch.clear();
+                return None;
+            }
+            if context.unread_bytes() > OUTPUT_BYTES_MAX && !matches!(self.pending.front(), Some(Pending::Split(_))) {
+                self.abandon_batch(0, (error::UNREAD, error::UNREAD), context);
+                return None;
+            }
+            // Each part has its own time.
+            self.deadline = context.now + TIMEOUT;
+            next = self.batch.begin(context.unix_ms());
+        };
+        // Earlier steps of the same command may have changed keys.
+        let is_half_done = matches!(self.pending.front(), Some(Pending::Split(_))) && self.batch.has_changed_keys();
+        let errors = self.fail(
+            &Failure {
+                is_unknown: failure.is_unknown || is_half_done,
+                ..failure
+            },
+            context.now,
+        );
+        self.abandon_batch(self.batch.part(), errors, context);
+        None
+    }
+
+    /// Ends all units with an error: the first `failed` ones with one, and the others with the other.
+    fn abandon_batch(&mut self, mut failed: usize, (error, rest): (Error, Error), context: &mut Context<'_>) {
+        while let Some(pending) = self.pending.pop_front() {
+            let reply = match pending {
+                Pending::Ready(reply) => reply,
+                _ if failed == 0 => rest.clone().into(),
+                _ => {
+                    failed -= 1;
+                    error.clone().into()
+                }
+            };
+            self.write(&reply, context);
+        }
+        self.batch.clear();
+        self.end_block(context.shared);
+        // It was opened behind the failed commands, and must not run without them.
+        self.break_transaction();
+    }
+
+    /// Writes the reply of the first unit, and those that have waited only for it.
+    fn end_unit(&mut self, ended: Ended, context: &mut Context<'_>) {
+        match (self.pending.pop_front(), ended) {
+            (Some(Pending::Split(mut split)), ended) => match split.add(ended) {
+                Some(whole) => self.write_ended(whole, context),
+                None => self.pending.push_front(Pending::Split(split)),
+            },
+            (Some(Pending::Attempt), Ended::Program(program::Outcome::Blocked(words))) => {
+                self.wait_again(words, context)
+            }
+            (Some(Pending::Attempt), ended) => {
+                self.end_block(context.shared);
+                self.write_ended(ended, context);
+            }
+            (Some(Pending::Transaction(slots)), Ended::Program(program::Outcome::Committed(replies))) => {
+                let reply = self.committed(slots, replies, context);
+                self.write(&reply, context);
+            }
+            (Some(Pending::Publish(channel)), Ended::Program(program::Outcome::Reply(reply))) => {
+                match receivers(&channel, &reply, context) {
+                    Some(count) => self.write(&count, context),
+                    None => self.write_encoded(&reply, context),
+                }
+            }
+            (_, ended) => self.write_ended(ended, context),
+        }
+        while let Some(Pending::Ready(_)) = self.pending.front()
+            && let Some(Pending::Ready(reply)) = self.pending.pop_front()
+        {
+            self.write(&reply, context);
+        }
+    }
+
+    fn write_ended(&mut self, ended: Ended, context: &mut Context<'_>) {
+        let reply = match ended {
+            Ended::Reply(reply) => reply,
+            Ended::Program(program::Outcome::Reply(reply)) => return self.write_encoded(&reply, context),
+            Ended::Program(program::Outcome::Aborted | program::Outcome::Blocked(_)) => Reply::NullArray,
+            Ended::Program(program::Outcome::NeedsScript(_)) => error::NO_SCRIPT.into(),
+            Ended::Program(program::Outcome::Committed(_)) => {
+                Error::new("ERR the leader sent the reply to another request").into()
+            }
+        };
+        self.write(&reply, context);
+    }
+
+    fn write_encoded(&mut self, reply: &[u8], context: &mut Context<'_>) {
+        if let Some(error) = reply.strip_prefix(b"-") {
+            context.shared.counts.note_error(error);
+            if let Some(why) = error.strip_prefix(b"NOPERM ") {
+                let why = String::from_utf8_lossy(&why[..why.len().min(256)]);
+                context.note_denial("command or script", &why.trim_end().replace(char::is_control, " "));
+            }
+        }
+        if self.wants_reply() {
+            context.out.extend_from_slice(reply);
+        }
+    }
+
+    pub(super) fn on_keyspace(
+        &mut self,
+        mut task: Box<Task>,
+        outcome: Outcome,
+        context: &mut Context<'_>,
+    ) -> Option<Ask> {
+        let received =
+            Failure::check(outcome).and_then(|done| task.receive(done).map_err(|_| Failure::unexpected(Code::Other)));
+        self.pipeline.has_changed_keys |= task.has_changed_keys();
+        match received {
+            Ok(()) => self.go_on_keyspace(task, context),
+            Err(failure) => {
+                let (error, _) = self.fail(&failure, context.now);
+                self.reply(&error.into(), context);
+                None
+            }
+        }
+    }
+
+    /// Each request of a command on all keys has its own time.
+    fn go_on_keyspace(&mut self, task: Box<Task>, context: &mut Context<'_>) -> Option<Ask> {
+        let Some(op) = task.next_op() else {
+            let reply = task.into_reply(&mut context.shared.cursors);
+            self.reply(&reply, context);
+            return None;
+        };
+        self.work = Work::Keyspace(task);
+        Some(Ask::Cluster { op, timeout: TIMEOUT })
+    }
+}

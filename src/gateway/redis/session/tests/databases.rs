@@ -1,0 +1,68 @@
+//! SELECT, and commands on all keys of one database.
+
+use super::*;
+
+#[test]
+fn each_database_has_its_own_keys() {
+    let script = [
+        ("MSET A 0 z 0", "+OK"),
+        ("SELECT 1", "+OK"),
+        ("GET z", "$-1"),
+        ("SET k 1 EX 100", "+OK"),
+        ("COPY k k DB 15", ":1"),
+        ("RPUSH l 1", ":1"),
+        ("KEYS *", "*2 $1 k $1 l"),
+        ("SCAN 0 TYPE list", "*2 $1 0 *1 $1 l"),
+        ("DBSIZE", ":2"),
+        ("SELECT 16", "-ERR DB index is out of range"),
+        ("SELECT 0", "+OK"),
+        ("GET __db1__:k", "$1 1"),
+        ("KEYS *", "*2 $1 A $1 z"),
+        ("DBSIZE", ":2"),
+        ("MOVE z 1", ":1"),
+        ("RANDOMKEY", "$1 A"),
+        ("FLUSHDB", "+OK"),
+        ("DBSIZE", ":0"),
+        ("SELECT 1", "+OK"),
+        ("DBSIZE", ":3"),
+        ("FLUSHDB", "+OK"),
+        ("SELECT 15", "+OK"),
+        ("TTL k", ":100"),
+        ("FLUSHALL", "+OK"),
+        ("DBSIZE", ":0"),
+    ];
+    check_with(Store::new, &script);
+}
+
+#[test]
+fn a_scan_of_database_0_skips_the_others() {
+    let (mut store, mut client) = (Store::new(), Client::new());
+    let many: String = (0..500).map(|number| format!(" k{number} v")).collect();
+    client.talk(
+        &mut store,
+        &format!("MSET A 0 B 0 z 0 | SELECT 1 | MSET{many} | SELECT 12 | SET k v EX 9 | RESET"),
+    );
+    let (mut cursor, mut keys, before) = ("0".to_string(), Vec::new(), store.requests);
+    while keys.is_empty() || cursor != "0" {
+        let reply = client.talk(&mut store, &format!("SCAN {cursor} COUNT 1"));
+        let words: Vec<&str> = reply.split(' ').collect();
+        cursor = words[2].into();
+        keys.extend(words.get(5).map(ToString::to_string));
+    }
+    assert_eq!(keys, ["A", "B", "z"]);
+    assert!(store.requests - before < 10);
+    let counts = "db0:keys=3,expires=0,avg_ttl=0 db1:keys=500,expires=0,avg_ttl=0 db12:keys=1,expires=1,avg_ttl=0";
+    assert!(client.talk(&mut store, "INFO keyspace").ends_with(counts));
+}
+
+#[test]
+fn select_in_a_transaction_lasts_only_if_it_runs() {
+    let (mut store, mut client) = (Store::new(), Client::new());
+    client.talk(
+        &mut store,
+        "SET k 0 | MULTI | SELECT 2 | DISCARD | WATCH k | SET k 0 | MULTI | SELECT 2 | EXEC",
+    );
+    assert_eq!(client.talk(&mut store, "GET k"), "$1 0");
+    client.talk(&mut store, "MULTI | SELECT 2 | SET k 2 | EXEC");
+    assert_eq!(client.talk(&mut store, "GET k"), "$1 2");
+}

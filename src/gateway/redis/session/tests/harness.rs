@@ -1,0 +1,286 @@
+//! A store in memory, and clients whose sessions use it.
+
+use super::super::{Ask, Context, Facts, Node, Session, Shared, TIMEOUT};
+use crate::access::{Identity, Users};
+use crate::redis::subscribers::Position;
+use bytes::{Bytes, BytesMut};
+use std::collections::VecDeque;
+use synod_engine::kv::testing::ClientLog;
+use synod_engine::kv::{Overlay, Run, TIMELINE_VERSION, Terms};
+use synod_engine::program::{Executor as _, Value};
+use synod_paxos::LogTime;
+use synod_paxos::time::Time;
+use synod_proto::kv::{Answer, Done, EntryContent, Op, Query};
+use synod_proto::wire::{Code, Outcome, RequestOp, Served};
+use synod_redis::Executor;
+
+#[derive(Default)]
+pub(super) struct TestNode {
+    pub(super) users: Option<Users>,
+    pub(super) other_clients: Vec<(u64, String)>,
+    unix_ms: u64,
+    position: Position,
+    has_programs: bool,
+}
+
+impl Node for TestNode {
+    fn unix_us(&self) -> u64 {
+        self.unix_ms * 1000
+    }
+
+    fn users(&self) -> Option<&Users> {
+        self.users.as_ref()
+    }
+
+    fn position(&self) -> Position {
+        self.position
+    }
+
+    fn has_programs(&self) -> bool {
+        self.has_programs
+    }
+
+    fn facts(&self) -> Facts {
+        Facts {
+            nodes: 3,
+            has_leader: true,
+            ..Facts::default()
+        }
+    }
+
+    fn other_clients(&self) -> Vec<(u64, String)> {
+        self.other_clients.clone()
+    }
+}
+
+/// A store, and what comes between it and its clients.
+pub(super) struct Store {
+    pub(super) log: ClientLog,
+    pub(super) shared: Shared,
+    /// The same of another node, which answers questions.
+    pub(super) peer: Shared,
+    /// That of the leader.
+    pub(super) executor: Executor,
+    pub(super) requests: usize,
+    pub(super) writes: usize,
+    /// Most bytes that a session held while it waited.
+    pub(super) held_most: usize,
+    /// Outcomes of the next requests, in place of the store's; `None`: the request is served.
+    pub(super) plan: VecDeque<Option<Outcome>>,
+    /// A command of another client, which runs before the next write.
+    pub(super) intruder: Option<&'static str>,
+}
+
+impl Store {
+    pub(super) fn new() -> Store {
+        let mut store = Store::version2();
+        store.upgrade();
+        store
+    }
+
+    /// Before `finish-upgrade`.
+    pub(super) fn version2() -> Store {
+        let mut shared = Shared::default();
+        Store {
+            log: ClientLog::new(),
+            executor: shared.executor(None),
+            shared,
+            peer: Shared::default(),
+            requests: 0,
+            writes: 0,
+            held_most: 0,
+            plan: VecDeque::new(),
+            intruder: None,
+        }
+    }
+
+    pub(super) fn upgrade(&mut self) {
+        let (slot, content) = (
+            self.log.state.applied().next(),
+            EntryContent::<Bytes>::Version(TIMELINE_VERSION),
+        );
+        self.log
+            .state
+            .apply_entry(slot, self.log.now, &content, &mut Vec::new());
+    }
+
+    pub(super) fn serve(&mut self, op: RequestOp) -> Outcome {
+        self.requests += 1;
+        if let Some(Some(failure)) = self.plan.pop_front() {
+            return failure;
+        }
+        if let Err((code, detail)) = op.check() {
+            return not_done(code, &detail);
+        }
+        if matches!(op, RequestOp::Write(_)) {
+            self.writes += 1;
+            if let Some(line) = self.intruder.take() {
+                Client::numbered(99).talk(self, line);
+            }
+        }
+        let (log, state) = (&self.log, &self.log.state);
+        let is_collection = |key: &Bytes| {
+            let value = state.visible(key).map(|stored| stored.found().value);
+            matches!(value, Some(Value::Collection { .. }))
+        };
+        let answer = match op {
+            RequestOp::Get { key } if is_collection(&key) => return not_done(Code::WrongType, ""),
+            RequestOp::Query(Query::Keys(keys)) if keys.iter().any(is_collection) => {
+                return not_done(Code::WrongType, "");
+            }
+            RequestOp::Get { key } => state.get(&key).map_or(Answer::NotFound, Answer::Found),
+            RequestOp::Query(query) => Answer::Page(Box::new(state.query(&query, log.now))),
+            RequestOp::ReadProgram(program) => {
+                Answer::Program(self.executor.run(&program, &mut view(log)).unwrap().into())
+            }
+            RequestOp::Write(Op::Program(program)) => {
+                let mut view = view(log);
+                let reply = self.executor.run(&program, &mut view).unwrap();
+                let effects = view.finish().effects(state.applied(), Some(Bytes::new()));
+                let done = self.log.write(Op::Effects(Box::new(effects)));
+                return Outcome::Done(Served::Done(Done {
+                    answer: Answer::Program(reply.into()),
+                    ..done
+                }));
+            }
+            RequestOp::Write(op) => return Outcome::Done(Served::Done(self.log.write(op))),
+            other => panic!("{other:?}"),
+        };
+        Outcome::Done(Served::Done(Done {
+            slot: state.applied(),
+            revision: state.revision(),
+            answer,
+        }))
+    }
+
+    pub(super) fn sleep(&mut self, ms: u64) {
+        self.log.now = LogTime(self.log.now.0 + ms);
+        self.log.unix_ms += ms;
+        self.log.entry(&[]);
+    }
+
+    /// What the gateway does in each turn. The sessions get their notices when their clients next call [`Client::send`].
+    pub(super) fn advance(&mut self) {
+        self.shared.advance(&self.log.state, || view(&self.log));
+    }
+}
+
+fn view(log: &ClientLog) -> Run<'_> {
+    Run::new(
+        &log.state,
+        Overlay::default(),
+        Terms::after(&log.state, log.now, log.unix_ms),
+    )
+}
+
+pub(super) fn not_done(code: Code, detail: &str) -> Outcome {
+    Outcome::NotDone {
+        code,
+        retry_after_ms: 0,
+        detail: detail.into(),
+    }
+}
+
+pub(super) struct Client {
+    pub(super) session: Session,
+    pub(super) node: TestNode,
+    pub(super) identity: Identity,
+    pub(super) now: Time,
+    pub(super) unsent_bytes: usize,
+    input: BytesMut,
+    out: Vec<u8>,
+}
+
+impl Client {
+    pub(super) fn new() -> Client {
+        Client::numbered(1)
+    }
+
+    pub(super) fn numbered(id: u64) -> Client {
+        Client {
+            session: Session::new(id, "127.0.0.1:9".into(), Time::ZERO),
+            node: TestNode::default(),
+            identity: Identity::Nobody,
+            now: Time::ZERO,
+            unsent_bytes: 0,
+            input: BytesMut::new(),
+            out: Vec::new(),
+        }
+    }
+
+    /// Runs one step of the session.
+    pub(super) fn step<T>(
+        &mut self,
+        store: &mut Store,
+        step: impl FnOnce(&mut Session, &mut BytesMut, &mut Context<'_>) -> T,
+    ) -> T {
+        self.node.unix_ms = store.log.unix_ms;
+        self.node.position = Position::of(&store.log.state);
+        self.node.has_programs = crate::redis::has_programs(store.log.state.version());
+        let mut context = Context {
+            now: self.now,
+            node: &self.node,
+            identity: &mut self.identity,
+            shared: &mut store.shared,
+            unsent_bytes: self.unsent_bytes,
+            is_memory_full: false,
+            out: &mut self.out,
+        };
+        step(&mut self.session, &mut self.input, &mut context)
+    }
+
+    /// Gives the session what it has asked for, until it asks no more.
+    pub(super) fn serve(&mut self, store: &mut Store, mut ask: Option<Ask>) {
+        while let Some(asked) = ask.take() {
+            assert!(self.session.is_waiting());
+            store.held_most = store.held_most.max(self.session.held_bytes());
+            match asked {
+                Ask::Cluster { op, timeout } => {
+                    assert!(timeout <= TIMEOUT);
+                    let outcome = store.serve(op);
+                    ask = self.step(store, |session, _, context| session.on_outcome(outcome, context));
+                }
+                Ask::Peers(question) => {
+                    let answers = [store.peer.answer(&question), "ERR an earlier build".into()];
+                    self.step(store, |session, _, context| session.on_answers(Some(&answers), context));
+                }
+            }
+        }
+    }
+
+    /// Sends these bytes at once. Returns all output since the last call.
+    pub(super) fn send(&mut self, store: &mut Store, bytes: &[u8]) -> Vec<u8> {
+        self.input.extend_from_slice(bytes);
+        loop {
+            store.advance();
+            let ask = self.step(store, |session, input, context| {
+                let is_over = |session: &Session| session.timeout().is_some_and(|at| at <= context.now);
+                let ask = if is_over(session) {
+                    session.on_timeout(context)
+                } else {
+                    None
+                };
+                ask.or_else(|| session.on_notice(context))
+                    .or_else(|| session.receive(input, context))
+            });
+            if ask.is_none() && (!self.session.is_waiting() || self.session.is_parked()) {
+                break;
+            }
+            self.serve(store, ask);
+        }
+        self.session.on_pause();
+        std::mem::take(&mut self.out)
+    }
+
+    /// Sends lines at once, and returns the replies in one line.
+    pub(super) fn talk(&mut self, store: &mut Store, lines: &str) -> String {
+        let out = self.send(store, (lines.replace(" | ", "\n") + "\n").as_bytes());
+        let words: Vec<&str> = std::str::from_utf8(&out).unwrap().split_ascii_whitespace().collect();
+        words.join(" ")
+    }
+
+    /// What has arrived without a request.
+    pub(super) fn listen(&mut self, store: &mut Store) -> String {
+        self.talk(store, "")
+    }
+}

@@ -1,0 +1,197 @@
+//! What programs change for a session, and what it refuses without them.
+
+use super::*;
+use synod_redis::lua::sha1_hex;
+
+#[test]
+fn a_pipeline_of_commands_and_transactions_is_one_request() {
+    let (mut store, mut client) = (Store::new(), Client::new());
+    let pipeline = ["MULTI | INCR n | EXPIRE n 10 NX | EXEC | GET n"; 20].join(" | ");
+    let replies = client.talk(&mut store, &pipeline);
+    assert!(replies.starts_with("+OK +QUEUED +QUEUED *2 :1 :1 $1 1 +OK") && replies.ends_with("*2 :20 :0 $2 20"));
+    assert_eq!(store.requests, 1);
+}
+
+#[test]
+fn a_transaction_behind_a_failed_command_does_not_run() {
+    let (mut store, mut client) = (Store::new(), Client::new());
+    let loading = "-LOADING no leader at present, nothing was done";
+    store.plan = [Some(not_done(Code::NoLeader, ""))].into();
+    let replies = client.talk(&mut store, "INCR n | MULTI | INCR n | EXEC | MULTI | INCR n");
+    assert_eq!(replies, format!("{loading} +OK +QUEUED {loading} +OK +QUEUED"));
+    assert!(client.talk(&mut store, "EXEC").starts_with("-EXECABORT "));
+    assert_eq!(store.writes, 0);
+}
+
+#[test]
+fn watch_notices_a_key_that_came_and_went() {
+    let (mut store, mut client) = (Store::new(), Client::new());
+    client.talk(&mut store, "WATCH k");
+    Client::numbered(2).talk(&mut store, "SET k 1 | DEL k");
+    assert_eq!(client.talk(&mut store, "MULTI | SET k 2 | EXEC"), "+OK +QUEUED *-1");
+}
+
+#[test]
+fn a_command_may_name_thousands_of_keys() {
+    let words = |count: usize, value: &str| {
+        (0..count)
+            .map(|number| format!(" k{number}{value}"))
+            .collect::<String>()
+    };
+    let (mut store, mut client) = (Store::new(), Client::new());
+    let resp = |line: String| {
+        let words: Vec<&str> = line.split(' ').collect();
+        let encoded: String = words
+            .iter()
+            .map(|word| format!("${}\r\n{word}\r\n", word.len()))
+            .collect();
+        format!("*{}\r\n{encoded}", words.len()).into_bytes()
+    };
+    assert_eq!(
+        client.send(&mut store, &resp(format!("MSET{}", words(10_000, " v")))),
+        b"+OK\r\n"
+    );
+    assert_eq!(store.requests, 1);
+    assert_eq!(
+        client.send(&mut store, &resp(format!("DEL{}", words(20_000, "")))),
+        b":10000\r\n"
+    );
+    for mut store in [Store::new(), Store::version2()] {
+        let replies = client.talk(&mut store, &format!("WATCH{0} | MGET{0} | UNWATCH", words(600, "")));
+        assert!(replies.starts_with("+OK *600 "), "{replies}");
+    }
+}
+
+#[test]
+fn get_of_a_collection_is_an_error_also_in_a_pipeline() {
+    let (mut store, mut client) = (Store::new(), Client::new());
+    client.talk(&mut store, "SET a 1 | SADD s x");
+    let wrong = format!("-{}", error::WRONG_TYPE.0);
+    assert_eq!(client.talk(&mut store, "GET s"), wrong);
+    assert_eq!(client.talk(&mut store, "GET a | GET s"), format!("$1 1 {wrong}"));
+}
+
+#[test]
+fn a_script_travels_only_to_a_node_that_lacks_it() {
+    let (mut store, mut client) = (Store::new(), Client::new());
+    let (text, hash) = (
+        b"return redis.call('incr', 'n')",
+        sha1_hex(b"return redis.call('incr', 'n')"),
+    );
+    store.peer.scripts.insert(hash.as_bytes(), text);
+    let call = format!("EVALSHA {} 0", hash.to_uppercase());
+    assert_eq!(
+        client.talk(&mut store, &format!("INCR n | {call} | INCR n")),
+        ":1 :2 :3"
+    );
+    let before = store.requests;
+    assert_eq!(
+        (client.talk(&mut store, &call), store.requests),
+        (":4".into(), before + 1)
+    );
+    store.executor = store.shared.executor(None); // another leader
+    assert_eq!(
+        client.talk(&mut store, &format!("INCR n | MULTI | {call} | EXEC")),
+        ":5 +OK +QUEUED *1 :6"
+    );
+    assert!(
+        client
+            .talk(&mut store, &format!("SCRIPT FLUSH | {call}"))
+            .starts_with("+OK -NOSCRIPT ")
+    );
+}
+
+#[test]
+fn scripts_can_be_turned_off_at_the_client_and_at_the_leader() {
+    let (mut store, mut client) = (Store::new(), Client::new());
+    store.peer.refuses_scripts = true;
+    store.executor = store.peer.executor(None);
+    assert!(client.talk(&mut store, "EVAL 'return 1' 0").contains("--redis-scripts"));
+    store.shared.refuses_scripts = true;
+    let before = store.requests;
+    assert_eq!(
+        client
+            .talk(&mut store, "EVAL 'return 1' 0 | SCRIPT LOAD 'return 2'")
+            .matches("--redis-scripts")
+            .count(),
+        2
+    );
+    assert_eq!(store.requests, before);
+}
+
+#[test]
+fn before_the_upgrade_what_needs_programs_says_so_and_locks_outlast_it() {
+    let (mut store, mut client) = (Store::version2(), Client::new());
+    for line in [
+        "LPUSH l x",
+        "BLPOP l 0",
+        "SELECT 1",
+        "PUBLISH news x",
+        "MULTI | KEYS * | DISCARD",
+        "COPY a b DB 1 | SET a 1 | COPY a b DB 1",
+        "EVAL \"return redis.call('get', 'undeclared')\" 0",
+        "EVAL \"return redis.call('sadd', KEYS[1], 1)\" 1 s",
+    ] {
+        assert!(client.talk(&mut store, line).contains("finish-upgrade"), "{line}");
+    }
+    let take = "EVAL \"redis.call('publish', 'c', 1) return redis.call('set', KEYS[1], 'me', 'NX', 'PX', 900)\" 1 lock";
+    assert_eq!(
+        client.talk(&mut store, &format!("{take} | {take} | WATCH lock")),
+        "+OK $-1 +OK"
+    );
+    store.upgrade();
+    let replies = client.talk(
+        &mut store,
+        "PTTL lock | MULTI | DELIFEQ lock me | EXEC | DELIFEQ lock me",
+    );
+    assert_eq!(replies, ":900 +OK +QUEUED *1 :1 :0");
+}
+
+#[test]
+fn wrong_arguments_have_the_errors_of_redis() {
+    check(&[
+        ("SET a b NX XX", "-ERR syntax error"),
+        ("SET a b EX", "-ERR syntax error"),
+        ("SET a b EX 1 PX 1", "-ERR syntax error"),
+        ("SET a b KEEPTTL EX 1", "-ERR syntax error"),
+        ("SET a b EX 0", "-ERR invalid expire time in 'set' command"),
+        (
+            "SET a b EX 9223372036854775807",
+            "-ERR invalid expire time in 'set' command",
+        ),
+        ("SETEX a -1 b", "-ERR invalid expire time in 'setex' command"),
+        ("MSET a b c", "-ERR wrong number of arguments for 'mset' command"),
+        ("GETEX a PERSIST EX 1", "-ERR syntax error"),
+        (
+            "EXPIRE a 1 NX GT",
+            "-ERR NX and XX, GT or LT options at the same time are not compatible",
+        ),
+        ("EXPIRE a 1 YY", "-ERR Unsupported option YY"),
+        ("DECRBY a -9223372036854775808", "-ERR decrement would overflow"),
+        ("INCRBYFLOAT a nan", "-ERR value is not a valid float"),
+        ("INCRBYFLOAT a inf", "-ERR increment would produce NaN or Infinity"),
+        ("SETRANGE a -1 b", "-ERR offset is out of range"),
+        ("COPY a a", "-ERR source and destination objects are the same"),
+        ("GET ''", "-ERR a key must have 1 to 1024 bytes"),
+        ("HELLO 4", "-NOPROTO unsupported protocol version"),
+        ("CONFIG SET hash-max-listpack-entries 1 list-max-ziplist-size -2", "+OK"),
+    ]);
+    for (line, error) in [
+        ("get a b", "-ERR wrong number of arguments for 'get' command"),
+        ("CLIENT", "-ERR wrong number of arguments for 'client' command"),
+        ("CLIENT FOO", "-ERR unknown subcommand 'FOO'. Try CLIENT HELP."),
+        (
+            "CLIENT SETNAME",
+            "-ERR wrong number of arguments for 'client|setname' command",
+        ),
+        (
+            "client|id x",
+            "-ERR unknown command 'client|id', with args beginning with: 'x' (COMMAND LIST",
+        ),
+        ("SCAN x", "-ERR invalid cursor"),
+        ("SCAN 0 COUNT 0", "-ERR syntax error"),
+    ] {
+        let reply = Client::new().talk(&mut Store::new(), line);
+        assert!(reply.starts_with(error), "{line}: {reply}");
+    }
+}

@@ -1,0 +1,167 @@
+//! What all Redis connections of a node share, and the work that it does for them in each turn.
+
+use super::error::Error;
+use super::key_counts::KeyCounts;
+use super::keyspace::Cursors;
+use super::questions::Question;
+use super::run::Runner;
+use super::scripts::Scripts;
+use super::subscribers::{Gap, Subscribers};
+use super::waiters::Waiters;
+use bytes::Bytes;
+use std::collections::{BTreeMap, BTreeSet};
+use synod_engine::kv::State;
+use synod_engine::program::View;
+use synod_redis::Executor;
+use synod_redis::executor::Options;
+use synod_redis::lua::Clocks;
+
+/// The error codes that are counted. The others count as `ERR`.
+pub const COUNTED_ERRORS: [&str; 10] = [
+    "ERR",
+    "LOADING",
+    "TRYAGAIN",
+    "NOTDONE",
+    "UNCERTAIN",
+    "MISCONF",
+    "NOAUTH",
+    "WRONGPASS",
+    "NOPERM",
+    "EXECABORT",
+];
+
+/// The state that belongs to no single connection.
+#[derive(Debug, Default)]
+pub struct Shared {
+    /// The latest cursors of SCAN.
+    pub cursors: Cursors,
+    /// The scripts that were loaded.
+    pub scripts: Scripts,
+    /// Whether all scripts are refused (`--redis-scripts off`).
+    pub refuses_scripts: bool,
+    /// Runs commands at this node.
+    pub runner: Runner,
+    /// What the connections have done.
+    pub counts: Counts,
+    /// The first command that was denied since the node last took this for its log, with the reason.
+    pub denial: Option<String>,
+    /// Connections that the owner must close now, and take out of here.
+    pub killed: Vec<u64>,
+    pub(super) subscribers: Subscribers,
+    pub(super) waiters: Waiters,
+    pub(super) key_counts: KeyCounts,
+    /// The connections that have a blocked command.
+    pub(super) blocked: BTreeSet<u64>,
+    /// What connections must learn at their next notice.
+    pub(super) signals: BTreeMap<u64, Vec<Signal>>,
+    /// Whether the cluster ran programs in the last turn.
+    had_programs: bool,
+}
+
+/// Something that has happened to a connection outside its own steps.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Signal {
+    /// CLIENT UNBLOCK, with the error that the client gets instead of a timeout.
+    Unblock(Option<Error>),
+    /// Its subscriptions cannot go on, for this reason.
+    EndSubscriptions(&'static str),
+    /// The rights for its subscriptions may have changed.
+    CheckRights,
+    /// The keys have been counted for its INFO.
+    KeysCounted,
+}
+
+/// Totals since the start.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Counts {
+    /// Accepted connections.
+    pub connections: u64,
+    /// Connections that were refused at the limit.
+    pub rejected_connections: u64,
+    /// All commands.
+    pub commands: u64,
+    /// Replies that were errors, by their codes as in [`COUNTED_ERRORS`]. Those within the reply to EXEC are not counted.
+    pub errors: [u64; COUNTED_ERRORS.len()],
+}
+
+impl Counts {
+    pub(super) fn note_error(&mut self, text: &[u8]) {
+        let code = text.split(|byte| *byte == b' ').next().unwrap_or_default();
+        let place = COUNTED_ERRORS.iter().position(|counted| counted.as_bytes() == code);
+        self.errors[place.unwrap_or(0)] += 1;
+    }
+}
+
+impl Shared {
+    /// An executor with this node's settings. The gateway's own one gets the same.
+    pub fn executor(&mut self, clocks: Option<Clocks>) -> Executor {
+        let options = Options {
+            clocks,
+            refuses_scripts: self.refuses_scripts,
+            subscribers: self.subscribers.shared_counts(),
+        };
+        self.runner.executor = Executor::new(options.clone());
+        Executor::new(options)
+    }
+
+    /// Whether [`Shared::advance`] has something to do, so that the next turn must not wait.
+    pub fn is_due(&self, state: &State) -> bool {
+        !self.signals.is_empty()
+            || !self.killed.is_empty()
+            || self.key_counts.is_busy()
+            || self.subscribers.is_behind(state)
+            || self.waiters.is_due(state)
+    }
+
+    /// Distributes messages, tries blocked commands and counts keys. `scratch` makes a view of `state` whose changes are
+    /// thrown away. Each connection in the result must get [`Session::on_notice`](super::session::Session::on_notice).
+    pub fn advance<V: View>(&mut self, state: &State, scratch: impl FnOnce() -> V) -> Vec<u64> {
+        let has_programs = super::has_programs(state.version());
+        if std::mem::replace(&mut self.had_programs, has_programs) != has_programs {
+            self.check_rights();
+        }
+        let mut noticed = self.subscribers.advance(state).unwrap_or_else(|Gap| {
+            self.end_subscriptions("this node has missed messages");
+            Vec::new()
+        });
+        if self.waiters.is_due(state) {
+            noticed.extend(self.waiters.advance(state, &mut scratch(), &mut self.runner.executor));
+        }
+        for connection in self.key_counts.advance(state) {
+            self.signal(connection, Signal::KeysCounted);
+        }
+        noticed.extend(self.signals.keys());
+        noticed
+    }
+
+    /// Drops what is left for a connection after its notice, which happens if it has closed.
+    pub fn after_notice(&mut self, connection: u64) {
+        self.signals.remove(&connection);
+        self.subscribers.take(connection);
+    }
+
+    /// Has all subscribers check their rights again.
+    pub fn check_rights(&mut self) {
+        self.signal_subscribers(&Signal::CheckRights);
+    }
+
+    /// Disconnects all subscribers, so that they subscribe at another node.
+    pub fn end_subscriptions(&mut self, why: &'static str) {
+        self.signal_subscribers(&Signal::EndSubscriptions(why));
+    }
+
+    /// Answers the question of a peer.
+    pub fn answer(&mut self, question: &Question) -> Bytes {
+        question.answer(&mut self.scripts, &mut self.subscribers)
+    }
+
+    fn signal_subscribers(&mut self, signal: &Signal) {
+        for connection in self.subscribers.connections() {
+            self.signal(connection, signal.clone());
+        }
+    }
+
+    pub(super) fn signal(&mut self, connection: u64, signal: Signal) {
+        self.signals.entry(connection).or_default().push(signal);
+    }
+}

@@ -1,0 +1,291 @@
+//! The subscriptions of all connections of a node, and the messages that are due to each.
+//!
+//! `publish-in-log-order`: a subscriber gets each message that this node applies after its subscription began, once and
+//! in the order of the log. If the node has forgotten one, for instance because it installed a snapshot, the subscriber
+//! is disconnected.
+//!
+//! Messages come from two lists of the state: the notices of programs, and the changes of native writes and expiry.
+//!
+//! Not here: writing them to a connection (`session::pubsub`).
+
+use super::channels::Channel;
+use super::notifications::{Event, Flags};
+use bytes::Bytes;
+use std::collections::{BTreeMap, BTreeSet};
+use synod_engine::kv::{Notice, Recorded, State, What};
+use synod_paxos::Slot;
+use synod_redis::subscribers::SubscriberCounts;
+
+/// A turn goes on to no further entry after this many matches and deliveries.
+const TURN_WORK_MAX: usize = 50_000;
+/// Delivering this many bytes counts as one more delivery.
+const BYTES_PER_WORK: usize = 256;
+
+/// A point in the history of the state.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Position {
+    /// The last slot whose notices are before it.
+    pub slot: Slot,
+    /// The last revision whose changes are before it.
+    pub revision: u64,
+}
+
+/// A message for one connection.
+#[derive(Debug)]
+pub(super) struct Delivery {
+    /// The pattern that it matches; `None`: the connection has subscribed to the channel.
+    pub(super) pattern: Option<Bytes>,
+    pub(super) channel: Bytes,
+    pub(super) message: Bytes,
+}
+
+/// The connections of one channel or pattern, and where each subscription began.
+type Connections = BTreeMap<u64, Position>;
+
+/// All subscriptions.
+#[derive(Debug, Default)]
+pub struct Subscribers {
+    channels: BTreeMap<Bytes, Connections>,
+    patterns: BTreeMap<Bytes, Connections>,
+    /// The number of channels and patterns on which keyspace notifications may arrive.
+    keyspace_channels: usize,
+    lock_channels: BTreeSet<Channel>,
+    shared_counts: SubscriberCounts,
+    /// Everything up to here was delivered.
+    position: Position,
+    inboxes: BTreeMap<u64, Vec<Delivery>>,
+    /// The work of the current turn.
+    work: usize,
+    /// `notify-keyspace-events`; `None`: it was never set.
+    pub(super) flags: Option<Flags>,
+}
+
+/// The node has forgotten messages that were not delivered.
+#[derive(Debug)]
+pub(super) struct Gap;
+
+impl Position {
+    /// The end of what was applied.
+    pub fn of(state: &State) -> Position {
+        Position {
+            slot: state.applied(),
+            revision: state.revision(),
+        }
+    }
+}
+
+impl Subscribers {
+    fn is_empty(&self) -> bool {
+        self.channels.is_empty() && self.patterns.is_empty()
+    }
+
+    /// The channels or the patterns, with their numbers of subscribers.
+    pub(super) fn counts(&self, is_pattern: bool) -> impl ExactSizeIterator<Item = (&Bytes, usize)> {
+        let all = if is_pattern { &self.patterns } else { &self.channels };
+        all.iter().map(|(name, connections)| (name, connections.len()))
+    }
+
+    /// The subscribers of a channel, without patterns.
+    pub(super) fn count(&self, channel: &[u8]) -> usize {
+        self.channels.get(channel).map_or(0, Connections::len)
+    }
+
+    /// How many deliveries a message on this channel has.
+    pub(super) fn receivers(&self, channel: &[u8]) -> usize {
+        self.shared_counts.receivers(channel)
+    }
+
+    /// The numbers of subscribers, which stay up to date.
+    pub(super) fn shared_counts(&self) -> SubscriberCounts {
+        self.shared_counts.clone()
+    }
+
+    /// All connections that have a subscription.
+    pub(super) fn connections(&self) -> BTreeSet<u64> {
+        let all = self.channels.values().chain(self.patterns.values());
+        all.flat_map(Connections::keys).copied().collect()
+    }
+
+    /// Begins a subscription. `since`: what the node has applied.
+    pub(super) fn add(&mut self, connection: u64, channel: &Channel, since: Position) {
+        if self.is_empty() {
+            self.position = since;
+        }
+        let connections = self.of_kind(channel).entry(channel.name.clone()).or_default();
+        connections.insert(connection, since);
+        let count = connections.len();
+        self.shared_counts.set(&channel.name, channel.is_pattern, count);
+        if count == 1 {
+            self.keyspace_channels += usize::from(channel.is_keyspace());
+            self.lock_channels
+                .extend(channel.is_of_locks().then(|| channel.clone()));
+        }
+    }
+
+    /// Ends a subscription that was added.
+    pub(super) fn remove(&mut self, connection: u64, channel: &Channel) {
+        let Some(connections) = self.of_kind(channel).get_mut(&channel.name) else {
+            return;
+        };
+        connections.remove(&connection);
+        let count = connections.len();
+        self.shared_counts.set(&channel.name, channel.is_pattern, count);
+        if count == 0 {
+            self.of_kind(channel).remove(&channel.name);
+            self.keyspace_channels -= usize::from(channel.is_keyspace());
+            self.lock_channels.remove(channel);
+        }
+    }
+
+    fn of_kind(&mut self, channel: &Channel) -> &mut BTreeMap<Bytes, Connections> {
+        match channel.is_pattern {
+            true => &mut self.patterns,
+            false => &mut self.channels,
+        }
+    }
+
+    /// Takes the messages for a connection.
+    pub(super) fn take(&mut self, connection: u64) -> Vec<Delivery> {
+        self.inboxes.remove(&connection).unwrap_or_default()
+    }
+
+    /// Whether the state may have messages that were not delivered.
+    pub(super) fn is_behind(&self, state: &State) -> bool {
+        !self.is_empty() && self.position != Position::of(state)
+    }
+
+    /// Distributes the next messages, and returns the connections that must [`take`](Self::take) some.
+    pub(super) fn advance(&mut self, state: &State) -> Result<Vec<u64>, Gap> {
+        if !self.is_behind(state) {
+            return Ok(Vec::new());
+        }
+        if self.keyspace_channels == 0 && self.lock_channels.is_empty() {
+            self.position.revision = state.revision();
+        }
+        let lists = (
+            state.notices_after(self.position.slot),
+            state.changes_after(self.position.revision),
+        );
+        let (Some(notices), Some(changes)) = lists else {
+            self.position = Position::of(state);
+            return Err(Gap);
+        };
+        let (mut notices, mut changes) = (notices.peekable(), changes.peekable());
+        let (has_publish, mut previous) = (super::has_programs(state.version()), None);
+        self.work = 0;
+        loop {
+            let is_tired = self.work > TURN_WORK_MAX;
+            let before = notices.peek().map_or(u64::MAX, |notice| notice.revision);
+            if let Some(change) = changes.next_if(|change| change.revision() <= before) {
+                if is_tired && change.revision() > self.position.revision && self.ends_slot(notices.peek()) {
+                    break;
+                }
+                self.position.revision = change.revision();
+                self.on_change(change, has_publish);
+            } else if let Some(notice) = notices.next() {
+                if is_tired && notice.slot > self.position.slot {
+                    break;
+                }
+                self.position.slot = notice.slot;
+                self.on_notice(notice, previous.replace(notice));
+            } else {
+                self.position = Position::of(state);
+                break;
+            }
+        }
+        Ok(self.inboxes.keys().copied().collect())
+    }
+
+    /// Whether all notices of the last slot were delivered. The programs of one entry have different revisions.
+    fn ends_slot(&self, next: Option<&&Notice>) -> bool {
+        next.is_none_or(|next| next.slot > self.position.slot)
+    }
+
+    fn on_change(&mut self, change: &Recorded, has_publish: bool) {
+        let is_new = |since: &Position| change.revision() > since.revision;
+        self.work += 1;
+        let event = match change.value() {
+            _ if change.has_expired() => Event::EXPIRED,
+            _ if change.is_by_program() => return, // it has notices
+            Some(_) => Event::SET,
+            None => Event::DEL,
+        };
+        self.notify(event, change.key(), &is_new);
+        if !has_publish && event != Event::SET {
+            let release = |lock: &Channel| Some((lock.clone(), lock.release_channel(change.key())?));
+            for (lock, channel) in self.lock_channels.iter().filter_map(release).collect::<Vec<_>>() {
+                self.deliver(&lock, &channel, &Bytes::copy_from_slice(change.key()), &is_new);
+            }
+        }
+    }
+
+    fn on_notice(&mut self, notice: &Notice, previous: Option<&Notice>) {
+        let is_new = |since: &Position| notice.slot > since.slot;
+        self.work += 1;
+        let (key, code) = match &notice.what {
+            What::Message { channel, message } => return self.publish(channel, message, &is_new),
+            What::Event { key, code } => (key, *code),
+        };
+        let Some(event) = event_of(code) else { return };
+        if self.flags.is_some() {
+            return self.notify(event, key, &is_new);
+        }
+        // SET with a TTL has two events, but was always one `set`.
+        let follows_set = |previous: &Notice| match &previous.what {
+            What::Event { key: other, code } => other == key && event_of(*code) == Some(Event::SET),
+            What::Message { .. } => false,
+        };
+        let is_same_program = |previous: &&Notice| previous.revision == notice.revision;
+        if event.name != "expire" || !previous.filter(is_same_program).is_some_and(follows_set) {
+            self.notify(event.simplified(), key, &is_new);
+        }
+    }
+
+    fn notify(&mut self, event: Event, key: &[u8], is_new: &dyn Fn(&Position) -> bool) {
+        if self.keyspace_channels > 0 {
+            let messages = self.flags.unwrap_or(Flags::DEFAULT).messages(event, key);
+            for (channel, message) in messages.iter().flatten() {
+                self.publish(channel, message, is_new);
+            }
+        }
+    }
+
+    fn publish(&mut self, channel: &Bytes, message: &Bytes, is_new: &dyn Fn(&Position) -> bool) {
+        self.work += self.patterns.len();
+        let matching = self
+            .patterns
+            .keys()
+            .filter(|pattern| synod_redis::glob::matches(pattern, channel));
+        let matching: Vec<Bytes> = matching.cloned().collect();
+        let subscriptions = matching.into_iter().map(|name| (true, name));
+        for (is_pattern, name) in std::iter::once((false, channel.clone())).chain(subscriptions) {
+            self.deliver(&Channel { is_pattern, name }, channel, message, is_new);
+        }
+    }
+
+    fn deliver(&mut self, to: &Channel, channel: &Bytes, message: &Bytes, is_new: &dyn Fn(&Position) -> bool) {
+        let all = if to.is_pattern { &self.patterns } else { &self.channels };
+        for (connection, _) in all
+            .get(&to.name)
+            .into_iter()
+            .flatten()
+            .filter(|(_, since)| is_new(since))
+        {
+            self.work += 1 + message.len() / BYTES_PER_WORK;
+            self.inboxes.entry(*connection).or_default().push(Delivery {
+                pattern: to.is_pattern.then(|| to.name.clone()),
+                channel: channel.clone(),
+                message: message.clone(),
+            });
+        }
+    }
+}
+
+/// `None`: a later build has written this code.
+fn event_of(code: u8) -> Option<Event> {
+    let event = synod_redis::event::Event::from_code(code)?;
+    Some(Event {
+        name: event.name(),
+        class: event.class(),
+    })
+}

@@ -1,0 +1,287 @@
+//! The blocked commands of all connections of a node: which of them should try again, and when.
+//!
+//! Waiting is local and writes nothing. When a key changes, the node runs the commands that wait for it on a scratch
+//! copy of its state, oldest first. Each command that succeeds there makes an *attempt*: its connection sends it to the
+//! leader, which decides. Attempts that this node has not applied yet run on the scratch copy first, so that one
+//! element wakes one waiter.
+//!
+//! Not here: the attempt and the timeout (`session::blocking`).
+
+use bytes::Bytes;
+use std::collections::{BTreeMap, BTreeSet};
+use synod_engine::kv::State;
+use synod_engine::program::{Value, View};
+use synod_redis::Executor;
+use synod_redis::layout::Kind;
+use synod_redis::program::{Outcome, Program};
+
+/// A blocking command.
+#[derive(Clone, Debug)]
+pub(super) struct Command {
+    /// Its one unit, without a user.
+    pub(super) program: Program,
+    /// The stored keys that it names.
+    pub(super) keys: Vec<Bytes>,
+    /// Only a key of this kind can end its wait. `None`: any change can, as deleting a stream ends XREADGROUP.
+    pub(super) kind: Option<Kind>,
+}
+
+/// What a waiter must do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// Send its command.
+    Attempt,
+    /// The trial that it asked for has found nothing.
+    Empty,
+}
+
+/// A trial that runs even if no key changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Trial {
+    /// The first one, which also finds errors in the command.
+    First,
+    /// Once this node has applied a revision at which an attempt found nothing.
+    After(u64),
+    /// The last one, at the timeout. It ignores other attempts, which may never be chosen.
+    Last,
+}
+
+#[derive(Debug)]
+struct Waiter {
+    connection: u64,
+    command: Command,
+}
+
+#[derive(Debug)]
+struct Attempt {
+    command: Command,
+    /// It has ended, and counts until this node has applied this revision.
+    ends_at: Option<u64>,
+}
+
+/// All waiters. Each has a *ticket*, and older ones have lower tickets.
+#[derive(Debug, Default)]
+pub(super) struct Waiters {
+    waiting: BTreeMap<u64, Waiter>,
+    /// The tickets in `waiting`, by their keys.
+    by_key: BTreeMap<Bytes, BTreeSet<u64>>,
+    trials: BTreeMap<u64, Trial>,
+    attempts: BTreeMap<u64, Attempt>,
+    /// By connection, until it takes its verdict.
+    verdicts: BTreeMap<u64, Verdict>,
+    /// Keys whose waiters must be tried.
+    changed: BTreeSet<Bytes>,
+    /// The changes up to this revision were seen.
+    revision: u64,
+    tickets: u64,
+}
+
+/// The trials of one turn.
+struct Scratch<'a> {
+    view: &'a mut dyn View,
+    executor: &'a mut Executor,
+    /// The attempts that have run on `view`.
+    replayed: BTreeSet<u64>,
+}
+
+impl Waiters {
+    pub(super) fn next_ticket(&mut self) -> u64 {
+        self.tickets += 1;
+        self.tickets
+    }
+
+    /// Lets a command wait under its ticket.
+    pub(super) fn wait(&mut self, ticket: u64, connection: u64, command: Command, trial: Trial) {
+        self.end_attempt(ticket, 0);
+        for key in &command.keys {
+            self.by_key.entry(key.clone()).or_default().insert(ticket);
+        }
+        self.waiting.insert(ticket, Waiter { connection, command });
+        self.trials.insert(ticket, trial);
+    }
+
+    /// Stops trying a command. Returns it, unless it has an attempt.
+    pub(super) fn remove(&mut self, ticket: u64) -> Option<Command> {
+        let Waiter { connection, command } = self.waiting.remove(&ticket)?;
+        self.trials.remove(&ticket);
+        self.verdicts.remove(&connection);
+        for key in &command.keys {
+            if self
+                .by_key
+                .get_mut(key)
+                .is_some_and(|tickets| tickets.remove(&ticket) && tickets.is_empty())
+            {
+                self.by_key.remove(key);
+            }
+        }
+        Some(command)
+    }
+
+    /// An attempt has ended. `revision`: that of its effects, or 0.
+    pub(super) fn end_attempt(&mut self, ticket: u64, revision: u64) {
+        if let Some(attempt) = self.attempts.get_mut(&ticket) {
+            attempt.ends_at = Some(revision);
+        }
+    }
+
+    pub(super) fn take_verdict(&mut self, connection: u64) -> Option<Verdict> {
+        self.verdicts.remove(&connection)
+    }
+
+    /// Whether [`Waiters::advance`] has something to do.
+    pub(super) fn is_due(&self, state: &State) -> bool {
+        let revision = state.revision();
+        let has_ended = |attempt: &Attempt| attempt.ends_at.is_some_and(|end| end <= revision);
+        !self.changed.is_empty()
+            || !self.waiting.is_empty() && self.revision != revision
+            || self.trials.values().any(|trial| trial.is_due(revision))
+            || self.attempts.values().any(has_ended)
+    }
+
+    /// Tries the waiters that may succeed now. `view` is a scratch copy of `state`. Returns the connections that have a
+    /// verdict.
+    pub(super) fn advance(&mut self, state: &State, view: &mut dyn View, executor: &mut Executor) -> Vec<u64> {
+        self.note_changes(state);
+        let mut scratch = Scratch {
+            view,
+            executor,
+            replayed: BTreeSet::new(),
+        };
+        let due = self.trials.iter().filter(|(_, trial)| trial.is_due(state.revision()));
+        let (last, others): (Vec<_>, Vec<_>) = due
+            .map(|(ticket, trial)| (*ticket, *trial))
+            .partition(|(_, trial)| *trial == Trial::Last);
+        for (ticket, trial) in last {
+            self.try_waiter(ticket, Some(trial), &mut scratch);
+        }
+        while let Some(key) = self.changed.pop_first() {
+            if !self.try_key(&key, &mut scratch) {
+                self.changed.insert(key);
+                break;
+            }
+        }
+        for (ticket, trial) in others {
+            self.try_waiter(ticket, Some(trial), &mut scratch);
+        }
+        self.verdicts.keys().copied().collect()
+    }
+
+    fn note_changes(&mut self, state: &State) {
+        let (seen, revision) = (
+            std::mem::replace(&mut self.revision, state.revision()),
+            state.revision(),
+        );
+        let (by_key, changed) = (&self.by_key, &mut self.changed);
+        let awaited = |key: &[u8]| by_key.get_key_value(key).map(|(key, _)| key.clone());
+        self.attempts.retain(|_, attempt| {
+            let has_ended = attempt.ends_at.is_some_and(|end| end <= revision);
+            changed.extend(
+                attempt
+                    .command
+                    .keys
+                    .iter()
+                    .filter(|_| has_ended)
+                    .filter_map(|key| awaited(key)),
+            );
+            !has_ended
+        });
+        // A waiter that has had no trial yet needs no earlier change.
+        if self.waiting.len() > self.trials.len() {
+            match state.changes_after(seen) {
+                Some(changes) => changed.extend(changes.filter_map(|change| awaited(change.key()))),
+                None => changed.extend(by_key.keys().cloned()),
+            }
+        }
+    }
+
+    /// Returns `false` if the turn has no time left.
+    fn try_key(&mut self, key: &Bytes, scratch: &mut Scratch<'_>) -> bool {
+        let mut after = 0;
+        while let Some(ticket) = self
+            .by_key
+            .get(key)
+            .and_then(|tickets| tickets.range(after..).next().copied())
+        {
+            after = ticket + 1;
+            if !self.trials.contains_key(&ticket) && !self.try_waiter(ticket, None, scratch) {
+                return false;
+            }
+            // An empty queue has nothing for the others.
+            let waits_for_kind = self
+                .waiting
+                .get(&ticket)
+                .is_some_and(|waiter| waiter.command.kind.is_some_and(|kind| kind != Kind::Stream));
+            if waits_for_kind && scratch.kind_of(key) == Some(None) {
+                break;
+            }
+        }
+        true
+    }
+
+    /// Returns `false` if the turn has no time left.
+    fn try_waiter(&mut self, ticket: u64, trial: Option<Trial>, scratch: &mut Scratch<'_>) -> bool {
+        let Some(Waiter { connection, command }) = self.waiting.get(&ticket) else {
+            return true;
+        };
+        let connection = *connection;
+        if trial != Some(Trial::Last) {
+            scratch.replay(&self.attempts);
+        }
+        let Some(succeeds) = scratch.succeeds(command, trial == Some(Trial::First)) else {
+            return false;
+        };
+        self.trials.remove(&ticket);
+        if succeeds && let Some(command) = self.remove(ticket) {
+            scratch.replayed.insert(ticket);
+            self.attempts.insert(ticket, Attempt { command, ends_at: None });
+            self.verdicts.insert(connection, Verdict::Attempt);
+        } else if trial.is_some() {
+            self.verdicts.insert(connection, Verdict::Empty);
+        }
+        true
+    }
+}
+
+impl Trial {
+    fn is_due(self, revision: u64) -> bool {
+        !matches!(self, Trial::After(needed) if needed > revision)
+    }
+}
+
+impl Scratch<'_> {
+    fn replay(&mut self, attempts: &BTreeMap<u64, Attempt>) {
+        if self.replayed.len() == attempts.len() {
+            return;
+        }
+        for (ticket, attempt) in attempts {
+            if self.replayed.insert(*ticket) {
+                self.executor.run_program(&attempt.command.program, self.view);
+            }
+        }
+    }
+
+    /// The tag of a key, which is 0 for a string. The outer `None`: the turn has no time left.
+    fn kind_of(&mut self, key: &[u8]) -> Option<Option<u8>> {
+        self.view.begin_unit().ok()?;
+        let kind = self.view.get(key).ok().map(|found| {
+            found.map(|found| match found.value {
+                Value::String(_) => 0,
+                Value::Collection { kind, .. } => kind,
+            })
+        });
+        self.view.undo_unit();
+        kind
+    }
+
+    /// Whether a command ends without waiting. `None`: the turn has no time left.
+    fn succeeds(&mut self, command: &Command, is_first: bool) -> Option<bool> {
+        if let Some(wanted) = command.kind.filter(|_| !is_first) {
+            let kinds: Option<Vec<_>> = command.keys.iter().map(|key| self.kind_of(key)).collect();
+            if !kinds?.contains(&Some(wanted as u8)) {
+                return Some(false);
+            }
+        }
+        let outcome = self.executor.run_program(&command.program, self.view).pop()?;
+        Some(!matches!(outcome, Outcome::Blocked(_)))
+    }
+}

@@ -1,0 +1,41 @@
+//! How many subscribers a node has. The gateway keeps the numbers up to date, and PUBLISH reads them.
+
+use crate::glob;
+use bytes::Bytes;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+/// The numbers of subscribers of channels and patterns. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub struct SubscriberCounts(Rc<RefCell<Counts>>);
+
+#[derive(Debug, Default)]
+struct Counts {
+    channels: BTreeMap<Bytes, usize>,
+    patterns: BTreeMap<Bytes, usize>,
+}
+
+impl SubscriberCounts {
+    /// Sets the number for a channel or a pattern.
+    pub fn set(&self, name: &Bytes, is_pattern: bool, count: usize) {
+        let Counts { channels, patterns } = &mut *self.0.borrow_mut();
+        let counts = if is_pattern { patterns } else { channels };
+        match count {
+            0 => counts.remove(name),
+            _ => counts.insert(name.clone(), count),
+        };
+    }
+
+    /// The number of patterns, each of which [`SubscriberCounts::receivers`] must match.
+    pub fn patterns(&self) -> usize {
+        self.0.borrow().patterns.len()
+    }
+
+    /// How many subscriptions get a message on this channel.
+    pub fn receivers(&self, channel: &[u8]) -> usize {
+        let Counts { channels, patterns } = &*self.0.borrow();
+        let matching = patterns.iter().filter(|(pattern, _)| glob::matches(pattern, channel));
+        matching.map(|(_, count)| count).chain(channels.get(channel)).sum()
+    }
+}
