@@ -429,6 +429,7 @@ fn a_load_replaces_its_key_and_continues_only_its_own_collection() {
             key,
             kind,
             is_first,
+            if_absent: false,
             ttl: Ttl::After(70),
             elements,
         }))

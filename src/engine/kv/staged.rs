@@ -9,6 +9,7 @@
 use super::actions::Clock;
 use super::collection::Collection;
 use super::command::VALUE_BYTES_MAX;
+use super::command::{Answer, Previous, Versioned};
 use super::draft::{self, Content, Draft, Drafts};
 use super::effect::Effects;
 use super::elements::Load;
@@ -67,13 +68,28 @@ impl Store {
         latest
     }
 
-    /// Whether `load` changes its key. It does not if it continues a collection that is gone.
-    pub(super) fn takes_load(&self, load: &Load<impl AsRef<[u8]>>) -> bool {
-        let present = self.get(load.key.as_ref()).and_then(Stored::collection);
-        load.is_first || present.is_some_and(|collection| collection.kind() == load.kind)
+    /// The answer to `load`. Only [`Answer::Written`] means that it changes its key.
+    pub(super) fn decide_load(&self, load: &Load<impl AsRef<[u8]>>) -> Answer {
+        let present = self.get(load.key.as_ref());
+        let is_continued = present
+            .and_then(Stored::collection)
+            .is_some_and(|collection| collection.kind() == load.kind);
+        match present {
+            Some(stored) if load.is_first && load.if_absent => Answer::Exists {
+                current: Versioned {
+                    value: bytes::Bytes::new(),
+                    created: stored.created(),
+                    version: stored.version(),
+                },
+            },
+            _ if load.is_first || is_continued => Answer::Written {
+                previous: Previous::NotAsked,
+            },
+            _ => Answer::NotFound,
+        }
     }
 
-    /// Applies a load that the store [takes](Store::takes_load).
+    /// Applies a load that [`Store::decide_load`] has accepted.
     pub(super) fn commit_load(&mut self, load: &Load<impl AsRef<[u8]>>, clock: Clock) {
         let key = load.key.as_ref();
         let kept = self.get(key).and_then(|stored| stored.found().deadline);

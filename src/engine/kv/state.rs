@@ -18,9 +18,7 @@ use super::actions::{Changes, Clock};
 use super::changes::Recorded;
 use super::clients::Clients;
 use super::collection::Collection;
-use super::command::{
-    Answer, Applied, Command, Done, EntryContent, Op, Previous, Refusal, SessionRef, Stamp, Versioned, Writer,
-};
+use super::command::{Answer, Applied, Command, Done, EntryContent, Op, Refusal, SessionRef, Stamp, Versioned, Writer};
 use super::digest::{self, DataParts, Digest, content_of};
 use super::effect::Effects;
 use super::elements::Load;
@@ -730,13 +728,10 @@ impl State {
         };
         let decided = match &command.op {
             Op::Settle => Ok((Answer::Never, Effect::One(Change::Nothing))),
-            Op::Load(load) if self.store.takes_load(load) => Ok((
-                Answer::Written {
-                    previous: Previous::NotAsked,
-                },
-                Effect::Load(load),
-            )),
-            Op::Load(_) => Ok((Answer::NotFound, Effect::One(Change::Nothing))),
+            Op::Load(load) => Ok(match self.store.decide_load(load) {
+                written @ Answer::Written { .. } => (written, Effect::Load(load)),
+                other => (other, Effect::One(Change::Nothing)),
+            }),
             Op::Txn(txn) => {
                 let decided = self.store.decide_txn(txn, clock);
                 decided.map(|(answer, changes)| (Answer::Txn(answer), Effect::Many(changes)))

@@ -73,6 +73,7 @@ fn next_write(last: Option<&Op>) -> Option<Op> {
             key,
             kind: 1,
             is_first: true,
+            if_absent: false,
             ttl: Ttl::Never,
             elements: Vec::new(),
         })),

@@ -20,6 +20,9 @@ pub struct Load<B = Bytes> {
     /// Whether a new collection replaces the key. Otherwise the key must hold a collection of this kind, or the answer is
     /// [`Answer::NotFound`](super::Answer::NotFound).
     pub is_first: bool,
+    /// With `is_first`: an existing key is kept, and the answer is [`Answer::Exists`](super::Answer::Exists) with an empty
+    /// value.
+    pub if_absent: bool,
     /// When the key expires.
     pub ttl: Ttl,
     /// Subkeys and their values, in any order.

@@ -12,13 +12,14 @@ const LENGTHS_BYTES: usize = 4 + 4;
 /// Bytes of the fields in a command.
 pub(super) fn load_bytes(load: &Load) -> usize {
     let elements = LENGTHS_BYTES * load.elements.len() + elements_bytes(&load.elements);
-    2 + load.key.len() + 1 + 1 + ttl_bytes(load.ttl) + 4 + elements
+    2 + load.key.len() + 1 + 1 + 1 + ttl_bytes(load.ttl) + 4 + elements
 }
 
 pub(super) fn put_load(load: &Load, out: &mut Writer<'_>) {
     put_key(&load.key, out);
     out.u8(load.kind);
     out.flag(load.is_first);
+    out.flag(load.if_absent);
     put_ttl(load.ttl, out);
     put_elements(&load.elements, out);
 }
@@ -28,6 +29,7 @@ pub(super) fn take_load<'a, B: ByteString<'a>>(from: &mut Reader<'a>) -> Result<
         key: take_key(from)?,
         kind: from.u8("kind")?,
         is_first: from.flag("first")?,
+        if_absent: from.flag("if absent")?,
         ttl: take_ttl(from)?,
         elements: take_elements(from)?,
     })
