@@ -568,7 +568,7 @@ pub const LESSONS: [Lesson; 29] = [
         look: "A node that does not hear the leader asks for pre-votes. The others hear the leader and refuse. The \
                node asks again, endlessly and without a pause.",
         shows: "backoff",
-        seed: 8,
+        seed: 18,
         seeds: 150,
         nodes: 3,
         faults: &[Fault::CutOneWay],
