@@ -127,6 +127,9 @@ pub(super) fn notes(status: &Value) -> Vec<String> {
     if status["voter"] == false {
         notes.push(format!("does not vote: {}", cell(&status["voter_reason"])));
     }
+    if status["disk_stalled"] == true {
+        notes.push("waits for its disk".into());
+    }
     if status["faults"].as_array().is_some_and(|faults| !faults.is_empty()) {
         notes.push(format!("faults: {}", cell(&status["faults"])));
     }

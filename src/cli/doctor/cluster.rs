@@ -113,6 +113,14 @@ fn state(node: &Facts) -> Vec<Finding> {
             false => Finding::change("votes", text, "keep the other nodes up: it recovers by itself"),
         });
     }
+    if status["disk_stalled"] == true {
+        let text = "a sync of its log has run for an election timeout, so it cannot vote";
+        findings.push(Finding::change(
+            "votes",
+            text,
+            "check its disk, and keep the other nodes up",
+        ));
+    }
     let advice = "check the disk, and do not restart the node until a majority of the others is healthy";
     let damage = verify::damage(status).into_iter();
     findings.extend(damage.map(|found| Finding::change("data", format!("it reports damage: {found}"), advice)));

@@ -221,6 +221,8 @@ pub enum Note {
     WaitsFor { nodes: Vec<NodeId> },
     /// The newest configuration that this node has heard of does not list it.
     Removed { config: u64 },
+    /// A sync of the log has not ended for a long time.
+    DiskHangs,
     /// This node lost its durable state, and must not vote.
     LostMemory { reason: String },
     /// A new leader has advanced log time by the time in which no leader did.
@@ -430,6 +432,7 @@ impl Note {
         match self {
             Note::Paxos(note) => note.is_alarm(),
             Note::LostMemory { .. }
+            | Note::DiskHangs
             | Note::WaitsForMemory { .. }
             | Note::SnapshotPutOff { .. }
             | Note::SnapshotRefused { .. }
@@ -460,6 +463,10 @@ impl fmt::Display for Note {
             Note::Removed { config } => write!(
                 f,
                 "not a member in configuration {config}: refuses clients, and keeps its data"
+            ),
+            Note::DiskHangs => write!(
+                f,
+                "records have waited over a second for the disk: this node cannot vote until they are synced"
             ),
             Note::LostMemory { reason } => write!(f, "must not vote: {reason}"),
             Note::CountedDowntime { span } => write!(f, "downtime counts towards TTLs, ms={}", span.as_millis()),

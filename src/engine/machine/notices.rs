@@ -10,11 +10,15 @@ use synod_paxos::{NodeId, Replica};
 /// A recovery that makes no progress for this long may need an operator. A notice then explains what to do.
 const STUCK_AFTER: Duration = Duration::from_secs(5);
 
+/// A stalled sync is logged after this further time, so that a disk that is merely very slow does not fill the log.
+const HANGS_AFTER: Duration = Duration::from_secs(1);
+
 /// What was last reported.
 #[derive(Debug, Default)]
 pub(super) struct Notices {
     is_founded: bool,
     is_removed: bool,
+    disk_hangs: bool,
     /// Nodes that this one waited for to be founded.
     waits_for: Vec<NodeId>,
     recovery: Option<Progress>,
@@ -35,6 +39,9 @@ impl Notices {
     pub(super) fn update(&mut self, now: Time, replica: &Replica, identity: &Identity, effects: &mut Vec<Effect>) {
         self.report_founding(identity, effects);
         self.report_recovery(now, replica, identity, effects);
+        if !std::mem::replace(&mut self.disk_hangs, replica.is_stalled(now - HANGS_AFTER)) && self.disk_hangs {
+            effects.push(Effect::Note(Note::DiskHangs));
+        }
         if !std::mem::replace(&mut self.is_removed, !identity.is_member()) && self.is_removed {
             let config = identity.newest_config().number;
             effects.push(Effect::Note(Note::Removed { config }));

@@ -98,6 +98,7 @@ impl Machine {
         if !members.contains(from) {
             self.replica.note_clock_of(from, progress.clock_ms);
         }
+        self.replica.note_stalled(from, progress.is_stalled);
         let (chosen, timeout) = (self.replica.learner().chosen_upto(), self.settings.election_timeout);
         self.reports.note_chosen(now, chosen, timeout);
         let is_healthy =

@@ -84,6 +84,8 @@ pub struct Status {
     pub diverged_reason: String,
     /// `false` only by fault injection.
     pub acceptor_up: bool,
+    /// Whether a sync of its log has run for an election timeout.
+    pub disk_stalled: bool,
     /// Leader: whether it heard a quorum within the election timeout. Other nodes: whether they heard the leader.
     pub has_quorum: bool,
     /// Slots that this leader proposed and that are not yet chosen.
@@ -166,6 +168,7 @@ impl Machine {
             },
             diverged_reason: self.diverged_reason(),
             acceptor_up: replica.acceptor().is_some(),
+            disk_stalled: replica.is_stalled(now),
             has_quorum: self.has_quorum(now),
             open_slots,
             open_bytes,

@@ -21,6 +21,9 @@ impl<F: Files> Turn<F> {
     pub fn finish(&mut self, env: &mut impl Environment<F::File>) -> Result<(), Fatal> {
         self.finish_repair(env)?;
         let last = self.records.last();
+        if self.machine.replica().is_stalled(env.now()) {
+            log::warn!("delaying shutdown until the disk finishes a sync; a second signal ends the process at once");
+        }
         if let Some(synced) = self.end_sync(true, env)? {
             self.step_now(synced, env)?;
         }

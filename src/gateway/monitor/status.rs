@@ -72,6 +72,7 @@ pub fn json(
         "diverged_reason": status.diverged_reason,
         "damage": damage(storage.damage.findings()),
         "acceptor_up": status.acceptor_up,
+        "disk_stalled": status.disk_stalled,
         "has_quorum": status.has_quorum,
         "open_slots": status.open_slots,
         "open_bytes": status.open_bytes,

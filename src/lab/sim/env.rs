@@ -528,6 +528,7 @@ impl SimEnvironment {
             Note::Founded { .. } => "founded",
             Note::WaitsFor { .. } => "waits to be founded",
             Note::Removed { .. } => "is no member",
+            Note::DiskHangs => "waits for its disk",
             Note::LostMemory { .. } => "knows that memory is lost",
             Note::CountedDowntime { .. } => "counts downtime",
             Note::SnapshotTaken { .. } => "takes a snapshot",

@@ -363,7 +363,8 @@ impl Replica {
         if is_from_leader {
             self.grants.release(ballot);
         }
-        if is_from_leader && self.votes() && !self.is_installing() && matches!(self.proposer, Proposer::Follower) {
+        let can_campaign = self.votes() && !self.is_installing() && !self.is_stalled(now);
+        if is_from_leader && can_campaign && matches!(self.proposer, Proposer::Follower) {
             self.campaign(now, false, out);
         }
     }

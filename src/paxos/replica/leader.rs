@@ -57,6 +57,8 @@ pub struct PeerProgress {
     pub heard_at: Time,
     /// Bytes of proposed entries that `free_bytes` already accounts for.
     counted_bytes: u64,
+    /// It would not campaign (`stalled-node-does-not-campaign`).
+    is_stalled: bool,
 }
 
 /// The bytes that a leader has proposed. A follower reports its free space only with heartbeat answers. In between,
@@ -451,6 +453,7 @@ impl Replica {
             free_bytes: ack.free_bytes,
             heard_at: now,
             counted_bytes: leader.proposed.counted_bytes(),
+            ..*peer
         };
         self.note_clock_of(from, ack.clock_ms);
         self.renew_lease();
@@ -634,6 +637,15 @@ impl Replica {
         }
     }
 
+    /// Takes whether a follower has reported a stalled sync. Its heartbeat answers do not show that.
+    pub fn note_stalled(&mut self, node: NodeId, is_stalled: bool) {
+        if let Proposer::Leader(leader) = &mut self.proposer
+            && let Some(peer) = leader.peers.get_mut(&node)
+        {
+            peer.is_stalled = is_stalled;
+        }
+    }
+
     /// Hands leadership to the follower that knows most and answered lately, and steps down. `None` if there is none,
     /// or if this node does not lead.
     pub fn hand_over(&mut self, now: Time, out: &mut Outbox) -> Option<NodeId> {
@@ -648,7 +660,7 @@ impl Replica {
         let fresh = leader
             .peers
             .iter()
-            .filter(|(_, peer)| peer.heard_at >= since && peer.free_bytes >= free_bytes_min);
+            .filter(|(_, peer)| peer.heard_at >= since && peer.free_bytes >= free_bytes_min && !peer.is_stalled);
         let (to, _) = fresh.max_by_key(|(node, peer)| (peer.chosen_upto, std::cmp::Reverse(**node)))?;
         let to = *to;
         self.hand_over_to(now, to, out);

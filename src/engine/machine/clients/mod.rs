@@ -488,7 +488,8 @@ fn command(request: Request) -> Command {
     }
 }
 
-/// Whether `leader` answers read index requests, and this node may use them.
+/// Whether `leader` answers read index requests, and this node may use them. A backlogged node takes no entries, and
+/// would never reach the index.
 fn has_read_index(leader: NodeId, agreement: &Agreement<'_>) -> bool {
-    agreement.identity.both_know(leader, FEATURE_READ_POSITIONS)
+    agreement.identity.both_know(leader, FEATURE_READ_POSITIONS) && !agreement.is_backlogged
 }

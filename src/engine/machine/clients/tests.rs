@@ -24,6 +24,7 @@ struct Node {
     role: Role,
     leader: Option<NodeId>,
     confirmed_round: u64,
+    is_backlogged: bool,
     effects: Vec<Effect>,
     out: Outbox,
     requests: u64,
@@ -48,6 +49,7 @@ impl Node {
             role,
             leader: Some(leader),
             confirmed_round: 0,
+            is_backlogged: false,
             effects: Vec::new(),
             out: Outbox::default(),
             requests: 0,
@@ -62,7 +64,7 @@ impl Node {
 
     fn with<T>(&mut self, call: impl FnOnce(&mut Clients, &Agreement<'_>, &mut Vec<Effect>) -> T) -> T {
         let agreement = Agreement {
-            is_backlogged: false,
+            is_backlogged: self.is_backlogged,
             role: self.role,
             leader: self.leader,
             chosen_upto: self.state.applied(),
@@ -166,6 +168,18 @@ fn a_follower_forwards_a_write_and_reads_at_the_index_that_the_leader_sends() {
     node.clients.reads.on_read_index(ask, Slot::ZERO, None);
     let outcomes = answer(&mut node);
     assert!(matches!(outcomes[..], [Outcome::Done(Served::Done(_))]), "{outcomes:?}");
+}
+
+#[test]
+fn a_backlogged_follower_forwards_reads() {
+    let mut node = Node::new(Role::Follower, PEER, true);
+    node.is_backlogged = true;
+    node.request(client(1), get());
+    assert!(
+        matches!(node.effects[..], [Effect::Forward { to: PEER, .. }]),
+        "{:?}",
+        node.effects
+    );
 }
 
 #[test]

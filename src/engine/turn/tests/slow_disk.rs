@@ -193,7 +193,8 @@ fn a_node_whose_sync_hangs_takes_a_bounded_backlog_and_does_not_campaign() {
     while env.now < Time::from_millis(3_000) {
         turn.run(&mut env).unwrap();
     }
-    assert!(turn.machine().replica().is_stalled(env.now));
+    assert!(turn.machine().status(env.now).disk_stalled);
+    assert_eq!(env.lines.iter().filter(|line| line.contains("for the disk")).count(), 1);
     assert!(
         !env.lines.iter().any(|line| line.contains("PREVOTE")),
         "{:?}",
