@@ -373,18 +373,50 @@ impl Explainer<'_> {
             part(Some(proposed_us), synced_us, &|took| self.sync(voter, &took));
         } else {
             let accepted_us = self.when(voter, Stage::AcceptReceived);
-            part(Some(proposed_us), accepted_us, &|took| {
-                self.way("ACCEPT", leader, voter, &took)
-            });
             part(accepted_us, synced_us, &|took| self.sync(voter, &took));
-            part(synced_us, Some(chosen_us), &|took| {
-                self.way("ACCEPTED", voter, leader, &took)
-            });
+            for (kind, from, to, sent_us, received_us) in [
+                ("ACCEPT", leader, voter, Some(proposed_us), accepted_us),
+                ("ACCEPTED", voter, leader, synced_us, Some(chosen_us)),
+            ] {
+                let times = sent_us.zip(received_us);
+                let unread_us = times.and_then(|times| self.unread_since(from, to, times));
+                part(sent_us, unread_us.or(received_us), &|took| {
+                    self.way(kind, from, to, &took)
+                });
+                part(unread_us, received_us, &|took| {
+                    format!(
+                        "{kind} waited {took} for the disk of node {}, which was blocked in a sync.",
+                        to.0
+                    )
+                });
+            }
         }
         part(Some(chosen_us), Some(answered_us), &|took| {
             format!("After it was chosen, it took {took} to apply it and to answer the client.")
         });
         parts
+    }
+
+    /// Since when a message lay unread because a sync blocked the loop of its receiver. Such a sync ends just before the
+    /// message is read, and no other message is read meanwhile.
+    fn unread_since(&self, from: NodeId, to: NodeId, (sent_us, received_us): (Micros, Micros)) -> Option<Micros> {
+        let syncs = self.trace.syncs.iter().filter(|sync| sync.node == to);
+        // A request is remembered longer than the events around it.
+        let proposed_us = self.when(to, Stage::AcceptSent);
+        let own = proposed_us.zip(self.when(to, Stage::Synced));
+        let mut syncs = syncs.map(|sync| (sync.from_us, sync.to_us)).chain(own);
+        let (began_us, ended_us) = syncs.find(|(began_us, ended_us)| {
+            *ended_us <= received_us && (received_us - ended_us).saturating_mul(PART_MIN) <= ended_us - began_us
+        })?;
+        let mut reads = self.trace.messages.iter().filter(|message| message.to == to);
+        let was_reading = reads.any(|message| message.received_us.is_some_and(|at| began_us < at && at < ended_us));
+        let arrived_us = sent_us + self.round_trip_us(from, to).unwrap_or(0) / 2;
+        (!was_reading && arrived_us < ended_us).then_some(arrived_us.max(began_us))
+    }
+
+    fn round_trip_us(&self, from: NodeId, to: NodeId) -> Option<Micros> {
+        let link = self.node(from)?.links.iter().find(|link| link.to == to)?;
+        Some(link.round_trip_us? as Micros)
     }
 
     fn sync(&self, node: NodeId, took: &str) -> String {
@@ -396,12 +428,10 @@ impl Explainer<'_> {
     }
 
     fn way(&self, kind: &str, from: NodeId, to: NodeId, took: &str) -> String {
-        let links = self.node(from).into_iter().flat_map(|node| &node.links);
-        let usual = links.filter(|link| link.to == to).find_map(|link| link.round_trip_us);
-        let usual = usual.map_or(String::new(), |usual| {
+        let usual = self.round_trip_us(from, to).map_or(String::new(), |usual| {
             format!(
                 "; the fastest messages between them need {} there and back",
-                short_time(usual as Micros)
+                short_time(usual)
             )
         });
         format!("{kind} took {took} from node {} to node {}{usual}.", from.0, to.0)

@@ -83,6 +83,31 @@ fn a_slow_sync_is_named_with_its_median() {
 }
 
 #[test]
+fn a_vote_that_waits_behind_a_blocking_sync_counts_as_disk_time() {
+    let mut trace = slow_write(400_000);
+    trace.requests[0].steps[3].at_us = 401_500; // the leader's sync ends just before it reads the vote
+    trace.requests[0].steps[4].at_us = 1_600;
+    let blocked = "ACCEPTED waited 400 ms for the disk of node 1, which was blocked in a sync.";
+    assert_eq!(explain(&trace, None)[2], blocked);
+
+    // A node that reads other messages meanwhile syncs in the background.
+    trace.messages = vec![Message {
+        from: NodeId(2),
+        to: NodeId(1),
+        kind: "HEARTBEAT_ACK".into(),
+        ballot: None,
+        slot: None,
+        last_slot: None,
+        request: None,
+        sent_us: Some(1_000),
+        received_us: Some(200_000),
+        state: Delivery::Ok,
+        reason: None,
+    }];
+    assert_eq!(explain(&trace, None)[2], "ACCEPTED took 400 ms from node 2 to node 1.");
+}
+
+#[test]
 fn refused_and_unknown_writes_name_the_next_step() {
     let mut trace = slow_write(1000);
     let first = trace.requests[0].clone();
