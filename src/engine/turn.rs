@@ -37,7 +37,7 @@ use crate::storage::{Damage, Files, Storage, StorageError};
 use arrivals::is_pipelined;
 use file_work::{Read, Reads};
 use std::time::Duration;
-use synod_paxos::time::Time;
+use synod_paxos::time::{Time, earliest};
 use synod_proto::wire::{Frame, Transfer};
 use unsynced::{Unit, UnsyncedRecords};
 
@@ -295,7 +295,7 @@ impl<F: Files> Turn<F> {
             return Some(Duration::ZERO);
         }
         let files = self.file_work_at(now).filter(|_| self.syncing.is_none());
-        let next = [self.machine.deadline(), files].into_iter().flatten().min();
+        let next = earliest([self.machine.deadline(), files]);
         next.map(|at| at.since(now))
     }
 

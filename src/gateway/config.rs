@@ -90,6 +90,8 @@ pub struct Config {
     pub allow_faults: bool,
     pub acceptor_failures: Option<AcceptorFailures>,
     pub exit_with_parent: bool,
+    /// `None`: the default of [`Settings::fast_sync`].
+    pub fast_sync: Option<Duration>,
 }
 
 /// A founding member and its address.
@@ -145,6 +147,7 @@ impl Config {
             allow_faults: false,
             acceptor_failures: None,
             exit_with_parent: false,
+            fast_sync: None,
         }
     }
 
@@ -166,6 +169,7 @@ impl Config {
 
     /// The machine's settings that come from flags. The data directory provides identity, seed and starts.
     pub fn settings(&self) -> Settings {
+        let defaults = Settings::new(self.node, self.members.iter().map(|member| member.node).collect());
         Settings {
             cluster_name: self.cluster_name.clone(),
             advertise: self.advertise.clone(),
@@ -188,7 +192,8 @@ impl Config {
             addresses: (self.members.iter())
                 .map(|member| (member.node, member.address.clone()))
                 .collect(),
-            ..Settings::new(self.node, self.members.iter().map(|member| member.node).collect())
+            fast_sync: self.fast_sync.unwrap_or(defaults.fast_sync),
+            ..defaults
         }
     }
 }

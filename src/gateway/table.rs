@@ -24,8 +24,8 @@ pub(crate) struct Table {
     #[expect(clippy::disallowed_types, reason = "it is never iterated")]
     places: hashbrown::HashMap<u64, usize, FixedState>,
     unused: Vec<usize>,
-    /// The place that was found last. A read or write looks up the same connection several times.
-    last: Cell<usize>,
+    /// The last id that was looked up, and its place. A read or write looks up the same connection several times.
+    last: Cell<(u64, Option<usize>)>,
 }
 
 impl Table {
@@ -35,16 +35,23 @@ impl Table {
             self.connections.len() - 1
         });
         self.places.insert(client.id, place);
+        self.last.set((client.id, Some(place)));
         self.connections[place] = Some(Box::new(Connection { client, session }));
     }
 
     #[inline]
     fn place(&self, id: u64) -> Option<usize> {
-        let last = self.connections.get(self.last.get())?;
-        if last.as_ref().is_none_or(|last| last.client.id != id) {
-            self.last.set(*self.places.get(&id)?);
+        match self.last.get() {
+            (last, place) if last == id => place,
+            _ => self.look_up(id),
         }
-        Some(self.last.get())
+    }
+
+    #[inline(never)]
+    fn look_up(&self, id: u64) -> Option<usize> {
+        let place = self.places.get(&id).copied();
+        self.last.set((id, place));
+        place
     }
 
     #[inline]
@@ -90,6 +97,7 @@ impl Table {
             self.connections[place] = Some(connection);
         } else {
             self.places.remove(&id);
+            self.last.set((id, None));
             self.unused.push(place);
         }
         Some(result)

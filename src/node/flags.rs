@@ -224,6 +224,10 @@ pub struct Flags {
     /// Ends the node, as SIGTERM would, when its standard input (a pipe from its launcher) is closed
     #[arg(long, env = "SYNOD_EXIT_WITH_PARENT", value_parser = BoolishValueParser::new(), hide = true)]
     pub exit_with_parent: bool,
+
+    /// Syncs run on the event loop while their median is below this time. For profilers, under which any disk looks slow
+    #[arg(long, env = "SYNOD_FAST_SYNC", value_parser = units::parse_positive_duration, hide = true)]
+    pub fast_sync: Option<Duration>,
 }
 
 /// An invalid flag or combination of flags. The message is a single line; the exit code is 2.
@@ -357,6 +361,7 @@ impl Flags {
             allow_faults: self.allow_faults,
             acceptor_failures: self.acceptor_failures,
             exit_with_parent: self.exit_with_parent,
+            fast_sync: self.fast_sync,
         })
     }
 

@@ -170,6 +170,9 @@ impl Phase2 {
 
     /// The next open slot up to `limit` that was never sent. It counts as sent at `now`.
     pub(crate) fn next_to_send(&mut self, limit: Slot, now: Time) -> Option<(Slot, Entry)> {
+        if *self.open.last_key_value()?.0 <= self.sent_upto {
+            return None; // most calls end here, without a search
+        }
         let unsent = self.open.range_mut(self.sent_upto.next()..).next();
         let (slot, open) = unsent.filter(|(slot, _)| **slot <= limit)?;
         (self.sent_upto, open.sent_at) = (*slot, now);
@@ -248,7 +251,8 @@ impl Phase2 {
     /// The earliest time since which an open slot is without progress.
     pub(crate) fn oldest_sent(&self) -> Option<Time> {
         let silent = |(slot, open): (&Slot, &Open)| Self::silent_since(self.voted, *slot, open.sent_at);
-        self.open.range(..=self.sent_upto).map(silent).min()
+        let sent = self.open.iter().take_while(|(slot, _)| **slot <= self.sent_upto);
+        sent.map(silent).min()
     }
 
     /// Drops the votes of `node`, which lost the state that gave them.

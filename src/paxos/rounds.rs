@@ -166,8 +166,11 @@ impl LastHeard {
 /// The highest value that a quorum has reached, where `of` gives the value of each voter. It is needed in every turn,
 /// so it allocates nothing.
 fn reached_by_quorum<T: Copy + Default + Ord>(members: &Membership, of: impl Fn(NodeId) -> T) -> T {
-    let mut room = [T::default(); MEMBERS_MAX];
-    let reached = &mut room[..members.voters().len()];
+    // Every turn asks several times, and clearing the large array would cost more than all the rest.
+    let reached = match members.voters().len() {
+        count @ ..=7 => &mut [T::default(); 7][..count],
+        count => &mut [T::default(); MEMBERS_MAX][..count],
+    };
     for (place, node) in reached.iter_mut().zip(members.voters()) {
         *place = of(*node);
     }

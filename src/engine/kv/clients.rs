@@ -112,14 +112,16 @@ impl Clients {
     ) -> Admission<'_> {
         let is_full = self.bytes >= REPLIES_BYTES_MAX && !matches!(command.op, Op::Settle);
         let refusal = late(now, until).or(is_full.then_some(Refusal::Busy));
-        if self.records.get(id).is_none() {
+        let mut place = self.records.find(id);
+        if place.is_none() {
             let has_place = self.records.len() < CLIENTS_MAX;
             if let Some(refusal) = refusal.or((!has_place).then_some(Refusal::Busy)) {
                 return Admission::Refused(refusal);
             }
             self.insert(id, until, slot);
+            place = self.records.find(id);
         }
-        let (client, content) = self.records.get_mut(id).expect("it was there, or was inserted");
+        let (client, content) = self.records.at_mut(place.expect("it was there, or was inserted"));
         let (head_before, bytes_before) = (client.head_digest(id), client.replies.bytes());
         client.changed_in = slot;
         let dropped = client.replies.raise_low(command.low);

@@ -7,7 +7,7 @@
 use super::command::Done;
 use super::digest;
 use super::item::ItemRef;
-use super::map::OrderedMap;
+use super::map::{OrderedMap, Place};
 use super::replies::{Mark, Replies};
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -100,6 +100,19 @@ impl<R: Record> Records<R> {
     pub(super) fn get_mut(&mut self, id: u128) -> Option<(&mut R, &mut u64)> {
         self.keep_for_cut(id);
         self.by_id.get_mut(&id).map(|record| (record, &mut self.content))
+    }
+
+    /// The place of a record, until the next removal.
+    pub(super) fn find(&self, id: u128) -> Option<Place> {
+        self.by_id.find(&id)
+    }
+
+    /// As [`Records::get_mut`], without a search.
+    pub(super) fn at_mut(&mut self, place: Place) -> (&mut R, &mut u64) {
+        if self.cut.is_some() {
+            self.keep_for_cut(*self.by_id.at(place).0);
+        }
+        (self.by_id.at_mut(place), &mut self.content)
     }
 
     /// The digest of the table, whatever its history.

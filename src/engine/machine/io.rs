@@ -315,6 +315,8 @@ pub struct Settings {
     pub promote_after: Duration,
     /// How long a preferred voter must have been current before it is first handed leadership.
     pub prefer_after: Duration,
+    /// A sync below this time costs less than handing it to another thread and back, and delays nobody much.
+    pub fast_sync: Duration,
     /// Most slots that are proposed and not yet chosen.
     pub window_slots: u64,
     /// Most bytes of the entries in them. One entry is always allowed.
@@ -410,6 +412,7 @@ impl Settings {
             alpha: ALPHA,
             promote_after: Duration::from_secs(3),
             prefer_after: Duration::from_secs(10),
+            fast_sync: Duration::from_micros(500),
             window_slots: 256,
             window_bytes: 4 << 20,
             batch_bytes: 1 << 20,

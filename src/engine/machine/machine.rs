@@ -23,7 +23,7 @@ use super::watches::Watches;
 use super::{apply_guard, translate};
 use crate::kv::{Applied, EntryContent, State};
 use synod_paxos::message::{Confirmation, HeartbeatId, ReadPositionId};
-use synod_paxos::time::{Boottime, Time};
+use synod_paxos::time::{Boottime, Time, earliest};
 use synod_paxos::{Entry, EntryKind, Health, Membership, Message, NodeId, Outbox, Output, Replica, Role, Slot};
 use synod_proto::wire::hello::HelloKind;
 use synod_proto::wire::message::ErrorCode;
@@ -59,6 +59,8 @@ pub struct Machine {
     is_halted: bool,
     /// So many keys have expired in this turn that the next entries are left to the next one.
     is_pausing: bool,
+    /// Free bytes that the disks of a quorum are known to have, until the next step that may change that.
+    room_at_quorum: u64,
     /// Keys that had expired since the start when a snapshot replaced the state.
     pub(super) expired_before: u64,
     /// The slot of the snapshot that this process started from; 0: none.
@@ -95,6 +97,7 @@ impl Machine {
             has_caught_up: false,
             is_halted: false,
             is_pausing: false,
+            room_at_quorum: 0,
             expired_before: 0,
             restored: Slot::ZERO,
             log_proves: Slot::ZERO,
@@ -226,7 +229,7 @@ impl Machine {
 
     /// When [`Input::Deadline`] is due, if nothing comes before.
     pub fn deadline(&self) -> Option<Time> {
-        [
+        earliest([
             self.replica.deadline(),
             self.clients.deadline(),
             self.next_batch_at(),
@@ -235,10 +238,7 @@ impl Machine {
             self.identity.deadline(),
             self.leadership.deadline(),
             self.shutdown.as_ref().and_then(Shutdown::deadline),
-        ]
-        .into_iter()
-        .flatten()
-        .min()
+        ])
     }
 
     // Peers.
@@ -390,7 +390,7 @@ impl Machine {
 
     fn on_request(&mut self, now: Time, requester: Requester, request: Request, effects: &mut Vec<Effect>) {
         let mut agreement = Agreement::of(&self.replica, &self.identity);
-        if request.op == RequestOp::Nodes {
+        if let RequestOp::Nodes = request.op {
             let list = Outcome::Done(Served::Nodes(self.node_list(now)));
             return reply(requester, list, &agreement, effects);
         }
@@ -400,7 +400,7 @@ impl Machine {
         if let Err(refusal) = self.check_request(&request) {
             return reply(requester, refusal, &agreement, effects);
         }
-        if request.op == RequestOp::FinishUpgrade && agreement.role.keeps_clients() {
+        if matches!(request.op, RequestOp::FinishUpgrade) && agreement.role.keeps_clients() {
             let deadline = now + self.clients.time_for(&request);
             return self.finish_upgrade(now, requester, deadline, effects);
         }
@@ -411,8 +411,14 @@ impl Machine {
             self.on_members(now, requester, asked, deadline, effects);
             return self.after_step(now, effects);
         }
-        if let Some(bytes) = self.clients.disk_space_needed(&request) {
-            agreement.has_disk_space = self.replica.has_room_at_quorum(bytes);
+        if let Some(bytes) = self.clients.disk_space_needed(&request)
+            && bytes > self.room_at_quorum
+        {
+            // Asking for twice as much answers the question for the other writes of this turn, too.
+            if self.replica.has_room_at_quorum(2 * bytes) {
+                self.room_at_quorum = 2 * bytes;
+            }
+            agreement.has_disk_space = bytes <= self.room_at_quorum || self.replica.has_room_at_quorum(bytes);
         }
         agreement.heartbeat = self.time.last_heartbeat();
         let is_stale = request.op.is_stale_read();
@@ -460,6 +466,10 @@ impl Machine {
     }
 
     fn answer_reads(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        let waiting = self.clients.waiting();
+        if waiting.reads + waiting.read_index_requests == 0 {
+            return;
+        }
         let agreement = Agreement::of(&self.replica, &self.identity);
         let (time, state) = (&self.time, &self.state);
         let clocks = || (time.read_clock(state), time.estimate(now, state));
@@ -612,6 +622,9 @@ impl Machine {
 
     /// The stamps for the next batch, if writes wait and one can be proposed now.
     pub(super) fn stamps_for_batch(&self) -> Option<Stamps> {
+        if self.clients.waiting().writes == 0 {
+            return None;
+        }
         let agreement = Agreement::of(&self.replica, &self.identity);
         let is_held = self.next_batch_at().is_some() || self.leadership.holds_writes() || !self.replica.has_window();
         if !self.clients.writes.can_propose(&agreement) || is_held {
@@ -754,6 +767,7 @@ impl Machine {
 
     /// What follows from any step: messages whose records are durable leave, clients get their replies.
     pub(super) fn after_step(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        self.room_at_quorum = 0;
         self.update_peers(now, effects);
         self.check_own_state(now, effects);
         self.replica.release(now, &mut self.out);
@@ -872,6 +886,7 @@ impl Machine {
     }
 
     /// Moves what the replica wants done to the effects.
+    #[inline]
     pub(super) fn drain(&mut self, effects: &mut Vec<Effect>) {
         if !self.out.is_empty() {
             let (identity, bytes_max) = (&self.identity, self.settings.part_bytes);

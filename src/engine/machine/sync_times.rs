@@ -3,8 +3,6 @@
 use std::time::Duration;
 
 const SYNCS_KEPT: usize = 9;
-/// A sync below this time costs less than handing it to another thread and back, and delays nobody much.
-const FAST_SYNC: Duration = Duration::from_micros(500);
 
 /// The last syncs, and their median.
 #[derive(Debug, Default)]
@@ -32,8 +30,8 @@ impl SyncTimes {
     }
 
     /// Whether the event loop may wait for the next sync: the median is short, and no sync has delayed a heartbeat.
-    pub(super) fn are_fast(&self, heartbeat: Duration) -> bool {
-        self.median < FAST_SYNC && self.longest < heartbeat
+    pub(super) fn are_fast(&self, fast_sync: Duration, heartbeat: Duration) -> bool {
+        self.median < fast_sync && self.longest < heartbeat
     }
 }
 
@@ -46,7 +44,7 @@ mod tests {
         let mut times = SyncTimes::default();
         let mut are_fast_after = |micros: &[u64]| {
             micros.iter().for_each(|took| times.push(Duration::from_micros(*took)));
-            times.are_fast(Duration::from_millis(50))
+            times.are_fast(Duration::from_micros(500), Duration::from_millis(50))
         };
         assert!(are_fast_after(&[]));
         assert!(are_fast_after(&[100, 100, 100, 100, 100, 2_000, 2_000, 2_000, 49_000]));

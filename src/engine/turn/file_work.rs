@@ -14,7 +14,7 @@ use crate::machine::Input;
 use crate::snapshots::transfer::Remote;
 use crate::storage::scrub::Finding;
 use crate::storage::{Files, StorageError};
-use synod_paxos::time::Time;
+use synod_paxos::time::{Time, earliest};
 use synod_paxos::{NodeId, Slot};
 use synod_proto::wire::Transfer;
 
@@ -79,7 +79,7 @@ impl<F: Files> Turn<F> {
             self.snapshots.repair_at(now),
             self.scrub.next_at(),
         ];
-        deadlines.into_iter().flatten().min()
+        earliest(deadlines)
     }
 
     /// A message about a snapshot. One that would touch a file waits for the end of the sync.

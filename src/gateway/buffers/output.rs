@@ -60,6 +60,11 @@ impl Output {
         }
     }
 
+    /// Appends several pieces.
+    pub fn push_all(&mut self, pieces: impl IntoIterator<Item = Bytes>) {
+        pieces.into_iter().for_each(|piece| self.push(piece));
+    }
+
     /// Appends a copy of some bytes.
     pub fn push_copy(&mut self, bytes: &[u8]) {
         self.tail.extend_from_slice(bytes);

@@ -43,7 +43,7 @@ struct HeldFrame {
     link: u64,
     to: NodeId,
     summary: FrameSummary,
-    bytes: Bytes,
+    pieces: [Bytes; 2],
 }
 
 impl Delayed {
@@ -110,7 +110,7 @@ impl Environment<File> for Server {
                         delayed: span,
                         ..summary
                     },
-                    bytes: self.encode_once(request_id, frame),
+                    pieces: self.encode_once(request_id, frame),
                 };
                 self.delayed.hold(now + span, Held::Out(held));
             }
@@ -225,8 +225,13 @@ pub(super) fn unix_time() -> SystemTime {
 impl Server {
     fn move_inputs(&mut self, inputs: &mut Vec<TurnInput>) {
         let before = inputs.len();
-        inputs.append(&mut self.inputs);
-        inputs.append(self.gateway.inputs());
+        for new in [&mut self.inputs, self.gateway.inputs()] {
+            // Inputs are large, so they are not copied if that can be avoided.
+            match inputs.is_empty() {
+                true => std::mem::swap(inputs, new),
+                false => inputs.append(new),
+            }
+        }
         self.gateway.monitor().metrics.inputs += (inputs.len() - before) as u64;
     }
 
@@ -268,17 +273,17 @@ impl Server {
     }
 
     /// The bytes of a frame. An ACCEPT that goes to several peers in a row is encoded once.
-    fn encode_once(&mut self, request_id: u64, frame: Frame) -> Bytes {
-        if let Some((last, bytes)) = &self.encoded
+    fn encode_once(&mut self, request_id: u64, frame: Frame) -> [Bytes; 2] {
+        if let Some((last, pieces)) = &self.encoded
             && is_same_accept(last, &frame)
         {
-            return bytes.clone();
+            return pieces.clone();
         }
-        let bytes = frame::encode_to_bytes(&frame, request_id);
+        let pieces = frame::encode_to_pieces(&frame, request_id);
         if is_accept(&frame) {
-            self.encoded = Some((frame, bytes.clone()));
+            self.encoded = Some((frame, pieces.clone()));
         }
-        bytes
+        pieces
     }
 
     /// Queues a frame for a peer. Relayed requests and replies may be many and large, so they wait in a queue of their
@@ -291,8 +296,8 @@ impl Server {
                 self.push_relayed(number);
             }
             _ if is_accept(&frame) => {
-                let bytes = self.encode_once(request_id, frame);
-                self.push_to_peer((number, to), summary, |output| output.push(bytes));
+                let pieces = self.encode_once(request_id, frame);
+                self.push_to_peer((number, to), summary, |output| output.push_all(pieces));
             }
             _ => self.push_to_peer((number, to), summary, |output| output.push_frame(&frame, request_id)),
         }
@@ -336,8 +341,8 @@ impl Server {
             match self.delayed.frames.pop_first() {
                 Some((_, Held::In(input))) => self.inputs.push(*input),
                 Some((_, Held::Out(held))) => {
-                    let bytes = held.bytes;
-                    self.push_to_peer((held.link, held.to), held.summary, |output| output.push(bytes));
+                    let pieces = held.pieces;
+                    self.push_to_peer((held.link, held.to), held.summary, |output| output.push_all(pieces));
                 }
                 None => return,
             }

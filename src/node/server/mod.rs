@@ -53,7 +53,7 @@ use synod_gateway::config::Config;
 use synod_gateway::timers::Timers;
 use synod_gateway::{Action, Gateway, NotLoopback, Port};
 use synod_paxos::NodeId;
-use synod_paxos::time::Time;
+use synod_paxos::time::{Time, earliest};
 use synod_proto::wire::Frame;
 use synod_proto::wire::message::ErrorCode;
 use tls::Tls;
@@ -115,7 +115,7 @@ pub struct Server {
     /// Frames that an injected fault delays.
     delayed: Delayed,
     /// The last ACCEPT, encoded once for all peers.
-    encoded: Option<(Frame, Bytes)>,
+    encoded: Option<(Frame, [Bytes; 2])>,
     /// `None`: authorization is off.
     users: Option<UsersFile>,
     /// SIGHUP asks for the users file to be read again.
@@ -424,7 +424,7 @@ impl Server {
             self.tls.due_at(),
             self.users.as_ref().map(UsersFile::due_at),
         ];
-        let own = own.into_iter().flatten().min().map(|at| at.since(now));
+        let own = earliest(own).map(|at| at.since(now));
         [wait, own].into_iter().flatten().min()
     }
 

@@ -65,6 +65,8 @@ const _: () = assert!(
 
 /// Initial capacity for a frame without values or entries.
 const SMALL_FRAME_BYTES: usize = 128;
+/// Below this size, copying a body is cheaper than combining two checksums.
+const SHARED_BODY_BYTES_MIN: usize = 8 << 10;
 /// Flag: further replies to the same request follow. No request of this version has more than one.
 const FLAG_MORE: u8 = 1;
 
@@ -358,6 +360,32 @@ pub fn encode_to_bytes(frame: &Frame, request_id: u64) -> Bytes {
     Bytes::from(out)
 }
 
+/// The bytes of `frame` in two pieces. If it is an ACCEPT with a large entry, the second piece is the entry's body, which is
+/// neither copied nor read: its checksum is known. Otherwise that piece is empty.
+pub fn encode_to_pieces(frame: &Frame, request_id: u64) -> [Bytes; 2] {
+    let mut head = match frame {
+        Frame::Paxos(accept @ Message::Accept { entry, .. }) if entry.body.len() >= SHARED_BODY_BYTES_MIN => {
+            accept.clone()
+        }
+        _ => return [encode_to_bytes(frame, request_id), Bytes::new()],
+    };
+    let Message::Accept { entry, .. } = &mut head else {
+        unreachable!("it was matched above")
+    };
+    let (body, body_crc) = (std::mem::take(&mut entry.body), entry.crc);
+    let mut out = Vec::with_capacity(SMALL_FRAME_BYTES);
+    encode(&Frame::Paxos(head), request_id, &mut out);
+    // The head ends with the length and the crc of the body.
+    let (length, body_length_at) = (out.len() - PREFIX_BYTES + body.len(), out.len() - 8);
+    assert!(length <= FRAME_BYTES_MAX, "ACCEPT of {length} bytes");
+    BigEndian::write_u32(&mut out, length as u32);
+    BigEndian::write_u32(&mut out[body_length_at..], body.len() as u32);
+    let mut hasher = crc32fast::Hasher::new_with_initial(checksum(&mut out));
+    hasher.combine(&crc32fast::Hasher::new_with_initial_len(body_crc, body.len() as u64));
+    BigEndian::write_u32(&mut out[4..], hasher.finalize());
+    [out.into(), body]
+}
+
 /// Splits the first complete frame from `buffer`; `Ok(None)` if it has not arrived completely. `limit` bounds the
 /// length field.
 ///
@@ -631,6 +659,23 @@ mod tests {
         let crc = crc32fast::hash(&[&bytes[..4], &bytes[PREFIX_BYTES..]].concat());
         BigEndian::write_u32(&mut bytes[4..PREFIX_BYTES], crc);
         bytes
+    }
+
+    #[test]
+    fn the_pieces_of_a_frame_are_its_bytes() {
+        for bytes in [10, SHARED_BODY_BYTES_MIN - 1, SHARED_BODY_BYTES_MIN, 100_003] {
+            let body: Bytes = (1..=bytes).map(|byte| byte as u8).collect();
+            let accept = Frame::Paxos(Message::Accept {
+                ballot: synod_paxos::Ballot::ZERO,
+                config: 2,
+                slot: synod_paxos::Slot(9),
+                chosen_upto: synod_paxos::Slot(7),
+                entry: crate::wire::body::parse(body.clone(), crc32fast::hash(&body)).unwrap(),
+            });
+            let pieces = encode_to_pieces(&accept, 5);
+            assert_eq!(pieces.concat(), encode_to_bytes(&accept, 5));
+            assert_eq!(pieces[1].as_ptr() == body.as_ptr(), bytes >= SHARED_BODY_BYTES_MIN);
+        }
     }
 
     #[test]

@@ -441,6 +441,7 @@ impl Clients {
         self.writes.queue().bytes() + requested.sum::<usize>()
     }
 
+    #[inline]
     pub(super) fn waiting(&self) -> Waiting {
         Waiting {
             writes: self.writes.queue().len(),
