@@ -18,8 +18,9 @@ pub(crate) struct Wrapper {
 }
 
 impl Wrapper {
-    /// The script runs the words of `tool`, followed by `program` and the script's arguments.
-    pub(crate) fn new(tool: &[&str], program: &Path) -> Wrapper {
+    /// The script runs the words of `tool`, followed by `program` and the script's arguments. `variables` have the form
+    /// `NAME=word`.
+    pub(crate) fn new(tool: &[&str], variables: &[&str], program: &Path) -> Wrapper {
         if let Some(name) = tool.first() {
             let version = std::process::Command::new(name).arg("--version").output();
             version.unwrap_or_else(|error| panic!("this benchmark needs {name}: {error}"));
@@ -28,7 +29,8 @@ impl Wrapper {
         let path = directory.path().join("wrapper");
         let program = program.to_str().expect("the path is UTF-8");
         let command = shlex::try_join(tool.iter().copied().chain([program])).expect("no word has a NUL byte");
-        std::fs::write(&path, format!("#!/bin/sh\nexec {command} \"$@\"\n")).expect("the script can be written");
+        let script = format!("#!/bin/sh\nexec env {} {command} \"$@\"\n", variables.join(" "));
+        std::fs::write(&path, script).expect("the script can be written");
         std::fs::set_permissions(&path, PermissionsExt::from_mode(0o755)).expect("the script exists");
         Wrapper {
             path,
@@ -44,7 +46,7 @@ impl Wrapper {
             delay.as_micros()
         );
         let words: Vec<&str> = strace.split(' ').collect();
-        Wrapper::new(if delay.is_zero() { &[] } else { &words }, program)
+        Wrapper::new(if delay.is_zero() { &[] } else { &words }, &[], program)
     }
 }
 

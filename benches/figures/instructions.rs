@@ -52,6 +52,8 @@ const LOADS: [(&str, Operation, usize, usize); 4] = [
     ("get-64", Operation::Get, BATCH, 64),
     ("get-1", Operation::Get, 1, 256),
 ];
+/// The tools make every sync look slow. Older builds ignore this variable.
+const FAST_DISK: [&str; 1] = ["SYNOD_FAST_SYNC=1s"];
 const IDLE: Duration = Duration::from_secs(2);
 
 /// Counts by name: of instructions, or of each system call.
@@ -66,18 +68,24 @@ struct Counter {
 
 impl Counter {
     fn wrapper(&self, synodd: &Path) -> Wrapper {
-        let words = match self.tool {
-            Tool::Strace => "strace -D -ff -qq -s 0 -e signal=none -o DIR/calls",
-            // The first `prctl`, `PR_GET_AUXV`, would show the node a vDSO that valgrind has unmapped. Without it, the node reads
-            // `/proc/self/auxv`, which valgrind emulates.
+        let mut words = match self.tool {
+            Tool::Strace => "strace -D -ff -qq -s 0 -e signal=none -o DIR/calls".to_owned(),
             Tool::Callgrind => {
-                "strace -D -f -qq --seccomp-bpf -e trace=prctl -e status=none -e signal=none -e inject=prctl:error=EINVAL:when=1 \
-                 valgrind -q --tool=callgrind --vgdb=no --dump-before=accept4 --callgrind-out-file=DIR/profile.%p"
+                "valgrind -q --tool=callgrind --vgdb=no --dump-before=accept4 --callgrind-out-file=DIR/profile.%p"
+                    .into()
             }
         };
+        if self.tool == Tool::Callgrind && reads_auxv_itself(synodd) {
+            let refuse = "-e trace=prctl -e status=none -e signal=none -e inject=prctl:error=EINVAL:when=1";
+            words = format!("strace -D -f -qq --seccomp-bpf {refuse} {words}");
+        }
         let directory = self.directory.path().display().to_string();
         let words: Vec<String> = words.split(' ').map(|word| word.replace("DIR", &directory)).collect();
-        Wrapper::new(&words.iter().map(String::as_str).collect::<Vec<_>>(), synodd)
+        Wrapper::new(
+            &words.iter().map(String::as_str).collect::<Vec<_>>(),
+            &FAST_DISK,
+            synodd,
+        )
     }
 
     /// What the tool has written about a process since the last call, by file.
@@ -122,6 +130,13 @@ impl Counter {
             (counts, news.into_iter().max_by_key(String::len).unwrap_or_default())
         })
     }
+}
+
+/// Whether this is a build like 0.2.0. Its first `prctl`, `PR_GET_AUXV`, finds a vDSO that valgrind has unmapped. If that
+/// call fails, it reads `/proc/self/auxv` instead, which valgrind emulates.
+fn reads_auxv_itself(synodd: &Path) -> bool {
+    let program = fs::read(synodd).unwrap_or_else(|error| panic!("{}: {error}", synodd.display()));
+    String::from_utf8_lossy(&program).contains("/proc/self/auxv")
 }
 
 /// For each load, the counts per operation of the leader and of both followers together.
