@@ -222,6 +222,8 @@ pub enum Note {
     WaitsFor { nodes: Vec<NodeId> },
     /// The newest configuration that this node has heard of does not list it.
     Removed { config: u64 },
+    /// A sync of the log has not ended for a long time.
+    DiskHangs,
     /// This node lost its durable state, and must not vote.
     LostMemory { reason: String },
     /// A new leader has advanced log time by the time in which no leader did.
@@ -314,6 +316,8 @@ pub struct Settings {
     pub promote_after: Duration,
     /// How long a preferred voter must have been current before it is first handed leadership.
     pub prefer_after: Duration,
+    /// A sync below this time costs less than handing it to another thread and back, and delays nobody much.
+    pub fast_sync: Duration,
     /// Most slots that are proposed and not yet chosen.
     pub window_slots: u64,
     /// Most bytes of the entries in them. One entry is always allowed.
@@ -412,6 +416,7 @@ impl Settings {
             alpha: ALPHA,
             promote_after: Duration::from_secs(3),
             prefer_after: Duration::from_secs(10),
+            fast_sync: Duration::from_micros(500),
             window_slots: 256,
             window_bytes: 4 << 20,
             batch_bytes: 1 << 20,
@@ -434,6 +439,7 @@ impl Note {
         match self {
             Note::Paxos(note) => note.is_alarm(),
             Note::LostMemory { .. }
+            | Note::DiskHangs
             | Note::WaitsForMemory { .. }
             | Note::SnapshotPutOff { .. }
             | Note::SnapshotRefused { .. }
@@ -464,6 +470,10 @@ impl fmt::Display for Note {
             Note::Removed { config } => write!(
                 f,
                 "not a member in configuration {config}: refuses clients, and keeps its data"
+            ),
+            Note::DiskHangs => write!(
+                f,
+                "records have waited over a second for the disk: this node cannot vote until they are synced"
             ),
             Note::LostMemory { reason } => write!(f, "must not vote: {reason}"),
             Note::CountedDowntime { span } => write!(f, "downtime counts towards TTLs, ms={}", span.as_millis()),
