@@ -261,7 +261,9 @@ impl Clients {
         let Some(to) = agreement.reachable_leader() else {
             return Err(not_done(agreement.why_no_leader()));
         };
-        if has_read_index(to, agreement) {
+        // Whoever sends an empty program goes on to look at this node's state.
+        let is_local = matches!(&request.op, RequestOp::ReadProgram(program) if program.is_empty());
+        if has_read_index(to, agreement) || (is_local && agreement.is_backlogged) {
             match Lookup::try_from(request.op) {
                 Ok(what) => {
                     self.reads.push(read(requester, what, deadline));

@@ -22,6 +22,7 @@ use synod_paxos::message::{Confirmation, ReadPositionId};
 use synod_paxos::rules::Rules;
 use synod_paxos::time::Time;
 use synod_paxos::{LogTime, Message, NodeId, Outbox, Role, Slot};
+use synod_proto::wire::body::BODY_BYTES_MAX;
 use synod_proto::wire::{Code, Outcome, Served};
 
 /// Work for queries in one turn: that of four full pages. Each takes up to two milliseconds, in which the node does
@@ -220,6 +221,10 @@ impl Reads {
             && let Some((read, clock)) = self.queue.next_ready(confirmed, state.applied(), || clocks.0)
         {
             match self.look_up(&read.what, (state, runner), clock, || clocks.1) {
+                Some(Ok(done)) if !fits_frame(read.requester, &done) => {
+                    let words = "the reply is too large for a node that is behind to get it from the leader";
+                    reply(read.requester, refuse(Code::Busy, words.into()), agreement, effects);
+                }
                 Some(Ok(done)) => reply(read.requester, Outcome::Done(Served::Done(done)), agreement, effects),
                 Some(Err(refusal)) => reply(read.requester, refusal, agreement, effects),
                 None => {
@@ -398,6 +403,11 @@ fn work_in(keys: usize, bytes: usize) -> usize {
 /// Whether a stale read waits until the due keys are removed. A range or a list of changes could be misleading until then.
 fn waits_for_backlog(what: &Lookup, state: &State) -> bool {
     matches!(what, Lookup::Query(query) if !matches!(**query, Query::Keys(_))) && state.has_expiry_backlog()
+}
+
+/// Whether `done` can be sent to its requester. Only the reply of a forwarded program may not.
+fn fits_frame(requester: Requester, done: &Done) -> bool {
+    !matches!((requester, &done.answer), (Requester::Peer { .. }, Answer::Program(reply)) if reply.len() > BODY_BYTES_MAX)
 }
 
 /// Refuses to show a collection as an empty string.
