@@ -19,6 +19,7 @@ fn run(options: &Options) -> Report {
 /// What the seeds must reach, besides every kind of fault.
 const EVENTS: &[&str] = &[
     "transactions",
+    "programs",
     "keys expired",
     "settled: it ran",
     "settled: it never runs",

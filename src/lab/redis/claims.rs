@@ -62,6 +62,8 @@ struct Reader {
     must_abort: bool,
     /// A write has failed while keys were watched. The node may count it as a change of those keys.
     may_abort: bool,
+    /// A command has failed. The node may discard a transaction that was sent behind it.
+    has_failure: bool,
     /// The last command of the present pipeline that has certainly changed a key, or is uncertain.
     last_write: Option<Command>,
 }
@@ -99,16 +101,24 @@ pub(super) fn of(conversation: &Conversation) -> Result<Claims, WrongReply> {
 impl Action {
     /// Whether the replies prove that a key was changed.
     fn has_written(&self) -> bool {
-        let proves = |command: &DataCommand, reply: &Reply| match (command, reply) {
-            (DataCommand::Set(set), _) if set.get => set.if_exists.is_none_or(|xx| xx == (*reply != Reply::Null)),
-            (_, Reply::Error(_) | Reply::Null | Reply::Number(0)) => false,
-            _ => command.may_write(),
-        };
         match self {
-            Action::Run(command, reply) => proves(command, reply),
-            Action::Commit(commands) => commands.iter().any(|(command, reply)| proves(command, reply)),
+            Action::Run(command, reply) => proves_write(command, reply),
+            Action::Commit(commands) => commands.iter().any(|(command, reply)| proves_write(command, reply)),
             Action::Watch(_) | Action::Unwatch | Action::Abort => false,
         }
+    }
+}
+
+fn proves_write(command: &DataCommand, reply: &Reply) -> bool {
+    match (command, reply) {
+        (_, Reply::Error(_)) => false,
+        (DataCommand::Set(set), _) if set.get => set.if_exists.is_none_or(|xx| xx == (*reply != Reply::Null)),
+        (DataCommand::Script(commands), Reply::Array(replies)) => commands
+            .iter()
+            .zip(replies)
+            .any(|(command, reply)| proves_write(command, reply)),
+        (_, Reply::Null | Reply::Number(0)) => false,
+        _ => command.may_write(),
     }
 }
 
@@ -135,6 +145,7 @@ impl Reader {
 
     fn on_reply(&mut self, command: &Command, reply: &Reply, sent: Time) -> Result<Option<Action>, &'static str> {
         let has_failed = reply.is_not_done() || reply.is_uncertain();
+        self.has_failure |= has_failed;
         let is_status = |status: &str| matches!(reply, Reply::Status(text) if text == status);
         match (command, &mut self.queued) {
             (Command::Ping, _) if is_status("PONG") || reply.is_not_done() => {}
@@ -166,6 +177,7 @@ impl Reader {
         let is_aborted = *reply == Reply::Null || reply.code() == Some("EXECABORT");
         match reply {
             _ if reply.is_not_done() || (self.must_abort && is_aborted) => Ok(None),
+            _ if self.has_failure && reply.code() == Some("EXECABORT") => Ok(None),
             _ if self.must_abort => Err("the transaction must not run after a failed WATCH or a refused command"),
             Reply::Null if self.may_abort => Ok(None),
             Reply::Null => {

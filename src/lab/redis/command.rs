@@ -30,8 +30,20 @@ pub(super) enum DataCommand {
     GetDel(Key),
     Incr(Key),
     Append(Key, u8),
-    Rename { from: Key, to: Key },
-    Copy { from: Key, to: Key },
+    Rename {
+        from: Key,
+        to: Key,
+    },
+    Copy {
+        from: Key,
+        to: Key,
+    },
+    /// RPUSH.
+    Push(Key, u64),
+    /// LPOP.
+    Pop(Key),
+    /// A Lua script that returns the replies of these commands.
+    Script(Vec<DataCommand>),
 }
 
 /// SET with its options.
@@ -80,6 +92,15 @@ impl Command {
             Command::Data(DataCommand::Incr(key)) => format!("INCR {}", name(key)),
             Command::Data(DataCommand::Append(key, digit)) => format!("APPEND {} {digit}", name(key)),
             Command::Data(DataCommand::Rename { from, to }) => format!("RENAME {} {}", name(from), name(to)),
+            Command::Data(DataCommand::Push(key, value)) => format!("RPUSH {} {value}", name(key)),
+            Command::Data(DataCommand::Pop(key)) => format!("LPOP {}", name(key)),
+            Command::Data(DataCommand::Script(commands)) => {
+                let lines = commands
+                    .iter()
+                    .map(|command| Command::Data(command.clone()).line(prefix));
+                let calls = lines.map(|line| format!("redis.pcall('{}')", line.replace(' ', "','")));
+                format!("EVAL return{{{}}} 0", calls.collect::<Vec<_>>().join(","))
+            }
             Command::Data(DataCommand::Copy { from, to }) => format!("COPY {} {} REPLACE", name(from), name(to)),
         }
     }
@@ -105,8 +126,11 @@ impl DataCommand {
             | DataCommand::Set(Set { key, .. })
             | DataCommand::GetDel(key)
             | DataCommand::Incr(key)
+            | DataCommand::Push(key, _)
+            | DataCommand::Pop(key)
             | DataCommand::Append(key, _) => vec![*key],
             DataCommand::MGet(keys) | DataCommand::Del(keys) => keys.clone(),
+            DataCommand::Script(commands) => commands.iter().flat_map(DataCommand::keys).collect(),
             DataCommand::MSet(pairs) => pairs.iter().map(|(key, _)| *key).collect(),
             DataCommand::Rename { from, to } | DataCommand::Copy { from, to } => vec![*from, *to],
         }

@@ -13,9 +13,11 @@ pub(super) struct Model {
     watches: [[Watch; KEYS]; CLIENTS_MAX],
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Value {
     text: String,
+    /// The elements of a list, which has no text. A string has none.
+    elements: Vec<u64>,
     /// The TTL that the key was given.
     ttl_ms: Option<u64>,
 }
@@ -74,6 +76,11 @@ impl Model {
                 self.watches[client][key] = Watch::Changed;
             }
         }
+        if let (DataCommand::Script(commands), Reply::Array(replies)) = (command, reply) {
+            // A script goes on after a command that its user may not run.
+            let mut pairs = commands.iter().zip(replies).filter(|(_, reply)| !reply.is_not_done());
+            return commands.len() == replies.len() && pairs.all(|(command, reply)| self.run(command) == *reply);
+        }
         match (command, self.run(command), reply) {
             (DataCommand::Pttl(_), Reply::Number(ttl @ 0..), Reply::Number(left)) => (0..=ttl).contains(left),
             (_, expected, _) => expected == *reply,
@@ -81,7 +88,26 @@ impl Model {
     }
 
     pub(super) fn run(&mut self, command: &DataCommand) -> Reply {
+        if self.is_wrong_type(command) {
+            return Reply::Error("WRONGTYPE Operation against a key holding the wrong kind of value".into());
+        }
         match command {
+            DataCommand::Script(commands) => Reply::Array(commands.iter().map(|command| self.run(command)).collect()),
+            DataCommand::Push(key, element) => {
+                let mut list = self.values[*key].clone().unwrap_or_default();
+                list.elements.push(*element);
+                let length = list.elements.len() as i64;
+                self.replace(*key, Some(list));
+                Reply::Number(length)
+            }
+            DataCommand::Pop(key) => {
+                let Some(mut list) = self.values[*key].clone() else {
+                    return Reply::Null;
+                };
+                let first = list.elements.remove(0);
+                self.replace(*key, Some(list).filter(|list| !list.elements.is_empty()));
+                Reply::Bulk(first.to_string())
+            }
             DataCommand::Get(key) => self.get(*key),
             DataCommand::MGet(keys) => Reply::Array(keys.iter().map(|key| self.get(*key)).collect()),
             DataCommand::Pttl(key) => Reply::Number(match &self.values[*key] {
@@ -138,8 +164,24 @@ impl Model {
         Reply::Array((0..KEYS).map(|key| self.get(key)).collect())
     }
 
+    fn is_wrong_type(&self, command: &DataCommand) -> bool {
+        let (key, needs_list) = match command {
+            DataCommand::Push(key, _) | DataCommand::Pop(key) => (key, true),
+            DataCommand::Get(key)
+            | DataCommand::GetDel(key)
+            | DataCommand::Incr(key)
+            | DataCommand::Append(key, _)
+            | DataCommand::Set(Set { key, get: true, .. }) => (key, false),
+            _ => return false,
+        };
+        self.values[*key]
+            .as_ref()
+            .is_some_and(|value| value.elements.is_empty() == needs_list)
+    }
+
+    /// The string at `key`, as MGET shows it.
     fn get(&self, key: Key) -> Reply {
-        let value = self.values[key].as_ref();
+        let value = self.values[key].as_ref().filter(|value| value.elements.is_empty());
         value.map_or(Reply::Null, |value| Reply::Bulk(value.text.clone()))
     }
 
@@ -150,7 +192,9 @@ impl Model {
 
     fn set(&mut self, set: &Set) -> Reply {
         let previous = self.get(set.key);
-        let applies = set.if_exists.is_none_or(|exists| exists == (previous != Reply::Null));
+        let applies = set
+            .if_exists
+            .is_none_or(|exists| exists == self.values[set.key].is_some());
         if applies {
             self.put(set.key, set.value.to_string(), set.ttl_ms);
         }
@@ -162,7 +206,8 @@ impl Model {
     }
 
     fn put(&mut self, key: Key, text: String, ttl_ms: Option<u64>) {
-        self.replace(key, Some(Value { text, ttl_ms }));
+        let elements = Vec::new();
+        self.replace(key, Some(Value { text, elements, ttl_ms }));
     }
 
     /// Sets or removes a key, and returns its previous value.

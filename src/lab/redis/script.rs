@@ -9,9 +9,14 @@ const TTL_MS_MAX: u64 = 1_000;
 /// Pipelines. A client sends each after it has all replies to the previous one.
 pub(super) type Script = Vec<Vec<Command>>;
 
-/// Draws a script. It writes values from `100 * id` to `100 * id + 99`, each at most once.
-pub(super) fn draw(id: u64, rng: &mut Rng) -> Script {
-    let mut generator = Generator { value: 100 * id, rng };
+/// Draws a script. It writes values from `100 * id` to `100 * id + 99`, each at most once. `has_programs`: it
+/// may use lists and Lua.
+pub(super) fn draw(id: u64, has_programs: bool, rng: &mut Rng) -> Script {
+    let mut generator = Generator {
+        value: 100 * id,
+        has_programs,
+        rng,
+    };
     match generator.rng.u8(0..5) {
         0 => vec![generator.commands(1, 1)],
         1 => vec![generator.commands(2, 5)],
@@ -38,6 +43,7 @@ pub(super) fn set_expiring(ttl_ms: u64) -> Script {
 struct Generator<'a> {
     /// The last value that was used.
     value: u64,
+    has_programs: bool,
     rng: &'a mut Rng,
 }
 
@@ -80,9 +86,26 @@ impl Generator<'_> {
         (0..count).map(|_| Command::Data(self.command())).collect()
     }
 
-    /// A node runs RENAME, COPY and a conditional SET with GET by reading the keys and then writing them, with retries.
-    /// The other commands in the same pipeline or transaction then take that path too.
     fn command(&mut self) -> DataCommand {
+        match self.has_programs.then(|| self.rng.u8(0..12)) {
+            Some(0 | 1) => self.list_command(),
+            Some(2) => DataCommand::Script(vec![self.list_command(), DataCommand::Incr(self.rng.usize(0..KEYS))]),
+            _ => self.string_command(),
+        }
+    }
+
+    /// Most use the last key, so that it often holds a list.
+    fn list_command(&mut self) -> DataCommand {
+        let key = self.rng.usize(0..2 * KEYS).min(KEYS - 1);
+        match self.rng.bool() {
+            true => DataCommand::Push(key, self.value()),
+            false => DataCommand::Pop(key),
+        }
+    }
+
+    /// Before version 3, a node runs RENAME, COPY and a conditional SET with GET by reading the keys and then writing them,
+    /// with retries. The other commands in the same pipeline or transaction then take that path too.
+    fn string_command(&mut self) -> DataCommand {
         let key = self.rng.usize(0..KEYS);
         match self.rng.u8(0..20) {
             0..=2 => DataCommand::Get(key),

@@ -16,11 +16,12 @@ use crate::workload::record::Recorder;
 use fastrand::Rng;
 use std::ops::Range;
 use std::time::Duration;
-use synod_client::End as OperationEnd;
+use synod_client::{Cause, End as OperationEnd};
 use synod_engine::machine::{Input, Machine};
 use synod_paxos::time::Time;
 use synod_paxos::{Member, Role, Slot};
 use synod_proto::kv::command::IDLE_EXPIRY_MS;
+use synod_proto::wire::Code;
 
 /// Longest time of a request after faults have ended, and a third of the time until all nodes have applied the same
 /// log.
@@ -184,7 +185,10 @@ impl World {
             return Ok(()); // begun before
         };
         phase.asked.swap_remove(place);
-        if let OperationEnd::Done(_) = end {
+        // A range may include a list of the Redis clients.
+        let has_met_list =
+            matches!(end, OperationEnd::NotDone(failure) if failure.cause == Cause::Code(Code::WrongType));
+        if matches!(end, OperationEnd::Done(_)) || has_met_list {
             self.clients[client].last_done[lane] += 1;
             return Ok(());
         }

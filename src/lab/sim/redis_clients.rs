@@ -337,6 +337,9 @@ impl World {
         }
         let stall_max = if is_calm { Duration::ZERO } else { STALL_MAX };
         let mut rng = self.clients[client].stream(id);
+        if self.shared.checks.borrow().version() >= 3 {
+            history.allow_programs();
+        }
         let conversation = history.begin(index, id.number, stall_max, &mut rng);
         state.cut_draw = Some(rng.u8(..100));
         self.shared.transcript.operation_begun(id);

@@ -97,6 +97,8 @@ impl Permission {
         match self {
             Permission::Gone => false,
             Permission::Everything => true,
+            // It carries the rights that its user had when the command began, and checks them when it runs.
+            _ if matches!(op, RequestOp::ReadProgram(_)) || matches!(op.write(), Some(Op::Program(_))) => true,
             _ if *op == RequestOp::FinishUpgrade => false,
             Permission::Nothing => names_nothing,
             Permission::Read => names_nothing || only_reads,

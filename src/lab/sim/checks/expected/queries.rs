@@ -82,6 +82,9 @@ fn check_entries(
     content: RangeContent,
     log_time: LogTime,
 ) -> Result<(), &'static str> {
+    if content == RangeContent::Values && expected.iter().any(|(_, item)| item.collection.is_some()) {
+        return Err("it shows a collection as a string");
+    }
     if content == RangeContent::Count {
         return page
             .entries
