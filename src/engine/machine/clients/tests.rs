@@ -192,6 +192,14 @@ fn a_backlogged_follower_forwards_reads() {
 }
 
 #[test]
+fn a_backlogged_follower_keeps_a_program_that_waits_for_its_own_state() {
+    let mut node = Node::new(Role::Follower, PEER, true);
+    node.is_backlogged = true;
+    node.request(client(1), RequestOp::ReadProgram(Bytes::new()));
+    assert_eq!((node.effects.len(), node.clients.waiting().reads), (0, 1));
+}
+
+#[test]
 fn a_read_is_forwarded_to_a_leader_that_sends_no_read_index() {
     let mut node = Node::new(Role::Follower, PEER, false);
     node.request(client(1), get());

@@ -381,7 +381,7 @@ impl Cluster {
     }
 
     /// A message is lost if the receiver has closed the connection.
-    fn send(&mut self, from: NodeId, to: NodeId, input: Input) {
+    pub(super) fn send(&mut self, from: NodeId, to: NodeId, input: Input) {
         let is_linked = |at: &NodeId, peer: &NodeId| {
             let node = self.nodes.get(at);
             node.is_some_and(|node| node.machine.identity().connected().contains(peer))

@@ -7,9 +7,11 @@ use crate::kv::{Answer, Deadline, Effect, Op, Query, Range, RangeContent};
 use crate::machine::{Input, Quota};
 use crate::program::{Executor, Stop, Value, View};
 use bytes::Bytes;
+use std::cell::RefCell;
+use std::rc::Rc;
 use std::time::Duration;
 use synod_paxos::{LogTime, Message, NodeId, Slot};
-use synod_proto::wire::{Code, Outcome, RequestOp, Served};
+use synod_proto::wire::{Code, Outcome, Request, RequestOp, Served};
 
 const SOON: Duration = Duration::from_millis(200);
 
@@ -270,6 +272,36 @@ fn a_read_only_program_runs_at_a_follower_and_sees_no_key_that_is_due() {
     assert_eq!(cluster.machine(leader).state().applied(), applied);
     cluster.run(Duration::from_millis(120));
     assert_eq!(read(&mut cluster, "get k"), ";");
+}
+
+#[test]
+fn a_forwarded_read_only_program_whose_reply_fits_no_frame_is_refused() {
+    let (mut cluster, leader) = started();
+    let [from, _] = others(leader);
+    let replies = Rc::new(RefCell::new(Vec::new()));
+    let seen = Rc::clone(&replies);
+    cluster.holds = Some(Box::new(move |_, input| {
+        if let Input::ForwardReply { reply, .. } = input {
+            seen.borrow_mut()
+                .push(matches!(reply.outcome, Outcome::NotDone { code: Code::Busy, .. }));
+        }
+        false
+    }));
+    for (relay, text) in [(1, "repeat k 300000"), (2, "repeat k 450000")] {
+        let (request, heartbeat) = (Request::without_session(RequestOp::ReadProgram(text.into())), None);
+        cluster.send(
+            from,
+            leader,
+            Input::Forward {
+                from,
+                relay,
+                request,
+                heartbeat,
+            },
+        );
+        cluster.run(SOON);
+    }
+    assert_eq!(*replies.borrow(), [false, true]);
 }
 
 #[test]
