@@ -12,7 +12,7 @@ use rustix::process::Signal;
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use synod::cluster::local::{LocalCluster, REDIS_ADDRESS};
 use synod::redis::command::table;
 
@@ -27,6 +27,19 @@ impl Redis {
         let stream = TcpStream::connect(address).unwrap();
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
         Redis(stream)
+    }
+
+    fn send(&mut self, requests: &str) {
+        self.0.write_all(requests.as_bytes()).unwrap();
+    }
+
+    /// Repeats a command until its reply has this part.
+    fn wait_for(&mut self, line: &str, part: &str) {
+        let began = Instant::now();
+        while !self.talk(line).contains(part) {
+            assert!(began.elapsed() < PATIENCE, "{line} never shows {part}");
+            std::thread::sleep(Duration::from_millis(10));
+        }
     }
 
     /// Sends requests at once. Returns the bytes of all replies.
@@ -73,10 +86,10 @@ fn every_node_serves_clients_of_redis_and_the_end_of_the_leader_costs_no_error()
     assert_eq!(client.talk("SET l x"), "+OK");
     assert_eq!(at_leader.talk("MULTI | SET l y | EXEC | GET l"), "+OK +QUEUED *-1 $1 x");
     // A command that is refused for its size does not stop those behind it.
-    let keys: Vec<String> = (0..1500).map(|number| format!("k{number} v")).collect();
-    let replies = client.talk(&format!("MSET {} | PING | GET l", keys.join(" ")));
+    let replies = client
+        .talk("SETRANGE a 1048575 x | MULTI | BITOP NOT b a | BITOP NOT c a | BITOP NOT d a | EXEC | DEL a b | GET l");
     assert!(
-        replies.starts_with("-ERR too much at once") && replies.ends_with("+PONG $1 x"),
+        replies.contains("-ERR nothing was done: its changes exceed") && replies.ends_with(":1 $1 x"),
         "{replies}"
     );
     let facts = client.talk("INFO replication | CLIENT LIST");
@@ -216,18 +229,50 @@ fn a_pipeline_outlasts_its_leader_and_each_command_runs_once() {
 }
 
 #[test]
+fn waiters_subscribers_and_scripts_work_across_nodes_and_outlast_the_leader() {
+    let mut cluster = start_cluster(3, &["--redis-listen", REDIS_ADDRESS]);
+    let leader = cluster.wait_for_leader();
+    let [near, far] = [leader % 3 + 1, (leader + 1) % 3 + 1].map(|id| cluster.nodes.redis_address(id));
+    let [mut gone, mut worker, mut subscriber, mut observer] = [near; 4].map(Redis::connect);
+    let mut producer = Redis::connect(far);
+
+    // A client that has closed its connection takes no element.
+    gone.send("BLPOP jobs 0\r\n");
+    observer.wait_for("INFO clients", "blocked_clients:1");
+    worker.send("BLPOP jobs 0\r\n");
+    observer.wait_for("INFO clients", "blocked_clients:2");
+    drop(gone);
+    observer.wait_for("INFO clients", "blocked_clients:1");
+    assert_eq!(observer.talk("BLPOP other 0.01"), "*-1");
+    subscriber.send("SUBSCRIBE news\r\n");
+    producer.wait_for("PUBSUB NUMSUB news", ":1");
+    let script = "redis.call('publish', 'news', 'pushed') return redis.call('rpush', 'jobs', 'a')";
+    let loaded = observer.talk(&format!("SCRIPT LOAD \"{script}\""));
+    let hash = loaded.strip_prefix("$40 ").unwrap();
+
+    cluster.nodes.kill_node(leader);
+    producer.wait_for("GET k", "$-1");
+    assert_eq!(producer.talk(&format!("EVALSHA {hash} 0")), ":1");
+    assert_eq!(worker.talk("LLEN jobs"), "*2 $4 jobs $1 a :0");
+    let messages = "*3\r\n$9\r\nsubscribe\r\n$4\r\nnews\r\n:1\r\n*3\r\n$7\r\nmessage\r\n$4\r\nnews\r\n$6\r\npushed\r\n";
+    assert_eq!(subscriber.read(messages.len()), messages);
+}
+
+#[test]
 fn a_client_that_reads_nothing_fills_a_bounded_part_of_the_memory() {
     const COMMANDS: usize = 150;
     let mut cluster = start_cluster(1, &["--redis-listen", REDIS_ADDRESS]);
     cluster.wait_for_leader();
     let mut client = Redis::connect(cluster.nodes.redis_address(1));
     assert_eq!(client.talk("SETRANGE k 1048575 x"), ":1048576");
-    let replies = client.exchange(&"GET k\r\n".repeat(COMMANDS));
+    client.send(&"GET k\r\n".repeat(COMMANDS));
+    Redis::connect(cluster.nodes.redis_address(1)).wait_for("INFO errorstats", "NOTDONE");
+    let replies = client.exchange("");
     let (value, refusal) = (
         &b"$1048576\r\n"[..],
         &b"-NOTDONE too many replies are unread, nothing was done\r\n"[..],
     );
-    // Nothing was read before all was written, so the system has some replies, and the node the rest.
+    // Nothing was read before the first refusal, so the system has some replies, and the node the rest.
     let values = replies.len() / (1 << 20);
     assert!((64..COMMANDS).contains(&values), "{values} values");
     assert!(replies.starts_with(value) && replies.ends_with(refusal));

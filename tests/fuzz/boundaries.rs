@@ -16,6 +16,8 @@ use synod::kv::command::VALUE_BYTES_MAX;
 use synod::kv::txn::TTL_MS_MAX;
 use synod::kv::{Op, SessionRef};
 use synod::paxos::Slot;
+use synod::redis::command::table;
+use synod::redis::run;
 use synod::wire::frame::{self, FRAME_BYTES_MAX};
 use synod::wire::{Frame, FrameType, Outcome, Request, RequestOp};
 
@@ -93,13 +95,19 @@ fn boundary_values_of_the_redis_port_are_applied_or_refused() {
         "PEXPIRETIME k\nCOPY k copy\nPING",
     );
     for line in redis_lines().iter().flat_map(|line| variants(line)) {
-        // In a transaction, the node computes a command's result itself.
-        for input in [
-            format!("{before}\n{line}\n{after}\n"),
-            format!("{before}\nMULTI\n{line}\nCOPY k moved\nEXEC\n{after}\n"),
-        ] {
-            run_case(&input, || {
-                assert!(replies(input.as_bytes(), input.len()).ends_with(b"PONG\r\n"))
+        let alone = format!("{before}\n{line}\n{after}\n");
+        let mut cases = vec![(alone.clone(), 3)];
+        // Before the upgrade, a command is a native write, and in a transaction the node computes its result itself.
+        let words = line.split(' ').map(|word| word.to_string().into()).collect();
+        if matches!(table::parse(words), Ok(table::Request::Data(command)) if run::is_supported(&command)) {
+            cases.extend([
+                (alone, 2),
+                (format!("{before}\nMULTI\n{line}\nCOPY k moved\nEXEC\n{after}\n"), 2),
+            ]);
+        }
+        for (input, version) in cases {
+            run_case((&input, version), || {
+                assert!(replies(input.as_bytes(), input.len(), version).ends_with(b"PONG\r\n"))
             });
         }
     }

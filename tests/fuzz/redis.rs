@@ -34,14 +34,9 @@ impl Node for Store {
     }
 }
 
-/// All replies to input that arrives in pieces of this length, before and after `finish-upgrade`.
-pub(super) fn replies(input: &[u8], piece: usize) -> Vec<u8> {
-    [2, 3]
-        .map(|version| replies_of(Store::of_version(version), input, piece))
-        .concat()
-}
-
-fn replies_of(mut store: Store, input: &[u8], piece: usize) -> Vec<u8> {
+/// All replies to input that arrives in pieces of this length, in a cluster of this protocol version.
+pub(super) fn replies(input: &[u8], piece: usize, version: u16) -> Vec<u8> {
+    let mut store = Store::of_version(version);
     let mut shared = Shared::default();
     let mut session = Session::new(1, "client".into(), Time::ZERO);
     let (mut unread, mut out) = (BytesMut::new(), Vec::new());
@@ -182,9 +177,10 @@ fn fuzzed_redis_requests_have_the_same_replies_however_their_bytes_arrive() {
         ..Target::new("redis", seeds.map(|seed| seed.as_bytes().to_vec()).into(), 5_000)
     };
     fuzz(&target, |input| {
-        let whole = replies(input, input.len());
+        let version = 2 + (input.len() % 2) as u16;
+        let whole = replies(input, input.len(), version);
         for piece in [1, 7] {
-            let pieces = replies(input, piece);
+            let pieces = replies(input, piece, version);
             let (whole, pieces) = (String::from_utf8_lossy(&whole), String::from_utf8_lossy(&pieces));
             assert_eq!(pieces, whole, "in pieces of {piece} bytes");
         }

@@ -75,7 +75,7 @@ impl Channel {
     }
 
     /// The channel `NAME-channel:KEY` for a removed key below `NAME:`, if this subscription is for such channels. Before
-    /// `finish-upgrade`, this replaces the PUBLISH in Spring's script.
+    /// `synod finish-upgrade`, this replaces the PUBLISH in Spring's script.
     pub(super) fn release_channel(&self, key: &[u8]) -> Option<Bytes> {
         let prefix = lock_prefix(&self.beginning()).filter(|prefix| key.starts_with(prefix))?;
         Some([&prefix[..prefix.len() - 1], RELEASES, key].concat().into()).filter(|name: &Bytes| self.matches(name))

@@ -24,7 +24,7 @@ pub enum Question {
     Script(Bytes),
     /// Forget all scripts.
     FlushScripts,
-    /// Set `notify-keyspace-events`.
+    /// Set notify-keyspace-events.
     Notify(Flags),
     /// The channels that match this pattern, with their numbers of subscribers.
     Channels(Bytes),

@@ -22,7 +22,7 @@ const TURN_WORK_MAX: usize = 50_000;
 const BYTES_PER_WORK: usize = 256;
 
 /// A point in the history of the state.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
     /// The last slot whose notices are before it.
     pub slot: Slot,
@@ -56,7 +56,7 @@ pub struct Subscribers {
     inboxes: BTreeMap<u64, Vec<Delivery>>,
     /// The work of the current turn.
     work: usize,
-    /// `notify-keyspace-events`; `None`: it was never set.
+    /// notify-keyspace-events; `None`: it was never set.
     pub(super) flags: Option<Flags>,
 }
 
@@ -106,10 +106,10 @@ impl Subscribers {
         all.flat_map(Connections::keys).copied().collect()
     }
 
-    /// Begins a subscription. `since`: what the node has applied.
-    pub(super) fn add(&mut self, connection: u64, channel: &Channel, since: Position) {
+    /// Begins a subscription to the messages after `since`, which is not before what the node has `applied`.
+    pub(super) fn add(&mut self, connection: u64, channel: &Channel, since: Position, applied: Position) {
         if self.is_empty() {
-            self.position = since;
+            self.position = applied;
         }
         let connections = self.of_kind(channel).entry(channel.name.clone()).or_default();
         connections.insert(connection, since);

@@ -42,8 +42,9 @@ pub(super) enum Trial {
     First,
     /// Once this node has applied a revision at which an attempt found nothing.
     After(u64),
-    /// The last one, at the timeout. It ignores other attempts, which may never be chosen.
-    Last,
+    /// The last one, once this node has applied the revision at the timeout. It ignores other attempts, which may never
+    /// be chosen.
+    Last(u64),
 }
 
 #[derive(Debug)]
@@ -150,7 +151,7 @@ impl Waiters {
         let due = self.trials.iter().filter(|(_, trial)| trial.is_due(state.revision()));
         let (last, others): (Vec<_>, Vec<_>) = due
             .map(|(ticket, trial)| (*ticket, *trial))
-            .partition(|(_, trial)| *trial == Trial::Last);
+            .partition(|(_, trial)| matches!(trial, Trial::Last(_)));
         for (ticket, trial) in last {
             self.try_waiter(ticket, Some(trial), &mut scratch);
         }
@@ -224,7 +225,7 @@ impl Waiters {
             return true;
         };
         let connection = *connection;
-        if trial != Some(Trial::Last) {
+        if !matches!(trial, Some(Trial::Last(_))) {
             scratch.replay(&self.attempts);
         }
         let Some(succeeds) = scratch.succeeds(command, trial == Some(Trial::First)) else {
@@ -244,7 +245,7 @@ impl Waiters {
 
 impl Trial {
     fn is_due(self, revision: u64) -> bool {
-        !matches!(self, Trial::After(needed) if needed > revision)
+        !matches!(self, Trial::After(needed) | Trial::Last(needed) if needed > revision)
     }
 }
 

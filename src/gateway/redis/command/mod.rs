@@ -63,7 +63,7 @@ pub enum ConnectionCommand {
     ConfigGet {
         patterns: Vec<Bytes>,
     },
-    /// CONFIG SET with `notify-keyspace-events`.
+    /// CONFIG SET with notify-keyspace-events.
     SetNotifications(Flags),
     /// PUBSUB CHANNELS, NUMSUB and NUMPAT.
     Pubsub(Question),

@@ -56,7 +56,7 @@ pub(super) fn config_get(words: Words<'_>) -> Parsed {
     Ok(ConnectionCommand::ConfigGet { patterns }.into())
 }
 
-/// Only `notify-keyspace-events` has an effect.
+/// Only notify-keyspace-events has an effect.
 pub(super) fn config_set(words: Words<'_>) -> Parsed {
     let (pairs, []) = words.as_chunks::<2>() else {
         return Err(error::SYNTAX);

@@ -1,4 +1,4 @@
-//! A copy of some string keys, on which commands and scripts run at the client's node before `finish-upgrade`.
+//! A copy of some string keys, on which commands and scripts run at the client's node before `synod finish-upgrade`.
 
 use bytes::Bytes;
 use fastrand::Rng;

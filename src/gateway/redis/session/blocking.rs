@@ -192,11 +192,11 @@ impl Session {
         self.request_trial(trial, context);
     }
 
-    /// The node has caught up after the timeout.
-    pub(super) fn try_last_time(&mut self, context: &mut Context<'_>) {
+    /// The cluster had this revision after the timeout.
+    pub(super) fn try_last_time(&mut self, revision: u64, context: &mut Context<'_>) {
         match self.blocked.as_mut().and_then(|blocked| blocked.unblocked.take()) {
             Some(reply) => self.give_up(&reply, context),
-            None => self.request_trial(Trial::Last, context),
+            None => self.request_trial(Trial::Last(revision), context),
         }
     }
 

@@ -61,7 +61,7 @@ impl Session {
             && Split::of(command, context.node.has_programs()).is_none()
     }
 
-    /// Whether a command cannot run before `finish-upgrade`.
+    /// Whether a command cannot run before `synod finish-upgrade`.
     pub(super) fn needs_programs(&self, command: &DataCommand) -> bool {
         !run::is_supported(command) || self.transaction.is_some() && keyspace::is_paged(command)
     }

@@ -38,6 +38,7 @@ use super::questions::Question;
 use super::resp::{Protocol, ProtocolError, Reader, Reply, Request};
 use super::run::{Batch, DataCommand, Failure, Watched};
 use super::shared::Signal;
+use super::subscribers::Position;
 use blocking::Blocked;
 use bytes::{Bytes, BytesMut};
 use data::Pending;
@@ -46,7 +47,7 @@ use pubsub::Subscriptions;
 use std::collections::VecDeque;
 use std::time::Duration;
 use synod_paxos::time::Time;
-use synod_proto::kv::Query;
+use synod_proto::kv::{Done, Query};
 use synod_proto::wire::{Code, Outcome, RequestOp};
 use transaction::{Transaction, Watching};
 
@@ -123,8 +124,8 @@ enum Item {
 /// What has been done for the next request before it runs.
 #[derive(Debug, Default)]
 struct Prepared {
-    /// This node has applied everything that was acknowledged before the request arrived.
-    is_caught_up: bool,
+    /// The end of the log at some moment after the request arrived.
+    cluster_position: Option<Position>,
     /// The hashes of the scripts that the peers were asked for.
     asked: Vec<Bytes>,
 }
@@ -352,7 +353,7 @@ impl Session {
             }
             _ => false,
         };
-        match must_catch_up && !self.prepared.is_caught_up {
+        match must_catch_up && self.prepared.cluster_position.is_none() {
             true => Some(Work::CatchUp),
             false => self
                 .missing_script(item, context)
@@ -423,7 +424,8 @@ impl Session {
         Ask::Peers(question)
     }
 
-    /// A read of no key is answered once this node has applied all acknowledged writes.
+    /// A read of no key finds the end of the log. This node has then applied it, unless it is so far behind that it has
+    /// forwarded the read.
     fn catch_up(&mut self) -> Ask {
         self.work = Work::CatchUp;
         Ask::Cluster {
@@ -434,8 +436,8 @@ impl Session {
 
     fn on_caught_up(&mut self, outcome: Outcome, context: &mut Context<'_>) {
         match Failure::check(outcome) {
-            Ok(_) if self.blocked.is_some() => self.try_last_time(context),
-            Ok(_) => self.prepared.is_caught_up = true,
+            Ok(done) if self.blocked.is_some() => self.try_last_time(done.revision, context),
+            Ok(Done { slot, revision, .. }) => self.prepared.cluster_position = Some(Position { slot, revision }),
             Err(failure) => {
                 let (error, _) = self.fail(&failure, context.now);
                 if !self.end_block(context.shared) {

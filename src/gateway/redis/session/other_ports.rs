@@ -40,7 +40,7 @@ impl Session {
             false => Item::Refused(Error::unknown_command(words)),
         };
         // None of them asks the cluster. SELECT would, to find out whether it has other databases.
-        self.prepared.is_caught_up = true;
+        self.prepared.cluster_position = Some(context.node.position());
         self.prepare_and_run(item, context);
     }
 }

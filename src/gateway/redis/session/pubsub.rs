@@ -14,7 +14,7 @@ use crate::redis::glob;
 use crate::redis::questions::Question;
 use crate::redis::resp::{Protocol, Reply};
 use crate::redis::shared::Shared;
-use crate::redis::subscribers::Delivery;
+use crate::redis::subscribers::{Delivery, Position};
 use bytes::Bytes;
 use std::collections::BTreeSet;
 
@@ -54,7 +54,13 @@ impl Subscriptions {
         }
     }
 
-    fn add(&mut self, connection: u64, channel: &Channel, context: &mut Context<'_>) -> Result<(), Error> {
+    fn add(
+        &mut self,
+        connection: u64,
+        channel: &Channel,
+        since: Position,
+        context: &mut Context<'_>,
+    ) -> Result<(), Error> {
         let bytes = SUBSCRIPTION_BYTES + channel.name.len();
         if self.all.contains(channel) {
             return Ok(());
@@ -77,7 +83,7 @@ impl Subscriptions {
         context
             .shared
             .subscribers
-            .add(connection, &channel, context.node.position());
+            .add(connection, &channel, since, context.node.position());
         self.patterns += usize::from(channel.is_pattern);
         self.bytes += bytes;
         self.all.insert(channel);
@@ -125,8 +131,12 @@ pub(super) fn describe(question: &Question, answers: &[Bytes], context: &Context
 
 impl Session {
     pub(super) fn subscribe(&mut self, channels: Vec<Channel>, context: &mut Context<'_>) {
+        let since = context
+            .node
+            .position()
+            .max(self.prepared.cluster_position.unwrap_or_default());
         for channel in channels {
-            match self.subscriptions.add(self.id, &channel, context) {
+            match self.subscriptions.add(self.id, &channel, since, context) {
                 Ok(()) => self.confirm("subscribe", channel.is_pattern, Reply::Bulk(channel.name), context),
                 Err(error) => self.push(&error.into(), context),
             }

@@ -14,7 +14,7 @@ use crate::access::{Identity, SecretHash};
 use harness::{Client, Store, not_done};
 
 /// Each line must have this reply, whether the lines come alone, all at once, or in a transaction, and both before
-/// and after `finish-upgrade`.
+/// and after `synod finish-upgrade`.
 fn check(script: &[(&str, &str)]) {
     check_with(Store::new, script);
     check_with(Store::version2, script);

@@ -71,12 +71,13 @@ fn a_timeout_is_a_read_and_never_answers_an_unknown_attempt() {
         ("*-1".into(), 1, 0)
     );
 
-    // The element arrives at this node only while it catches up.
+    // The element arrives at this node only after the leader has answered its read.
     assert_eq!(client.talk(&mut store, "BLPOP list 1"), "");
     client.now = Time::from_millis(2000);
     let catch_up = client.step(&mut store, |session, _, context| session.on_timeout(context));
-    producer.talk(&mut store, "RPUSH list a");
+    store.plan = [Some(store.forwarded_read(1))].into();
     client.serve(&mut store, catch_up);
+    producer.talk(&mut store, "RPUSH list a");
     assert_eq!(client.listen(&mut store), "*2 $4 list $1 a");
 
     assert_eq!(client.talk(&mut store, "BLPOP list 1"), "");

@@ -78,7 +78,7 @@ impl Store {
         store
     }
 
-    /// Before `finish-upgrade`.
+    /// Before `synod finish-upgrade`.
     pub(super) fn version2() -> Store {
         let mut shared = Shared::default();
         Store {
@@ -151,6 +151,13 @@ impl Store {
             revision: state.revision(),
             answer,
         }))
+    }
+
+    /// The answer of a leader that is one entry and this many revisions ahead.
+    pub(super) fn forwarded_read(&self, revisions: u64) -> Outcome {
+        let (slot, revision) = (self.log.state.applied().next(), self.log.state.revision() + revisions);
+        let answer = Answer::Page(Box::default());
+        Outcome::Done(Served::Done(Done { slot, revision, answer }))
     }
 
     pub(super) fn sleep(&mut self, ms: u64) {

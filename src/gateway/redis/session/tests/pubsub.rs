@@ -52,6 +52,17 @@ fn a_message_reaches_the_subscribers_that_were_there_before_it() {
 }
 
 #[test]
+fn a_node_that_is_behind_delivers_no_message_from_before_the_subscription() {
+    let mut store = Store::new();
+    store.plan = [Some(store.forwarded_read(0))].into();
+    let mut client = subscriber(&mut store, 2, "SUBSCRIBE news");
+    for message in ["old", "new"] {
+        Client::new().talk(&mut store, &format!("PUBLISH news {message}"));
+    }
+    assert_eq!(messages(&mut client, &mut store), "new");
+}
+
+#[test]
 fn many_messages_are_spread_over_turns_and_none_is_lost_or_repeated() {
     let (mut store, mut writer) = (Store::new(), Client::new());
     let mut clients: Vec<Client> = (2..42)
@@ -136,6 +147,7 @@ fn pubsub_counts_the_subscribers_of_all_nodes() {
                 name: name.into(),
                 is_pattern,
             },
+            Default::default(),
             Default::default(),
         );
     }
