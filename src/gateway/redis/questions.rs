@@ -14,8 +14,11 @@ use synod_proto::wire::frame::{DEBUG_LINE_BYTES_MAX, DEBUG_REPLY_BYTES_MAX};
 use synod_redis::error::Error;
 use synod_redis::glob;
 
-/// The answer in place of one that does not fit its frame.
+/// The answer in place of one that does not fit its frame, or takes too long.
 const TOO_LONG: &[u8] = b"-too long";
+
+/// Most comparisons of bytes with which a node matches its channels against a pattern: some 50 ms.
+const COMPARISONS_MAX: u64 = 10_000_000;
 
 /// A question to all peers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,7 +82,10 @@ impl Question {
             Question::FlushScripts => *scripts = Scripts::default(),
             Question::Notify(flags) => subscribers.flags = Some(*flags),
             Question::Channels(_) | Question::Subscribers(_) | Question::Patterns => {
-                for (name, count) in self.own_counts(subscribers) {
+                let Some(counts) = self.own_counts(subscribers) else {
+                    return TOO_LONG.into();
+                };
+                for (name, count) in counts {
                     answer.extend_from_slice(format!("{} {count}\n", BASE64.encode(name)).as_bytes());
                 }
             }
@@ -91,14 +97,19 @@ impl Question {
         }
     }
 
-    fn own_counts(&self, subscribers: &Subscribers) -> BTreeMap<Bytes, usize> {
+    /// `None`: matching takes too long.
+    fn own_counts(&self, subscribers: &Subscribers) -> Option<BTreeMap<Bytes, usize>> {
         let owned = |(name, count): (&Bytes, usize)| (name.clone(), count);
-        match self {
+        Some(match self {
             Question::Channels(pattern) => {
-                let matching = subscribers
-                    .counts(false)
-                    .filter(|(name, _)| glob::matches(pattern, name));
-                matching.map(owned).collect()
+                let (mut left, mut matching) = (COMPARISONS_MAX, BTreeMap::new());
+                let mut spend = |comparisons| left.checked_sub(comparisons).map(|rest| left = rest).ok_or(());
+                for (name, count) in subscribers.counts(false) {
+                    if glob::matches_within(pattern, name, &mut spend).ok()? {
+                        matching.insert(name.clone(), count);
+                    }
+                }
+                matching
             }
             Question::Subscribers(names) => names
                 .iter()
@@ -106,18 +117,18 @@ impl Question {
                 .collect(),
             Question::Patterns => subscribers.counts(true).map(owned).collect(),
             Question::Script(_) | Question::FlushScripts | Question::Notify(_) => BTreeMap::new(),
-        }
+        })
     }
 
     /// The numbers of subscribers at this node and at the peers that have answered. There may be more names than were
     /// asked for.
     pub(super) fn counts(&self, subscribers: &Subscribers, answers: &[Bytes]) -> Result<BTreeMap<Bytes, usize>, Error> {
-        if answers.iter().any(|answer| answer == TOO_LONG) {
-            return Err(Error::new(
-                "ERR the channels of another node exceed the limit of 1 MiB: use a narrower pattern",
-            ));
-        }
-        let mut counts = self.own_counts(subscribers);
+        let own = self
+            .own_counts(subscribers)
+            .filter(|_| answers.iter().all(|answer| answer != TOO_LONG));
+        let mut counts = own.ok_or(Error::new(
+            "ERR the channels of a node exceed the limit of 1 MiB or of 10 million comparisons: use a narrower pattern",
+        ))?;
         let lines = contents(answers)
             .filter_map(|content| str::from_utf8(content).ok())
             .flat_map(str::lines);

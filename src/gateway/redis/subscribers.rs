@@ -251,7 +251,7 @@ impl Subscribers {
     }
 
     fn publish(&mut self, channel: &Bytes, message: &Bytes, is_new: &dyn Fn(&Position) -> bool) {
-        self.work += self.patterns.len();
+        self.work += self.patterns.len() * (1 + channel.len() / BYTES_PER_WORK);
         let matching = self
             .patterns
             .keys()

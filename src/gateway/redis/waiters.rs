@@ -83,6 +83,8 @@ struct Scratch<'a> {
     executor: &'a mut Executor,
     /// The attempts that have run on `view`.
     replayed: BTreeSet<u64>,
+    /// The waiters that were tried. One trial covers all keys of a waiter.
+    tried: BTreeSet<u64>,
 }
 
 impl Waiters {
@@ -147,6 +149,7 @@ impl Waiters {
             view,
             executor,
             replayed: BTreeSet::new(),
+            tried: BTreeSet::new(),
         };
         let due = self.trials.iter().filter(|(_, trial)| trial.is_due(state.revision()));
         let (last, others): (Vec<_>, Vec<_>) = due
@@ -204,7 +207,8 @@ impl Waiters {
             .and_then(|tickets| tickets.range(after..).next().copied())
         {
             after = ticket + 1;
-            if !self.trials.contains_key(&ticket) && !self.try_waiter(ticket, None, scratch) {
+            let is_due = !self.trials.contains_key(&ticket) && scratch.tried.insert(ticket);
+            if is_due && !self.try_waiter(ticket, None, scratch) {
                 return false;
             }
             // An empty queue has nothing for the others.

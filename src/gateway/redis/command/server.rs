@@ -88,6 +88,8 @@ pub(super) fn config_set(words: Words<'_>) -> Parsed {
 
 pub(super) fn pubsub_channels(words: Words<'_>) -> Parsed {
     match words {
+        // It must fit into the question to the other nodes.
+        [pattern] if pattern.len() > 2048 => Err(Error::new("ERR the pattern has at most 2048 bytes")),
         [] | [_] => {
             Ok(ConnectionCommand::Pubsub(Question::Channels(words.first().cloned().unwrap_or("*".into()))).into())
         }

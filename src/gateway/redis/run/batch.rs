@@ -284,8 +284,11 @@ impl Batch {
         };
         match (request, answer) {
             (Request::Program, Answer::Program(reply)) => self.on_reply(&reply, unix_ms),
+            // Only the reply says how many of the units have run.
+            (Request::Program, Answer::ReplyLost) if self.part > 1 => Next::Failed(Failure::unexpected(Code::Other)),
             (Request::Program, Answer::ReplyLost) => {
-                let text = "ERR the command ran, but its reply of more than 2 MiB was lost in a leader change";
+                let text =
+                    "ERR the command ran, but its reply was too large for the log and was lost in a leader change";
                 self.end(vec![Ended::Reply(Error::new(text).into())])
             }
             (Request::Native(_), Answer::Page(page)) if page.next.is_some() => {

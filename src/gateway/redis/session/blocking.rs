@@ -81,16 +81,17 @@ impl Session {
         self.blocked.as_ref().is_some_and(|blocked| blocked.has_waited)
     }
 
-    /// Whether a command only waits for a change, so that the connection may be closed without losing a reply.
+    /// Whether a command only waits for this node to apply something, so that the connection may be closed without losing a reply.
     pub fn is_parked(&self) -> bool {
-        self.blocked
-            .as_ref()
-            .is_some_and(|blocked| blocked.phase == Phase::Waiting)
+        self.has_waited() && matches!(self.work, Work::Nothing)
     }
 
     /// When [`Session::on_timeout`] is due.
     pub fn timeout(&self) -> Option<Time> {
-        self.blocked.as_ref().filter(|_| self.is_parked())?.until
+        self.blocked
+            .as_ref()
+            .filter(|blocked| blocked.phase == Phase::Waiting)?
+            .until
     }
 
     /// The time of the blocked command is over.

@@ -7,6 +7,7 @@ use crate::redis::keyspace::{self, Task};
 use crate::redis::resp::Reply;
 use crate::redis::run::{self, DataCommand, Ended, Failure, Next, Split};
 use bytes::Bytes;
+use synod_proto::kv::txn::ANSWER_BYTES_MAX;
 use synod_proto::wire::{Code, Outcome};
 use synod_redis::program;
 
@@ -183,6 +184,15 @@ impl Session {
 
     /// Writes the reply of the first unit, and those that have waited only for it.
     fn end_unit(&mut self, ended: Ended, context: &mut Context<'_>) {
+        // Nothing tells in advance how long a program's reply is, so it cannot be refused before it runs.
+        let ended = match ended {
+            Ended::Program(outcome) if context.is_memory_full && outcome.encoded_bytes() > ANSWER_BYTES_MAX => {
+                Ended::Reply(
+                    Error::new("ERR the command ran, but its reply exceeds what is left of --buffer-bytes").into(),
+                )
+            }
+            ended => ended,
+        };
         match (self.pending.pop_front(), ended) {
             (Some(Pending::Split(mut split)), ended) => match split.add(ended) {
                 Some(whole) => self.write_ended(whole, context),

@@ -10,7 +10,6 @@ use crate::access::Right;
 use crate::limits::SMALL_ANSWER_BYTES;
 use crate::redis::channels::Channel;
 use crate::redis::error::Error;
-use crate::redis::glob;
 use crate::redis::questions::Question;
 use crate::redis::resp::{Protocol, Reply};
 use crate::redis::shared::Shared;
@@ -22,9 +21,12 @@ use std::collections::BTreeSet;
 const BYTES_MAX: usize = 32 << 20;
 /// Memory of a subscription in addition to its name.
 const SUBSCRIPTION_BYTES: usize = 512;
-/// Most patterns of a connection, and most bytes of one. Each message is matched against all of them.
+/// Most bytes of a name or pattern.
+const NAME_BYTES_MAX: usize = 4096;
+/// Most patterns of a connection, and most bytes after their first stars. Each message is matched against all of them, in
+/// a time that can reach the product of those bytes and the length of its channel.
 const PATTERNS_MAX: usize = 1024;
-const PATTERN_BYTES_MAX: usize = 4096;
+const STARRED_BYTES_MAX: usize = 16 << 10;
 /// A subscriber with more unread bytes is disconnected, as in Redis.
 const UNREAD_BYTES_MAX: usize = 32 << 20;
 
@@ -33,6 +35,7 @@ const UNREAD_BYTES_MAX: usize = 32 << 20;
 pub(super) struct Subscriptions {
     all: BTreeSet<Channel>,
     patterns: usize,
+    starred_bytes: usize,
     bytes: usize,
 }
 
@@ -65,9 +68,13 @@ impl Subscriptions {
         if self.all.contains(channel) {
             return Ok(());
         }
-        if channel.is_pattern && (self.patterns == PATTERNS_MAX || channel.name.len() > PATTERN_BYTES_MAX) {
+        if channel.name.len() > NAME_BYTES_MAX {
+            return Err(Error::new("ERR a channel name or pattern has at most 4096 bytes"));
+        }
+        let starred_bytes = self.starred_bytes + starred_bytes(channel);
+        if channel.is_pattern && (self.patterns == PATTERNS_MAX || starred_bytes > STARRED_BYTES_MAX) {
             return Err(Error::new(
-                "ERR too many subscriptions: at most 1024 patterns of 4096 bytes each",
+                "ERR too many subscriptions: at most 1024 patterns, with 16 KiB after their first stars",
             ));
         }
         if self.bytes + bytes > BYTES_MAX {
@@ -85,6 +92,7 @@ impl Subscriptions {
             .subscribers
             .add(connection, &channel, since, context.node.position());
         self.patterns += usize::from(channel.is_pattern);
+        self.starred_bytes = starred_bytes;
         self.bytes += bytes;
         self.all.insert(channel);
         Ok(())
@@ -94,6 +102,7 @@ impl Subscriptions {
         if self.all.remove(channel) {
             shared.subscribers.remove(connection, channel);
             self.patterns -= usize::from(channel.is_pattern);
+            self.starred_bytes -= starred_bytes(channel);
             self.bytes -= SUBSCRIPTION_BYTES + channel.name.len();
         }
     }
@@ -105,6 +114,15 @@ impl Subscriptions {
     }
 }
 
+fn starred_bytes(channel: &Channel) -> usize {
+    let star = channel
+        .name
+        .iter()
+        .position(|byte| *byte == b'*')
+        .filter(|_| channel.is_pattern);
+    star.map_or(0, |star| channel.name.len() - star)
+}
+
 /// The reply to PUBSUB, from the subscribers of this node and the answers of its peers.
 pub(super) fn describe(question: &Question, answers: &[Bytes], context: &Context<'_>) -> Reply {
     let counts = match question.counts(&context.shared.subscribers, answers) {
@@ -112,8 +130,8 @@ pub(super) fn describe(question: &Question, answers: &[Bytes], context: &Context
         Err(error) => return error.into(),
     };
     match question {
-        Question::Channels(pattern) => {
-            let is_shown = |name: &Bytes| glob::matches(pattern, name) && context.judge(Right::Read(name)).is_ok();
+        Question::Channels(_) => {
+            let is_shown = |name: &Bytes| context.judge(Right::Read(name)).is_ok();
             Reply::Array(counts.into_keys().filter(is_shown).map(Reply::Bulk).collect())
         }
         Question::Subscribers(names) => {

@@ -194,6 +194,7 @@ pub(super) struct Client {
     pub(super) identity: Identity,
     pub(super) now: Time,
     pub(super) unsent_bytes: usize,
+    pub(super) is_memory_full: bool,
     input: BytesMut,
     out: Vec<u8>,
 }
@@ -210,6 +211,7 @@ impl Client {
             identity: Identity::Nobody,
             now: Time::ZERO,
             unsent_bytes: 0,
+            is_memory_full: false,
             input: BytesMut::new(),
             out: Vec::new(),
         }
@@ -230,7 +232,7 @@ impl Client {
             identity: &mut self.identity,
             shared: &mut store.shared,
             unsent_bytes: self.unsent_bytes,
-            is_memory_full: false,
+            is_memory_full: self.is_memory_full,
             out: &mut self.out,
         };
         step(&mut self.session, &mut self.input, &mut context)

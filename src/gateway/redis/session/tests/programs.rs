@@ -24,6 +24,34 @@ fn a_transaction_behind_a_failed_command_does_not_run() {
 }
 
 #[test]
+fn no_command_of_a_program_whose_reply_was_lost_is_sent_again() {
+    for (lines, error, count) in [
+        ("LPOP l", "-ERR the command ran", 1),
+        ("LPOP l | LPOP l", "-UNCERTAIN", 2),
+    ] {
+        let mut store = Store::new();
+        let (slot, revision, answer) = (store.log.state.applied(), 0, synod_proto::kv::Answer::ReplyLost);
+        store.plan = [Some(Outcome::Done(synod_proto::wire::Served::Done(Done {
+            slot,
+            revision,
+            answer,
+        })))]
+        .into();
+        assert_eq!(Client::new().talk(&mut store, lines).matches(error).count(), count);
+        assert_eq!(store.requests, 1);
+    }
+}
+
+#[test]
+fn a_large_reply_is_dropped_at_the_memory_limit() {
+    let (mut store, mut client) = (Store::new(), Client::new());
+    client.talk(&mut store, "SETRANGE k 1048575 x");
+    client.is_memory_full = true;
+    let replies = client.talk(&mut store, "MGET k k k | STRLEN k");
+    assert!(replies.ends_with("--buffer-bytes :1048576"), "{} bytes", replies.len());
+}
+
+#[test]
 fn watch_notices_a_key_that_came_and_went() {
     let (mut store, mut client) = (Store::new(), Client::new());
     client.talk(&mut store, "WATCH k");

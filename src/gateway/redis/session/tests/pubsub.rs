@@ -159,6 +159,22 @@ fn pubsub_counts_the_subscribers_of_all_nodes() {
 }
 
 #[test]
+fn the_time_for_matching_channels_is_bounded() {
+    let (mut store, mut client) = (Store::new(), Client::new());
+    let (name, pattern) = ("a".repeat(4000), format!("*{}b", "a".repeat(2000)));
+    let names: String = (0..4).map(|number| format!(" {name}{number}")).collect();
+    client.talk(&mut store, &format!("HELLO 3 | SUBSCRIBE{names}"));
+    let patterns: String = (0..9).map(|number| format!(" {pattern}{number}")).collect();
+    for (line, limit) in [
+        (format!("SUBSCRIBE {name}{name}"), "at most 4096 bytes"),
+        (format!("PUBSUB CHANNELS {pattern}"), "10 million comparisons"),
+        (format!("PSUBSCRIBE{patterns}"), "16 KiB after their first stars"),
+    ] {
+        assert!(client.talk(&mut store, &line).contains(limit), "{limit}");
+    }
+}
+
+#[test]
 fn a_subscriber_that_does_not_read_is_disconnected() {
     let mut store = Store::new();
     let mut client = subscriber(&mut store, 2, "SUBSCRIBE news");
