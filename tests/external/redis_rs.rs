@@ -46,8 +46,7 @@ fn the_client_for_rust_reads_writes_and_runs_transactions() {
     let mut keys: Vec<String> = client.scan().unwrap().map(Result::unwrap).collect();
     keys.sort();
     assert_eq!(keys, ["a", "b", "color"]);
-    let error = client.lpush::<_, _, i64>("list", 1).unwrap_err();
-    assert!(error.to_string().contains("unknown command"), "{error}");
+    assert_eq!(client.lpush::<_, _, i64>("list", 1).unwrap(), 1);
 }
 
 #[test]
