@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 /// The builds, and what is counted.
@@ -75,7 +76,7 @@ impl Counter {
                     .into()
             }
         };
-        if self.tool == Tool::Callgrind && reads_auxv_itself(synodd) {
+        if self.tool == Tool::Callgrind && crashes_under_valgrind(synodd) {
             let refuse = "-e trace=prctl -e status=none -e signal=none -e inject=prctl:error=EINVAL:when=1";
             words = format!("strace -D -f -qq --seccomp-bpf {refuse} {words}");
         }
@@ -132,11 +133,12 @@ impl Counter {
     }
 }
 
-/// Whether this is a build like 0.2.0. Its first `prctl`, `PR_GET_AUXV`, finds a vDSO that valgrind has unmapped. If that
+/// Whether this is release 0.2.0. Its first `prctl`, `PR_GET_AUXV`, finds a vDSO that valgrind has unmapped. If that
 /// call fails, it reads `/proc/self/auxv` instead, which valgrind emulates.
-fn reads_auxv_itself(synodd: &Path) -> bool {
-    let program = fs::read(synodd).unwrap_or_else(|error| panic!("{}: {error}", synodd.display()));
-    String::from_utf8_lossy(&program).contains("/proc/self/auxv")
+fn crashes_under_valgrind(synodd: &Path) -> bool {
+    let version = Command::new(synodd).arg("--version").output();
+    let version = version.unwrap_or_else(|error| panic!("{}: {error}", synodd.display()));
+    String::from_utf8_lossy(&version.stdout).contains("protocol 1 to 2,")
 }
 
 /// For each load, the counts per operation of the leader and of both followers together.
