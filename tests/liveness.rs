@@ -164,6 +164,15 @@ fn a_leader_is_found_over_links_slower_than_the_retry_of_prepare() {
     }
 }
 
+#[test]
+fn a_lone_voter_leads_on_after_a_long_pause() {
+    let (mut cluster, leader) = settled(1, 1);
+    let campaigns = cluster.campaigns();
+    cluster.pause(leader, Duration::from_secs(2));
+    cluster.run_for(Duration::from_secs(4));
+    assert_eq!((cluster.leader(), cluster.campaigns()), (Some(leader), campaigns));
+}
+
 /// Time in which a slow leader is noticed, and its successor serves.
 const HANDED_OVER_WITHIN: Duration = Duration::from_secs(3);
 

@@ -520,6 +520,10 @@ impl Replica {
 
     /// Handles the leader's deadlines.
     pub(super) fn tick_leader(&mut self, now: Time, out: &mut Outbox) {
+        // A leader hears itself, however long it was paused. A lone voter would otherwise step down.
+        if let (true, Proposer::Leader(leader)) = (self.votes(), &mut self.proposer) {
+            leader.heard.hear(self.config.node, now);
+        }
         let Proposer::Leader(leader) = &self.proposer else {
             return;
         };
