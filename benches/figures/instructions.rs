@@ -55,6 +55,7 @@ const LOADS: [(&str, Operation, usize, usize); 4] = [
 ];
 /// The tools make every sync look slow. Older builds ignore this variable.
 const FAST_DISK: [&str; 1] = ["SYNOD_FAST_SYNC=1s"];
+const TRIES: usize = 3;
 const IDLE: Duration = Duration::from_secs(2);
 
 /// Counts by name: of instructions, or of each system call.
@@ -143,6 +144,12 @@ fn crashes_under_valgrind(synodd: &Path) -> bool {
 
 /// For each load, the counts per operation of the leader and of both followers together.
 fn count(args: &Args, tool: Tool, build: &str, synodd: &Path) -> Vec<[Counts; 2]> {
+    let counts = (0..TRIES).find_map(|_| count_once(args, tool, build, synodd));
+    counts.expect("the leader changed in every run: the machine is too busy")
+}
+
+/// `None`: the leader has changed, so that requests were forwarded.
+fn count_once(args: &Args, tool: Tool, build: &str, synodd: &Path) -> Option<Vec<[Counts; 2]>> {
     let mut counter = Counter {
         tool,
         directory: tempfile::tempdir().expect("the system has room for a directory"),
@@ -176,7 +183,8 @@ fn count(args: &Args, tool: Tool, build: &str, synodd: &Path) -> Vec<[Counts; 2]
         }
         roles
     };
-    LOADS.into_iter().map(measure).collect()
+    let counts = LOADS.into_iter().map(measure).collect();
+    cluster.has_same_leader().then_some(counts)
 }
 
 /// Runs the benchmark and prints its results.

@@ -31,6 +31,14 @@ pub(crate) struct Lockstep {
     log: Vec<String>,
 }
 
+impl Drop for Lockstep {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            eprintln!("the nodes' logs:\n{}", self.log.join("\n"));
+        }
+    }
+}
+
 impl Lockstep {
     /// Starts the nodes, and waits for a leader.
     pub(crate) fn start(wrapper: Wrapper, flags: &[String]) -> Lockstep {
@@ -59,6 +67,11 @@ impl Lockstep {
             assert!(began.elapsed() < TIMEOUT, "no leader was elected");
         };
         cluster
+    }
+
+    /// Whether the first leader still leads. On a very busy machine it may have timed out or handed over.
+    pub(crate) fn has_same_leader(&self) -> bool {
+        self.synod.cluster.leader() == Some(self.leader)
     }
 
     pub(crate) fn pid(&self, node: u16) -> u32 {
@@ -94,8 +107,8 @@ impl Lockstep {
                 self.synod.cluster.signal(self.leader, Signal::CONT);
             }
             std::thread::sleep(self.delay);
-            while ended.len() < batch {
-                self.settle();
+            // Clients run all the time, or their handshakes could time out.
+            while self.step() || ended.len() < batch {
                 clients.poll(&mut ended);
                 assert!(began.elapsed() < TIMEOUT, "the leader does not answer");
             }
@@ -121,16 +134,19 @@ impl Lockstep {
 
     /// Delivers messages until all nodes sleep and none is left.
     fn settle(&mut self) {
-        loop {
-            let ended = (self.synod.cluster).pump(Duration::ZERO, |id, line| self.log.push(format!("n{id} {line}")));
-            let ended = ended.expect("log lines can be read");
-            assert!(ended.is_empty(), "nodes ended: {ended:?}\n{}", self.log.join("\n"));
-            if !(1..=3).all(|node| self.is_in_state(node, "S")) {
-                std::thread::sleep(PAUSE);
-            } else if !self.accept() && !self.forward() {
-                return;
-            }
+        while self.step() {}
+    }
+
+    /// Waits a moment for a node that runs, or delivers one message. Returns `false` if there was nothing to do.
+    fn step(&mut self) -> bool {
+        let ended = (self.synod.cluster).pump(Duration::ZERO, |id, line| self.log.push(format!("n{id} {line}")));
+        let ended = ended.expect("log lines can be read");
+        assert!(ended.is_empty(), "nodes ended: {ended:?}");
+        if (1..=3).all(|node| self.is_in_state(node, "S")) {
+            return self.accept() || self.forward();
         }
+        std::thread::sleep(PAUSE);
+        true
     }
 
     /// Whether each thread of a node is in one of these states of `proc(5)`.
