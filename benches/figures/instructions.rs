@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 /// The builds, and what is counted.
@@ -54,6 +55,7 @@ const LOADS: [(&str, Operation, usize, usize); 4] = [
 ];
 /// The tools make every sync look slow. Older builds ignore this variable.
 const FAST_DISK: [&str; 1] = ["SYNOD_FAST_SYNC=1s"];
+const TRIES: usize = 3;
 const IDLE: Duration = Duration::from_secs(2);
 
 /// Counts by name: of instructions, or of each system call.
@@ -75,7 +77,7 @@ impl Counter {
                     .into()
             }
         };
-        if self.tool == Tool::Callgrind && reads_auxv_itself(synodd) {
+        if self.tool == Tool::Callgrind && crashes_under_valgrind(synodd) {
             let refuse = "-e trace=prctl -e status=none -e signal=none -e inject=prctl:error=EINVAL:when=1";
             words = format!("strace -D -f -qq --seccomp-bpf {refuse} {words}");
         }
@@ -132,15 +134,22 @@ impl Counter {
     }
 }
 
-/// Whether this is a build like 0.2.0. Its first `prctl`, `PR_GET_AUXV`, finds a vDSO that valgrind has unmapped. If that
+/// Whether this is release 0.2.0. Its first `prctl`, `PR_GET_AUXV`, finds a vDSO that valgrind has unmapped. If that
 /// call fails, it reads `/proc/self/auxv` instead, which valgrind emulates.
-fn reads_auxv_itself(synodd: &Path) -> bool {
-    let program = fs::read(synodd).unwrap_or_else(|error| panic!("{}: {error}", synodd.display()));
-    String::from_utf8_lossy(&program).contains("/proc/self/auxv")
+fn crashes_under_valgrind(synodd: &Path) -> bool {
+    let version = Command::new(synodd).arg("--version").output();
+    let version = version.unwrap_or_else(|error| panic!("{}: {error}", synodd.display()));
+    String::from_utf8_lossy(&version.stdout).contains("protocol 1 to 2,")
 }
 
 /// For each load, the counts per operation of the leader and of both followers together.
 fn count(args: &Args, tool: Tool, build: &str, synodd: &Path) -> Vec<[Counts; 2]> {
+    let counts = (0..TRIES).find_map(|_| count_once(args, tool, build, synodd));
+    counts.expect("the leader changed in every run: the machine is too busy")
+}
+
+/// `None`: the leader has changed, so that requests were forwarded.
+fn count_once(args: &Args, tool: Tool, build: &str, synodd: &Path) -> Option<Vec<[Counts; 2]>> {
     let mut counter = Counter {
         tool,
         directory: tempfile::tempdir().expect("the system has room for a directory"),
@@ -174,7 +183,8 @@ fn count(args: &Args, tool: Tool, build: &str, synodd: &Path) -> Vec<[Counts; 2]
         }
         roles
     };
-    LOADS.into_iter().map(measure).collect()
+    let counts = LOADS.into_iter().map(measure).collect();
+    cluster.has_same_leader().then_some(counts)
 }
 
 /// Runs the benchmark and prints its results.
