@@ -21,7 +21,7 @@
 ##   make lessons-page                                  all lessons as one page with diagrams: target/lessons.md
 ##
 ## Parts of test-all
-##   make lessons                                       shrink the failing run of every lesson
+##   make lessons                                       test the shrinker, and find and shrink the failing run of every lesson
 ##   make soak [SEEDS=2000]                             the simulator with seeds 1 to SEEDS
 ##   make model                                         the model checker on larger clusters: over 20 million states
 ##   make fuzz [DURATION=60s] [TARGET=frame] [INPUT=file]   fuzz everything that reads input, or replay one case
@@ -235,7 +235,7 @@ lesson-%: build-lab
 	@target/debug/synod lesson $*
 
 lessons:
-	LESSONS=all $(TEST) --test all lesson
+	LESSONS=all $(TEST) --test all -- --include-ignored lesson shrink:: is_reduced
 
 lessons-page: build-lab
 	@target/debug/synod lesson --page > target/lessons.md

@@ -700,15 +700,15 @@ fn a_lesson_prints_its_rule_run_and_diagram_without_a_cluster() {
         listed.contains("\npre-vote ") && listed.lines().count() == LESSONS.len(),
         "{listed}"
     );
-    let lesson = synod("127.0.0.1:1", &["lesson", "sync-before-promise"]);
+    let lesson = synod("127.0.0.1:1", &["lesson", "sync-before-own-vote"]);
     let told = text(&lesson.stdout);
     assert_eq!(code(&lesson), 0, "{told}");
     for words in [
-        "the rule:  An acceptor syncs a promise to disk before it sends it.",
-        "VIOLATION promise-survives-restart: ",
+        "the rule:  A leader counts its own vote only after it is synced, like any other vote.",
+        "VIOLATION chosen-needs-quorum: ",
         "with the rule kept, the same seed holds",
         "to run it again: synod sim --seed ",
-        "--break sync-before-promise --overlook ",
+        "--break sync-before-own-vote ",
         "```mermaid\nsequenceDiagram",
     ] {
         assert!(told.contains(words), "{words}: {told}");

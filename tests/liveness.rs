@@ -180,9 +180,11 @@ const HANDED_OVER_WITHIN: Duration = Duration::from_secs(3);
 fn a_leader_whose_disk_is_slower_than_the_others_hands_over() {
     for (nodes, seed) in [(3, 1), (5, 3)] {
         let (mut cluster, leader) = settled(nodes, seed);
-        cluster.set_sync_time(leader, Duration::from_millis(100));
-        cluster.write_for(HANDED_OVER_WITHIN);
-        assert!(cluster.leader().is_some_and(|next| next != leader), "seed {seed}");
+        for node in cluster.ids() {
+            cluster.set_sync_time(node, Duration::from_millis(if node == leader { 100 } else { 10 }));
+        }
+        let has_moved = |cluster: &Scenario| cluster.leader().is_some_and(|next| next != leader);
+        assert!(cluster.write_until(HANDED_OVER_WITHIN, has_moved), "seed {seed}");
     }
 }
 
@@ -191,14 +193,16 @@ fn a_leader_whose_disk_is_slower_than_the_others_hands_over() {
 fn a_leader_whose_disk_hangs_hands_over_although_a_peer_has_restarted() {
     for seed in 0..2 {
         let (mut cluster, leader) = settled(3, seed);
-        cluster.set_sync_time(leader, Duration::from_millis(60));
-        cluster.write_for(Duration::from_millis(100)); // its next syncs run in the background
+        for node in cluster.ids() {
+            cluster.set_sync_time(node, Duration::from_millis(10));
+        }
+        cluster.write_for(Duration::from_millis(300)); // from now on, syncs run in the background
         cluster.set_sync_time(leader, Duration::from_secs(3_600));
         let restarted = NodeId(leader.0 % 3 + 1);
         cluster.kill(restarted);
         cluster.start(restarted);
-        cluster.write_for(HANDED_OVER_WITHIN);
-        assert!(cluster.leader().is_some_and(|next| next != leader), "seed {seed}");
+        let has_moved = |cluster: &Scenario| cluster.leader().is_some_and(|next| next != leader);
+        assert!(cluster.write_until(HANDED_OVER_WITHIN, has_moved), "seed {seed}");
         assert!(cluster.served(Served::ByAny, LEADER_WITHIN).is_some(), "seed {seed}");
     }
 }

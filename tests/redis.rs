@@ -143,7 +143,9 @@ fn wait_until_the_leader_is_named(cluster: &mut TestCluster) -> u16 {
     let is_leader = cluster.wait_until(PATIENCE, |nodes| {
         let are_up = nodes.ids().into_iter().all(|id| nodes.status(id).is_some());
         named = are_up.then(|| named_by_all(nodes)).flatten();
-        named.is_some() && named == nodes.leader()
+        // A node that has just started can name a leader that it does not follow yet.
+        let follows = |id| nodes.status(id).is_some_and(|status| status["has_quorum"] == true);
+        named.is_some() && named == nodes.leader() && nodes.ids().into_iter().all(follows)
     });
     assert!(is_leader, "all name {named:?}");
     named.unwrap()

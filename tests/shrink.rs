@@ -28,6 +28,7 @@ fn strict(options: &Options, transcript: &Transcript) -> Result<Report, Violatio
 }
 
 #[test]
+#[ignore = "part of `make lessons`"]
 fn a_failure_of_two_faults_and_one_operation_keeps_only_these() {
     let mut short = (1..50).map(|seed| Options {
         fault_duration: Duration::from_secs(5),

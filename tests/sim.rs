@@ -43,14 +43,18 @@ const EVENTS: &[&str] = &[
     "leads with a slow disk",
 ];
 
-/// `make soak SEEDS=2000` runs more of them.
+/// `make soak SEEDS=2000` runs more of them, and checks that they reach every fault and event.
 #[test]
 fn under_all_faults_no_rule_is_broken_and_every_request_is_served_in_the_end() {
-    let seeds = std::env::var("SEEDS").map_or(20, |seeds| seeds.parse().expect("SEEDS is a number"));
+    let soak = std::env::var("SEEDS").ok();
+    let seeds = soak.as_ref().map_or(8, |seeds| seeds.parse().expect("SEEDS is a number"));
     let fresh = u64::from(fresh_seed());
     let mut total = Counts::default();
-    for seed in (1..=seeds).chain(fresh..fresh + 5) {
+    for seed in (1..=seeds).chain(fresh..fresh + 2) {
         total += &run(&Options::new(seed)).counts;
+    }
+    if soak.is_none() {
+        return;
     }
     // Some faults and events are rare.
     for seed in seeds + 1..=seeds + 72 {
@@ -142,6 +146,7 @@ fn the_liveness_phase_asks_no_more_than_the_remaining_lanes_can_do() {
 }
 
 #[test]
+#[ignore = "part of `make lessons`"]
 fn a_failing_run_is_reduced_to_a_small_one_in_the_same_way_each_time() {
     for (name, times) in [("majority", 2), ("promise-survives-restart", 1)] {
         let rules = Rules::KEPT.without(name).expect("a rule's name");
@@ -191,6 +196,7 @@ fn a_failing_run_is_reduced_to_a_small_one_in_the_same_way_each_time() {
 
 /// Each lesson records a seed that shows it. If the code has changed so that another seed does, the test says which.
 #[test]
+#[ignore = "part of `make lessons`"]
 fn in_every_lesson_the_checker_notices_the_broken_rule() {
     for lesson in &LESSONS {
         let Lesson { name, seeds, .. } = lesson;

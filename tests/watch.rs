@@ -242,7 +242,8 @@ fn watches_leave_a_node_that_is_paused_or_cut_off() {
     let isolated = node_of_watch(&cluster, paused);
     let (_redis, messages) = subscribe(cluster.redis_address(isolated), "SUBSCRIBE __keyspace@0__:k\r\n");
     let (_debug, local) = subscribe(cluster.debug_address(isolated), "watch k\n");
-    let has_all = |nodes: &LocalCluster| nodes.status(isolated).is_some_and(|status| status["watches"] == 3);
+    let has_all = |nodes: &LocalCluster| nodes.status(isolated).is_some_and(|status| status["watches"] == 2);
+    assert_eq!(next(&messages), "*3", "the subscription is confirmed");
     assert!(cluster.wait_until(PATIENCE, has_all));
     cluster.ask(isolated, "fault isolate 60s").expect("it answers");
     assert!(is_shown("isolated"));

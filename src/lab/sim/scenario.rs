@@ -157,9 +157,15 @@ impl Scenario {
 
     /// All clients write for this time, without a pause.
     pub fn write_for(&mut self, span: Duration) {
+        self.write_until(span, |_| false);
+    }
+
+    /// The same until `is_done`. Returns whether that happened within `limit`.
+    pub fn write_until(&mut self, limit: Duration, is_done: impl Fn(&Scenario) -> bool) -> bool {
         (0..self.world.clients.len()).for_each(|client| self.world.start_lanes(client));
-        self.run_for(span);
+        let took = self.run_until(limit, is_done);
         self.stop_clients();
+        took.is_some()
     }
 
     /// All nodes.
