@@ -2,7 +2,7 @@
 //!
 //! A sequence runs on one connection: pipelines of some commands, and at last, often, bytes that are no requests. Each
 //! reply must be the same, unless [`differences`] has a row for it. Redis and the store then no longer have the same keys,
-//! so the sequence ends. [`requests`] makes the commands, and `replies` reads the answers.
+//! so the sequence ends. [`requests`] makes the commands, and `replies` compares the answers.
 //!
 //! `SEED=n` runs only the sequence with this seed.
 
@@ -13,15 +13,10 @@ mod requests;
 use super::{Client, Store};
 use differences::DIFFERENCES;
 use fastrand::Rng;
-use replies::Value;
 use requests::Request;
 use std::collections::BTreeMap;
-use std::io::{Read, Write};
-use std::net::Shutdown;
-use std::os::unix::net::UnixStream;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
 use std::time::Duration;
+use synod_redis::testing::{Connection, Server, Value};
 
 const SEQUENCES: u64 = 6_000;
 /// Pipelines of one sequence, and most commands of a pipeline.
@@ -31,91 +26,11 @@ const PIPELINE_MAX: usize = 5;
 const SLEEP_EVERY: u64 = 750;
 const SLEEP: Duration = Duration::from_millis(2_100);
 
-struct Server {
-    process: Child,
-    path: PathBuf,
-}
-
-/// One connection to the server.
-struct Redis {
-    socket: UnixStream,
-    unread: Vec<u8>,
-}
-
-impl Server {
-    /// A server with the limits of this store.
-    fn start(directory: &Path) -> Server {
-        let program = std::env::var("REDIS_SERVER").unwrap_or_else(|_| "redis-server".into());
-        let path = directory.join("socket");
-        let options = "--port 0 --save  --appendonly no --databases 1 --proto-max-bulk-len 1048576 --unixsocket";
-        let process = Command::new(program)
-            .args(options.split(' '))
-            .arg(&path)
-            .arg("--dir")
-            .arg(directory)
-            .stdout(Stdio::null())
-            .spawn()
-            .unwrap();
-        let server = Server { process, path };
-        for _ in 0..500 {
-            if UnixStream::connect(&server.path).is_ok() {
-                return server;
-            }
-            std::thread::sleep(Duration::from_millis(10));
-        }
-        panic!("redis-server does not start");
-    }
-
-    fn connect(&self) -> Redis {
-        let socket = UnixStream::connect(&self.path).unwrap();
-        socket.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
-        let unread = Vec::new();
-        Redis { socket, unread }
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
-
-impl Redis {
-    /// Sends requests at once. Returns this number of replies.
-    fn ask(&mut self, requests: &[u8], count: usize) -> Vec<Value> {
-        self.socket.write_all(requests).unwrap();
-        (0..count).map(|_| self.reply()).collect()
-    }
-
-    fn reply(&mut self) -> Value {
-        loop {
-            if let Some((reply, length)) = replies::parse(&self.unread) {
-                self.unread.drain(..length);
-                return reply;
-            }
-            let mut buffer = [0; 65_536];
-            let count = self.socket.read(&mut buffer).unwrap();
-            assert!(count > 0, "redis-server has closed the connection");
-            self.unread.extend_from_slice(&buffer[..count]);
-        }
-    }
-
-    /// Sends the last bytes. Returns all that comes until the server closes the connection.
-    fn end(mut self, bytes: &[u8]) -> Vec<u8> {
-        // The server may have closed the connection before it has read all.
-        let _ = self.socket.write_all(bytes);
-        let _ = self.socket.shutdown(Shutdown::Write);
-        let _ = self.socket.read_to_end(&mut self.unread);
-        self.unread
-    }
-}
-
 /// The replies of the session to the same requests.
 fn ask_session(client: &mut Client, store: &mut Store, requests: &[u8], count: usize) -> Vec<Value> {
     let out = client.send(store, requests);
     let (mut replies, mut read) = (Vec::new(), 0);
-    while let Some((reply, length)) = replies::parse(&out[read..]) {
+    while let Some((reply, length)) = Value::parse(&out[read..]) {
         replies.push(reply);
         read += length;
     }
@@ -128,7 +43,7 @@ struct Sequence {
     rng: Rng,
     store: Store,
     client: Client,
-    redis: Redis,
+    redis: Connection,
     /// The commands since MULTI.
     queued: Vec<String>,
     history: Vec<String>,
@@ -216,7 +131,7 @@ impl Sequence {
     }
 
     fn judge(&self, command: &str, expected: &Value, found: &Value) -> Result<(), End> {
-        if expected.is_like(found, command) {
+        if replies::is_like(expected, found, command) {
             return Ok(());
         }
         let (redis, synod) = (expected.to_string(), found.to_string());
