@@ -278,11 +278,23 @@ impl Spec {
         }
     }
 
+    /// The value of BLOCK in a request of XREAD or XREADGROUP.
+    pub fn block_option<'a>(&self, words: &'a [Bytes]) -> Option<&'a Bytes> {
+        let options = (self.keys == Keys::Streams).then_some(words)?;
+        option_values(
+            options,
+            1,
+            "block",
+            &[("group", 2), ("count", 1), ("streams", words.len())],
+        )
+        .first()
+    }
+
     /// How long a request may wait for a change of its [`Spec::keys`]; `None`: without limit. This is meaningful once
     /// the request has ended with [`Outcome::Blocked`](crate::program::Outcome::Blocked), which shows that it is valid.
     pub fn timeout(&self, words: &[Bytes]) -> Option<Duration> {
         let milliseconds = match self.keys {
-            Keys::Streams => number::parse(option_values(words, 1, "block", &[("group", 2), ("count", 1)]).first()?),
+            Keys::Streams => number::parse(self.block_option(words)?),
             Keys::Counted(_) => timeout_ms(words.get(1)?).ok(),
             _ => timeout_ms(words.last()?).ok(),
         };

@@ -5,7 +5,7 @@ use crate::error::{self, Error};
 use crate::event::Event;
 use crate::layout::{Kind, type_name};
 use crate::reply::{OK, Reply};
-use crate::table::{ALL_KEYS, Keys, ONE_KEY, READ, SUBCOMMAND_KEY, Spec, TWO_KEYS, WRITE, is, spec};
+use crate::table::{ALL_KEYS, Keys, NO_KEY, ONE_KEY, READ, SUBCOMMAND_KEY, Spec, TWO_KEYS, WRITE, is, spec};
 use crate::{database, number};
 use bytes::Bytes;
 use synod_engine::kv::{Tree, key_usage};
@@ -22,6 +22,9 @@ const INTSET_ELEMENTS_MAX: usize = 512;
 
 const SAME_KEY: Error = error::fixed("ERR source and destination objects are the same");
 
+const NO_ACCESS_RECORDS: Error =
+    error::fixed("ERR Synod evicts no keys, so it does not track their idle time or access frequency");
+
 #[rustfmt::skip]
 pub(crate) static COMMANDS: &[Spec] = &[
     spec("copy", -3, WRITE, Keys::Into { target: 2, first: 1, last: 1 }, copy, "Copies a value with its TTL"),
@@ -30,6 +33,10 @@ pub(crate) static COMMANDS: &[Spec] = &[
     spec("memory|usage", -3, READ, SUBCOMMAND_KEY, memory_usage, "Estimates the memory of a key"),
     spec("move", 3, WRITE, ONE_KEY, move_to, "Moves a key to another database"),
     spec("object|encoding", 3, READ, SUBCOMMAND_KEY, encoding, "Returns how Redis would store a value"),
+    spec("object|freq", 3, READ, SUBCOMMAND_KEY, |cx, args| if_present(cx, args, NO_ACCESS_RECORDS.into()), "Fails: accesses are not recorded"),
+    spec("object|help", 2, READ, NO_KEY, |_, _| Ok(super::common::help("object")), "Lists the subcommands"),
+    spec("object|idletime", 3, READ, SUBCOMMAND_KEY, |cx, args| if_present(cx, args, NO_ACCESS_RECORDS.into()), "Fails: accesses are not recorded"),
+    spec("object|refcount", 3, READ, SUBCOMMAND_KEY, |cx, args| if_present(cx, args, Reply::Number(1)), "Returns 1 if the key exists"),
     spec("rename", 3, WRITE, TWO_KEYS, |cx, args| rename(cx, args, true).map(|_| OK), "Renames a key"),
     spec("renamenx", 3, WRITE, TWO_KEYS, |cx, args| rename(cx, args, false).map(Reply::yes), "Renames a key if the new name is free"),
     spec("touch", -2, READ, ALL_KEYS, exists, "Counts the keys that exist"),
@@ -118,6 +125,10 @@ fn copy(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
         cx.notify(&to, Event::CopyTo)?;
     }
     Ok(Reply::yes(copies))
+}
+
+fn if_present(cx: &mut Context<'_>, args: &[Bytes], reply: Reply) -> Result<Reply, Error> {
+    Ok(cx.get(&cx.key(&args[0])?)?.map_or(Reply::Null, |_| reply))
 }
 
 fn encoding(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {

@@ -77,6 +77,12 @@ impl Host<'_, '_> {
         if !spec.is_allowed_in_scripts() {
             return Err(NOT_ALLOWED);
         }
+        if spec.block_option(words).is_some() {
+            let name = String::from_utf8_lossy(&words[0]);
+            return Err(Error::new(format!(
+                "ERR {name} command is not allowed with BLOCK option from scripts"
+            )));
+        }
         if self.is_read_only && spec.is_write() {
             return Err(Error::new("ERR Write commands are not allowed from read-only scripts."));
         }

@@ -153,6 +153,22 @@ fn a_blocked_command_ends_the_program_with_its_position_resolved() {
 }
 
 #[test]
+fn scripts_cannot_ask_to_wait() {
+    let mut store = Store::default();
+    for (request, reply) in [
+        ("BLPOP l 0", "-ERR This Redis command is not allowed from script"),
+        (
+            "xread BLOCK 0 STREAMS x $",
+            "-ERR xread command is not allowed with BLOCK option from scripts",
+        ),
+        ("XREAD STREAMS block $", "$-1"),
+    ] {
+        let script = ["EVAL", "return redis.pcall(unpack(ARGV))", "0"].map(Bytes::from);
+        assert_eq!(store.call([&script[..], &words(request)].concat()).to_string(), reply);
+    }
+}
+
+#[test]
 fn the_table_finds_the_keys_and_the_timeout_of_a_request() {
     // Keys that are written have an exclamation mark.
     for (line, keys, timeout_ms) in [

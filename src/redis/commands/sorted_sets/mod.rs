@@ -14,7 +14,7 @@ use crate::layout::Kind::SortedSet;
 use crate::layout::sorted_set::{decode, decode_score, encode_score, member_subkey, score_subkey};
 use crate::number;
 use crate::reply::{Protocol, Reply};
-use crate::table::{self, BLOCKING, Keys, ONE_KEY, READ, Spec, WRITE, is, spec};
+use crate::table::{self, BLOCKING, Keys, NO_SCRIPT, ONE_KEY, READ, Spec, WRITE, is, spec};
 use algebra::Operation::{Difference, Intersection, Union};
 use bytes::Bytes;
 use ranges::By::{Lex, Rank, Score};
@@ -28,8 +28,8 @@ const SCORE_STEPS: u64 = 20;
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[Spec] = &[
     spec("bzmpop", -5, WRITE | BLOCKING, Keys::Counted(2), bzmpop, "Pops members from the first sorted set that exists, or waits for one"),
-    spec("bzpopmax", -3, WRITE | BLOCKING, Keys::Range(1, -2, 1), |cx, args| blocking_pop(cx, args, Last), "Pops the member with the highest score, or waits for one"),
-    spec("bzpopmin", -3, WRITE | BLOCKING, Keys::Range(1, -2, 1), |cx, args| blocking_pop(cx, args, First), "Pops the member with the lowest score, or waits for one"),
+    spec("bzpopmax", -3, WRITE | BLOCKING | NO_SCRIPT, Keys::Range(1, -2, 1), |cx, args| blocking_pop(cx, args, Last), "Pops the member with the highest score, or waits for one"),
+    spec("bzpopmin", -3, WRITE | BLOCKING | NO_SCRIPT, Keys::Range(1, -2, 1), |cx, args| blocking_pop(cx, args, First), "Pops the member with the lowest score, or waits for one"),
     spec("zadd", -4, WRITE, ONE_KEY, |cx, args| add(cx, args, false), "Adds members or changes their scores"),
     spec("zcard", 2, READ, ONE_KEY, |cx, args| common::length(cx, &args[0], SortedSet), "Counts the members"),
     spec("zcount", 4, READ, ONE_KEY, |cx, args| ranges::count(cx, args, Score), "Counts the members in a range of scores"),

@@ -261,8 +261,12 @@ fn commands_on_collections_behave_as_on_a_real_server() {
     );
     if seeds.end - seeds.start >= SEQUENCES {
         assert!(intended < seeds.end / 3, "{intended} sequences ended early");
-        let missed: Vec<_> = super::collection_commands()
-            .filter(|name| !succeeded.contains(name))
+        let groups = ["hash", "set", "list", "sorted-set", "stream"];
+        let names = table::all()
+            .filter(|spec| groups.contains(&spec.group()))
+            .map(|spec| spec.name);
+        let missed: Vec<_> = names
+            .filter(|name| !succeeded.contains(name) && !name.ends_with("|help"))
             .collect();
         assert!(missed.is_empty(), "these commands never succeeded: {missed:?}");
     }
