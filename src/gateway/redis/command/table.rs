@@ -94,7 +94,7 @@ const CLUSTER: [&str; 7] = [
     "sunsubscribe",
 ];
 /// Ends the error for an unknown command.
-const POINTER: &str = "(COMMAND LIST shows the commands that Synod supports)";
+pub(crate) const POINTER: &str = "(COMMAND LIST shows the commands that Synod supports)";
 
 /// The row of commands that are not in the table.
 static UNLISTED: Spec = spec("", 1, Nothing, "", connection::ping, "");

@@ -91,6 +91,9 @@ impl Sequence {
                 .strings()
                 .is_sorted();
         }
+        if request[0].starts_with("SORT") && self.history.iter().any(|line| line.contains("1e999")) {
+            return false; // after that overflow, Redis may refuse valid weights, too
+        }
         if request[0].starts_with("SORT") && has("BY") {
             let (kind, by) = (
                 self.store.ask(&format!("TYPE {key}")),

@@ -11,6 +11,7 @@ mod replies;
 mod requests;
 
 use super::{Client, Store};
+use crate::redis::command::table::POINTER;
 use differences::DIFFERENCES;
 use fastrand::Rng;
 use requests::Request;
@@ -26,9 +27,20 @@ const PIPELINE_MAX: usize = 5;
 const SLEEP_EVERY: u64 = 750;
 const SLEEP: Duration = Duration::from_millis(2_100);
 
+/// Removes what Synod adds to Redis' error for an unknown command.
+fn without_pointers(mut out: Vec<u8>) -> Vec<u8> {
+    let starts: Vec<usize> = (0..out.len()).filter(|at| out[*at] == b'(').collect();
+    for at in starts.into_iter().rev() {
+        if out[at..].starts_with(POINTER.as_bytes()) {
+            out.drain(at..at + POINTER.len());
+        }
+    }
+    out
+}
+
 /// The replies of the session to the same requests.
 fn ask_session(client: &mut Client, store: &mut Store, requests: &[u8], count: usize) -> Vec<Value> {
-    let out = client.send(store, requests);
+    let out = without_pointers(client.send(store, requests));
     let (mut replies, mut read) = (Vec::new(), 0);
     while let Some((reply, length)) = Value::parse(&out[read..]) {
         replies.push(reply);
@@ -150,7 +162,7 @@ impl Sequence {
     fn end(mut self) -> Result<(), End> {
         let bytes = requests::garbage(&mut self.rng);
         let expected = self.redis.end(&bytes);
-        let found = self.client.send(&mut self.store, &bytes);
+        let found = without_pointers(self.client.send(&mut self.store, &bytes));
         if expected == found {
             return Ok(());
         }
