@@ -194,3 +194,53 @@ fn json_output_has_no_control_characters(cluster: &TestCluster) {
         serde_json::from_str::<serde_json::Value>(&output).expect("JSON");
     }
 }
+
+#[test]
+fn collections_move_from_a_redis_dump_through_exports_and_backups() {
+    let (old, new) = (start_cluster(1, &[]), start_cluster(1, &[]));
+    let folder = tempfile::tempdir().expect("a directory");
+    let dump = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/redis-7.0.rdb");
+    assert_eq!(
+        synod(&old, &["import", dump]),
+        (Some(0), "imported 16 keys\n".into(), String::new())
+    );
+    // More than one write, one page and one line take.
+    let items: Vec<String> = (0..12_000).map(|number| format!("\"{number}\"")).collect();
+    let queue = format!(r#"{{"key":"queue","type":"list","elements":[{}]}}"#, items.join(","));
+    assert_eq!(synod_with(&old, &["import", "-"], &queue).0, Some(0));
+
+    // The time that is left differs between any two exports.
+    let export = |cluster, words: &[&str]| {
+        let (code, text, note) = synod(cluster, words);
+        assert!(code == Some(0) && note.starts_with("17 keys as of revision "), "{note}");
+        let parse = |line| serde_json::from_str::<serde_json::Value>(line).expect("JSON");
+        let mut lines: Vec<_> = text.lines().map(parse).collect();
+        lines
+            .iter_mut()
+            .for_each(|line| line["ttl_ms"] = line["ttl_ms"].is_u64().into());
+        (text, lines)
+    };
+    let (text, lines) = export(&old, &["export"]);
+    let of = |key: &'static str| lines.iter().filter(move |line| line["key"] == key);
+    let exported = of("queue").flat_map(|line| line["elements"].as_array().expect("an array"));
+    assert!(of("queue").count() > 1 && exported.map(ToString::to_string).eq(items));
+    assert!(of("zset").all(|line| line["ttl_ms"] == true) && of("set").all(|line| line["ttl_ms"] == false));
+
+    let file = write(folder.path(), "all.jsonl", &text);
+    assert_eq!(synod(&new, &["import", &file]).0, Some(0));
+    let others = [
+        r#"{"key":"queue","type":"set","elements":["a"]}"#,
+        r#"{"key":"text","type":"set","elements":["a"]}"#,
+    ];
+    let kept = synod_with(
+        &new,
+        &["import", "--if-absent", "-"],
+        &(others.join("\n") + "\n{\"key\":\"set\",\"value\":\"\"}"),
+    );
+    assert_eq!(kept.1, "imported 0 lines, kept 3 existing keys\n");
+    assert_eq!(export(&new, &["export"]).1, lines);
+
+    let backup = folder.path().join("backup").display().to_string();
+    assert_eq!(synod(&new, &["backup", &backup]).0, Some(0));
+    assert_eq!(export(&new, &["export", "--backup", &backup]).1, lines);
+}

@@ -45,7 +45,11 @@ const OTHER_FORMATS: [(usize, &[u8], &str); 6] = [
     (0, b"\xfe\xff\0S\0Y\0N\0O\0D", REENCODED),
     (0, b"\xef\xbb\xbfSYNOD", REENCODED),
     (0, b"Salted__", "encrypted with `openssl enc`; decrypt it first"),
-    (0, b"REDIS0", "a Redis dump (RDB), not a Synod backup"),
+    (
+        0,
+        b"REDIS0",
+        "a Redis dump (RDB), not a Synod backup; `synod import` reads it",
+    ),
     (
         ETCD_MAGIC.0,
         ETCD_MAGIC.1,

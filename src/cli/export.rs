@@ -2,23 +2,31 @@
 //!
 //! They come from a cluster or, with `--backup`, from a backup file, which is verified before the first line is printed.
 //!
+//! A collection may be newer than that revision (`collections`).
+//!
 //! Not here: the state of a cluster with its revisions ([`super::backup`]).
 
+mod collections;
+
+use super::collection_lines::Lines;
 use super::data::show_failure;
 use super::data::spool::Spool;
 use super::progress::Progress;
 use super::{Global, exit, restore};
+use crate::client::{Cause, End};
 use crate::command::render::{put_bytes, quote};
 use crate::console::{counted, print, print_error, print_note, print_with};
-use crate::kv::Range;
 use crate::kv::command::KEY_BYTES_MAX;
 use crate::kv::item::Item;
 use crate::kv::query::Entry;
-use crate::paxos::LogTime;
+use crate::kv::{Expiry, Range, RangeContent};
 use crate::storage::snapshot::SnapshotReader;
 use crate::storage::{Failure, backup};
 use crate::text::escape;
+use crate::wire::Code;
+use bytes::Bytes;
 use clap::Args;
+use collections::{Listed, Reader};
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
@@ -58,20 +66,11 @@ pub fn run(global: &Global, args: &ExportArgs) -> io::Result<u8> {
         let keys = args.keys.iter().map(|key| key.clone().into_vec());
         return from_backup(file, &prefix, keys.collect());
     }
-    let mut client = global.client()?;
-    let mut spool = Spool::new(false);
-    let (mut progress, mut keys) = (Progress::new(global), 0_u64);
-    let read = spool.read(&mut client, Range::of_prefix(prefix.clone()), |entry| {
-        keys += 1;
-        progress.show(|| format!("read {}", counted(keys, "key")));
-        line(entry)
-    });
+    let mut progress = Progress::new(global);
+    let read = read(global, &prefix, &mut progress);
     progress.end();
     match read? {
-        Ok(revision) => {
-            write(spool, revision, &prefix)?;
-            Ok(exit::DONE)
-        }
+        Ok(export) => write(export, &prefix).map(|()| exit::DONE),
         Err(end) => {
             print(&show_failure(global, &end))?;
             Ok(exit::of(&end))
@@ -79,20 +78,135 @@ pub fn run(global: &Global, args: &ExportArgs) -> io::Result<u8> {
     }
 }
 
+/// The lines of each key.
+struct Export {
+    spool: Spool,
+    revision: u64,
+    /// Collections that are newer than `revision`.
+    changed: u64,
+}
+
+fn read(global: &Global, prefix: &[u8], progress: &mut Progress) -> io::Result<Result<Export, End>> {
+    let mut client = global.client()?;
+    let mut list = |content, render: fn(&Entry) -> Vec<u8>| {
+        let (mut spool, mut keys) = (Spool::new(false), 0_u64);
+        let range = Range {
+            content,
+            ..Range::of_prefix(prefix.to_vec())
+        };
+        let read = spool.read(&mut client, range, |entry| {
+            keys += 1;
+            progress.show(|| format!("read {}", counted(keys, "key")));
+            render(entry)
+        })?;
+        io::Result::Ok(read.map(|revision| Export {
+            spool,
+            revision,
+            changed: 0,
+        }))
+    };
+    // Older clusters do not know the tagged form, and have no collections.
+    match list(RangeContent::Values, |entry| {
+        line(&entry.key, &entry.value.value, entry.ttl_ms)
+    })? {
+        Err(End::NotDone(failure)) if failure.cause == Cause::Code(Code::WrongType) => {}
+        result => return Ok(result),
+    }
+    match list(RangeContent::Tagged, line_or_placeholder)? {
+        Ok(listing) => fill_in_collections(global, listing, progress),
+        failed => Ok(failed),
+    }
+}
+
+/// The first byte of a collection's placeholder, which no line begins with. Its version and key follow.
+const PLACEHOLDER: u8 = 0;
+
+fn line_or_placeholder(entry: &Entry) -> Vec<u8> {
+    match &entry.value.value[..] {
+        [0, value @ ..] => line(&entry.key, value, entry.ttl_ms),
+        _ => [&[PLACEHOLDER][..], &entry.value.version.to_le_bytes(), &entry.key].concat(),
+    }
+}
+
+fn placeholder(text: &[u8]) -> Option<Listed> {
+    let (version, key) = text.strip_prefix(&[PLACEHOLDER])?.split_first_chunk()?;
+    Some(Listed {
+        key: Bytes::copy_from_slice(key),
+        version: u64::from_le_bytes(*version),
+    })
+}
+
+/// Replaces each placeholder by the lines of its collection.
+fn fill_in_collections(global: &Global, listing: Export, progress: &mut Progress) -> io::Result<Result<Export, End>> {
+    let (mut reader, mut spool) = (Reader::new(global)?, Spool::new(false));
+    let (mut window, mut failure, mut count) = (Vec::<Vec<u8>>::new(), None, 0);
+    let mut flush = |window: &mut Vec<Vec<u8>>| {
+        let texts = std::mem::take(window);
+        let listed: Vec<Listed> = texts.iter().filter_map(|text| placeholder(text)).collect();
+        if failure.is_some() {
+            return Ok(());
+        }
+        let mut read = match reader.read(&listed)? {
+            Ok(read) => read.into_iter(),
+            Err(end) => {
+                failure = Some(end);
+                return Ok(());
+            }
+        };
+        count += listed.len() as u64;
+        progress.show(|| format!("read {}", counted(count, "collection")));
+        let texts = texts.into_iter().filter_map(|text| {
+            if text[0] == PLACEHOLDER {
+                read.next()
+            } else {
+                Some(text)
+            }
+        });
+        texts
+            .filter(|text| !text.is_empty())
+            .try_for_each(|text| spool.push(b"", &text))
+    };
+    listing.spool.each(&mut |text| {
+        window.push(text.to_vec());
+        if window.len() < collections::WINDOW {
+            Ok(())
+        } else {
+            flush(&mut window)
+        }
+    })?;
+    flush(&mut window)?;
+    let (revision, changed) = (listing.revision, reader.changed);
+    reader.close();
+    Ok(failure.map_or(
+        Ok(Export {
+            spool,
+            revision,
+            changed,
+        }),
+        Err,
+    ))
+}
+
 /// Writes all lines, then a summary to standard error. Nothing more if the reader has closed the pipe.
-fn write(spool: Spool, revision: u64, prefix: &[u8]) -> io::Result<()> {
+fn write(export: Export, prefix: &[u8]) -> io::Result<()> {
     let (mut keys, mut is_complete) = (0_u64, false);
     print_with(|out| {
-        spool.each(&mut |line| {
+        export.spool.each(&mut |lines| {
             keys += 1;
-            out.write_all(line)
+            out.write_all(lines)
         })?;
         out.flush()?;
         is_complete = true;
         Ok(())
     })?;
     if is_complete {
-        summarize(keys, prefix, &revision.to_string());
+        summarize(keys, prefix, &export.revision.to_string());
+    }
+    if is_complete && export.changed > 0 {
+        print_error(&format!(
+            "the export has a later state of {}; for a single revision, use `synod backup - | synod export --backup -`",
+            counted(export.changed, "collection")
+        ));
     }
     Ok(())
 }
@@ -126,24 +240,45 @@ fn from_backup(path: &Path, prefix: &[u8], mut wanted: BTreeSet<Vec<u8>>) -> io:
     let (mut keys, mut is_complete) = (0_u64, false);
     print_with(|out| {
         let changed = |what: String| io::Error::other(format!("the backup cannot be read a second time: {what}"));
+        let mut collection = None::<Lines>;
         while let Some(block) = reader
             .next_block()
             .map_err(|error| changed(error.finding().to_string()))?
         {
             let mut lines = Vec::new();
             let read = block.for_each(|item| {
-                if let Some(entry) = entry_of(item, header.summary.log_time)
-                    && entry.key.starts_with(prefix)
-                    && (wants_all || wanted.remove(&entry.key[..]))
-                {
-                    keys += 1;
-                    lines.extend(line(&entry));
+                let mut select = |key: &[u8], expiry: Option<Expiry>| {
+                    let ttl_ms = expiry.map(|expiry| expiry.time().0.saturating_sub(header.summary.log_time.0));
+                    let is_wanted = ttl_ms != Some(0) && key.starts_with(prefix) && (wants_all || wanted.remove(key));
+                    keys += u64::from(is_wanted);
+                    is_wanted.then_some(ttl_ms)
+                };
+                if let Some(ended) = collection.take_if(|_| !matches!(item, Item::Element { .. })) {
+                    ended.finish(&mut lines);
+                }
+                match (item, &mut collection) {
+                    (Item::Element { subkey, value }, Some(collection)) => collection.push(&subkey, &value, &mut lines),
+                    (Item::Key { key, value, expiry }, _) => {
+                        lines.extend(
+                            select(&key, expiry)
+                                .into_iter()
+                                .flat_map(|ttl_ms| line(&key, &value.value, ttl_ms)),
+                        );
+                    }
+                    (Item::Collection { key, head }, _) => {
+                        let selected = select(&key, head.expiry);
+                        collection = selected.map(|ttl_ms| Lines::new(&key, head.kind, ttl_ms)).transpose()?;
+                    }
+                    _ => {}
                 }
                 Ok(())
             });
             read.map_err(changed)?;
             out.write_all(&lines)?;
         }
+        let mut lines = Vec::new();
+        collection.into_iter().for_each(|last| last.finish(&mut lines));
+        out.write_all(&lines)?;
         out.flush()?;
         is_complete = true;
         Ok(())
@@ -173,25 +308,12 @@ fn open_verified(path: &Path) -> Result<SnapshotReader<File>, restore::Refusal> 
         .map_err(restore::refusal)
 }
 
-/// The key in an item, unless it had expired at `now`.
-fn entry_of(item: Item, now: LogTime) -> Option<Entry> {
-    let Item::Key { key, value, expiry } = item else {
-        return None;
-    };
-    let ttl_ms = expiry.map(|expiry| expiry.time().0.saturating_sub(now.0));
-    (ttl_ms != Some(0)).then(|| Entry {
-        key: key.into(),
-        value,
-        ttl_ms,
-    })
-}
-
-/// The line of a key.
-fn line(entry: &Entry) -> Vec<u8> {
+/// The line of a string.
+fn line(key: &[u8], value: &[u8], ttl_ms: Option<u64>) -> Vec<u8> {
     let mut object = Map::new();
-    put_bytes(&mut object, "key", &entry.key);
-    put_bytes(&mut object, "value", &entry.value.value);
-    if let Some(ttl_ms) = entry.ttl_ms {
+    put_bytes(&mut object, "key", key);
+    put_bytes(&mut object, "value", value);
+    if let Some(ttl_ms) = ttl_ms {
         // A key whose time is over may still be there for a moment.
         object.insert("ttl_ms".into(), ttl_ms.max(1).into());
     }

@@ -26,6 +26,7 @@ pub mod backup;
 mod backup_file;
 pub mod bundle;
 pub mod certs;
+mod collection_lines;
 pub mod data;
 mod data_file;
 pub mod debug;

@@ -10,7 +10,7 @@
 //! 1. [`program`]: units, their outcomes, and the encoding of both. [`executor`] runs them.
 //! 2. [`context`]: what a command can do. It applies the [`database`] prefix, the user's [`rights`] and the budget.
 //! 3. [`table`] finds a command, and `commands` implements them, one module for each type. [`lua`] runs scripts.
-//! 4. [`layout`]: how each type is stored in an ordered map. This is a data format.
+//! 4. [`layout`]: how each type is stored in an ordered map. This is a data format. [`dump`] hides it from `export` and `import`.
 //! 5. [`reply`], [`error`], [`event`], [`number`] and [`glob`]: replies, error texts, keyspace notifications, numbers and
 //!    patterns, all as in Redis 7.0.
 //!
@@ -23,6 +23,7 @@ mod commands;
 pub mod context;
 mod cursors;
 pub mod database;
+pub mod dump;
 pub mod error;
 pub mod event;
 pub mod executor;

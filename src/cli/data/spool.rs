@@ -70,7 +70,7 @@ impl Spool {
     ///
     /// # Errors
     /// There is no room for a temporary file.
-    pub(super) fn push(&mut self, key: &[u8], text: &[u8]) -> io::Result<()> {
+    pub(in crate::cli) fn push(&mut self, key: &[u8], text: &[u8]) -> io::Result<()> {
         let lengths = [key.len(), text.len()].map(|length| (length as u64).to_le_bytes());
         let mut parts = [&lengths[0][..], &lengths[1], key, text].into_iter();
         parts.try_for_each(|part| self.file.write_all(part)).map_err(|error| {

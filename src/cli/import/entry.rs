@@ -1,13 +1,20 @@
 //! One entry of an export: a key with its value, as a JSON object.
 
 use super::foreign::{self, Foreign, base64};
-use crate::kv::Ttl;
+use crate::cli::collection_lines;
 use crate::kv::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::kv::txn::TTL_MS_MAX;
+use crate::kv::{Tree, Ttl};
 use bytes::Bytes;
 use serde_json::{Map, Value};
+use std::time::{SystemTime, UNIX_EPOCH};
+use synod_redis::dump::Builder;
+use synod_redis::layout::Kind;
 
 const EXAMPLE: &str = r#"{"key":"color","value":"blue"}"#;
+/// Longest TTL in an export. It exceeds that of a write, because EXPIREAT takes any date.
+const EXPORTED_TTL_MS_MAX: u64 = 1 << 51;
+const NAME_TWICE: &str = "a name appears twice in the object";
 /// Names that `list --output json` adds. A key gets new revisions.
 const IGNORED: [&str; 2] = ["version", "created"];
 
@@ -15,26 +22,92 @@ const IGNORED: [&str; 2] = ["version", "created"];
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Entry {
     pub(super) key: Bytes,
-    pub(super) value: Bytes,
+    pub(super) content: Content,
     pub(super) ttl: Ttl,
 }
 
+/// The value of a key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Content {
+    String(Bytes),
+    Collection(Kind, Tree),
+}
+
+/// A collection of which further lines must follow.
+#[derive(Debug)]
+pub(super) struct Unfinished {
+    key: Bytes,
+    builder: Builder,
+    ttl: Ttl,
+}
+
 impl Entry {
-    /// Reads a line.
+    /// Reads a line. `None`: it is a part of a collection, which stays in `unfinished` until its last line.
     ///
     /// # Errors
     /// What is wrong with it.
-    pub(super) fn parse_line(line: &str, foreign: &mut Foreign) -> Result<Entry, String> {
+    pub(super) fn parse_line(
+        line: &str,
+        foreign: &mut Foreign,
+        unfinished: &mut Option<Unfinished>,
+    ) -> Result<Option<Entry>, String> {
         let object = match serde_json::from_str(line) {
             Ok(Value::Object(object)) => object,
             Ok(_) => return Err(no_object(line)),
             Err(error) => return Err(explain(line, &error)),
         };
-        let entry = match foreign.decode(&object) {
-            Some(pair) => Entry::without_ttl(pair?),
-            None => Entry::of_object(object, line)?,
+        let is_collection = object.contains_key("elements");
+        let entry = if is_collection || unfinished.is_some() {
+            Entry::of_part(object, line, unfinished)?
+        } else if let Some(pair) = foreign.decode(&object) {
+            Some(Entry::without_ttl(pair?))
+        } else {
+            Some(Entry::of_object(object, line)?)
         };
-        entry.check().map(|()| entry)
+        entry.as_ref().map_or(Ok(()), Entry::check).map(|()| entry)
+    }
+
+    /// Reads a line of a collection.
+    fn of_part(
+        mut object: Map<String, Value>,
+        line: &str,
+        unfinished: &mut Option<Unfinished>,
+    ) -> Result<Option<Entry>, String> {
+        if members(line) > object.len() {
+            return Err(NAME_TWICE.into());
+        }
+        let (key, ttl) = (take_bytes(&mut object, "key")?, take_ttl(&mut object)?);
+        let (is_continued, has_more) = (take_flag(&mut object, "continued")?, take_flag(&mut object, "more")?);
+        let type_name = object.swap_remove("type").unwrap_or_default();
+        let kind = Kind::ALL.into_iter().find(|kind| type_name == kind.name());
+        let mut part = match unfinished.take() {
+            Some(part) if is_continued && part.key == key && Some(part.builder.kind()) == kind => part,
+            Some(_) => return Err("the previous line has `more`, and this one does not continue its key".into()),
+            None if is_continued => return Err("this line continues a collection whose first line is missing".into()),
+            None => {
+                let builder = Builder::new(kind.ok_or("`type` is none of hash, list, set, zset and stream")?);
+                Unfinished { key, builder, ttl }
+            }
+        };
+        let Some(Value::Array(elements)) = object.swap_remove("elements") else {
+            return Err("`elements` is not an array".into());
+        };
+        if let Some(name) = object.keys().next() {
+            return Err(format!(
+                "the name `{name}` is unknown; a collection has key, type, elements and ttl_ms"
+            ));
+        }
+        collection_lines::add_all(&mut part.builder, &elements)?;
+        if has_more {
+            *unfinished = Some(part);
+            return Ok(None);
+        }
+        let content = Content::Collection(part.builder.kind(), part.builder.finish()?);
+        Ok(Some(Entry {
+            key: part.key,
+            content,
+            ttl: part.ttl,
+        }))
     }
 
     /// Reads an element of an array of etcd or Consul.
@@ -53,8 +126,8 @@ impl Entry {
     }
 
     fn without_ttl((key, value): (Bytes, Bytes)) -> Entry {
-        let ttl = Ttl::Never;
-        Entry { key, value, ttl }
+        let (content, ttl) = (Content::String(value), Ttl::Never);
+        Entry { key, content, ttl }
     }
 
     /// Reads an object as `synod export` writes it. `line` is its text.
@@ -63,7 +136,7 @@ impl Entry {
         IGNORED.iter().for_each(|name| _ = object.swap_remove(*name));
         let entry = Entry {
             key: take_bytes(&mut object, "key")?,
-            value: take_bytes(&mut object, "value")?,
+            content: Content::String(take_bytes(&mut object, "value")?),
             ttl: take_ttl(&mut object)?,
         };
         if let Some(name) = object.keys().next() {
@@ -72,16 +145,25 @@ impl Entry {
             ));
         }
         if members(line) > names {
-            return Err("a name appears twice in the object".into());
+            return Err(NAME_TWICE.into());
         }
         Ok(entry)
     }
 
-    fn check(&self) -> Result<(), String> {
-        match (self.key.len(), self.value.len()) {
+    /// The length of the value, or of all elements.
+    pub(super) fn value_bytes(&self) -> usize {
+        match &self.content {
+            Content::String(value) => value.len(),
+            Content::Collection(_, elements) => elements.bytes() as usize,
+        }
+    }
+
+    /// Checks the limits of the store.
+    pub(super) fn check(&self) -> Result<(), String> {
+        match (self.key.len(), self.value_bytes()) {
             (0, _) => Err("the key is empty".into()),
             (bytes, _) if bytes > KEY_BYTES_MAX => Err(format!("the key has {bytes} bytes, at most {KEY_BYTES_MAX}")),
-            (_, bytes) if bytes > VALUE_BYTES_MAX => {
+            (_, bytes) if bytes > VALUE_BYTES_MAX && matches!(self.content, Content::String(_)) => {
                 Err(format!("the value has {bytes} bytes, at most {VALUE_BYTES_MAX}"))
             }
             _ => Ok(()),
@@ -113,15 +195,17 @@ fn cause(error: &serde_json::Error) -> String {
     words.split(" at line ").next().unwrap_or_default().to_owned()
 }
 
-/// The number of members of an object without inner objects. A parsed object keeps only the last one of each name.
+/// The number of members of an object, without those of inner ones. A parsed object keeps only the last one of each name.
 fn members(line: &str) -> usize {
-    let (mut members, mut is_text, mut is_escaped) = (0, false, false);
+    let (mut members, mut depth, mut is_text, mut is_escaped) = (0, 0, false, false);
     for byte in line.bytes() {
         match byte {
             _ if is_escaped => is_escaped = false,
             b'\\' => is_escaped = true,
             b'"' => is_text = !is_text,
-            b':' if !is_text => members += 1,
+            b'{' if !is_text => depth += 1,
+            b'}' if !is_text => depth -= 1,
+            b':' if !is_text && depth == 1 => members += 1,
             _ => {}
         }
     }
@@ -144,6 +228,17 @@ fn take_bytes(object: &mut Map<String, Value>, name: &str) -> Result<Bytes, Stri
     }
 }
 
+fn take_flag(object: &mut Map<String, Value>, name: &str) -> Result<bool, String> {
+    let flag = object.swap_remove(name).map_or(Some(false), |flag| flag.as_bool());
+    flag.ok_or_else(|| format!("`{name}` is neither true nor false"))
+}
+
+#[expect(clippy::disallowed_methods, reason = "keys expire at dates")]
+pub(super) fn unix_ms() -> u64 {
+    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
+    since_epoch.map_or(0, |time| time.as_millis() as u64)
+}
+
 fn take_ttl(object: &mut Map<String, Value>) -> Result<Ttl, String> {
     match object.swap_remove("ttl_ms") {
         None | Some(Value::Null) => Ok(Ttl::Never),
@@ -153,8 +248,9 @@ fn take_ttl(object: &mut Map<String, Value>) -> Result<Ttl, String> {
             .or(ttl.as_f64().filter(|ms| ms.fract() == 0.0).map(|ms| ms as u64))
         {
             Some(ms @ 1..=TTL_MS_MAX) => Ok(Ttl::After(ms)),
+            Some(ms @ 1..=EXPORTED_TTL_MS_MAX) => Ok(Ttl::At(unix_ms() + ms)),
             _ => Err(format!(
-                "`ttl_ms` is {ttl}, not a whole number of milliseconds from 1 to {TTL_MS_MAX}"
+                "`ttl_ms` is {ttl}, not a whole number of milliseconds from 1 to {EXPORTED_TTL_MS_MAX}"
             )),
         },
     }
@@ -190,10 +286,14 @@ mod tests {
         ] {
             let expected = Entry {
                 key: Bytes::copy_from_slice(key),
-                value: Bytes::copy_from_slice(value),
+                content: Content::String(Bytes::copy_from_slice(value)),
                 ttl,
             };
-            assert_eq!(Entry::parse_line(line, &mut Foreign::default()), Ok(expected), "{line}");
+            assert_eq!(
+                Entry::parse_line(line, &mut Foreign::default(), &mut None),
+                Ok(Some(expected)),
+                "{line}"
+            );
         }
     }
 
@@ -231,7 +331,7 @@ mod tests {
             ("17", "no JSON object such as"),
             (r#"{"key":"\ud800","value":"v"}"#, "not JSON: "),
         ] {
-            let said = Entry::parse_line(line, &mut Foreign::default()).unwrap_err();
+            let said = Entry::parse_line(line, &mut Foreign::default(), &mut None).unwrap_err();
             assert!(said.contains(expected), "{line:.80}: {said}");
         }
     }

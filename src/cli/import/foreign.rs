@@ -105,9 +105,6 @@ pub(super) fn binary_file(head: &[u8]) -> Option<String> {
         _ if head.starts_with(SNAPSHOT_MAGIC) => {
             "a backup, from which `synod restore` makes a new cluster; `synod export --backup FILE` writes what import reads".into()
         }
-        [b'R', b'E', b'D', b'I', b'S', b'0'..=b'9', b'0'..=b'9', ..] => {
-            format!("a Redis snapshot (RDB); let Redis write an append-only file, and send that {FROM_REDIS}")
-        }
         [b'*', b'0'..=b'9', b'\r', b'\n', b'$', ..] => {
             format!("a Redis append-only file; send it to a node's Redis port {FROM_REDIS}")
         }

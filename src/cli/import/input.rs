@@ -3,8 +3,9 @@
 //! Accepts the encodings and line ends of [`crate::text`].
 
 use super::document::Document;
-use super::entry::Entry;
+use super::entry::{Entry, Unfinished, unix_ms};
 use super::foreign::{self, Foreign};
+use super::rdb::{self, Dump};
 use crate::text::TextFault;
 use crate::text::stream::{self, Line, Lines};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -23,6 +24,7 @@ type Reader = BufReader<Box<dyn Read>>;
 enum Format {
     Lines(Lines<Reader>),
     Document(Document<Reader>),
+    Dump(Dump<Reader>),
 }
 
 /// The entries of one input.
@@ -48,8 +50,13 @@ impl Input {
         if let Some(what) = foreign::binary_file(&head) {
             return Err(format!("this is {what}"));
         }
+        let is_dump = rdb::begins_with(&head);
+        let input = Cursor::new(head).chain(file);
         Ok(Input {
-            format: Format::of(Cursor::new(head).chain(file)).map_err(|error| error.to_string())?,
+            format: match is_dump {
+                true => Format::Dump(Dump::new(Reader::new(Box::new(input)), unix_ms())?),
+                false => Format::of(input).map_err(|error| error.to_string())?,
+            },
             source,
             foreign: Foreign::default(),
             held: VecDeque::new(),
@@ -60,12 +67,15 @@ impl Input {
     pub(super) fn unit(&self) -> &'static str {
         match self.format {
             Format::Lines(_) => "line",
-            Format::Document(_) => "key",
+            Format::Document(_) | Format::Dump(_) => "key",
         }
     }
 
     /// What the entries so far had that Synod does not keep, and whether their export was incomplete.
     pub(super) fn warnings(&self) -> Vec<String> {
+        if let Format::Dump(dump) = &self.format {
+            return dump.warnings();
+        }
         let is_cut = matches!(&self.format, Format::Document(document) if document.has_more());
         let cut = is_cut.then(|| "etcd has more keys than this export, which was made with --limit".to_owned());
         self.foreign.warnings().into_iter().chain(cut).collect()
@@ -92,26 +102,37 @@ impl Input {
 
     fn read(&mut self, from: u64) -> Result<Option<(u64, Entry)>, String> {
         let (unit, is_line) = (self.unit(), matches!(self.format, Format::Lines(_)));
+        // A collection has the number of its first line.
+        let (mut first, mut unfinished) = (0, None::<Unfinished>);
         loop {
             let next = match &mut self.format {
+                Format::Dump(dump) => match dump.next()? {
+                    Some((number, _)) if number < from => continue,
+                    next => return Ok(next),
+                },
                 Format::Lines(lines) => lines
                     .next_line()
                     .map(|line| line.map(|Line { number, bytes, .. }| (number, bytes))),
                 Format::Document(document) => document.next(),
             };
             let Some((number, bytes)) = next.map_err(|error| error.to_string())? else {
-                return Ok(None);
+                let cut_off = |_| Err(format!("line {first}: the last line of this collection is missing"));
+                return unfinished.map_or(Ok(None), cut_off);
             };
             if bytes.trim_ascii().is_empty() {
                 continue;
             }
+            if unfinished.is_none() {
+                first = number;
+            }
             let entry = match is_line {
-                true => Entry::parse_line(as_text(number, bytes)?, &mut self.foreign),
-                false => Entry::parse_element(bytes, &mut self.foreign),
+                true => Entry::parse_line(as_text(number, bytes)?, &mut self.foreign, &mut unfinished),
+                false => Entry::parse_element(bytes, &mut self.foreign).map(Some),
             };
             match entry {
-                _ if number < from => {}
-                Ok(entry) => return Ok(Some((number, entry))),
+                _ if number < from => unfinished = None,
+                Ok(None) => {}
+                Ok(Some(entry)) => return Ok(Some((first, entry))),
                 Err(why) => return Err(format!("{unit} {number}: {why}")),
             }
         }
@@ -122,6 +143,7 @@ impl Input {
         let reader = match &self.format {
             Format::Lines(lines) => lines.get_ref(),
             Format::Document(document) => document.get_ref(),
+            Format::Dump(dump) => dump.get_ref(),
         };
         let mut source = [PollFd::new(&self.source, PollFlags::IN)];
         reader.buffer().is_empty() && matches!(poll(&mut source, Some(&Timespec::default())), Ok(0))
@@ -166,6 +188,7 @@ fn as_text(number: u64, bytes: &[u8]) -> Result<&str, String> {
 
 #[cfg(test)]
 mod tests {
+    use super::super::entry::Content;
     use super::*;
     use std::io::{Seek, Write};
 
@@ -180,7 +203,11 @@ mod tests {
         file.rewind().unwrap();
         let mut input = Input::new(file)?;
         let mut found = Vec::new();
-        while let Some((number, Entry { key, value, .. })) = input.next(1)? {
+        while let Some((number, Entry { key, content, .. })) = input.next(1)? {
+            let value = match content {
+                Content::String(value) => value,
+                Content::Collection(kind, elements) => format!("{} of {}", kind.name(), kind.length(&elements)).into(),
+            };
             found.push(format!("{number} {}={}", key.escape_ascii(), value.escape_ascii()));
         }
         assert!(!input.would_wait(), "a file never waits");
@@ -248,6 +275,52 @@ mod tests {
     }
 
     #[test]
+    fn a_collection_needs_all_its_lines() {
+        let first = r#"{"key":"q","type":"list","more":true,"elements":["a",{"base64":"/w=="}]}"#;
+        let last = r#"{"key":"q","type":"list","continued":true,"elements":["c"]}"#;
+        let other = r#"{"key":"k","value":"v"}"#;
+        let read = |lines: &[&str]| entries(lines.join("\n").as_bytes()).map(|entries| format!("{entries:?}"));
+        assert!(read(&[first, "", last, other]).unwrap().contains("list of 3"));
+        for (lines, expected) in [
+            (
+                &[other, first][..],
+                "line 2: the last line of this collection is missing",
+            ),
+            (&[first, other], "line 2: the previous line has `more`"),
+            (&[last], "line 1: this line continues"),
+            (&[r#"{"key":"q","type":"queue","elements":[]}"#], "`type` is none of"),
+            (
+                &[r#"{"key":"q","type":"set","elements":[]}"#],
+                "the set has no elements",
+            ),
+            (
+                &[r#"{"key":"q","type":"set","elements":["a",1]}"#],
+                "element 2: a number",
+            ),
+            (
+                &[r#"{"key":"q","type":"zset","elements":[["a","nan"]]}"#],
+                "not a number",
+            ),
+            (&[r#"{"key":"q","type":"hash","elements":["a","b"]}"#], "not a pair"),
+            (
+                &[r#"{"key":"q","type":"set","elements":["a"],"elements":["b"]}"#],
+                "twice",
+            ),
+            (
+                &[r#"{"key":"q","type":"stream","elements":[{"id":"1-1","fields":["a"]}]}"#],
+                "a value each",
+            ),
+            (
+                &[r#"{"key":"q","type":"stream","elements":[{"group":"g","consumer":"c","seen_ms":1}]}"#],
+                "before it is defined",
+            ),
+        ] {
+            let said = read(lines).unwrap_err();
+            assert!(said.contains(expected), "{lines:?}: {said}");
+        }
+    }
+
+    #[test]
     fn other_files_are_named_with_a_way_to_import_them() {
         let keys_only = r#"{"header":{},"kvs":[{"key":"YQ==","create_revision":2,"mod_revision":2,"version":1}]}"#;
         let namespaces = r#"[{"key":"a","flags":0,"value":"","namespace":"x"},{"key":"a","flags":0,"value":""}]"#;
@@ -255,7 +328,7 @@ mod tests {
             (&b"SYNODSNP\x00\x01"[..], "this is a backup"),
             (b"\x28\xb5\x2f\xfd\x04", "zstd -dc"),
             (b"\x1f\x8b\x08\x00", "gzip -dc"),
-            (b"REDIS0010\xfa\x09redis-ver", "Redis snapshot"),
+            (b"REDIS0010\xfa\x09redis-ver", "the Redis dump is cut off"),
             (b"*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n", "redis-cli --pipe"),
             (b"\0\0\0\0\0\0\0\0\x04\0\0\0\0\0\0\0\xed\xda\x0c\xed\x02", "etcdctl get"),
             (b"meta.json\0\0\0\0\0\0\0\0\0\0\0\0", "consul kv export"),

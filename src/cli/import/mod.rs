@@ -1,18 +1,19 @@
-//! `synod import`: writes an export of Synod, etcd or Consul to a cluster.
+//! `synod import`: writes an export of Synod, etcd or Consul, or a Redis dump, to a cluster.
 //!
 //! A regular file is read twice: it is checked whole before the first write. A stream is written as it arrives, up to its
 //! first bad line. To write a line again does no harm, so an import that ended early continues with any line before the
 //! first one that is not written.
 //!
-//! In the JSON documents of etcd and Consul, the number of a key takes the place of a line number.
+//! In Redis dumps and the JSON documents of etcd and Consul, the number of a key takes the place of a line number.
 //!
 //! * `input`: the entries of a file or stream. `document`: those of a JSON document. `entry`: one of them.
-//! * `foreign`: the formats of other programs. `writer`: transactions in flight.
+//! * `foreign`: the formats of other programs. `rdb`: Redis dumps. `writer`: writes in flight.
 
 mod document;
 mod entry;
 mod foreign;
 mod input;
+mod rdb;
 mod writer;
 
 use super::data::show_failure;
@@ -20,6 +21,7 @@ use super::global::cluster_flags;
 use super::progress::Progress;
 use super::{Global, Output, exit};
 use crate::client::End;
+use crate::command::render::quote;
 use crate::console::{counted, print_error, report, signals};
 use crate::text;
 use clap::Args;
@@ -33,7 +35,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use writer::Writer;
 
-/// Import a Synod, etcd or Consul export; existing keys are overwritten, and others are kept
+/// Import a Synod, etcd or Consul export, or a Redis dump; existing keys are overwritten, and others are kept
 #[derive(Args, Debug)]
 #[command(after_help = HELP)]
 pub struct ImportArgs {
@@ -43,7 +45,7 @@ pub struct ImportArgs {
     /// Do not overwrite existing keys
     #[arg(long)]
     if_absent: bool,
-    /// Resume an interrupted import at this line (for etcd and Consul, at this key number)
+    /// Resume an interrupted import at this line (for Redis, etcd and Consul, at this key number)
     #[arg(long, value_name = "N", default_value_t = 1, hide_default_value = true, value_parser = clap::value_parser!(u64).range(1..))]
     from_line: u64,
 }
@@ -52,8 +54,10 @@ const HELP: &str = r#"Each line is an object with a key, a value, and an optiona
   {"key":"color","value":"blue"}
   {"key":"session/7","value":"ann","ttl_ms":60000}
   {"key_base64":"/wA=","value_base64":"AAEC"}
+  {"key":"jobs","type":"list","elements":["a","b"]}
 
-etcd and Consul exports are detected automatically:
+Redis dumps, and etcd and Consul exports, are detected automatically:
+  redis-cli --rdb dump.rdb && synod import dump.rdb
   etcdctl get '' --prefix -w json | synod import -
   consul kv export | synod import -"#;
 
@@ -107,7 +111,7 @@ pub fn run(global: &Global, args: &ImportArgs) -> io::Result<u8> {
             return Ok(exit::UNKNOWN);
         }
     };
-    if writer.written() > 0 {
+    if writer.written() > 0 || stopped.is_none() {
         input.warnings().iter().for_each(|warning| print_error(warning));
     }
     let code = conclude(global, args, &writer, unit, stopped);
@@ -233,7 +237,16 @@ fn conclude(global: &Global, args: &ImportArgs, writer: &Writer, unit: &str, sto
             exit::USAGE
         }
     };
-    match writer.failure().is_some_and(End::is_maybe_done) || written + kept > 0 {
+    for key in writer.incomplete() {
+        let advice = if args.if_absent {
+            "; delete it before you continue"
+        } else {
+            ""
+        };
+        print_error(&format!("the collection {} is incomplete{advice}", quote(key)));
+    }
+    let is_changed = written + kept > 0 || !writer.incomplete().is_empty();
+    match writer.failure().is_some_and(End::is_maybe_done) || is_changed {
         true => print_error(&format!("{words}; {}", Continuation::new(global, args).at(line))),
         false => print_error("nothing was written"),
     }

@@ -2,16 +2,20 @@
 //!
 //! Transactions that are in flight together may run in any order, so no two of them have a key in common: the last entry
 //! of a key counts, or with `--if-absent` the first.
+//!
+//! A collection is written alone, and a large one in several parts, one after another.
 
-use super::entry::Entry;
+use super::entry::{Content, Entry};
 use crate::cli::Global;
 use crate::client::options::CLOSE_TIMEOUT;
-use crate::client::{ClientMachine, Completion, End, Pool};
-use crate::kv::{Action, Answer, Condition, Op, Txn};
-use crate::wire::{RequestOp, Served};
+use crate::client::{Cause, ClientMachine, Completion, End, Failure, Pool};
+use crate::kv::elements::{ELEMENTS_MAX, Load};
+use crate::kv::{Action, Answer, Condition, Op, Ttl, Txn};
+use crate::wire::{Code, RequestOp, Served};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::ops::Range;
 use std::time::Duration;
 
 /// Bytes of keys and values in a transaction. A single entry may be larger.
@@ -26,6 +30,8 @@ struct Batch {
     line: u64,
     entries: Vec<Entry>,
     bytes: usize,
+    /// Of a collection: the ranks of the elements that are in flight. Those before them are written.
+    ranks: Range<usize>,
     /// The outcome of its transaction is unknown, and being settled.
     is_unknown: bool,
 }
@@ -46,6 +52,8 @@ pub(super) struct Writer {
     kept: u64,
     /// Why an entry could not be written, and its line. Then no other transaction begins.
     failed: Option<(u64, End)>,
+    /// Collections of which only some parts may be written.
+    incomplete: Vec<Bytes>,
 }
 
 /// How entries are written.
@@ -68,6 +76,50 @@ const IF_ABSENT: Limits = Limits {
     txns_in_flight: 128,
 };
 
+/// Most writes in flight, including those of collections, most of which are small.
+const WRITES_IN_FLIGHT: usize = 128;
+
+impl Batch {
+    /// The number of elements, if it is a collection.
+    fn elements(&self) -> Option<usize> {
+        match &self.entries.first()?.content {
+            Content::Collection(_, elements) => Some(elements.len()),
+            Content::String(_) => None,
+        }
+    }
+
+    /// The write of all its strings, or of the next part of its collection.
+    fn next_op(&mut self, is_if_absent: bool) -> Op {
+        let (entry, start) = (&self.entries[0], self.ranks.start);
+        let Content::Collection(kind, tree) = &entry.content else {
+            let conditions = self.entries.iter().filter(|_| is_if_absent);
+            let conditions = conditions.map(|entry| Condition::absent(entry.key.clone()));
+            let puts = self.entries.iter().filter_map(|entry| match &entry.content {
+                Content::String(value) => Some(Action::put_with_ttl(entry.key.clone(), value.clone(), entry.ttl)),
+                Content::Collection(..) => None,
+            });
+            return Op::Txn(Box::new(Txn::when(conditions).then(puts)));
+        };
+        let (mut elements, mut bytes) = (Vec::new(), 0);
+        for (subkey, value) in tree.ranks(start..start + ELEMENTS_MAX) {
+            bytes += subkey.len() + value.len();
+            if bytes > BATCH_BYTES && !elements.is_empty() {
+                break;
+            }
+            elements.push((Bytes::copy_from_slice(subkey), Bytes::copy_from_slice(value)));
+        }
+        self.ranks.end = start + elements.len();
+        Op::Load(Box::new(Load {
+            key: entry.key.clone(),
+            kind: *kind as u8,
+            is_first: start == 0,
+            if_absent: is_if_absent,
+            ttl: if start == 0 { entry.ttl } else { Ttl::Keep },
+            elements,
+        }))
+    }
+}
+
 impl Writer {
     /// `is_if_absent`: keeps keys that exist.
     ///
@@ -88,6 +140,7 @@ impl Writer {
             written: 0,
             kept: 0,
             failed: None,
+            incomplete: Vec::new(),
         })
     }
 
@@ -117,14 +170,19 @@ impl Writer {
         self.failed.as_ref().map(|(_, end)| end)
     }
 
+    /// The collections that a failure has left half written.
+    pub(super) fn incomplete(&self) -> &[Bytes] {
+        &self.incomplete
+    }
+
     /// Adds an entry. It is written with the next ones, at the latest by [`Writer::finish`].
     ///
     /// # Errors
     /// The operating system failed this process.
     pub(super) fn add(&mut self, line: u64, entry: Entry) -> io::Result<()> {
-        let bytes = entry.key.len() + entry.value.len();
-        let is_full = self.next.entries.len() >= self.limits.entries_per_txn;
-        if is_full || (self.next.bytes + bytes > BATCH_BYTES) {
+        let bytes = entry.key.len() + entry.value_bytes();
+        let is_full = self.next.entries.len() >= self.limits.entries_per_txn || self.next.elements().is_some();
+        if is_full || matches!(entry.content, Content::Collection(..)) || (self.next.bytes + bytes > BATCH_BYTES) {
             self.send()?;
         }
         if self.next.entries.is_empty() {
@@ -159,7 +217,9 @@ impl Writer {
         self.wait(|writer| {
             let bytes: usize = writer.open.values().map(|open| open.bytes).sum();
             let is_open = |entry: &Entry| writer.open_keys.contains(&entry.key);
-            writer.open.len() < writer.limits.txns_in_flight
+            let strings = writer.open.values().filter(|open| open.elements().is_none());
+            strings.count() < writer.limits.txns_in_flight
+                && writer.open.len() < WRITES_IN_FLIGHT
                 && (bytes == 0 || bytes + batch.bytes <= IN_FLIGHT_BYTES)
                 && !batch.entries.iter().any(is_open)
         })?;
@@ -176,7 +236,7 @@ impl Writer {
 
     fn submit(&mut self, mut batch: Batch) {
         batch.is_unknown = false;
-        let op = RequestOp::Write(Op::Txn(Box::new(self.limits.txn(&batch.entries))));
+        let op = RequestOp::Write(batch.next_op(self.limits.is_if_absent));
         self.token += 1;
         self.pool
             .submit(self.pool.now(), self.client, self.token, op, self.timeout);
@@ -207,6 +267,23 @@ impl Writer {
             End::Done(Served::Done(done)) => match done.answer {
                 Answer::Never => return self.submit(batch),
                 Answer::Txn(answer) if !answer.held => self.kept += batch.entries.len() as u64,
+                Answer::Exists { .. } => self.kept += 1,
+                Answer::NotFound if batch.entries[0].ttl == Ttl::Never => {
+                    let why = "another client has replaced or deleted a collection while it was imported";
+                    self.fail(
+                        &batch,
+                        End::NotDone(Failure {
+                            cause: Cause::Code(Code::Refused),
+                            tries: 1,
+                            detail: why.into(),
+                        }),
+                    );
+                }
+                Answer::NotFound => self.written += 1, // it has expired between its parts
+                _ if batch.elements().is_some_and(|all| batch.ranks.end < all) => {
+                    batch.ranks.start = batch.ranks.end;
+                    return self.submit(batch);
+                }
                 _ => self.written += batch.entries.len() as u64,
             },
             End::Unknown(_)
@@ -220,8 +297,8 @@ impl Writer {
                 self.open.insert(self.token, batch);
                 return;
             }
-            End::NotDone(failure) if batch.is_unknown => self.fail(batch.line, End::Unknown(failure)),
-            end => self.fail(batch.line, end),
+            End::NotDone(failure) if batch.is_unknown => self.fail(&batch, End::Unknown(failure)),
+            end => self.fail(&batch, end),
         }
         batch
             .entries
@@ -229,18 +306,14 @@ impl Writer {
             .for_each(|entry| _ = self.open_keys.remove(&entry.key));
     }
 
-    fn fail(&mut self, line: u64, end: End) {
+    fn fail(&mut self, batch: &Batch, end: End) {
+        let is_split = batch.elements().is_some_and(|all| batch.ranks.len() < all);
+        if is_split && (batch.ranks.start > 0 || end.is_maybe_done()) {
+            self.incomplete.push(batch.entries[0].key.clone());
+        }
+        let line = batch.line;
         if self.failed.as_ref().is_none_or(|(first, _)| line < *first) {
             self.failed = Some((line, end));
         }
-    }
-}
-
-impl Limits {
-    fn txn(self, entries: &[Entry]) -> Txn {
-        let conditions = entries.iter().filter(|_| self.is_if_absent);
-        let conditions = conditions.map(|entry| Condition::absent(entry.key.clone()));
-        let put = |entry: &Entry| Action::put_with_ttl(entry.key.clone(), entry.value.clone(), entry.ttl);
-        Txn::when(conditions).then(entries.iter().map(put))
     }
 }

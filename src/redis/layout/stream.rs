@@ -20,8 +20,8 @@ pub const COUNTERS: &[u8] = b"c";
 pub const ENTRY: u8 = b'e';
 /// The first byte of a group's subkey.
 pub const GROUP: u8 = b'g';
-const CONSUMER: u8 = b'k';
-const PENDING: u8 = b'p';
+pub(crate) const CONSUMER: u8 = b'k';
+pub(crate) const PENDING: u8 = b'p';
 const OWNED: u8 = b'q';
 
 /// The id of an entry: milliseconds in the upper half, and a sequence number in the lower.

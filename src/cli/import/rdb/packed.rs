@@ -1,0 +1,95 @@
+//! The compact encodings of Redis, each of which packs a list of words into one string. Integers become decimal text.
+//! `None` means that the string is damaged.
+
+pub(super) type Words = Vec<Vec<u8>>;
+
+const END: u8 = 0xff;
+
+fn take<'a>(rest: &mut &'a [u8], count: usize) -> Option<&'a [u8]> {
+    rest.split_off(..count)
+}
+
+/// A little-endian number of `count` bytes.
+fn unsigned(rest: &mut &[u8], count: usize) -> Option<u64> {
+    Some(
+        take(rest, count)?
+            .iter()
+            .rfold(0, |sum, byte| sum << 8 | u64::from(*byte)),
+    )
+}
+
+/// The text of the signed number in the lowest `bits` bits.
+fn signed(number: u64, bits: usize) -> Vec<u8> {
+    ((number << (64 - bits)) as i64 >> (64 - bits)).to_string().into_bytes()
+}
+
+fn integer(rest: &mut &[u8], bytes: usize) -> Option<Vec<u8>> {
+    unsigned(rest, bytes).map(|number| signed(number, 8 * bytes))
+}
+
+fn text(rest: &mut &[u8], length: u64) -> Option<Vec<u8>> {
+    take(rest, length as usize).map(<[u8]>::to_vec)
+}
+
+/// A sorted array of integers.
+pub(super) fn intset(mut bytes: &[u8]) -> Option<Words> {
+    let rest = &mut bytes;
+    let width = unsigned(rest, 4).filter(|width| [2, 4, 8].contains(width))? as usize;
+    let words = (0..unsigned(rest, 4)?)
+        .map(|_| integer(rest, width))
+        .collect::<Option<Words>>()?;
+    rest.is_empty().then_some(words)
+}
+
+/// The encoding of Redis 7, and of streams.
+pub(super) fn listpack(mut bytes: &[u8]) -> Option<Words> {
+    let (rest, mut words) = (&mut bytes, Vec::new());
+    take(rest, 6)?; // the length and the count
+    while **rest != [END] {
+        let (before, tag) = (rest.len(), unsigned(rest, 1)?);
+        words.push(match tag {
+            ..0x80 => signed(tag, 8),
+            0x80..0xc0 => text(rest, tag & 0x3f)?,
+            0xc0..0xe0 => signed(tag << 8 | unsigned(rest, 1)?, 13),
+            0xe0..0xf0 => unsigned(rest, 1).and_then(|low| text(rest, (tag & 0x0f) << 8 | low))?,
+            0xf0 => unsigned(rest, 4).and_then(|length| text(rest, length))?,
+            0xf1..=0xf4 => integer(rest, [2, 3, 4, 8][tag as usize - 0xf1])?,
+            _ => return None,
+        });
+        // The length follows again, seven bits a byte, for reading backwards.
+        let length = before - rest.len();
+        take(
+            rest,
+            1 + [128, 16_383, 2_097_151, 268_435_455]
+                .iter()
+                .filter(|limit| length >= **limit)
+                .count(),
+        )?;
+    }
+    Some(words)
+}
+
+/// The encoding before Redis 7.
+pub(super) fn ziplist(mut bytes: &[u8]) -> Option<Words> {
+    let (rest, mut words) = (&mut bytes, Vec::new());
+    take(rest, 10)?; // the length, the offset of the last word, and the count
+    while **rest != [END] {
+        if unsigned(rest, 1)? == 0xfe {
+            take(rest, 4)?; // the length of the previous word
+        }
+        let tag = unsigned(rest, 1)?;
+        words.push(match tag {
+            ..0x40 => text(rest, tag)?,
+            0x40..0x80 => unsigned(rest, 1).and_then(|low| text(rest, (tag & 0x3f) << 8 | low))?,
+            0x80 => unsigned(rest, 4).and_then(|length| text(rest, (length as u32).swap_bytes().into()))?,
+            0xc0 => integer(rest, 2)?,
+            0xd0 => integer(rest, 4)?,
+            0xe0 => integer(rest, 8)?,
+            0xf0 => integer(rest, 3)?,
+            0xfe => integer(rest, 1)?,
+            0xf1..0xfe => signed(tag - 0xf1, 8),
+            _ => return None,
+        });
+    }
+    Some(words)
+}

@@ -1,0 +1,142 @@
+//! A dump that Redis 7.0.15 wrote, and synthetic ones in the encodings of other versions.
+
+use super::super::entry::{Content, Entry};
+use super::Dump;
+use crate::cli::collection_lines::Lines;
+use crate::kv::Ttl;
+use std::collections::BTreeMap;
+
+const DUMP: &[u8] = include_bytes!("../../../../tests/fixtures/redis-7.0.rdb");
+const YEAR_2100_MS: u64 = 4_102_444_800_000;
+
+fn entries(bytes: &[u8], now_unix_ms: u64) -> Result<(Vec<Entry>, Vec<String>), String> {
+    let (mut dump, mut entries) = (Dump::new(bytes, now_unix_ms)?, Vec::new());
+    while let Some((_, entry)) = dump.next()? {
+        entries.push(entry);
+    }
+    Ok((entries, dump.warnings()))
+}
+
+/// Each key with its string, or with its type and elements as `export` writes them.
+fn shown(bytes: &[u8]) -> BTreeMap<String, String> {
+    let show = |entry: Entry| {
+        let text = match &entry.content {
+            Content::String(value) => value.escape_ascii().to_string(),
+            Content::Collection(kind, tree) => {
+                let (mut lines, mut line) = (Lines::new(b"k", *kind as u8, None).unwrap(), Vec::new());
+                tree.iter()
+                    .for_each(|(subkey, value)| lines.push(subkey, value, &mut line));
+                lines.finish(&mut line);
+                let line = String::from_utf8(line).unwrap();
+                let again = Entry::parse_line(&line, &mut Default::default(), &mut None);
+                assert_eq!(again.unwrap().unwrap().content, entry.content, "{line}");
+                let elements = &serde_json::from_str::<serde_json::Value>(&line).unwrap()["elements"];
+                format!("{} {}", kind.name(), elements.to_string().replace('"', ""))
+            }
+        };
+        (entry.key.escape_ascii().to_string(), text)
+    };
+    entries(bytes, 0).unwrap().0.into_iter().map(show).collect()
+}
+
+fn dump_of(body: &[u8]) -> Vec<u8> {
+    [b"REDIS0011", body, b"\xff\0\0\0\0\0\0\0\0"].concat()
+}
+
+#[test]
+fn every_type_and_encoding_of_redis_7_0_is_read() {
+    let (mut keys, long) = (shown(DUMP), "x".repeat(70));
+    let stream = keys.remove("stream").unwrap();
+    let (before, after) = stream.split_once("seen_ms:").unwrap();
+    let expected = "stream [{last_id:8-0,max_deleted_id:8-0,entries_added:4},\
+        {id:5-3,fields:[a,1,b,2]},{id:6-0,fields:[a,3,b,4]},{id:7-0,fields:[c,5]},\
+        {group:g,last_id:6-0,entries_read:null},{group:idle,last_id:8-0,entries_read:null},{group:g,consumer:ann,";
+    assert_eq!(before, expected);
+    assert!(
+        after.ends_with("},{group:g,consumer:ann,pending:6-0,delivered_ms:1000,deliveries:4}]"),
+        "{after}"
+    );
+    let expected = [
+        ("\\xff", "\\x00\\xfe".into()),
+        ("__db3__:other", "v".into()),
+        ("compressed", "ab".repeat(100)),
+        (
+            "empty",
+            "stream [{last_id:0-0,max_deleted_id:0-0,entries_added:0},{group:g,last_id:0-0,entries_read:null}]".into(),
+        ),
+        ("expiring", "v".into()),
+        ("hash", "hash [[f,v],[n,1]]".into()),
+        ("hashtable", format!("hash [[f,{long}]]")),
+        ("intset", "set [-2,1,70000]".into()),
+        (
+            "list",
+            format!("list [a,7,-300,5000,-70000,9000000,5000000000,{}]", "y".repeat(200)),
+        ),
+        ("number", "-70000".into()),
+        ("plain", format!("list [a,{},b]", "z".repeat(300))),
+        ("set", "set [a,b]".into()),
+        ("skiplist", format!("zset [[{long},0.1],[z,inf]]")),
+        ("text", "blue".into()),
+        ("zset", "zset [[b,-inf],[a,1.5],[c,3]]".into()),
+    ];
+    assert_eq!(keys, expected.map(|(key, text)| (key.to_owned(), text)).into());
+}
+
+#[test]
+fn keys_keep_their_dates_unless_those_have_passed() {
+    let (entries, warnings) = entries(DUMP, YEAR_2100_MS).unwrap();
+    let expiring = entries.iter().filter(|entry| entry.ttl != Ttl::Never);
+    let expiring: Vec<_> = expiring.map(|entry| (&entry.key[..], entry.ttl)).collect();
+    assert_eq!(expiring, [(&b"zset"[..], Ttl::At(YEAR_2100_MS + 1))]);
+    assert_eq!(warnings, ["left out 1 key that had expired"]);
+}
+
+#[test]
+fn encodings_of_other_versions_are_read() {
+    let ziplist = b"\x16\0\0\0\0\0\0\0\0\0\0\x00\x01a\x03\xf3\x02\x01b\x03\xfe\x80\xff";
+    let stream = b"\x15\x01k\x00\x00\x05\x00\x00\x00\x00\x00\x07\x01\x01g\x05\x00\x07\x00\x01\x01c\x09\0\0\0\0\0\0\0\x08\0\0\0\0\0\0\0\x00";
+    for (body, expected) in [
+        (&b"\x14\x01k\x0c\0\0\0\0\0\0\x81a\x02\x05\x01\xff"[..], "set [5,a]"),
+        (&[b"\x0d\x01k", &ziplist[..]].concat(), "hash [[a,2],[b,-128]]"),
+        (&[b"\x0c\x01k", &ziplist[..]].concat(), "zset [[b,-128],[a,2]]"),
+        (&[b"\x0e\x01k\x01", &ziplist[..]].concat(), "list [a,2,b,-128]"),
+        (b"\x03\x01k\x02\x01a\x031.5\x01b\xff", "zset [[b,-inf],[a,1.5]]"),
+        (
+            stream,
+            "stream [{last_id:5-0,max_deleted_id:0-0,entries_added:7},{group:g,last_id:5-0,entries_read:7},{group:g,consumer:c,seen_ms:9}]",
+        ),
+    ] {
+        assert_eq!(shown(&dump_of(body))["k"], expected);
+    }
+}
+
+#[test]
+fn what_cannot_be_imported_is_named() {
+    for (bytes, expected) in [
+        (dump_of(b"\xfe\x10"), "database 16"),
+        (
+            dump_of(b"\x07\x04json"),
+            "key 1 (\"json\"): the dump has data of a Redis module",
+        ),
+        (dump_of(b"\x18\x01k"), "HPERSIST"),
+        (dump_of(b"\x00\x00\x01v"), "the key is empty"),
+        (dump_of(b"\x00\x01k\x80\xff\xff\xff\xff"), "4294967295 bytes"),
+        ([DUMP, b"*2\r\n"].concat(), "append-only file"),
+        (b"REDIS0099\xff".to_vec(), "format 99"),
+    ] {
+        let said = entries(&bytes, 0).unwrap_err();
+        assert!(said.contains(expected), "{said}");
+    }
+}
+
+#[test]
+fn a_cut_or_a_changed_byte_is_noticed() {
+    for at in 0..DUMP.len() {
+        assert!(entries(&DUMP[..at], 0).unwrap_err().contains("cut off"), "{at}");
+        for bit in [0x01, 0x80] {
+            let mut changed = DUMP.to_vec();
+            changed[at] ^= bit;
+            assert!(entries(&changed, 0).is_err(), "{at}");
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! A collection as its users see it, without the [layout](crate::layout): what `export` writes and `import` reads.
+
+use crate::layout::stream::{self, Counters, Group, Id, Pending};
+use crate::layout::{Kind, list, sorted_set};
+use synod_engine::kv::Tree;
+use synod_proto::kv::command::VALUE_BYTES_MAX;
+use synod_proto::kv::effect::ELEMENT_BYTES_MAX;
+
+/// One part of a collection.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Element<'a> {
+    /// A field of a hash, and its value.
+    Field(&'a [u8], &'a [u8]),
+    /// A member of a set, or the next item of a list.
+    Item(&'a [u8]),
+    /// A member of a sorted set, and its score.
+    Scored(&'a [u8], f64),
+    /// The counters of a stream.
+    Counters(Counters),
+    /// An entry of a stream, with its fields and values in turn.
+    Entry(Id, Vec<&'a [u8]>),
+    /// A consumer group.
+    Group(&'a [u8], Group),
+    /// A group, one of its consumers, and when that was last seen in Unix milliseconds.
+    Consumer(&'a [u8], &'a [u8], u64),
+    /// A group, and one of its pending entries.
+    Pending(&'a [u8], Id, Pending<'a>),
+}
+
+impl<'a> Element<'a> {
+    /// What a stored subkey and value mean. `None`: they belong to an index, which [`Builder`] makes again.
+    pub fn read(kind: Kind, subkey: &'a [u8], value: &'a [u8]) -> Option<Element<'a>> {
+        let in_group = |rest: &'a [u8]| {
+            let (length, rest) = rest.split_first_chunk()?;
+            rest.split_at_checked(u32::from_be_bytes(*length) as usize)
+        };
+        Some(match (kind, subkey) {
+            (Kind::Hash, _) => Element::Field(subkey, value),
+            (Kind::Set, _) => Element::Item(subkey),
+            (Kind::List, _) => Element::Item(value),
+            (Kind::SortedSet, _) if value.is_empty() => {
+                let (member, score) = sorted_set::decode((subkey, value));
+                Element::Scored(member, score)
+            }
+            (Kind::Stream, stream::COUNTERS) => Element::Counters(Counters::decode(value)),
+            (Kind::Stream, [stream::ENTRY, ..]) => {
+                Element::Entry(Id::of_subkey(subkey), stream::decode_fields(value).collect())
+            }
+            (Kind::Stream, [stream::GROUP, name @ ..]) => Element::Group(name, Group::decode(value)),
+            (Kind::Stream, [stream::CONSUMER, rest @ ..]) => {
+                let (group, name) = in_group(rest)?;
+                Element::Consumer(group, name, stream::decode_seen_ms(value))
+            }
+            (Kind::Stream, [stream::PENDING, rest @ ..]) => {
+                Element::Pending(in_group(rest)?.0, Id::of_subkey(subkey), Pending::decode(value))
+            }
+            (Kind::SortedSet | Kind::Stream, _) => return None,
+        })
+    }
+}
+
+/// Makes the stored form of a collection. The result has the invariants that the commands rely on, whatever was added.
+#[derive(Debug)]
+pub struct Builder {
+    kind: Kind,
+    tree: Tree,
+    counters: Counters,
+}
+
+impl Builder {
+    /// An empty collection.
+    pub fn new(kind: Kind) -> Builder {
+        Builder {
+            kind,
+            tree: Tree::default(),
+            counters: Counters::default(),
+        }
+    }
+
+    /// The type of the collection.
+    pub fn kind(&self) -> Kind {
+        self.kind
+    }
+
+    /// Adds an element. A group must precede its consumers and pending entries. The error says what is wrong.
+    pub fn add(&mut self, element: &Element<'_>) -> Result<(), String> {
+        match (self.kind, element) {
+            (Kind::Hash, Element::Field(field, value)) => self.insert(word(field)?, word(value)?),
+            (Kind::Set, Element::Item(member)) => self.insert(word(member)?, b""),
+            (Kind::List, Element::Item(item)) => self.insert(&list::nth(self.tree.len() as u64), word(item)?),
+            (Kind::SortedSet, Element::Scored(member, score)) => self.add_scored(word(member)?, *score),
+            (Kind::Stream, Element::Counters(counters)) => {
+                self.counters = *counters;
+                Ok(())
+            }
+            (Kind::Stream, Element::Entry(id, fields)) => {
+                if *id == Id::ZERO || fields.is_empty() || !fields.len().is_multiple_of(2) {
+                    return Err(format!(
+                        "the entry {id} needs an id above 0-0, and fields with a value each"
+                    ));
+                }
+                self.insert(&id.subkey(&[stream::ENTRY]), &stream::encode_fields(fields))
+            }
+            (Kind::Stream, Element::Group(name, group)) => self.insert(&stream::group_subkey(name), &group.encode()),
+            (Kind::Stream, Element::Consumer(group, name, seen_ms)) => {
+                self.check_group(group)?;
+                self.insert(
+                    &[&stream::consumers_prefix(group), *name].concat(),
+                    &seen_ms.to_be_bytes(),
+                )
+            }
+            (Kind::Stream, Element::Pending(group, id, pending)) => self.add_pending(group, *id, pending),
+            (kind, _) => Err(format!("a {} cannot have such an element", kind.name())),
+        }
+    }
+
+    fn add_scored(&mut self, member: &[u8], score: f64) -> Result<(), String> {
+        if score.is_nan() {
+            return Err("a score is not a number".into());
+        }
+        let subkey = sorted_set::member_subkey(member);
+        if let Some(old) = self.tree.get(&subkey).map(sorted_set::decode_score) {
+            self.tree.remove(&sorted_set::score_subkey(old, member));
+        }
+        self.insert(&subkey, &sorted_set::encode_score(score))?;
+        self.insert(&sorted_set::score_subkey(score, member), b"")
+    }
+
+    fn add_pending(&mut self, group: &[u8], id: Id, pending: &Pending<'_>) -> Result<(), String> {
+        self.check_group(group)?;
+        let subkey = id.subkey(&stream::pending_prefix(group));
+        if self.tree.contains(&subkey) {
+            return Err(format!("the entry {id} is pending twice in one group"));
+        }
+        if !self
+            .tree
+            .contains(&[&stream::consumers_prefix(group), pending.owner].concat())
+        {
+            self.add(&Element::Consumer(group, pending.owner, pending.delivered_ms))?;
+        }
+        self.insert(&subkey, &pending.encode())?;
+        self.insert(&id.subkey(&stream::owned_prefix(group, pending.owner)), b"")
+    }
+
+    fn check_group(&self, group: &[u8]) -> Result<(), String> {
+        match self.tree.contains(&stream::group_subkey(group)) {
+            true => Ok(()),
+            false => Err(format!(
+                "the group \"{}\" is used before it is defined",
+                group.escape_ascii()
+            )),
+        }
+    }
+
+    fn insert(&mut self, subkey: &[u8], value: &[u8]) -> Result<(), String> {
+        let bytes = subkey.len() + value.len();
+        if bytes > ELEMENT_BYTES_MAX {
+            return Err(format!("an element has {bytes} bytes, at most {ELEMENT_BYTES_MAX}"));
+        }
+        self.tree.insert(subkey, value);
+        Ok(())
+    }
+
+    /// The stored elements. Only a stream may be empty.
+    pub fn finish(mut self) -> Result<Tree, String> {
+        if self.kind == Kind::Stream {
+            let mut entries = self.tree.prefix(&[stream::ENTRY]);
+            self.counters.entries_added = self.counters.entries_added.max(entries.len() as u64);
+            let last = entries
+                .next_back()
+                .map_or(Id::ZERO, |(subkey, _)| Id::of_subkey(subkey));
+            self.counters.last_id = self.counters.last_id.max(last);
+            self.tree.insert(stream::COUNTERS, &self.counters.encode());
+        }
+        match self.tree.is_empty() {
+            true => Err(format!("the {} has no elements", self.kind.name())),
+            false => Ok(self.tree),
+        }
+    }
+}
+
+fn word(bytes: &[u8]) -> Result<&[u8], String> {
+    match bytes.len() {
+        ..=VALUE_BYTES_MAX => Ok(bytes),
+        length => Err(format!("an element has {length} bytes, at most {VALUE_BYTES_MAX}")),
+    }
+}
