@@ -10,6 +10,9 @@ use synod_engine::program::BYTES_PER_STEP;
 
 /// A script may take this long for each step of its budget. That is 250 ms by default, less than an election timeout.
 const STEP_NANOS_MAX: u64 = 25;
+/// After that time, a script is ended once it has had the CPU for one part in this many of it. On a busy machine, a long
+/// script must not cost the leadership, and a short one must not fail because other processes ran.
+const CPU_SHARE: u32 = 10;
 /// A shorter time is not worth a second reading of the CPU clock.
 const SHORT: Duration = Duration::from_millis(1);
 
@@ -18,7 +21,7 @@ const SHORT: Duration = Duration::from_millis(1);
 pub struct Clocks {
     /// Monotonic time. It is read at every call and loop iteration, so it must be cheap.
     pub wall: fn() -> Duration,
-    /// The CPU time of this thread. A script is not charged for the time in which other processes ran.
+    /// The CPU time of the node.
     pub cpu: fn() -> Duration,
 }
 
@@ -85,9 +88,8 @@ impl Meter {
         if now < self.due.get() {
             return false;
         }
-        let left = self
-            .time_max()
-            .saturating_sub((clocks.cpu)().saturating_sub(self.started.get().1));
+        let used = (clocks.cpu)().saturating_sub(self.started.get().1);
+        let left = (self.time_max() / CPU_SHARE).saturating_sub(used);
         self.due.set(now.saturating_add(left));
         left.is_zero()
     }

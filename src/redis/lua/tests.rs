@@ -19,6 +19,17 @@ struct Store {
 }
 
 impl Store {
+    fn timed(clocks: Clocks) -> Store {
+        let executor = Executor::new(crate::executor::Options {
+            clocks: Some(clocks),
+            ..Default::default()
+        });
+        Store {
+            executor,
+            ..Store::default()
+        }
+    }
+
     fn outcome(&mut self, words: &[&str]) -> Outcome {
         let words = words
             .iter()
@@ -161,14 +172,7 @@ fn counted_steps_end_a_script() {
 fn every_long_computation_looks_at_the_clock() {
     static READINGS: AtomicU64 = AtomicU64::new(0);
     let now = || Duration::from_micros(100 * READINGS.fetch_add(1, Ordering::Relaxed));
-    let executor = Executor::new(crate::executor::Options {
-        clocks: Some(Clocks { wall: now, cpu: now }),
-        ..Default::default()
-    });
-    let mut store = Store {
-        executor,
-        ..Store::default()
-    };
+    let mut store = Store::timed(Clocks { wall: now, cpu: now });
     for script in [
         "while true do end",
         "while true do pcall(function() while true do end end) end",
@@ -190,6 +194,17 @@ fn every_long_computation_looks_at_the_clock() {
             .eval("local t = {} for i = 1, 40 do t = {t, t} end return t")
             .contains("--redis-steps")
     );
+}
+
+#[test]
+fn on_a_busy_machine_long_scripts_end_early_and_short_ones_finish() {
+    static WALL: AtomicU64 = AtomicU64::new(0);
+    static CPU: AtomicU64 = AtomicU64::new(0);
+    let wall = || Duration::from_secs(WALL.fetch_add(1, Ordering::Relaxed));
+    let cpu = || Duration::from_micros(10 * CPU.fetch_add(1, Ordering::Relaxed));
+    let mut store = Store::timed(Clocks { wall, cpu });
+    assert_eq!(store.eval("for i = 1, 100 do end return 1"), ":1");
+    store.assert_ends("for i = 1, 5000 do end", "--redis-steps");
 }
 
 #[test]
