@@ -4,6 +4,7 @@
 
 #![expect(clippy::unwrap_used, reason = "where a test cannot go on, it says where it stood")]
 
+mod applications;
 mod programs;
 
 use crate::support::redis::REDIS_FLAGS;

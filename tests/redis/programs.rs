@@ -35,7 +35,7 @@ impl Drop for Script {
 }
 
 /// The program in this variable, or that with the usual name.
-fn program(variable: &str, name: &str) -> Command {
+pub(super) fn program(variable: &str, name: &str) -> Command {
     Command::new(std::env::var_os(variable).unwrap_or_else(|| name.into()))
 }
 
