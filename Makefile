@@ -4,7 +4,7 @@
 #   make build                                         a quick build: target/release/synod and target/release/synodd
 #   make install [PREFIX=/usr/local] [DESTDIR=dir]     optimized programs, man pages, completions, systemd units
 #   make deb                                           the same as a Debian package in target/deb
-#   make test                                          every test that needs only Rust
+#   make test                                          every test that needs only the compilers
 #   make test-all                                      also the long runs, and the tests that need other programs
 #   make lint                                          rustfmt, clippy and rustdoc, with warnings as errors
 #   make sim [DURATION=60s] [SEED=n]                   simulated clusters under faults
@@ -26,7 +26,7 @@
 ##   make model                                         the model checker on larger clusters: over 20 million states
 ##   make fuzz [DURATION=60s] [TARGET=frame] [INPUT=file]   fuzz everything that reads input, or replay one case
 ##   make test-upgrade                                  build each release, and upgrade a cluster from it under load
-##   make test-clients [REDIS_SERVER=...] [REDIS_CLI=...]   compare replies with Redis, and run real Redis clients
+##   make test-clients [REDIS_SERVER=...] [REDIS_CLI=...]   compare replies with Redis, and run real clients and applications; needs sidekiq
 ##   make test-members                                  real nodes change their members under load, also with crashes
 ##   make test-hosts                                    nodes and tools on separate hosts, in network namespaces (root)
 ##   make test-page [CHROMIUM=chromium]                 the web UI in a real browser
@@ -58,6 +58,7 @@
 ##   make bench-tls [PAIRS=10] [KILLS=10] [CONNECTIONS=1000]   the cost of TLS
 ##   make bench-page [PAIRS=40] [EVENTS=400]            the cost of an open web UI
 ##   make bench-redis [REDIS_SERVER=...] [REDIS_BENCHMARK=...] [PAIRS=10]   against a Redis that syncs every write
+##   make bench-redis-types [TABLES="commands hot-key bullmq memory stalls"]   the same for collections and scripts
 ##   make bench-compare [ETCD=etcd] [TABLES="disks links slow-leader failover"]   Synod, etcd and Redis; needs strace
 ##   make bench-instructions [SYNOD_RELEASE_DIR=dir]    instructions and system calls per operation; needs valgrind, strace
 ##   make bench-expiry [KEYS=1000000]                   keys that all expire within one second
@@ -94,9 +95,16 @@ BENCHES = $(addprefix bench-,targets plot failover members memory overload scale
 UNIT_TESTS = $(addprefix test-,paxos proto platform client engine redis gateway node lab)
 
 .DEFAULT_GOAL := help
-.PHONY: help help-all build build-lab build-external install install-files run-cluster run-workload bench bench-full bench-micro \
+.PHONY: help help-all c++-compiler build build-lab build-external install install-files run-cluster run-workload bench bench-full bench-micro bench-redis-types \
 	$(BENCHES) torture test test-all $(UNIT_TESTS) test-upgrade test-members test-hosts test-reconnect test-promtool test-prometheus test-page test-clients \
 	soak soak-memory sim lessons lessons-page model fuzz lint check-package check-macos scripts clean-data clean deb deb-file test-dist
+
+# The Lua interpreter is written in C++. Without this check, Cargo would fail much later, in a long message.
+c++-compiler:
+	@command -v $(if $(filter default,$(origin CXX)),c++,$(firstword $(CXX))) >/dev/null || { \
+		echo "Synod needs a C++ compiler: install g++ (Debian, Ubuntu), gcc-c++ (Fedora) or Xcode's tools" >&2; exit 1; }
+
+build build-lab build-external install deb test lint bench bench-full bench-micro $(BENCHES) $(UNIT_TESTS): c++-compiler
 
 help:
 	@sed -n 's/^#   //p; s/^#$$//p' Makefile | tail -n +2
@@ -159,6 +167,10 @@ bench-full:
 
 $(BENCHES): bench-%:
 	REDIS_SERVER=$(REDIS_SERVER) REDIS_BENCHMARK=$(REDIS_BENCHMARK) JSON=target/figures/$*.json $(FIGURES) $*
+
+bench-redis-types: $(REDIS_CLIENTS)/installed c++-compiler
+	REDIS_SERVER=$(REDIS_SERVER) REDIS_BENCHMARK=$(REDIS_BENCHMARK) NODE_PACKAGES=$(REDIS_CLIENTS) \
+		JSON=target/figures/redis-types.json $(FIGURES) redis-types
 
 soak-memory:
 	$(FIGURES) hold

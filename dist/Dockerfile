@@ -3,9 +3,9 @@
 #   docker build -f dist/Dockerfile -t synod .
 #   buildah build --format docker -f dist/Dockerfile -t synod .     # the OCI format has no health checks
 #
-# BUILDER needs Rust and a C compiler. BASE needs a C library that is at least as new as BUILDER's. Scheduled backups and
+# BUILDER needs Rust and a C++ compiler. BASE needs C and C++ libraries at least as new as BUILDER's. Scheduled backups and
 # the chart's maintenance mode also need a shell and basic tools such as date, rm and sleep.
-ARG BUILDER=docker.io/library/rust:1-slim-bookworm
+ARG BUILDER=docker.io/library/rust:1-bookworm
 ARG BASE=docker.io/library/debian:bookworm-slim
 
 FROM ${BUILDER} AS build

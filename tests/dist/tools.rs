@@ -84,7 +84,8 @@ pub(crate) fn make_root(root: &Path, names: &str) {
         fs::copy(from, to).unwrap();
     };
     let mut ldd = Command::new("ldd");
-    ldd.env_remove("LD_LIBRARY_PATH").arg(programs().join("synod"));
+    ldd.env_remove("LD_LIBRARY_PATH");
+    ldd.args(["synod", "synodd"].map(|name| programs().join(name)));
     for name in names.split(' ') {
         let program = Path::new("/bin").join(name);
         copy(&program, &root.join("bin").join(name));
