@@ -15,6 +15,7 @@
 //! * `scan`: many keys read beside writes, also from etcd. `one_put`: a process for each put, against an older build.
 //! * `watch`: watches beside puts. `expiry`: many keys that expire together.
 //! * `tls`: what encryption costs. `page`: what an open page costs. `redis`: clients of Redis, also at its own server.
+//! * `redis-types`: the same for collections, scripts and transactions.
 //! * `disk`: snapshots of large data, and a node that receives one. `chart`: draws charts.
 //!
 //! Run them with `make bench…`. Not here: benchmarks of single components (micro.rs).
@@ -42,6 +43,7 @@ mod page;
 mod plot;
 mod redis;
 mod redis_server;
+mod redis_types;
 mod reference;
 mod release;
 mod scale;
@@ -96,6 +98,8 @@ enum Command {
     Tls(tls::Args),
     /// Puts beside a reader of the page's traces, by turns with and without it
     Page(page::Args),
+    /// Redis collections, scripts and transactions: speed, memory and stalls
+    RedisTypes(redis_types::Args),
     /// Clients of Redis, by turns at three nodes and at a server of Redis that syncs every write
     Redis(redis::Args),
     /// Synod, etcd and Redis in turn, with slow disks and long links; a slow leader; failover
@@ -134,6 +138,7 @@ fn main() {
         Command::Overload(args) => overload::run(&args),
         Command::Scan(args) => scan::run(&args),
         Command::Watch(args) => watch::run(&args),
+        Command::RedisTypes(args) => redis_types::run(&args),
         Command::Redis(args) => redis::run(&args),
         Command::Compare(args) => compare::run(&args),
         Command::Instructions(args) => instructions::run(&args),

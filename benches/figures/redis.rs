@@ -27,20 +27,20 @@ pub(crate) struct Args {
     redis_benchmark: String,
     /// Connections
     #[arg(long, env = "CLIENTS", default_value_t = 50)]
-    clients: usize,
+    pub(crate) clients: usize,
     /// Bytes of a value
     #[arg(long, env = "SIZE", default_value_t = 256)]
-    value_bytes: usize,
+    pub(crate) value_bytes: usize,
     /// Commands of one measurement with one command at a time; with more, four times as many
     #[arg(long, env = "REQUESTS", default_value_t = 50_000)]
-    requests: usize,
+    pub(crate) requests: usize,
     /// Rounds, each with both servers
     #[arg(long, env = "PAIRS", default_value_t = 10)]
-    pairs: usize,
+    pub(crate) pairs: usize,
     #[command(flatten)]
     flags: NodeFlags,
     #[command(flatten)]
-    json: JsonFile,
+    pub(crate) json: JsonFile,
 }
 
 /// The loads: a command, how many a client sends at once, and the target as a share of Redis.
@@ -48,15 +48,36 @@ const LOADS: [(&str, usize, f64); 4] = [("SET", 1, 0.7), ("GET", 1, 0.9), ("SET"
 /// Keys that the commands name.
 const KEYS: usize = 10_000;
 
-/// Runs the benchmark and prints its results.
-pub(crate) fn run(args: &Args) {
+/// A cluster of three nodes, and a `redis-server`.
+pub(crate) struct Servers {
+    pub(crate) subject: Subject,
+    pub(crate) redis: RedisServer,
+    /// The Redis port of the leader.
+    pub(crate) leader: SocketAddr,
+}
+
+pub(crate) fn start(args: &Args) -> Servers {
     let mut flags = args.flags.list();
     flags.extend(["--redis-listen".to_owned(), REDIS_ADDRESS.to_owned()]);
     let mut subject = Subject::start(3, &flags);
     let leader = subject.cluster.wait_for_leader();
     let redis = RedisServer::start(args.redis_server.as_ref(), Duration::ZERO);
     let synod = subject.cluster.nodes.redis_address(leader);
-    let rate = |address, load| args.measure(address, load);
+    Servers {
+        subject,
+        redis,
+        leader: synod,
+    }
+}
+
+/// Runs the benchmark and prints its results.
+pub(crate) fn run(args: &Args) {
+    let Servers {
+        mut subject,
+        redis,
+        leader: synod,
+    } = start(args);
+    let rate = |address, (name, pipeline, _): (&str, usize, f64)| args.measure(address, name, pipeline, &["-t", name]);
     let mut figures = LOADS.map(|_| (Vec::new(), Vec::new()));
     for round in 0..args.pairs {
         for (load, (of_redis, of_synod)) in LOADS.iter().zip(&mut figures) {
@@ -99,13 +120,12 @@ fn print(args: &Args, figures: &[(Vec<f64>, Vec<f64>)]) {
 }
 
 impl Args {
-    /// Commands per second, as `redis-benchmark` reports them.
-    fn measure(&self, address: SocketAddr, (name, pipeline, _): (&str, usize, f64)) -> f64 {
+    /// Commands per second, as `redis-benchmark` reports them. `words` select a test or are a command.
+    pub(crate) fn measure(&self, address: SocketAddr, name: &str, pipeline: usize, words: &[&str]) -> f64 {
         let requests = self.requests * if pipeline > 1 { 4 } else { 1 };
         let options = [
             ("-h", address.ip().to_string()),
             ("-p", address.port().to_string()),
-            ("-t", name.to_lowercase()),
             ("-c", self.clients.to_string()),
             ("-d", self.value_bytes.to_string()),
             ("-n", requests.to_string()),
@@ -114,11 +134,11 @@ impl Args {
         ];
         let options = options.iter().flat_map(|(name, value)| [*name, value]);
         let program = &self.redis_benchmark;
-        let output = Command::new(program).args(options).arg("--csv").output();
+        let output = Command::new(program).args(options).arg("--csv").args(words).output();
         let output = output.unwrap_or_else(|error| panic!("{program}: {error}"));
         let text = String::from_utf8_lossy(&output.stdout);
         let line = text.lines().find(|line| line.starts_with(&format!("\"{name}")));
-        let rate = line.and_then(|line| line.split(',').nth(1)?.trim_matches('"').parse().ok());
+        let rate = line.and_then(|line| line.split("\",\"").nth(1)?.parse().ok());
         rate.unwrap_or_else(|| {
             panic!(
                 "{program} has no figure for {name}: {text}{}",
