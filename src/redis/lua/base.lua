@@ -9,8 +9,10 @@ local info, xpcall, unpack = debug.info, xpcall, unpack
 local find, format, gmatch, gsub, match, sub = string.find, string.format, string.gmatch, string.gsub, string.match, string.sub
 local sort, floor, max = table.sort, math.floor, math.max
 
--- Most arguments and results of a library function.
-local VALUES_MAX = 8000
+-- Most arguments and results of unpack together, as in Lua 5.1.
+local UNPACK_MAX = 8000
+-- Most arguments of a Rust function.
+local ARGUMENTS_MAX = 100000
 -- Most byte comparisons of a library function between two looks at the budget.
 local WORK_MAX = 2 ^ 25
 
@@ -62,7 +64,7 @@ function shared.check_string(value, position, name)
 end
 
 local function check_count(...)
-  if select("#", ...) > VALUES_MAX then
+  if select("#", ...) > ARGUMENTS_MAX then
     error("too many arguments")
   end
 end
@@ -140,11 +142,12 @@ function globals.collectgarbage(option)
   return option == "count" and gcinfo() or 0
 end
 
-function globals.unpack(list, first, last)
-  if type(list) == "table" and (tonumber(last) or #list) - (tonumber(first) or 1) >= VALUES_MAX - 3 then
+function globals.unpack(...)
+  local list, first, last = ...
+  if type(list) == "table" and (tonumber(last) or #list) - (tonumber(first) or 1) + select("#", ...) >= UNPACK_MAX then
     error("too many results to unpack")
   end
-  return unpack(list, first, last)
+  return unpack(...)
 end
 
 -- Functions that read each of many arguments, all of which may be the same long string.

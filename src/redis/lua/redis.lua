@@ -25,9 +25,7 @@ local function is_text(value)
 end
 
 function redis.call(...)
-  if select("#", ...) > 8000 then
-    check_count(...)
-  end
+  check_count(...)
   local ok, reply, is_error = host(protocol, ...)
   if is_error or not ok then
     error(reply)
