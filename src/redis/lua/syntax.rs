@@ -14,6 +14,11 @@ const CHECKPOINT: &str = "__synod_checkpoint";
 const OPERATIONS_MAX: usize = 8;
 /// Most nested blocks and expressions, as in Lua 5.1.
 const DEPTH_MAX: usize = 200;
+/// Most levels of the syntax tree, in which each link of a chain such as `a + b + c` is one. Luau's compiler recurses
+/// that deep, and limits only each chain by itself.
+const HEIGHT_MAX: usize = 1000;
+/// Most functions of a script. The time to compile them grows with the square of their number.
+const FUNCTIONS_MAX: usize = 2000;
 /// Most tokens of a script. Luau's compiler cannot be interrupted.
 const TOKENS_MAX: u64 = 200_000;
 /// How tightly a unary operator binds its operand.
@@ -38,7 +43,9 @@ pub(super) fn rewrite(script: &[u8]) -> Parsed<Rewritten> {
     let mut parser = Parser {
         lexer: Lexer::new(script),
         tokens: 0,
+        functions: 0,
         depth: 0,
+        height: 0,
         operations: 0,
         function,
     };
@@ -72,7 +79,10 @@ pub(super) fn rewrite(script: &[u8]) -> Parsed<Rewritten> {
 struct Parser<'a> {
     lexer: Lexer<'a>,
     tokens: u64,
+    functions: usize,
     depth: usize,
+    /// The height of the tree for what was parsed of the innermost block or expression.
+    height: usize,
     /// The most operations since the last checkpoint, on any path to this place.
     operations: usize,
     function: Function,
@@ -169,13 +179,23 @@ impl Parser<'_> {
         Ok(())
     }
 
-    fn descend(&mut self) -> Parsed {
+    /// Begins a block or an expression. Returns what [`Parser::ascend`] takes.
+    fn descend(&mut self) -> Parsed<usize> {
         self.depth += 1;
-        if self.depth > DEPTH_MAX {
-            return Err(format!(
-                "user_script:{}: chunk has too many syntax levels",
-                self.lexer.line
-            ));
+        let outer = std::mem::take(&mut self.height);
+        self.check_levels().map(|()| outer)
+    }
+
+    fn ascend(&mut self, outer: usize) -> Parsed {
+        self.depth -= 1;
+        self.height = outer.max(self.height + 1);
+        self.check_levels()
+    }
+
+    fn check_levels(&self) -> Parsed {
+        if self.depth > DEPTH_MAX || self.height > HEIGHT_MAX {
+            let line = self.lexer.line;
+            return Err(format!("user_script:{line}: chunk has too many syntax levels"));
         }
         Ok(())
     }
@@ -203,15 +223,16 @@ impl Parser<'_> {
     }
 
     fn block(&mut self) -> Parsed {
-        self.descend()?;
+        let outer = self.descend()?;
         let mut is_last = false;
         while !is_last && !self.ends_block() {
             is_last = matches!(self.fixed(), "return" | "break");
+            let highest = std::mem::take(&mut self.height);
             self.statement()?;
+            self.height = self.height.max(highest);
             self.accept(";")?;
         }
-        self.depth -= 1;
-        Ok(())
+        self.ascend(outer)
     }
 
     fn statement(&mut self) -> Parsed {
@@ -238,7 +259,7 @@ impl Parser<'_> {
     }
 
     fn branches(&mut self) -> Parsed {
-        let mut most = 0;
+        let (mut most, mut links) = (0, 0);
         loop {
             self.expression()?;
             self.expect("then")?;
@@ -248,11 +269,13 @@ impl Parser<'_> {
             if !self.accept("elseif")? {
                 break;
             }
+            links += 1;
         }
         if self.accept("else")? {
             self.block()?;
         }
         self.operations = self.operations.max(most);
+        self.height += links;
         Ok(())
     }
 
@@ -296,6 +319,7 @@ impl Parser<'_> {
         self.name()?;
         while self.accept(".")? {
             self.name()?;
+            self.height += 1;
         }
         if self.accept(":")? {
             self.name()?;
@@ -317,6 +341,11 @@ impl Parser<'_> {
     }
 
     fn function_body(&mut self, line: usize) -> Parsed {
+        self.functions += 1;
+        if self.functions > FUNCTIONS_MAX {
+            let limit = format!("the script exceeds the limit of {FUNCTIONS_MAX} functions");
+            return Err(self.lexer.error(&limit));
+        }
         let outer = (self.function, self.operations);
         (self.function, self.operations) = (
             Function {
@@ -365,7 +394,7 @@ impl Parser<'_> {
 
     /// An expression whose operators bind more tightly than `limit`.
     fn operand(&mut self, limit: u8) -> Parsed {
-        self.descend()?;
+        let outer = self.descend()?;
         let start = self.lexer.start;
         if matches!(self.fixed(), "not" | "-" | "#") {
             self.advance()?;
@@ -384,10 +413,10 @@ impl Parser<'_> {
                 self.operand(right)?;
                 self.operations += 1;
             }
+            self.height += 1;
             self.checkpoint(start);
         }
-        self.depth -= 1;
-        Ok(())
+        self.ascend(outer)
     }
 
     fn simple(&mut self) -> Parsed {
@@ -422,6 +451,7 @@ impl Parser<'_> {
         ) {
             self.checkpoint(start);
             last = self.suffix()?;
+            self.height += 1;
             self.operations += 1;
         }
         Ok(last)

@@ -146,6 +146,18 @@ fn exceed_memory_and_recursion() {
                 .starts_with("-ERR Error compiling script")
         );
     }
+    let chains = |levels: usize, links: usize| {
+        let chain = " and a".repeat(links) + ")";
+        format!("local a return {}a{}", "(".repeat(levels), chain.repeat(levels))
+    };
+    assert!(store.eval(&chains(100, 800)).contains("too many syntax levels"));
+    assert_eq!(store.eval(&chains(9, 100)), "$-1");
+    let functions = "function() end,".repeat(2001);
+    assert!(
+        store
+            .eval(&format!("return {{{functions}}}"))
+            .contains("2000 functions")
+    );
     assert!(store.eval(&"a=1 ".repeat(70_000)).contains("limit of 200000 tokens"));
 }
 
