@@ -3,6 +3,7 @@
 
 use crate::figure::{Spread, head, row, shown};
 use crate::memory::resident;
+use crate::now;
 use crate::redis::{self, Servers};
 use mio::{Events, Interest, Poll, Token};
 use serde_json::{Value, json};
@@ -10,7 +11,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The tables and their sizes.
 #[derive(clap::Args)]
@@ -148,7 +149,7 @@ fn commands(args: &redis::Args) -> Value {
 fn closed_loop(args: &redis::Args, address: SocketAddr, request: &str, lines: usize) -> f64 {
     let (mut poll, mut events) = (Poll::new().expect("the system has a poll"), Events::with_capacity(256));
     let mut clients: Vec<_> = (0..args.clients).map(|_| (connect(address), 0)).collect();
-    let started = Instant::now();
+    let started = now();
     for (index, (socket, _)) in clients.iter_mut().enumerate() {
         let source = &mut mio::unix::SourceFd(&std::os::fd::AsRawFd::as_raw_fd(socket));
         poll.registry()
@@ -333,7 +334,7 @@ fn longest_ping_ms(address: SocketAddr, work: impl FnOnce()) -> f64 {
         let pinger = scope.spawn(|| {
             let (socket, mut longest) = (connect(address), Duration::ZERO);
             while !is_over.load(Ordering::Relaxed) {
-                let started = Instant::now();
+                let started = now();
                 ask(&socket, "PING");
                 longest = longest.max(started.elapsed());
                 std::thread::sleep(Duration::from_micros(500));
