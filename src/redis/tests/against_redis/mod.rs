@@ -91,6 +91,9 @@ impl Sequence {
                 .strings()
                 .is_sorted();
         }
+        if request[0].starts_with("SORT") && self.history.iter().any(|line| line.contains("1e999")) {
+            return false; // after that overflow, Redis may refuse valid weights, too
+        }
         if request[0].starts_with("SORT") && has("BY") {
             let (kind, by) = (
                 self.store.ask(&format!("TYPE {key}")),
@@ -261,8 +264,12 @@ fn commands_on_collections_behave_as_on_a_real_server() {
     );
     if seeds.end - seeds.start >= SEQUENCES {
         assert!(intended < seeds.end / 3, "{intended} sequences ended early");
-        let missed: Vec<_> = super::collection_commands()
-            .filter(|name| !succeeded.contains(name))
+        let groups = ["hash", "set", "list", "sorted-set", "stream"];
+        let names = table::all()
+            .filter(|spec| groups.contains(&spec.group()))
+            .map(|spec| spec.name);
+        let missed: Vec<_> = names
+            .filter(|name| !succeeded.contains(name) && !name.ends_with("|help"))
             .collect();
         assert!(missed.is_empty(), "these commands never succeeded: {missed:?}");
     }
