@@ -35,6 +35,7 @@ impl Redis {
     }
 
     /// Repeats a command until its reply has this part.
+    #[expect(clippy::disallowed_methods, reason = "the test bounds its own time")]
     fn wait_for(&mut self, line: &str, part: &str) {
         let began = Instant::now();
         while !self.talk(line).contains(part) {
