@@ -1,6 +1,6 @@
 //! The table of data commands: name, arity, flags, key positions and implementation.
 //!
-//! Each family of commands lists its own rows, and [`crate::commands`] names the families.
+//! Each family of commands lists its own rows, and `commands` names the families.
 //!
 //! Not here: commands that concern a connection, which the gateway answers.
 
