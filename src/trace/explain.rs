@@ -42,6 +42,11 @@ const REFUSALS: &[Refusal] = &[
         "Try another node, start the missing ones, or repair the network.",
     ),
     refusal(
+        "wrong_type",
+        "its key holds a Redis collection, not a string",
+        "Read it with a Redis client.",
+    ),
+    refusal(
         "not_founded",
         "the cluster waits for nodes that have never been up",
         "Start every listed node once.",

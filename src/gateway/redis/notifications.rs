@@ -10,7 +10,7 @@ const LETTERS: &[u8; 14] = b"g$lshzxetdnKEm";
 /// The letters that `A` stands for.
 const ALL: u16 = (1 << 10) - 1;
 
-/// A value of notify-keyspace-events. Each bit is one of [`LETTERS`].
+/// A value of notify-keyspace-events. Each bit is one of `LETTERS`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Flags(u16);
 
