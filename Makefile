@@ -4,7 +4,7 @@
 #   make build                                         a quick build: target/release/synod and target/release/synodd
 #   make install [PREFIX=/usr/local] [DESTDIR=dir]     optimized programs, man pages, completions, systemd units
 #   make deb                                           the same as a Debian package in target/deb
-#   make test                                          every test that needs only the compilers
+#   make test                                          the tests that fit in five minutes; needs only the compilers
 #   make test-all                                      also the long runs, and the tests that need other programs
 #   make lint                                          rustfmt, clippy and rustdoc, with warnings as errors
 #   make sim [DURATION=60s] [SEED=n]                   simulated clusters under faults
@@ -21,9 +21,10 @@
 ##   make lessons-page                                  all lessons as one page with diagrams: target/lessons.md
 ##
 ## Parts of test-all
+##   make test-slow                                     the slowest unit and boundary tests, and the examples in rustdoc
 ##   make lessons                                       test the shrinker, and find and shrink the failing run of every lesson
 ##   make soak [SEEDS=2000]                             the simulator with seeds 1 to SEEDS
-##   make model                                         the model checker on larger clusters: over 20 million states
+##   make model                                         the model checker: over 20 million states
 ##   make fuzz [DURATION=60s] [TARGET=frame] [INPUT=file]   fuzz everything that reads input, or replay one case
 ##   make test-upgrade                                  build each release, and upgrade a cluster from it under load
 ##   make test-clients [REDIS_SERVER=...] [REDIS_CLI=...]   compare replies with Redis, and run real clients and applications; needs sidekiq
@@ -96,7 +97,7 @@ UNIT_TESTS = $(addprefix test-,paxos proto platform client engine redis gateway 
 
 .DEFAULT_GOAL := help
 .PHONY: help help-all c++-compiler build build-lab build-external install install-files run-cluster run-workload bench bench-full bench-micro bench-redis-types \
-	$(BENCHES) torture test test-all $(UNIT_TESTS) test-upgrade test-members test-hosts test-reconnect test-promtool test-prometheus test-page test-clients \
+	$(BENCHES) torture test test-all $(UNIT_TESTS) test-slow test-upgrade test-members test-hosts test-reconnect test-promtool test-prometheus test-page test-clients \
 	soak soak-memory sim lessons lessons-page model fuzz lint check-package check-macos scripts clean-data clean deb deb-file test-dist
 
 # The Lua interpreter is written in C++. Without this check, Cargo would fail much later, in a long message.
@@ -185,7 +186,7 @@ test:
 	@CARGO="$(CARGO)" tests/run
 
 test-all: test
-	$(MAKE) -j1 test-lab test-members test-hosts test-promtool test-prometheus test-page test-clients test-dist
+	$(MAKE) -j1 test-slow test-lab test-members test-hosts test-promtool test-prometheus test-page test-clients test-dist
 	$(MAKE) -j2 lessons model fuzz soak SEEDS=200
 	@if [ "$$(git rev-parse --is-shallow-repository)" = false ]; then $(MAKE) test-upgrade; \
 	else echo "skipped: make test-upgrade, which needs the history of the repository" >&2; fi
@@ -194,6 +195,11 @@ test-all: test
 # features that they have in `make test`: otherwise they would be compiled again.
 $(UNIT_TESTS): test-%:
 	$(TEST) -p synod-$* -p synod-external-tests --lib $(FILTER)
+
+test-slow:
+	$(TEST) -p synod-engine -p synod-external-tests --lib -- --ignored
+	$(TEST) --test all fuzz::boundaries -- --ignored
+	$(TEST) --doc
 
 test-upgrade:
 	$(TEST) --test upgrade -- --nocapture

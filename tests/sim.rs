@@ -49,7 +49,7 @@ fn under_all_faults_no_rule_is_broken_and_every_request_is_served_in_the_end() {
     let soak = std::env::var("SEEDS").ok();
     let seeds = soak
         .as_ref()
-        .map_or(8, |seeds| seeds.parse().expect("SEEDS is a number"));
+        .map_or(5, |seeds| seeds.parse().expect("SEEDS is a number"));
     let fresh = u64::from(fresh_seed());
     let mut total = Counts::default();
     for seed in (1..=seeds).chain(fresh..fresh + 2) {

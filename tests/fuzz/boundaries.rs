@@ -88,6 +88,7 @@ fn redis_lines() -> Vec<String> {
 }
 
 #[test]
+#[ignore = "part of `make test-slow`"]
 fn boundary_values_of_the_redis_port_are_applied_or_refused() {
     // What follows reads the result, and stores it again under another key.
     let (before, after) = (
@@ -150,6 +151,7 @@ fn boundary_values_of_text_commands_are_applied_or_refused() {
 
 /// Writes each boundary over every four and eight bytes of every request in `protocol.md`, so no field is left out.
 #[test]
+#[ignore = "part of `make test-slow`"]
 fn boundary_values_of_the_binary_port_are_applied_or_refused() {
     let mut applied = 0;
     for bytes in frames() {

@@ -415,6 +415,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "part of `make test-slow`"]
     fn a_full_table_refuses_new_clients_and_evicts_nobody() {
         let mut log = log();
         let commands: Vec<Command> = (1..=CLIENTS_MAX as u128)

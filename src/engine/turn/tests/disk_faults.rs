@@ -109,6 +109,7 @@ fn assert_kept(disk: &SimDisk, life: &Life, case: &str) {
 }
 
 #[test]
+#[ignore = "part of `make test-slow`"]
 fn whatever_file_operation_fails_in_whatever_way_nothing_acknowledged_is_lost_and_the_file_is_named() {
     for (op, fault) in FAULTS {
         let (mut nth, mut ended) = (0, 0);
