@@ -13,7 +13,7 @@ const USER: u32 = 61_234;
 const NODE: &str = "synodd@1.service";
 const BACKUP: &str = "synod-backup.service";
 
-/// A machine with a shell and the C library.
+/// A machine with a shell and the C and C++ libraries.
 struct Machine {
     root: PathBuf,
     host: Host,
@@ -25,7 +25,7 @@ impl Machine {
         let libraries = "${Status}\nArchitecture: ${Architecture}\nVersion: ${Version}\nMaintainer: -\nDescription: -";
         let mut query = Command::new("dpkg-query");
         query.arg(format!("--showformat=Package: ${{Package}}\nStatus: {libraries}\n\n"));
-        let installed = run(query.args(["--show", "libc6", "libgcc-s1"]));
+        let installed = run(query.args(["--show", "libc6", "libgcc-s1", "libstdc++6"]));
         write(&root.join("var/lib/dpkg/status"), installed + "\n");
         Machine { root, host }
     }
