@@ -61,10 +61,10 @@ pub struct Turn<F: Files> {
     records: UnsyncedRecords,
     /// The unit whose sync runs in the background.
     syncing: Option<Unit>,
-    /// Whether a fast disk syncs in the background, too.
-    never_blocks: bool,
     /// Inputs that wait for the end of that sync.
     after_sync: Vec<TurnInput>,
+    /// Whether a fast disk syncs in the background, too.
+    never_blocks: bool,
     reads: Reads,
     /// Most bytes that the machine proposes in one turn.
     proposal_bytes: u64,

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use std::io;
 use std::time::Duration;
 
-/// Most collections whose first pages are read at once.
+/// Maximum number of collections whose first pages are read at once.
 pub(super) const WINDOW: usize = 32;
 /// How often a collection is read again because a node no longer has its version, as after a failover.
 const RESTARTS_MAX: usize = 10;

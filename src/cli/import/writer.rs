@@ -76,7 +76,7 @@ const IF_ABSENT: Limits = Limits {
     txns_in_flight: 128,
 };
 
-/// Most writes in flight, including those of collections, most of which are small.
+/// Maximum number of writes in flight, including those of collections, most of which are small.
 const WRITES_IN_FLIGHT: usize = 128;
 
 impl Batch {

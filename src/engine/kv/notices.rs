@@ -1,6 +1,6 @@
 //! The messages and events of the last programs, for this node's subscribers.
 //!
-//! They are not part of the replicated state: a node that starts, or installs a snapshot, begins anew.
+//! They are not part of the replicated state: a node that starts, or installs a snapshot, begins with none.
 //!
 //! `publish-once`: A notice is added when its effect is applied, and never for a repeat or a copy that was refused.
 
@@ -9,7 +9,7 @@ use bytes::Bytes;
 use std::collections::VecDeque;
 use synod_paxos::Slot;
 
-/// Most memory of the notices, bytes. Only a turn that catches up adds so much.
+/// Maximum memory of the notices, bytes. Only a turn that catches up adds so much.
 const NOTICES_BYTES_MAX: usize = 64 << 20;
 /// Turns for which a notice is kept. The gateway spreads the delivery to many subscribers over several turns.
 const KEPT_TURNS: usize = 64;

@@ -22,7 +22,7 @@ use crate::program::Found;
 use std::collections::BTreeMap;
 use synod_paxos::LogTime;
 
-/// Most bytes of keys and strings in one revision, unless it has one key.
+/// Maximum bytes of keys and strings in one revision, unless it has one key.
 const REVISION_BYTES_MAX: usize = 2 * VALUE_BYTES_MAX;
 
 struct Staged<'s> {

@@ -316,7 +316,7 @@ pub struct Settings {
     pub promote_after: Duration,
     /// How long a preferred voter must have been current before it is first handed leadership.
     pub prefer_after: Duration,
-    /// A sync below this time costs less than handing it to another thread and back, and delays nobody much.
+    /// A sync below this time costs less than handing it to another thread and back, and barely delays other work.
     pub fast_sync: Duration,
     /// Most slots that are proposed and not yet chosen.
     pub window_slots: u64,
@@ -332,7 +332,7 @@ pub struct Settings {
     pub disk_reserve: u64,
     /// Memory limit for the replicated state.
     pub quota: Quota,
-    /// Most steps of one unit of a program.
+    /// Maximum number of steps of one unit of a program.
     pub unit_steps: u64,
     /// Most bytes of applied entries in memory, for peers that catch up.
     pub cache_bytes: usize,

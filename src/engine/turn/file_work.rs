@@ -18,7 +18,7 @@ use synod_paxos::time::{Time, earliest};
 use synod_paxos::{NodeId, Slot};
 use synod_proto::wire::Transfer;
 
-/// Most offers and pieces of snapshots that wait for the end of a sync. A node requests fewer pieces at once.
+/// Maximum number of offers and pieces of snapshots that wait for the end of a sync. A node requests fewer pieces at once.
 const TRANSFERS_WAITING_MAX: usize = 32;
 
 /// A read that the machine has requested.

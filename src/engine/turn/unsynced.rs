@@ -9,7 +9,7 @@ use synod_proto::wire::Record;
 
 /// Pause before records are written again for which the disk had no room.
 const FULL_DISK_RETRY: Duration = Duration::from_millis(20);
-/// Most bytes of records that wait for room. The machine takes on no entries long before that.
+/// Maximum bytes of records that wait for room. The machine takes on no entries long before that.
 const WAITING_BYTES_MAX: u64 = 64 << 20;
 
 /// Records that wait for the next unit.

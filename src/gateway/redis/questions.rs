@@ -17,7 +17,7 @@ use synod_redis::glob;
 /// The answer in place of one that does not fit its frame, or takes too long.
 const TOO_LONG: &[u8] = b"-too long";
 
-/// Most comparisons of bytes with which a node matches its channels against a pattern: some 50 ms.
+/// Maximum number of comparisons of bytes with which a node matches its channels against a pattern: some 50 ms.
 const COMPARISONS_MAX: u64 = 10_000_000;
 
 /// A question to all peers.

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-/// Most memory of all scripts. Those that were not used for the longest time make way, and clients load them again.
+/// Maximum memory of all scripts. Those that were not used for the longest time make way, and clients load them again.
 const CACHE_BYTES_MAX: usize = 32 << 20;
 /// Memory of a script in addition to its text.
 const ENTRY_BYTES: usize = 256;

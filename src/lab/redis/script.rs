@@ -94,7 +94,7 @@ impl Generator<'_> {
         }
     }
 
-    /// Most use the last key, so that it often holds a list.
+    /// Most of them use the last key, so that it often holds a list.
     fn list_command(&mut self) -> DataCommand {
         let key = self.rng.usize(0..2 * KEYS).min(KEYS - 1);
         match self.rng.bool() {

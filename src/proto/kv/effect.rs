@@ -12,11 +12,11 @@ use synod_paxos::{LogTime, Slot};
 
 /// Longest program, bytes. It must fit the frame that forwards it.
 pub const PROGRAM_BYTES_MAX: usize = 7 << 19;
-/// Most bytes of the encoded effects of one program.
+/// Maximum bytes of the encoded effects of one program.
 pub const EFFECTS_BYTES_MAX: usize = 5 << 19;
 /// Longest reply of a program, bytes. The log keeps it only up to [`ANSWER_BYTES_MAX`](super::txn::ANSWER_BYTES_MAX).
 pub const PROGRAM_REPLY_BYTES_MAX: usize = 64 << 20;
-/// Most bytes of an element: its subkey and its value together. A hash field and its value can both be values.
+/// Maximum bytes of an element: its subkey and its value together. A hash field and its value can both be values.
 pub const ELEMENT_BYTES_MAX: usize = 2 * VALUE_BYTES_MAX;
 /// Latest deadline, in log time: some 70,000 years.
 pub const DEADLINE_MAX: LogTime = LogTime(1 << 51);

@@ -5,9 +5,9 @@
 use super::txn::Ttl;
 use bytes::Bytes;
 
-/// Most elements in one [`Load`] or [`ElementPage`].
+/// Maximum number of elements in one [`Load`] or [`ElementPage`].
 pub const ELEMENTS_MAX: usize = 10_000;
-/// Most bytes of the subkeys and values in one [`Load`] or [`ElementPage`]. Any element fits.
+/// Maximum bytes of the subkeys and values in one [`Load`] or [`ElementPage`]. Any element fits.
 pub const ELEMENTS_BYTES_MAX: usize = super::effect::ELEMENT_BYTES_MAX;
 
 /// A write that adds elements to a collection. `B`: as in [`Command`](super::Command).

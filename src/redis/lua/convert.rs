@@ -9,7 +9,7 @@ use bytes::Bytes;
 use mlua::{Table, Value};
 use synod_proto::kv::effect::PROGRAM_REPLY_BYTES_MAX;
 
-/// Most nested tables in the result of a script. A table may contain itself.
+/// Maximum number of nested tables in the result of a script. A table may contain itself.
 const DEPTH_MAX: usize = 200;
 
 /// The words of a command; `None` if a value is neither a string nor a number.

@@ -51,7 +51,7 @@ const OPERATORS: [&str; 26] = [
     "(", ")", ",", "...", "..", ".", "==", "=", "[", "]", "{", "}", "~=", "<=", ">=", "<", ">", "+", "-", "*", "/",
     "%", "^", "#", ";", ":",
 ];
-/// Most bytes of a token that a message quotes.
+/// Maximum bytes of a token that a message quotes.
 const QUOTED_BYTES_MAX: usize = 80;
 
 impl<'a> Lexer<'a> {

@@ -10,7 +10,7 @@ use std::rc::Rc;
 
 /// The memory limit of a script, and of each string that a library builds for it.
 pub(super) const MEMORY_BYTES_MAX: usize = 64 << 20;
-/// Most results of one function, as in Lua 5.1.
+/// Maximum number of results of one function, as in Lua 5.1.
 pub(super) const RESULTS_MAX: usize = 8000;
 
 #[derive(Debug)]

@@ -37,9 +37,9 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use vm::{Ended, Vm};
 
-/// Most bytes of a script.
+/// Maximum bytes of a script.
 const SCRIPT_BYTES_MAX: usize = 1 << 20;
-/// Most bytecode that is kept, counting [`SCRIPT_OVERHEAD_BYTES`] for each script.
+/// Maximum bytes of bytecode that is kept, counting [`SCRIPT_OVERHEAD_BYTES`] for each script.
 const CACHE_BYTES_MAX: usize = 8 << 20;
 const SCRIPT_OVERHEAD_BYTES: usize = 1024;
 /// Steps for starting a script.

@@ -12,14 +12,14 @@ use super::lexer::{Edit, Kind, Lexer};
 /// The name of the checkpoint function. A script that could name it could also replace it.
 const CHECKPOINT: &str = "__synod_checkpoint";
 const OPERATIONS_MAX: usize = 8;
-/// Most nested blocks and expressions, as in Lua 5.1.
+/// Maximum number of nested blocks and expressions, as in Lua 5.1.
 const DEPTH_MAX: usize = 200;
-/// Most levels of the syntax tree, in which each link of a chain such as `a + b + c` is one. Luau's compiler recurses
+/// Maximum number of levels of the syntax tree, in which each link of a chain such as `a + b + c` is one. Luau's compiler recurses
 /// that deep, and limits only each chain by itself.
 const HEIGHT_MAX: usize = 1000;
-/// Most functions of a script. The time to compile them grows with the square of their number.
+/// Maximum number of functions of a script. The time to compile them grows with the square of their number.
 const FUNCTIONS_MAX: usize = 2000;
-/// Most tokens of a script. Luau's compiler cannot be interrupted.
+/// Maximum number of tokens of a script. Luau's compiler cannot be interrupted.
 const TOKENS_MAX: u64 = 200_000;
 /// How tightly a unary operator binds its operand.
 const UNARY_PRIORITY: u8 = 8;

@@ -4,9 +4,9 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Most elements of a leaf.
+/// Maximum number of elements of a leaf.
 pub(super) const ELEMENTS_MAX: usize = 64;
-/// Most packed bytes of a leaf. This bounds the cost of copying it.
+/// Maximum number of packed bytes of a leaf. This bounds the cost of copying it.
 const PACKED_BYTES_MAX: usize = 4096;
 /// Longest key and value, together, that are packed.
 const SMALL_BYTES_MAX: usize = 512;

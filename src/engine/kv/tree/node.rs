@@ -4,7 +4,7 @@ use super::leaf::Leaf;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Most children of a branch. A copy of the branch updates two reference counts for each.
+/// Maximum number of children of a branch. A copy of the branch updates two reference counts for each.
 pub(super) const CHILDREN_MAX: usize = 32;
 
 #[derive(Clone)]

@@ -11,7 +11,7 @@ use std::time::Duration;
 use synod_paxos::LogTime;
 use synod_paxos::time::Time;
 
-/// Most clones. A further one replaces the one that was unused for longest.
+/// Maximum number of clones. A further one replaces the one that was unused for longest.
 const CLONES_MAX: usize = 16;
 /// A clone is dropped after this time without a request.
 const CLONE_IDLE: Duration = Duration::from_secs(30);

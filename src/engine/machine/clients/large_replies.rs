@@ -70,7 +70,7 @@ impl LargeReplies {
         }
     }
 
-    /// Drops the replies that nobody waits for any more.
+    /// Drops the replies that no client waits for any more.
     pub(super) fn drop_expired(&mut self, now: Time) {
         self.fetched.retain(|_, fetched| now < fetched.deadline);
     }

@@ -18,7 +18,7 @@ use synod_redis::reply::{Protocol, Reply};
 use synod_redis::rights::User;
 use synod_redis::table::Spec;
 
-/// Most bytes and most units of a batch, unless it has only one unit.
+/// Maximum bytes and units of a batch, unless it has only one unit.
 const BYTES_MAX: usize = 1 << 20;
 const UNITS_MAX: usize = 1024;
 

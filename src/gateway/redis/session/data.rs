@@ -11,7 +11,7 @@ use synod_proto::kv::txn::ANSWER_BYTES_MAX;
 use synod_proto::wire::{Code, Outcome};
 use synod_redis::program;
 
-/// Most replies that wait for one batch, including each QUEUED.
+/// Maximum number of replies that wait for one batch, including each QUEUED.
 const PENDING_MAX: usize = 8192;
 
 /// A reply that is not written yet, because its unit or an earlier one has not ended.

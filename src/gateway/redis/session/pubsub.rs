@@ -17,13 +17,13 @@ use crate::redis::subscribers::{Delivery, Position};
 use bytes::Bytes;
 use std::collections::BTreeSet;
 
-/// Most memory of the subscriptions of a connection. Celery subscribes to one channel for each pending task.
+/// Maximum memory of the subscriptions of a connection. Celery subscribes to one channel for each pending task.
 const BYTES_MAX: usize = 32 << 20;
 /// Memory of a subscription in addition to its name.
 const SUBSCRIPTION_BYTES: usize = 512;
-/// Most bytes of a name or pattern.
+/// Maximum bytes of a name or pattern.
 const NAME_BYTES_MAX: usize = 4096;
-/// Most patterns of a connection, and most bytes after their first stars. Each message is matched against all of them, in
+/// Maximum number of patterns of a connection, and of bytes after their first stars. Each message is matched against all of them, in
 /// a time that can reach the product of those bytes and the length of its channel.
 const PATTERNS_MAX: usize = 1024;
 const STARRED_BYTES_MAX: usize = 16 << 10;

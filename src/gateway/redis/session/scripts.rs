@@ -12,7 +12,7 @@ use synod_redis::{lua, table};
 
 /// Length of a SHA-1 in hexadecimal digits.
 const HASH_BYTES: usize = 40;
-/// Most scripts for which one request asks the peers.
+/// Maximum number of scripts for which one request asks the peers.
 const ASKED_MAX: usize = 64;
 
 /// Whether a command calls a script.

@@ -15,7 +15,7 @@ use synod_redis::database;
 
 /// Most memory of the commands that wait for EXEC.
 const BYTES_MAX: usize = 4 << 20;
-/// Most bytes of the watched keys, if there are more than [`KEYS_MAX`]. They are part of the transaction's program.
+/// Maximum bytes of the watched keys, if there are more than [`KEYS_MAX`]. They are part of the transaction's program.
 const WATCHED_BYTES_MAX: usize = 1 << 20;
 
 /// The commands since MULTI.

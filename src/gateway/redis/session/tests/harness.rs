@@ -63,7 +63,7 @@ pub(super) struct Store {
     pub(super) executor: Executor,
     pub(super) requests: usize,
     pub(super) writes: usize,
-    /// Most bytes that a session held while it waited.
+    /// Maximum bytes that a session held while it waited.
     pub(super) held_most: usize,
     /// Outcomes of the next requests, in place of the store's; `None`: the request is served.
     pub(super) plan: VecDeque<Option<Outcome>>,
