@@ -7,7 +7,7 @@
 //! protocol).
 
 use crate::access::Right;
-use synod_proto::kv::{Action, Condition, Op, Query, Txn};
+use synod_proto::kv::{Action, Condition, LeaseQuery, Op, Query, Txn};
 use synod_proto::wire::RequestOp;
 
 /// Calls `check` for each right that a request needs, until one is denied.
@@ -23,8 +23,13 @@ pub(crate) fn of_request<'a, E>(op: &'a RequestOp, check: &mut dyn FnMut(Right<'
             rank: _,
         } => check(Right::Read(key)),
         RequestOp::Query(query) | RequestOp::QueryStale { query, at_least: _ } => match query {
-            Query::Keys(keys) => keys.iter().try_for_each(|key| check(Right::Read(key))),
-            Query::Range(range) | Query::Changes { range, after: _ } => check(Right::ReadRange(range)),
+            Query::Keys(keys) | Query::Leases(LeaseQuery::OfKeys(keys)) => {
+                keys.iter().try_for_each(|key| check(Right::Read(key)))
+            }
+            Query::Range(range) | Query::Changes { range, after: _ } | Query::Leases(LeaseQuery::Range(range)) => {
+                check(Right::ReadRange(range))
+            }
+            Query::Leases(LeaseQuery::Keys { lease, start: _ }) => check(Right::Read(lease)),
         },
         RequestOp::Watch { range, after: _ } => check(Right::ReadRange(range)),
         // Private parts of the status are left out for users who are no admins.
@@ -66,14 +71,15 @@ fn of_write<'a, E>(op: &'a Op, check: &mut dyn FnMut(Right<'a>) -> Result<(), E>
             conditions.try_for_each(|Condition { key, test: _ }| check(Right::Read(key)))?;
             then.iter()
                 .chain(otherwise)
-                .try_for_each(|action| check(of_action(action)))
+                .try_for_each(|action| of_action(action, check))
         }
     }
 }
 
-fn of_action(action: &Action) -> Right<'_> {
+/// A revoke needs no right to the keys that it removes: whoever attached them could write both them and the lease.
+fn of_action<'a, E>(action: &'a Action, check: &mut dyn FnMut(Right<'a>) -> Result<(), E>) -> Result<(), E> {
     match action {
-        Action::Get { key } => Right::Read(key),
+        Action::Get { key } => check(Right::Read(key)),
         Action::Put { key, value: _, ttl: _ }
         | Action::Del { key }
         | Action::Expire { key, ttl: _ }
@@ -84,6 +90,12 @@ fn of_action(action: &Action) -> Right<'_> {
             key,
             offset: _,
             part: _,
-        } => Right::Write(key),
+        } => check(Right::Write(key)),
+        Action::Grant { lease, ttl_ms: _ } | Action::KeepAlive { lease } | Action::Revoke { lease } => {
+            check(Right::Write(lease))
+        }
+        Action::PutWithLease { key, value: _, lease } | Action::Attach { key, lease } => {
+            check(Right::Write(key)).and_then(|()| check(Right::Write(lease)))
+        }
     }
 }

@@ -276,6 +276,8 @@ fn of_op(op: &Op) -> String {
                     Test::Exists => "exists".into(),
                     Test::Value(value) => format!("= {}", text(value)),
                     Test::Version(version) => format!("version {version}"),
+                    Test::Number { comparison, value } => format!("{} {value}", comparison.symbol()),
+                    Test::Lease => "is a lease".into(),
                 };
                 format!("if {} {test}", text(&condition.key))
             });

@@ -108,6 +108,11 @@ impl Store {
                 .get_string(key)?
                 .is_some_and(|current| *current.value() == *value.as_ref()),
             Test::Version(version) => self.get(key).is_some_and(|current| current.version() == *version),
+            Test::Number { comparison, value } => {
+                let text = self.get_string(key)?.map_or(&b"0"[..], Stored::value);
+                whole_number(text).is_some_and(|number| comparison.holds(number, *value))
+            }
+            Test::Lease => false,
         })
     }
 }
@@ -152,6 +157,11 @@ impl<'a> Run<'_, 'a> {
                 self.rewrite(key, value)
             }
             Action::SetRange { offset, part, .. } => self.set_range(key, *offset as usize, part.as_ref()),
+            Action::Grant { .. }
+            | Action::KeepAlive { .. }
+            | Action::Revoke { .. }
+            | Action::PutWithLease { .. }
+            | Action::Attach { .. } => Err(ActionError::NoLease),
         }
     }
 

@@ -243,6 +243,11 @@ impl Digest {
                     self.word(4);
                     self.word(*version);
                 }
+                Test::Number { comparison, value } => {
+                    self.word(5 | (*comparison as u64) << 8);
+                    self.word(value.cast_unsigned());
+                }
+                Test::Lease => self.word(6),
             }
         }
         txn.actions().for_each(|action| self.action(action));
@@ -277,6 +282,21 @@ impl Digest {
             Action::SetRange { offset, part, .. } => {
                 self.word(8 | u64::from(*offset) << 8);
                 self.bytes(part.as_ref());
+            }
+            Action::Grant { ttl_ms, .. } => {
+                self.word(9);
+                self.word(*ttl_ms);
+            }
+            Action::KeepAlive { .. } => self.word(10),
+            Action::Revoke { .. } => self.word(11),
+            Action::PutWithLease { value, lease, .. } => {
+                self.word(12);
+                self.bytes(value.as_ref());
+                self.bytes(lease.as_ref());
+            }
+            Action::Attach { lease, .. } => {
+                self.word(13);
+                self.bytes(lease.as_ref());
             }
         }
     }

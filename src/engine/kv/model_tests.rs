@@ -89,6 +89,7 @@ impl Model {
                 Test::Exists => found.is_some(),
                 Test::Value(value) => found.is_some_and(|held| held.value == *value),
                 Test::Version(version) => found.is_some_and(|held| held.version == *version),
+                Test::Number { .. } | Test::Lease => unreachable!("not in version 2"),
             }
         });
         let actions = if held { &txn.then } else { &txn.otherwise };
@@ -168,7 +169,7 @@ impl Model {
                 set(value, expires);
                 ActionAnswer::Length(length)
             }
-            Action::AddDecimal { .. } | Action::SetRange { .. } => unreachable!("not drawn here"),
+            _ => unreachable!("not drawn here"),
         }
     }
 }

@@ -121,6 +121,7 @@ impl State {
             Query::Keys(keys) => self.query_keys(keys, now, &mut filling),
             Query::Range(range) => self.query_range(range, now, &mut filling),
             Query::Changes { range, after } => self.query_changes(range, *after, now, &mut filling),
+            Query::Leases(_) => {}
         }
         Filled {
             page: filling.page,

@@ -17,6 +17,10 @@ pub(crate) const KEY_OVERHEAD_BYTES: u64 = 160;
 /// Further memory of a key that holds a collection: its head, and the root of its tree.
 const COLLECTION_OVERHEAD_BYTES: u64 = 192;
 const ELEMENT_OVERHEAD_BYTES: u64 = Tree::ELEMENT_OVERHEAD_BYTES;
+/// Memory of a lease beside its id.
+const LEASE_OVERHEAD_BYTES: u64 = 160;
+/// Memory of a key's place in its lease, beside a second copy of its name.
+const ATTACHMENT_OVERHEAD_BYTES: u64 = 48;
 /// Longest result of an addition, in text.
 const NUMBER_BYTES_MAX: usize = 40;
 
@@ -58,7 +62,10 @@ impl State {
     fn action_growth_max(&self, action: &Action) -> u64 {
         let growth = match action {
             Action::Get { key } => self.value_bytes(key) as u64,
-            Action::Del { .. } | Action::Expire { .. } => 0,
+            Action::Del { .. } | Action::Expire { .. } | Action::KeepAlive { .. } | Action::Revoke { .. } => 0,
+            Action::Grant { lease, .. } => lease.len() as u64 + LEASE_OVERHEAD_BYTES,
+            Action::PutWithLease { key, value, .. } => new_key(key, value.len()) + attachment(key),
+            Action::Attach { key, .. } => attachment(key),
             Action::Put { key, value, .. } | Action::Append { key, suffix: value } => new_key(key, value.len()),
             Action::Add { key, .. } => new_key(key, NUMBER_BYTES_MAX),
             Action::AddDecimal { key, .. } => new_key(key, 2 * NUMBER_BYTES_MAX), // the reply repeats the sum
@@ -79,6 +86,10 @@ pub fn key_usage(key: &[u8], value: Value<'_>) -> u64 {
             new_key(key, 0) + elements.bytes() + overhead
         }
     }
+}
+
+fn attachment(key: &[u8]) -> u64 {
+    key.len() as u64 + ATTACHMENT_OVERHEAD_BYTES
 }
 
 fn new_key(key: &[u8], value_bytes: usize) -> u64 {

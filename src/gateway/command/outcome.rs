@@ -132,6 +132,7 @@ impl AnswerKind {
             ActionError::NotADecimal => AnswerKind::NotADecimal,
             ActionError::Overflow => AnswerKind::Overflow,
             ActionError::TooLarge => AnswerKind::TooLarge,
+            ActionError::NoLease | ActionError::LeaseExists | ActionError::LeaseFull => AnswerKind::Failed,
         }
     }
 

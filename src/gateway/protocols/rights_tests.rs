@@ -10,7 +10,7 @@ use crate::rights::*;
 use bytes::Bytes;
 use synod_paxos::NodeId;
 use synod_paxos::{LogTime, Slot};
-use synod_proto::kv::{Action, Condition, Op, Query, Txn};
+use synod_proto::kv::{Action, Condition, LeaseQuery, Op, Query, Txn};
 use synod_proto::kv::{Expect, Range, Test, Ttl};
 use synod_proto::wire::{Frame, RequestOp};
 use synod_proto::wire::{MembersOp, MembersRequest};
@@ -31,7 +31,7 @@ fn all<T>(next: impl Fn(Option<&T>) -> Option<T>) -> Vec<T> {
 }
 
 fn next_action(last: Option<&Action>) -> Option<Action> {
-    let (key, ttl) = (KEY, Ttl::Never);
+    let (key, lease, ttl) = (KEY, KEY, Ttl::Never);
     Some(match last {
         None => Action::Get { key },
         Some(Action::Get { .. }) => Action::Put { key, value: VALUE, ttl },
@@ -45,7 +45,16 @@ fn next_action(last: Option<&Action>) -> Option<Action> {
             offset: 0,
             part: VALUE,
         },
-        Some(Action::SetRange { .. }) => return None,
+        Some(Action::SetRange { .. }) => Action::Grant { lease, ttl_ms: 1 },
+        Some(Action::Grant { .. }) => Action::KeepAlive { lease },
+        Some(Action::KeepAlive { .. }) => Action::Revoke { lease },
+        Some(Action::Revoke { .. }) => Action::PutWithLease {
+            key,
+            value: VALUE,
+            lease,
+        },
+        Some(Action::PutWithLease { .. }) => Action::Attach { key, lease },
+        Some(Action::Attach { .. }) => return None,
     })
 }
 
@@ -106,7 +115,10 @@ fn next_query(last: Option<&Query>) -> Option<Query> {
         None => Query::Keys(vec![KEY]),
         Some(Query::Keys(_)) => Query::Range(range),
         Some(Query::Range(_)) => Query::Changes { range, after: 1 },
-        Some(Query::Changes { .. }) => return None,
+        Some(Query::Changes { .. }) => LeaseQuery::Range(range).into(),
+        Some(Query::Leases(LeaseQuery::Range(_))) => LeaseQuery::keys(KEY).into(),
+        Some(Query::Leases(LeaseQuery::Keys { .. })) => LeaseQuery::OfKeys(vec![KEY]).into(),
+        Some(Query::Leases(LeaseQuery::OfKeys(_))) => return None,
     })
 }
 

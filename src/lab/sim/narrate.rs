@@ -169,6 +169,7 @@ fn query(query: &Query) -> String {
         Query::Keys(keys) => format!("get {}", few(keys.iter().map(|key| shown(key)))),
         Query::Range(range) => format!("list {} to {}", shown(&range.start), shown(&range.end)),
         Query::Changes { after, .. } => format!("changes after revision {after}"),
+        Query::Leases(_) => "read leases".into(),
     }
 }
 

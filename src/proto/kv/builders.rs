@@ -1,6 +1,6 @@
 //! Transactions as programs write them: short constructors for conditions, actions and times to live.
 
-use crate::kv::{Action, Condition, Test, Ttl, Txn};
+use crate::kv::{Action, Comparison, Condition, Test, Ttl, Txn};
 use bytes::Bytes;
 use std::time::Duration;
 
@@ -51,6 +51,16 @@ impl Condition {
     /// The key has this version, so it is unchanged since it was read.
     pub fn version(key: impl Into<Bytes>, version: u64) -> Condition {
         Condition::new(key, Test::Version(version))
+    }
+
+    /// The key's whole number compares so with `value`. An absent key counts as 0.
+    pub fn number(key: impl Into<Bytes>, comparison: Comparison, value: i64) -> Condition {
+        Condition::new(key, Test::Number { comparison, value })
+    }
+
+    /// The lease exists.
+    pub fn lease(lease: impl Into<Bytes>) -> Condition {
+        Condition::new(lease, Test::Lease)
     }
 }
 
@@ -116,14 +126,52 @@ impl Action {
             part: part.into(),
         }
     }
+
+    /// Creates a lease. Its TTL is rounded up to whole milliseconds.
+    pub fn grant(lease: impl Into<Bytes>, ttl: Duration) -> Action {
+        Action::Grant {
+            lease: lease.into(),
+            ttl_ms: whole_ms(ttl),
+        }
+    }
+
+    /// Starts a lease's TTL again.
+    pub fn keep_alive(lease: impl Into<Bytes>) -> Action {
+        Action::KeepAlive { lease: lease.into() }
+    }
+
+    /// Removes a lease and its keys.
+    pub fn revoke(lease: impl Into<Bytes>) -> Action {
+        Action::Revoke { lease: lease.into() }
+    }
+
+    /// Sets a key that expires with a lease.
+    pub fn put_with_lease(key: impl Into<Bytes>, value: impl Into<Bytes>, lease: impl Into<Bytes>) -> Action {
+        Action::PutWithLease {
+            key: key.into(),
+            value: value.into(),
+            lease: lease.into(),
+        }
+    }
+
+    /// Makes an existing key expire with a lease.
+    pub fn attach(key: impl Into<Bytes>, lease: impl Into<Bytes>) -> Action {
+        Action::Attach {
+            key: key.into(),
+            lease: lease.into(),
+        }
+    }
 }
 
 impl From<Duration> for Ttl {
     /// Expires after this time, in whole milliseconds rounded up.
     fn from(after: Duration) -> Ttl {
-        let ms = after.as_nanos().div_ceil(1_000_000);
-        Ttl::After(u64::try_from(ms).unwrap_or(u64::MAX))
+        Ttl::After(whole_ms(after))
     }
+}
+
+fn whole_ms(duration: Duration) -> u64 {
+    u64::try_from(duration.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

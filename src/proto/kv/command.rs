@@ -3,7 +3,7 @@
 use super::effect::Effects;
 use super::elements::{ElementPage, Load};
 use super::query::Page;
-use super::txn::{Action, Txn, TxnAnswer};
+use super::txn::{Action, Test, Txn, TxnAnswer};
 use bytes::Bytes;
 use std::sync::Arc;
 use synod_paxos::Ballot;
@@ -357,8 +357,12 @@ impl<B> Op<B> {
             op => (op.key(), None),
         };
         let of_txn = txn.into_iter().flat_map(|txn| {
-            let tested = txn.conditions.iter().map(|condition| &condition.key);
-            tested.chain(txn.actions().map(Action::key))
+            let tested = txn
+                .conditions
+                .iter()
+                .filter(|condition| !matches!(condition.test, Test::Lease));
+            let used = txn.actions().filter(|action| action.has_key()).map(Action::key);
+            tested.map(|condition| &condition.key).chain(used)
         });
         single.into_iter().chain(of_txn)
     }

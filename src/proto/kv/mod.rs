@@ -1,7 +1,8 @@
 //! Commands of clients, and their answers.
 //!
 //! * [`command`]: single writes, and what log entries contain. [`txn`]: transactions. [`query`]: reads of several keys.
-//! * [`effect`]: what programs change. [`elements`]: export and import of collections.
+//! * [`effect`]: what programs change. [`elements`]: export and import of collections. [`lease`]: one TTL for
+//!   many keys.
 //!
 //! Not here: their effect on the state (`synod_engine::kv`).
 
@@ -9,6 +10,7 @@ mod builders;
 pub mod command;
 pub mod effect;
 pub mod elements;
+pub mod lease;
 pub mod query;
 pub mod txn;
 
@@ -18,5 +20,6 @@ pub use command::{
 };
 pub use effect::{Deadline, Effect, EffectError, Effects};
 pub use elements::{ElementPage, Load};
+pub use lease::{LeaseInfo, LeaseQuery};
 pub use query::{Entry, KeyChange, KeyChanges, Page, Query, Range, RangeContent};
-pub use txn::{Action, ActionAnswer, ActionError, Condition, Test, Ttl, Txn, TxnAnswer};
+pub use txn::{Action, ActionAnswer, ActionError, Comparison, Condition, Test, Ttl, Txn, TxnAnswer};

@@ -3,6 +3,7 @@
 //! Not here: how a node answers them (`pages`).
 
 use super::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX, Versioned};
+use super::lease::LeaseQuery;
 use bytes::Bytes;
 
 /// Most keys in one [`Query::Keys`].
@@ -32,6 +33,8 @@ pub enum Query {
         /// The revision.
         after: u64,
     },
+    /// Version 3: leases, and the keys that are attached to them.
+    Leases(LeaseQuery),
 }
 
 /// A range of keys, and what to return of it.
@@ -146,6 +149,21 @@ impl Range {
         }
     }
 
+    /// What is left of the range for the page that begins at `next`, after `page`.
+    pub(super) fn resume(&self, next: Bytes, page: &Page) -> Option<Range> {
+        let mut range = self.clone();
+        if range.reverse {
+            range.end = next;
+        } else {
+            range.start = next;
+        }
+        if range.limit > 0 {
+            let left = u64::from(range.limit).saturating_sub(page.count);
+            range.limit = u32::try_from(left).ok().filter(|left| *left > 0)?;
+        }
+        Some(range)
+    }
+
     /// Whether a key is within the bounds.
     pub fn contains(&self, key: &[u8]) -> bool {
         key >= &*self.start && (self.end.is_empty() || key < &*self.end)
@@ -188,30 +206,21 @@ pub fn next_key(key: &[u8]) -> Bytes {
     }
 }
 
+/// The keys from `next` on. Never all: a key that is named twice must not repeat the same query.
+pub(super) fn keys_from(keys: &[Bytes], next: &Bytes) -> Option<Vec<Bytes>> {
+    let from = keys.iter().skip(1).position(|key| key == next)?;
+    Some(keys[from + 1..].to_vec())
+}
+
 impl Query {
     /// The query for the page after `page`; `None` if that was the last one.
     #[must_use]
     pub fn after(&self, page: &Page) -> Option<Query> {
         let next = page.next.clone()?;
         match self {
-            Query::Keys(keys) => {
-                // Never the first: a key that is named twice must not repeat the same query.
-                let from = keys.iter().skip(1).position(|key| *key == next)?;
-                Some(Query::Keys(keys[from + 1..].to_vec()))
-            }
-            Query::Range(range) => {
-                let mut range = range.clone();
-                if range.reverse {
-                    range.end = next;
-                } else {
-                    range.start = next;
-                }
-                if range.limit > 0 {
-                    let left = u64::from(range.limit).saturating_sub(page.count);
-                    range.limit = u32::try_from(left).ok().filter(|left| *left > 0)?;
-                }
-                Some(Query::Range(range))
-            }
+            Query::Keys(keys) => keys_from(keys, &next).map(Query::Keys),
+            Query::Range(range) => range.resume(next, page).map(Query::Range),
+            Query::Leases(query) => query.resume(next, page).map(Query::Leases),
             Query::Changes { range, after } => Some(Query::Changes {
                 range: Range {
                     start: next,

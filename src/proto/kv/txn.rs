@@ -32,7 +32,7 @@ pub struct Txn<B = Bytes> {
 /// One condition of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Condition<B = Bytes> {
-    /// The key.
+    /// The key; for [`Test::Lease`], the lease's id.
     pub key: B,
     /// What must be true of it.
     pub test: Test<B>,
@@ -49,6 +49,28 @@ pub enum Test<B = Bytes> {
     Value(B),
     /// Its last change has this revision.
     Version(u64),
+    /// Version 3: its value is a whole number that compares so with `value`. An absent key counts as 0, as for
+    /// [`Action::Add`]. No comparison holds for any other value.
+    Number {
+        /// How the key's number must compare with `value`.
+        comparison: Comparison,
+        /// The right side.
+        value: i64,
+    },
+    /// Version 3: a lease with this id exists.
+    Lease,
+}
+
+/// A comparison of two numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the names say it")]
+pub enum Comparison {
+    Less,
+    LessOrEqual,
+    Equal,
+    NotEqual,
+    GreaterOrEqual,
+    Greater,
 }
 
 /// When a key expires.
@@ -61,7 +83,7 @@ pub enum Ttl {
     After(u64),
     /// At this Unix time in milliseconds, by the cluster's wall clocks when the write is proposed.
     At(u64),
-    /// As before. A new key never expires.
+    /// As before, also by a lease. A new key never expires.
     Keep,
 }
 
@@ -89,6 +111,20 @@ pub enum Action<B = Bytes> {
     Append { key: B, suffix: B },
     /// Overwrites a part of a value. Zeros fill the space between its end and `offset`. The time to live stays.
     SetRange { key: B, offset: u32, part: B },
+    /// Version 3: creates a lease without keys. Takes no revision.
+    Grant {
+        lease: B,
+        /// From 1 to [`TTL_MS_MAX`].
+        ttl_ms: u64,
+    },
+    /// Version 3: starts a lease's TTL again, and answers with that TTL in milliseconds. Takes no revision.
+    KeepAlive { lease: B },
+    /// Version 3: removes a lease and its keys, and answers with their number.
+    Revoke { lease: B },
+    /// Version 3: sets a key that expires with a lease. Any later TTL but [`Ttl::Keep`] detaches it.
+    PutWithLease { key: B, value: B, lease: B },
+    /// Version 3: makes an existing key expire with a lease. Its version rises.
+    Attach { key: B, lease: B },
 }
 
 /// The answer of one action.
@@ -105,7 +141,7 @@ pub enum ActionAnswer {
         /// Remaining time to live in milliseconds; `None`: the key does not expire.
         ttl_ms: Option<u64>,
     },
-    /// The new whole number.
+    /// The new whole number; the TTL of a renewed lease; the number of keys of a revoked one.
     Number(i64),
     /// The new decimal number.
     Decimal(Bytes),
@@ -126,6 +162,13 @@ pub enum ActionError {
     Overflow,
     /// The value or the answer would be too large.
     TooLarge,
+    /// The lease has expired, was revoked, or was never granted.
+    NoLease,
+    /// A lease with this id exists already.
+    LeaseExists,
+    /// The lease would exceed [`LEASE_KEYS_MAX`](super::lease::LEASE_KEYS_MAX) or
+    /// [`LEASE_KEY_BYTES_MAX`](super::lease::LEASE_KEY_BYTES_MAX).
+    LeaseFull,
 }
 
 /// The answer of a transaction.
@@ -169,18 +212,19 @@ impl<B> Txn<B> {
         let conditions = self.conditions.iter().map(|Condition { key, test }| {
             let value = match test {
                 Test::Value(value) => value.as_ref().len(),
-                Test::Absent | Test::Exists | Test::Version(_) => 0,
+                Test::Absent | Test::Exists | Test::Version(_) | Test::Number { .. } | Test::Lease => 0,
             };
             size_of::<Condition<B>>() + key.as_ref().len() + value
         });
         let actions = self.actions().map(|action| {
             let value = action.value().map_or(0, |value| value.as_ref().len());
-            size_of::<Action<B>>() + action.key().as_ref().len() + value
+            let lease = action.lease().map_or(0, |lease| lease.as_ref().len());
+            size_of::<Action<B>>() + action.key().as_ref().len() + value + lease
         });
         size_of::<Txn<B>>() + conditions.sum::<usize>() + actions.sum::<usize>()
     }
 
-    /// Whether any action may change a key.
+    /// Whether any action may change a key or a lease.
     pub fn may_write(&self) -> bool {
         self.actions().any(|action| !matches!(action, Action::Get { .. }))
     }
@@ -189,10 +233,30 @@ impl<B> Txn<B> {
     pub fn adds_data(&self) -> bool {
         self.actions().any(Action::adds_data)
     }
+
+    /// The ids of the leases that it tests or uses. An id may occur more than once.
+    pub fn leases(&self) -> impl Iterator<Item = &B> {
+        let tested = self
+            .conditions
+            .iter()
+            .filter(|condition| matches!(condition.test, Test::Lease));
+        let tested = tested.map(|condition| &condition.key);
+        tested.chain(self.actions().filter_map(Action::lease))
+    }
+
+    /// The lowest version of the protocol that has all of its conditions and actions.
+    pub fn version(&self) -> u16 {
+        let compares = |condition: &Condition<B>| matches!(condition.test, Test::Number { .. });
+        if self.leases().next().is_some() || self.conditions.iter().any(compares) {
+            3
+        } else {
+            2
+        }
+    }
 }
 
 impl<B> Action<B> {
-    /// The key of the action.
+    /// The key of the action, or the lease's id if it has no key ([`Action::has_key`]).
     pub fn key(&self) -> &B {
         match self {
             Action::Get { key }
@@ -202,7 +266,37 @@ impl<B> Action<B> {
             | Action::Add { key, .. }
             | Action::AddDecimal { key, .. }
             | Action::Append { key, .. }
-            | Action::SetRange { key, .. } => key,
+            | Action::SetRange { key, .. }
+            | Action::PutWithLease { key, .. }
+            | Action::Attach { key, .. } => key,
+            Action::Grant { lease, .. } | Action::KeepAlive { lease } | Action::Revoke { lease } => lease,
+        }
+    }
+
+    /// Whether it names a key, and not only a lease.
+    pub fn has_key(&self) -> bool {
+        !matches!(
+            self,
+            Action::Grant { .. } | Action::KeepAlive { .. } | Action::Revoke { .. }
+        )
+    }
+
+    /// The id of the lease that it names, if any.
+    pub fn lease(&self) -> Option<&B> {
+        match self {
+            Action::Grant { lease, .. }
+            | Action::KeepAlive { lease }
+            | Action::Revoke { lease }
+            | Action::PutWithLease { lease, .. }
+            | Action::Attach { lease, .. } => Some(lease),
+            Action::Get { .. }
+            | Action::Put { .. }
+            | Action::Del { .. }
+            | Action::Expire { .. }
+            | Action::Add { .. }
+            | Action::AddDecimal { .. }
+            | Action::Append { .. }
+            | Action::SetRange { .. } => None,
         }
     }
 
@@ -210,10 +304,18 @@ impl<B> Action<B> {
     pub fn value(&self) -> Option<&B> {
         match self {
             Action::Put { value, .. }
+            | Action::PutWithLease { value, .. }
             | Action::AddDecimal { by: value, .. }
             | Action::Append { suffix: value, .. }
             | Action::SetRange { part: value, .. } => Some(value),
-            Action::Get { .. } | Action::Del { .. } | Action::Expire { .. } | Action::Add { .. } => None,
+            Action::Get { .. }
+            | Action::Del { .. }
+            | Action::Expire { .. }
+            | Action::Add { .. }
+            | Action::Grant { .. }
+            | Action::KeepAlive { .. }
+            | Action::Revoke { .. }
+            | Action::Attach { .. } => None,
         }
     }
 
@@ -228,11 +330,64 @@ impl<B> Action<B> {
             Action::AddDecimal { .. } => "add_decimal",
             Action::Append { .. } => "append",
             Action::SetRange { .. } => "set_range",
+            Action::Grant { .. } => "grant",
+            Action::KeepAlive { .. } => "keep_alive",
+            Action::Revoke { .. } => "revoke",
+            Action::PutWithLease { .. } => "put_with_lease",
+            Action::Attach { .. } => "attach",
         }
     }
 
     fn adds_data(&self) -> bool {
-        !matches!(self, Action::Get { .. } | Action::Del { .. } | Action::Expire { .. })
+        !matches!(
+            self,
+            Action::Get { .. }
+                | Action::Del { .. }
+                | Action::Expire { .. }
+                | Action::KeepAlive { .. }
+                | Action::Revoke { .. }
+        )
+    }
+}
+
+impl Comparison {
+    /// Every comparison, in the order of its byte on the wire.
+    pub const ALL: [Comparison; 6] = [
+        Comparison::Less,
+        Comparison::LessOrEqual,
+        Comparison::Equal,
+        Comparison::NotEqual,
+        Comparison::GreaterOrEqual,
+        Comparison::Greater,
+    ];
+
+    /// The operator, such as `>=`.
+    pub fn symbol(self) -> &'static str {
+        match self {
+            Comparison::Less => "<",
+            Comparison::LessOrEqual => "<=",
+            Comparison::Equal => "==",
+            Comparison::NotEqual => "!=",
+            Comparison::GreaterOrEqual => ">=",
+            Comparison::Greater => ">",
+        }
+    }
+
+    /// The comparison with this operator.
+    pub fn of_symbol(symbol: &str) -> Option<Comparison> {
+        Comparison::ALL.into_iter().find(|known| known.symbol() == symbol)
+    }
+
+    /// Whether `left` compares so with `right`.
+    pub fn holds(self, left: i64, right: i64) -> bool {
+        match self {
+            Comparison::Less => left < right,
+            Comparison::LessOrEqual => left <= right,
+            Comparison::Equal => left == right,
+            Comparison::NotEqual => left != right,
+            Comparison::GreaterOrEqual => left >= right,
+            Comparison::Greater => left > right,
+        }
     }
 }
 
@@ -257,6 +412,17 @@ impl ActionAnswer {
 }
 
 impl ActionError {
+    /// Every error, in the order of its byte on the wire.
+    pub const ALL: [ActionError; 7] = [
+        ActionError::NotANumber,
+        ActionError::NotADecimal,
+        ActionError::Overflow,
+        ActionError::TooLarge,
+        ActionError::NoLease,
+        ActionError::LeaseExists,
+        ActionError::LeaseFull,
+    ];
+
     /// The error's name in output.
     pub fn name(self) -> &'static str {
         match self {
@@ -264,6 +430,9 @@ impl ActionError {
             ActionError::NotADecimal => "not_a_decimal",
             ActionError::Overflow => "overflow",
             ActionError::TooLarge => "too_large",
+            ActionError::NoLease => "no_lease",
+            ActionError::LeaseExists => "lease_exists",
+            ActionError::LeaseFull => "lease_full",
         }
     }
     /// A description for a person.
@@ -273,6 +442,9 @@ impl ActionError {
             ActionError::NotADecimal => "the value is not a decimal number",
             ActionError::Overflow => "the result is outside the range of numbers",
             ActionError::TooLarge => "the value or the answer would be too large",
+            ActionError::NoLease => "the lease has expired, was revoked, or was never granted",
+            ActionError::LeaseExists => "a lease with this id exists already",
+            ActionError::LeaseFull => "the lease is full: it holds at most 10,000 keys with 1 MiB of names",
         }
     }
 }

@@ -10,7 +10,8 @@ use super::effect::{put_effects, take_effects};
 use super::elements::{load_bytes, put_load, take_load};
 use super::txn::{put_txn, take_txn, txn_bytes};
 use super::{Request, RequestOp};
-use crate::kv::{Command, Expect, Op, Query, Range, RangeContent, SessionRef, Writer as Author};
+use crate::kv::{Command, Expect, LeaseQuery, Op, Query, Range, RangeContent, SessionRef, Writer as Author};
+use bytes::Bytes;
 use synod_paxos::{LogTime, Slot};
 
 /// Bytes of the shortest command: OPEN or CLOSE.
@@ -50,6 +51,9 @@ const OP_REPLY_PART: u8 = 34;
 const QUERY_KEYS: u8 = 1;
 const QUERY_RANGE: u8 = 2;
 const QUERY_CHANGES: u8 = 3;
+const QUERY_LEASES: u8 = 4;
+const QUERY_LEASE_KEYS: u8 = 5;
+const QUERY_LEASES_OF_KEYS: u8 = 6;
 
 const CONTENT_VALUES: u8 = 1;
 const CONTENT_KEYS: u8 = 2;
@@ -454,8 +458,7 @@ fn put_query(query: &Query, out: &mut Writer<'_>) {
     match query {
         Query::Keys(keys) => {
             out.u8(QUERY_KEYS);
-            out.length16(keys.len());
-            keys.iter().for_each(|key| put_key(key, out));
+            put_keys(keys, out);
         }
         Query::Range(range) => {
             out.u8(QUERY_RANGE);
@@ -466,7 +469,31 @@ fn put_query(query: &Query, out: &mut Writer<'_>) {
             put_range(range, out);
             out.u64(*after);
         }
+        Query::Leases(LeaseQuery::Range(range)) => {
+            out.u8(QUERY_LEASES);
+            put_range(range, out);
+        }
+        Query::Leases(LeaseQuery::Keys { lease, start }) => {
+            out.u8(QUERY_LEASE_KEYS);
+            put_key(lease, out);
+            put_key(start, out);
+        }
+        Query::Leases(LeaseQuery::OfKeys(keys)) => {
+            out.u8(QUERY_LEASES_OF_KEYS);
+            put_keys(keys, out);
+        }
     }
+}
+
+fn put_keys(keys: &[Bytes], out: &mut Writer<'_>) {
+    out.length16(keys.len());
+    keys.iter().for_each(|key| put_key(key, out));
+}
+
+fn take_keys(from: &mut Reader<'_>) -> Result<Vec<Bytes>, DecodeError> {
+    let count = usize::from(from.u16("key count")?);
+    let count = from.items(count, 2, "key count")?;
+    (0..count).map(|_| take_key(from)).collect()
 }
 
 fn put_range(range: &Range, out: &mut Writer<'_>) {
@@ -484,16 +511,18 @@ fn put_range(range: &Range, out: &mut Writer<'_>) {
 
 fn take_query(from: &mut Reader<'_>) -> Result<Query, DecodeError> {
     Ok(match from.u8("query")? {
-        QUERY_KEYS => {
-            let count = usize::from(from.u16("key count")?);
-            let count = from.items(count, 2, "key count")?;
-            Query::Keys((0..count).map(|_| take_key(from)).collect::<Result<_, _>>()?)
-        }
+        QUERY_KEYS => Query::Keys(take_keys(from)?),
         QUERY_RANGE => Query::Range(take_range(from)?),
         QUERY_CHANGES => Query::Changes {
             range: take_range(from)?,
             after: from.count("after")?,
         },
+        QUERY_LEASES => Query::Leases(LeaseQuery::Range(take_range(from)?)),
+        QUERY_LEASE_KEYS => Query::Leases(LeaseQuery::Keys {
+            lease: take_key(from)?,
+            start: take_key(from)?,
+        }),
+        QUERY_LEASES_OF_KEYS => Query::Leases(LeaseQuery::OfKeys(take_keys(from)?)),
         byte => return Err(DecodeError::Unknown { field: "query", byte }),
     })
 }

@@ -10,7 +10,8 @@ use crate::kv::elements::{ELEMENTS_BYTES_MAX, ELEMENTS_MAX, elements_bytes};
 use crate::kv::query::KEYS_MAX;
 use crate::kv::txn::{ACTIONS_MAX, TTL_MS_MAX, TXN_BYTES_MAX};
 use crate::kv::{
-    Action, Done, Expect, KeyChanges, Op, Query, Range, RangeContent, SessionRef, Test, Ttl, Txn, Versioned, Writer,
+    Action, Done, Expect, KeyChanges, LeaseQuery, Op, Query, Range, RangeContent, SessionRef, Test, Ttl, Txn,
+    Versioned, Writer,
 };
 use bytes::Bytes;
 use std::sync::Arc;
@@ -287,6 +288,12 @@ impl RequestOp {
     pub fn version(&self) -> u16 {
         match self {
             _ if matches!(self.write(), Some(Op::Program(_) | Op::Effects(_) | Op::Load(_))) => 3,
+            RequestOp::WriteOnce { op: Op::Txn(txn), .. } => txn.version(),
+            RequestOp::Query(Query::Leases(_))
+            | RequestOp::QueryStale {
+                query: Query::Leases(_),
+                ..
+            } => 3,
             RequestOp::Query(Query::Range(range) | Query::Changes { range, .. })
             | RequestOp::QueryStale {
                 query: Query::Range(range) | Query::Changes { range, .. },
@@ -522,11 +529,12 @@ impl RequestOp {
 
 fn check_query(query: &Query) -> Result<(), (Code, String)> {
     match query {
-        Query::Keys(keys) => {
+        Query::Keys(keys) | Query::Leases(LeaseQuery::OfKeys(keys)) => {
             check_count("keys", keys.len(), KEYS_MAX)?;
             keys.iter().try_for_each(check_key)
         }
-        Query::Range(range) => check_range(range),
+        Query::Range(range) | Query::Leases(LeaseQuery::Range(range)) => check_range(range),
+        Query::Leases(LeaseQuery::Keys { lease, start }) => check_lease(lease).and_then(|()| check_bound(start)),
         Query::Changes { range, after } => check_range(range).and_then(|()| check_counter("revision", *after)),
     }
 }
@@ -540,11 +548,18 @@ fn check_counter(what: &str, value: u64) -> Result<(), (Code, String)> {
 }
 
 fn check_range(range: &Range) -> Result<(), (Code, String)> {
-    let bounds = [&range.start, &range.end];
-    bounds
-        .into_iter()
-        .filter(|bound| !bound.is_empty())
-        .try_for_each(check_key)
+    check_bound(&range.start).and_then(|()| check_bound(&range.end))
+}
+
+fn check_bound(bound: &Bytes) -> Result<(), (Code, String)> {
+    if bound.is_empty() { Ok(()) } else { check_key(bound) }
+}
+
+fn check_lease(lease: &Bytes) -> Result<(), (Code, String)> {
+    if lease.is_empty() {
+        return Err((Code::BadRequest, "the lease id is empty".into()));
+    }
+    check_count("bytes in a lease id", lease.len(), KEY_BYTES_MAX)
 }
 
 fn check_count(what: &str, count: usize, max: usize) -> Result<(), (Code, String)> {
@@ -557,6 +572,7 @@ fn check_count(what: &str, count: usize, max: usize) -> Result<(), (Code, String
 fn check_txn(txn: &Txn) -> Result<(), (Code, String)> {
     check_count("conditions", txn.conditions.len(), ACTIONS_MAX)?;
     check_count("actions", txn.actions().count(), ACTIONS_MAX)?;
+    txn.leases().try_for_each(check_lease)?;
     for condition in &txn.conditions {
         check_key(&condition.key)?;
         if let Test::Value(value) = &condition.test {
@@ -573,8 +589,18 @@ fn check_txn(txn: &Txn) -> Result<(), (Code, String)> {
             Action::Expire { ttl, .. } => check_ttl(*ttl)?,
             Action::AddDecimal { by: value, .. }
             | Action::Append { suffix: value, .. }
+            | Action::PutWithLease { value, .. }
             | Action::SetRange { part: value, .. } => check_value(value)?,
-            Action::Get { .. } | Action::Del { .. } | Action::Add { .. } => {}
+            Action::Get { .. }
+            | Action::Del { .. }
+            | Action::Add { .. }
+            | Action::KeepAlive { .. }
+            | Action::Revoke { .. }
+            | Action::Attach { .. } => {}
+            Action::Grant { ttl_ms: 0, .. } => {
+                return Err((Code::BadRequest, "a lease needs a TTL of at least 1 ms".into()));
+            }
+            Action::Grant { ttl_ms, .. } => check_ttl(Ttl::After(*ttl_ms))?,
         }
     }
     let bytes = txn_bytes(txn);

@@ -7,12 +7,14 @@ use super::answer::{put_versioned, take_versioned};
 use super::bytes::{ByteString, COUNT_MAX, DecodeError, Reader, Writer};
 use super::command::{put_key, put_value, take_key, take_value};
 use crate::kv::txn::ACTIONS_MAX;
-use crate::kv::{Action, ActionAnswer, ActionError, Condition, Test, Ttl, Txn, TxnAnswer};
+use crate::kv::{Action, ActionAnswer, ActionError, Comparison, Condition, Test, Ttl, Txn, TxnAnswer};
 
 const TEST_ABSENT: u8 = 1;
 const TEST_EXISTS: u8 = 2;
 const TEST_VALUE: u8 = 3;
 const TEST_VERSION: u8 = 4;
+const TEST_NUMBER: u8 = 5;
+const TEST_LEASE: u8 = 6;
 
 const ACTION_GET: u8 = 1;
 const ACTION_PUT: u8 = 2;
@@ -22,6 +24,11 @@ const ACTION_ADD: u8 = 5;
 const ACTION_ADD_DECIMAL: u8 = 6;
 const ACTION_APPEND: u8 = 7;
 const ACTION_SET_RANGE: u8 = 8;
+const ACTION_GRANT: u8 = 9;
+const ACTION_KEEP_ALIVE: u8 = 10;
+const ACTION_REVOKE: u8 = 11;
+const ACTION_PUT_WITH_LEASE: u8 = 12;
+const ACTION_ATTACH: u8 = 13;
 
 const TTL_NEVER: u8 = 0;
 const TTL_AFTER: u8 = 1;
@@ -36,13 +43,6 @@ const ANSWER_DECIMAL: u8 = 5;
 const ANSWER_LENGTH: u8 = 6;
 const ANSWER_FAILED: u8 = 7;
 
-const ERRORS: [ActionError; 4] = [
-    ActionError::NotANumber,
-    ActionError::NotADecimal,
-    ActionError::Overflow,
-    ActionError::TooLarge,
-];
-
 /// Bytes of the shortest condition or action: a byte, and a key without bytes.
 const ITEM_BYTES_MIN: usize = 3;
 
@@ -50,7 +50,8 @@ const ITEM_BYTES_MIN: usize = 3;
 pub(super) fn txn_bytes(txn: &Txn) -> usize {
     let conditions = txn.conditions.iter().map(|condition| {
         let test = match &condition.test {
-            Test::Absent | Test::Exists => 0,
+            Test::Absent | Test::Exists | Test::Lease => 0,
+            Test::Number { .. } => 1 + 8,
             Test::Value(value) => 4 + value.len(),
             Test::Version(_) => 8,
         };
@@ -58,10 +59,12 @@ pub(super) fn txn_bytes(txn: &Txn) -> usize {
     });
     let actions = txn.actions().map(|action| {
         let fields = match action {
-            Action::Get { .. } | Action::Del { .. } => 0,
+            Action::Get { .. } | Action::Del { .. } | Action::KeepAlive { .. } | Action::Revoke { .. } => 0,
+            Action::PutWithLease { value, lease, .. } => 4 + value.len() + 2 + lease.len(),
+            Action::Attach { lease, .. } => 2 + lease.len(),
             Action::Put { value, ttl, .. } => 4 + value.len() + ttl_bytes(*ttl),
             Action::Expire { ttl, .. } => ttl_bytes(*ttl),
-            Action::Add { .. } => 8,
+            Action::Add { .. } | Action::Grant { .. } => 8,
             Action::AddDecimal { by, .. } => 4 + by.len(),
             Action::Append { suffix, .. } => 4 + suffix.len(),
             Action::SetRange { part, .. } => 4 + 4 + part.len(),
@@ -73,22 +76,9 @@ pub(super) fn txn_bytes(txn: &Txn) -> usize {
 
 pub(super) fn put_txn(txn: &Txn, out: &mut Writer<'_>) {
     out.length16(txn.conditions.len());
-    for condition in &txn.conditions {
-        let (tag, value, version) = match &condition.test {
-            Test::Absent => (TEST_ABSENT, None, None),
-            Test::Exists => (TEST_EXISTS, None, None),
-            Test::Value(value) => (TEST_VALUE, Some(value), None),
-            Test::Version(version) => (TEST_VERSION, None, Some(*version)),
-        };
-        out.u8(tag);
-        put_key(&condition.key, out);
-        if let Some(value) = value {
-            put_value(value, out);
-        }
-        if let Some(version) = version {
-            out.u64(version);
-        }
-    }
+    txn.conditions
+        .iter()
+        .for_each(|condition| put_condition(condition, out));
     for actions in [&txn.then, &txn.otherwise] {
         out.length16(actions.len());
         actions.iter().for_each(|action| put_action(action, out));
@@ -117,6 +107,34 @@ fn take_list<'a, T>(
     Ok(items)
 }
 
+fn put_condition(condition: &Condition, out: &mut Writer<'_>) {
+    out.u8(match condition.test {
+        Test::Absent => TEST_ABSENT,
+        Test::Exists => TEST_EXISTS,
+        Test::Value(_) => TEST_VALUE,
+        Test::Version(_) => TEST_VERSION,
+        Test::Number { .. } => TEST_NUMBER,
+        Test::Lease => TEST_LEASE,
+    });
+    put_key(&condition.key, out);
+    match &condition.test {
+        Test::Absent | Test::Exists | Test::Lease => {}
+        Test::Value(value) => put_value(value, out),
+        Test::Version(version) => out.u64(*version),
+        Test::Number { comparison, value } => {
+            out.u8(*comparison as u8 + 1);
+            out.u64(value.cast_unsigned());
+        }
+    }
+}
+
+fn take_comparison(from: &mut Reader<'_>) -> Result<Comparison, DecodeError> {
+    let field = "comparison";
+    let byte = from.u8(field)?;
+    let known = Comparison::ALL.into_iter().find(|known| *known as u8 + 1 == byte);
+    known.ok_or(DecodeError::Unknown { field, byte })
+}
+
 fn take_condition<'a, B: ByteString<'a>>(from: &mut Reader<'a>) -> Result<Condition<B>, DecodeError> {
     let tag = from.u8("condition")?;
     let key = take_key(from)?;
@@ -125,6 +143,11 @@ fn take_condition<'a, B: ByteString<'a>>(from: &mut Reader<'a>) -> Result<Condit
         TEST_EXISTS => Test::Exists,
         TEST_VALUE => Test::Value(take_value(from, "expected value")?),
         TEST_VERSION => Test::Version(from.u64("expected version")?),
+        TEST_NUMBER => Test::Number {
+            comparison: take_comparison(from)?,
+            value: from.u64("number")?.cast_signed(),
+        },
+        TEST_LEASE => Test::Lease,
         byte => {
             let field = "condition";
             return Err(DecodeError::Unknown { field, byte });
@@ -143,10 +166,15 @@ fn put_action(action: &Action, out: &mut Writer<'_>) {
         Action::AddDecimal { .. } => ACTION_ADD_DECIMAL,
         Action::Append { .. } => ACTION_APPEND,
         Action::SetRange { .. } => ACTION_SET_RANGE,
+        Action::Grant { .. } => ACTION_GRANT,
+        Action::KeepAlive { .. } => ACTION_KEEP_ALIVE,
+        Action::Revoke { .. } => ACTION_REVOKE,
+        Action::PutWithLease { .. } => ACTION_PUT_WITH_LEASE,
+        Action::Attach { .. } => ACTION_ATTACH,
     });
     put_key(action.key(), out);
     match action {
-        Action::Get { .. } | Action::Del { .. } => {}
+        Action::Get { .. } | Action::Del { .. } | Action::KeepAlive { .. } | Action::Revoke { .. } => {}
         Action::Put { value, ttl, .. } => {
             put_value(value, out);
             put_ttl(*ttl, out);
@@ -159,6 +187,12 @@ fn put_action(action: &Action, out: &mut Writer<'_>) {
             out.u32(*offset);
             put_value(part, out);
         }
+        Action::Grant { ttl_ms, .. } => out.u64(*ttl_ms),
+        Action::PutWithLease { value, lease, .. } => {
+            put_value(value, out);
+            put_key(lease, out);
+        }
+        Action::Attach { lease, .. } => put_key(lease, out),
     }
 }
 
@@ -193,6 +227,21 @@ fn take_action<'a, B: ByteString<'a>>(from: &mut Reader<'a>) -> Result<Action<B>
             key,
             offset: from.u32("offset")?,
             part: take_value(from, "part")?,
+        },
+        ACTION_GRANT => Action::Grant {
+            lease: key,
+            ttl_ms: from.count("ttl")?,
+        },
+        ACTION_KEEP_ALIVE => Action::KeepAlive { lease: key },
+        ACTION_REVOKE => Action::Revoke { lease: key },
+        ACTION_PUT_WITH_LEASE => Action::PutWithLease {
+            key,
+            value: take_value(from, "value")?,
+            lease: take_key(from)?,
+        },
+        ACTION_ATTACH => Action::Attach {
+            key,
+            lease: take_key(from)?,
         },
         byte => return Err(DecodeError::Unknown { field: "action", byte }),
     })
@@ -281,7 +330,7 @@ fn take_action_answer(from: &mut Reader<'_>) -> Result<ActionAnswer, DecodeError
         ANSWER_LENGTH => ActionAnswer::Length(from.count("length")?),
         ANSWER_FAILED => {
             let byte = from.u8("action error")?;
-            let error = ERRORS.into_iter().find(|error| *error as u8 + 1 == byte);
+            let error = ActionError::ALL.into_iter().find(|error| *error as u8 + 1 == byte);
             let field = "action error";
             ActionAnswer::Failed(error.ok_or(DecodeError::Unknown { field, byte })?)
         }

@@ -3,8 +3,8 @@
 use super::{as_object, id, session, versioned};
 use crate::command::render::{action_json, json as served_json, put_bytes};
 use crate::kv::{
-    Action, Answer, Command, Condition, Deadline, Done, Effect, EntryContent, Expect, Op, Previous, Query, Range,
-    RangeContent, Test, Ttl, Writer,
+    Action, Answer, Command, Condition, Deadline, Done, Effect, EntryContent, Expect, LeaseQuery, Op, Previous, Query,
+    Range, RangeContent, Test, Ttl, Writer,
 };
 use crate::paxos::{Ballot, Configuration, Entry, EntryKind, Member, MemberRole};
 use crate::wire::{Outcome, Reply, Request, RequestOp, body};
@@ -136,10 +136,15 @@ fn op<B: AsRef<[u8]>>(of: &Op<B>) -> Map<String, Value> {
 
 fn condition<B: AsRef<[u8]>>(of: &Condition<B>) -> Value {
     let mut fields = Map::new();
-    put_bytes(&mut fields, "key", of.key.as_ref());
+    let name = if matches!(of.test, Test::Lease) { "lease" } else { "key" };
+    put_bytes(&mut fields, name, of.key.as_ref());
     match &of.test {
         Test::Absent => fields.insert("absent".into(), true.into()),
-        Test::Exists => fields.insert("absent".into(), false.into()),
+        Test::Number { comparison, value } => {
+            fields.insert("comparison".into(), comparison.symbol().into());
+            fields.insert("number".into(), (*value).into())
+        }
+        Test::Exists | Test::Lease => fields.insert("absent".into(), false.into()),
         Test::Version(version) => fields.insert("version".into(), (*version).into()),
         Test::Value(value) => {
             put_bytes(&mut fields, "value", value.as_ref());
@@ -151,7 +156,12 @@ fn condition<B: AsRef<[u8]>>(of: &Condition<B>) -> Value {
 
 fn action<B: AsRef<[u8]>>(of: &Action<B>) -> Value {
     let mut fields = as_object(json!({ "op": of.name() }));
-    put_bytes(&mut fields, "key", of.key().as_ref());
+    if of.has_key() {
+        put_bytes(&mut fields, "key", of.key().as_ref());
+    }
+    if let Some(lease) = of.lease() {
+        put_bytes(&mut fields, "lease", lease.as_ref());
+    }
     if let Some(value) = of.value() {
         put_bytes(&mut fields, "value", value.as_ref());
     }
@@ -164,7 +174,15 @@ fn action<B: AsRef<[u8]>>(of: &Action<B>) -> Value {
         },
         Action::Add { by, .. } => drop(fields.insert("by".into(), (*by).into())),
         Action::SetRange { offset, .. } => drop(fields.insert("offset".into(), (*offset).into())),
-        Action::Get { .. } | Action::Del { .. } | Action::AddDecimal { .. } | Action::Append { .. } => {}
+        Action::Get { .. }
+        | Action::Del { .. }
+        | Action::AddDecimal { .. }
+        | Action::Append { .. }
+        | Action::KeepAlive { .. }
+        | Action::Revoke { .. }
+        | Action::PutWithLease { .. }
+        | Action::Attach { .. } => {}
+        Action::Grant { ttl_ms, .. } => drop(fields.insert("ttl_ms".into(), (*ttl_ms).into())),
     }
     Value::Object(fields)
 }
@@ -256,8 +274,16 @@ fn put_range(fields: &mut Map<String, Value>, range: &Range) {
 
 fn query(name: &str, of: &Query) -> Map<String, Value> {
     let mut fields = as_object(json!({ "op": name }));
+    if let Query::Leases(_) = of {
+        fields.insert("leases".into(), true.into());
+    }
     match of {
-        Query::Keys(keys) => {
+        Query::Leases(LeaseQuery::Range(range)) => put_range(&mut fields, range),
+        Query::Leases(LeaseQuery::Keys { lease, start }) => {
+            put_bytes(&mut fields, "lease", lease);
+            put_bytes(&mut fields, "start", start);
+        }
+        Query::Keys(keys) | Query::Leases(LeaseQuery::OfKeys(keys)) => {
             let keys = keys.iter().map(|key| {
                 let mut fields = Map::new();
                 put_bytes(&mut fields, "key", key);

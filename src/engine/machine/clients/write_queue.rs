@@ -2,7 +2,7 @@
 
 use super::reply::Requester;
 use crate::kv::elements::elements_bytes;
-use crate::kv::{Command, Expect, Op, Query};
+use crate::kv::{Command, Expect, LeaseQuery, Op, Query};
 use bytes::Bytes;
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -120,8 +120,13 @@ pub(super) fn request_bytes(request: &Request) -> usize {
 
 fn query_bytes(query: &Query) -> usize {
     match query {
-        Query::Keys(keys) => keys.iter().map(|key| key.len() + size_of::<Bytes>()).sum(),
-        Query::Range(range) | Query::Changes { range, .. } => range.start.len() + range.end.len() + size_of::<Query>(),
+        Query::Keys(keys) | Query::Leases(LeaseQuery::OfKeys(keys)) => {
+            keys.iter().map(|key| key.len() + size_of::<Bytes>()).sum()
+        }
+        Query::Range(range) | Query::Changes { range, .. } | Query::Leases(LeaseQuery::Range(range)) => {
+            range.start.len() + range.end.len() + size_of::<Query>()
+        }
+        Query::Leases(LeaseQuery::Keys { lease, start }) => lease.len() + start.len() + size_of::<Query>(),
     }
 }
 

@@ -186,6 +186,9 @@ impl Form {
                 (Form::Sum, ActionError::Overflow) => error::WOULD_OVERFLOW,
                 (_, ActionError::Overflow) => error::FLOAT_OVERFLOW,
                 (_, ActionError::TooLarge) => error::TOO_LONG,
+                (_, ActionError::NoLease | ActionError::LeaseExists | ActionError::LeaseFull) => {
+                    unreachable!("no Redis command names a lease")
+                }
             }),
         }
     }

@@ -76,6 +76,7 @@ fn items<T>(array: Option<&Value>, item: impl Fn(&Value) -> Option<T>) -> Option
 fn of_condition(condition: &Condition) -> Value {
     let mut object = Map::from_iter([("key".to_owned(), value_of(&condition.key))]);
     let (name, value) = match &condition.test {
+        Test::Number { .. } | Test::Lease => unreachable!("histories have no leases"),
         Test::Absent => ("exists", json!(false)),
         Test::Exists => ("exists", json!(true)),
         Test::Value(value) => ("value", value_of(value)),
@@ -100,6 +101,11 @@ fn condition(value: &Value) -> Option<Condition> {
 fn of_action(action: &Action) -> Value {
     let mut object = json!({ "f": action.name(), "key": value_of(action.key()) });
     match action {
+        Action::Grant { .. }
+        | Action::KeepAlive { .. }
+        | Action::Revoke { .. }
+        | Action::PutWithLease { .. }
+        | Action::Attach { .. } => unreachable!("histories have no leases"),
         Action::Get { .. } | Action::Del { .. } => {}
         Action::Put { value, ttl, .. } => {
             object["value"] = value_of(value);
@@ -248,6 +254,7 @@ pub(crate) fn versioned(value: Bytes, version: Option<u64>) -> Versioned {
 pub(crate) fn of_query(query: &Query) -> Value {
     match query {
         Query::Keys(keys) => json!({ "keys": Value::from_iter(keys.iter().map(|key| value_of(key))) }),
+        Query::Leases(_) => unreachable!("histories have no leases"),
         Query::Range(range) => of_range(range),
         Query::Changes { range, after } => {
             let mut object = of_range(range);

@@ -30,6 +30,10 @@ impl Expected {
 
     fn holds(&self, Condition { key, test }: &Condition) -> bool {
         match (self.present.get(key), test) {
+            (item, Test::Number { comparison, value }) => item
+                .map_or(Some(0), |item| whole(&item.value))
+                .is_some_and(|number| comparison.holds(number, *value)),
+            (_, Test::Lease) => false,
             (None, test) => *test == Test::Absent,
             (Some(_), Test::Absent) => false,
             (Some(_), Test::Exists) => true,
@@ -55,6 +59,11 @@ impl Expected {
                     value: item.versioned(),
                 });
             }
+            Action::Grant { .. }
+            | Action::KeepAlive { .. }
+            | Action::Revoke { .. }
+            | Action::PutWithLease { .. }
+            | Action::Attach { .. } => return ActionAnswer::Failed(ActionError::NoLease),
             Action::Put { value, ttl, .. } => (Some(value.clone()), *ttl, ActionAnswer::Done),
             Action::Del { .. } | Action::Expire { .. } if current.is_none() => return ActionAnswer::Absent,
             Action::Del { .. } => (None, Ttl::Never, ActionAnswer::Done),

@@ -32,6 +32,7 @@ impl Expected {
                 let checked = match query {
                     Query::Keys(wanted) => check_keys(&keys, wanted, page, log_time),
                     Query::Range(range) => check_range(&keys, range, page, log_time),
+                    Query::Leases(_) => Err("no client reads leases"),
                     Query::Changes { .. } if page.is_compacted => {
                         (**page == compacted()).then_some(()).ok_or("not empty")
                     }

@@ -110,6 +110,14 @@ impl Moment<'_> {
         let done = |contents| (contents, ActionAnswer::Done);
         match (action, before) {
             (Action::Put { value, ttl, .. }, before) => done(self.set(value.clone(), *ttl, before.as_ref())),
+            (
+                Action::Grant { .. }
+                | Action::KeepAlive { .. }
+                | Action::Revoke { .. }
+                | Action::PutWithLease { .. }
+                | Action::Attach { .. },
+                _,
+            ) => unreachable!("histories have no leases"),
             (Action::Del { .. }, Some(_)) => done(vec![None]),
             (Action::Expire { ttl, .. }, Some(cell)) => done(self.set(cell.value.clone(), *ttl, Some(&cell))),
             (Action::Get { .. } | Action::Del { .. } | Action::Expire { .. }, before) => {
@@ -164,6 +172,7 @@ impl Moment<'_> {
 pub(super) fn holds(condition: &Condition, content: &Content) -> Option<bool> {
     let cell = content.as_ref();
     Some(match &condition.test {
+        Test::Number { .. } | Test::Lease => return None,
         Test::Absent => cell.is_none(),
         Test::Exists => cell.is_some(),
         Test::Value(value) => cell.is_some_and(|cell| cell.value == *value),
@@ -205,7 +214,15 @@ fn rewritten(action: &Action, old: Option<&[u8]>) -> Result<(Option<Vec<u8>>, Ac
             value[from..to].copy_from_slice(part);
             sized(value)
         }
-        Action::Get { .. } | Action::Put { .. } | Action::Del { .. } | Action::Expire { .. } => {
+        Action::Get { .. }
+        | Action::Put { .. }
+        | Action::Del { .. }
+        | Action::Expire { .. }
+        | Action::Grant { .. }
+        | Action::KeepAlive { .. }
+        | Action::Revoke { .. }
+        | Action::PutWithLease { .. }
+        | Action::Attach { .. } => {
             unreachable!("{} does not depend on the old value", action.name())
         }
     };

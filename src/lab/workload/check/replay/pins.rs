@@ -107,6 +107,7 @@ fn seen_in_page(history: &History, ordered: &Ordered) -> Vec<Step> {
         return Vec::new();
     };
     let content = match query {
+        Query::Leases(_) => unreachable!("histories have no leases"),
         Query::Keys(_) => RangeContent::Values,
         Query::Range(range) | Query::Changes { range, .. } => range.content,
     };
