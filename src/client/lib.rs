@@ -1,7 +1,7 @@
 //! The Rust client for a Synod cluster. It finds the leader, retries through failures, and runs each write at most
 //! once.
 //!
-//! Most programs need only [`blocking::Client`]:
+//! Most programs need only [`blocking::Client`], or [`asynchronous::Client`], whose calls are futures:
 //!
 #![doc = include_str!("example.md")]
 //!
@@ -34,7 +34,7 @@
 //! # Layers
 //!
 //! ```text
-//! blocking::Client    one call, one answer
+//! blocking::Client    one call, one answer; or asynchronous::Client: futures, and a thread that runs the pool
 //!       │
 //!     Pool            sockets and timers for many clients, in one mio loop
 //!       │
@@ -45,11 +45,11 @@
 //! [`ClientMachine`] to bring your own I/O: pass it each [`Input`] with the time, and carry out the [`Effect`]s that it
 //! produces. The simulator does that, so it tests the same retry logic that programs run.
 //!
-//! There is no async runtime. A thread is started only to resolve a host name, or to renew a lock during `Lock::run`.
+//! There is no async runtime. The blocking client starts a thread only to resolve a host name, or to renew a lock during `Lock::run`.
 //!
 //! # Reading order
 //!
-//! 1. [`outcome`], [`options`], [`blocking`]: what a program sees.
+//! 1. [`outcome`], [`options`], [`blocking`], [`asynchronous`]: what a program sees. Both clients use `calls`.
 //! 2. [`machine`], with `operation` (one operation and its attempts), `writes` (sequence numbers), `links` (which node
 //!    to ask), `discovery` (the member list) and [`backoff`].
 //! 3. [`pool`], with `connection` and `channel` (a socket, with or without TLS).
@@ -59,8 +59,10 @@
 //! Not here: commands and their encoding (`synod::kv`, `synod::wire`), and the `synod` command.
 
 mod alarm;
+pub mod asynchronous;
 pub mod backoff;
 pub mod blocking;
+mod calls;
 mod channel;
 mod cluster_clock;
 mod connection;

@@ -294,6 +294,11 @@ impl Links {
         self.endpoints.len()
     }
 
+    /// The newest member list.
+    pub(super) fn members(&self) -> &MemberList {
+        &self.members
+    }
+
     /// Takes a member list in place of all learned endpoints, unless it is outdated or of another cluster.
     pub(super) fn learn(&mut self, list: MemberList) {
         if !list.replaces(&self.members, self.cluster_id) {

@@ -17,7 +17,7 @@ pub(super) type Addresses = Result<Vec<SocketAddr>, String>;
 #[derive(Debug)]
 pub(super) struct Names {
     token: Token,
-    /// Created at the first look-up, since most clients get IP addresses.
+    /// Created on demand, since most clients get IP addresses.
     waker: Option<Arc<Waker>>,
     sender: Sender<(String, Addresses)>,
     receiver: Receiver<(String, Addresses)>,
@@ -79,11 +79,16 @@ impl Names {
         None
     }
 
-    fn start(&mut self, name: &str, registry: &Registry) -> io::Result<()> {
-        let waker = match &self.waker {
+    /// The waker of the pool's poll, which can have only one.
+    pub(super) fn waker(&mut self, registry: &Registry) -> io::Result<Arc<Waker>> {
+        Ok(match &self.waker {
             Some(waker) => waker.clone(),
             None => self.waker.insert(Arc::new(Waker::new(registry, self.token)?)).clone(),
-        };
+        })
+    }
+
+    fn start(&mut self, name: &str, registry: &Registry) -> io::Result<()> {
+        let waker = self.waker(registry)?;
         let sender = self.sender.clone();
         spawn(name, move |name, addresses| {
             // If the pool is gone, nobody waits for the result.

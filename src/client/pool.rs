@@ -14,10 +14,11 @@ use super::outcome::End;
 use super::security::Security;
 use super::write_id::WriteId;
 use mio::event::Event;
-use mio::{Events, Interest, Poll, Token};
+use mio::{Events, Interest, Poll, Token, Waker};
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
 use std::io;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
@@ -27,7 +28,7 @@ use synod_proto::wire::RequestOp;
 const EVENTS_MAX: usize = 1024;
 /// The token of the alarm. No connection has such a high one.
 const ALARM: Token = Token(usize::MAX);
-/// The token of finished look-ups.
+/// The token of finished look-ups, and of other wake-ups.
 const NAMES: Token = Token(usize::MAX - 1);
 /// Bytes read from a socket at once.
 const READ_BYTES: usize = 64 << 10;
@@ -191,6 +192,17 @@ impl Pool {
     /// The state machine of a client.
     pub(super) fn machine(&self, client: usize) -> &ClientMachine {
         &self.members[client].machine
+    }
+
+    /// Lets another thread end the wait of a turn.
+    pub(super) fn waker(&mut self) -> io::Result<Arc<Waker>> {
+        self.names.waker(self.poll.registry())
+    }
+
+    /// Tells the client `to` which cluster and members the client `from` has found.
+    pub(super) fn share_cluster(&mut self, from: usize, to: usize) {
+        let [from, to] = self.members.get_disjoint_mut([from, to]).expect("two clients");
+        to.machine.learn_from(&from.machine);
     }
 
     /// See [`ClientMachine::unknown_write`].
@@ -536,7 +548,7 @@ mod tests {
     use super::super::tests::node::FakeNode;
     use super::*;
     use std::net::TcpListener;
-    use std::sync::{Arc, Mutex};
+    use std::sync::Mutex;
 
     /// A name like `localhost` on most systems, whose first address is `::1`, where no node listens.
     #[test]

@@ -6,9 +6,10 @@
 //!
 #![doc = include_str!("../example.md")]
 
+use crate::calls::{self, Call, protocol_error};
 use crate::machine::ClientMachine;
 use crate::options::{CLOSE_TIMEOUT, Options};
-use crate::outcome::{Cause, End, Failure};
+use crate::outcome::{End, Failure};
 use crate::pool::Pool;
 use crate::security::Security;
 use crate::write_id::WriteId;
@@ -19,7 +20,7 @@ use std::time::Duration;
 use std::{fmt, io, process};
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
-use synod_proto::kv::{Answer, Done, Expect, Op, Versioned};
+use synod_proto::kv::{Done, Expect, Versioned};
 use synod_proto::wire::{RequestOp, Served};
 
 mod keys;
@@ -101,6 +102,14 @@ impl Error {
     pub fn is_maybe_done(&self) -> bool {
         !matches!(self, Error::NotDone(_))
     }
+
+    /// The token with which [`Client::settle`] can decide an unknown write.
+    pub fn unknown_write(&self) -> Option<WriteId> {
+        match self {
+            Error::Unknown(failure) => calls::write_of(failure),
+            Error::NotDone(_) | Error::Io(_) => None,
+        }
+    }
 }
 
 impl fmt::Display for Error {
@@ -136,10 +145,7 @@ impl Client {
     /// # Errors
     /// As there.
     pub fn connect_with<E: AsRef<str>>(endpoints: &[E], options: Options, security: Security) -> io::Result<Client> {
-        if endpoints.is_empty() {
-            return Err(io::Error::new(io::ErrorKind::InvalidInput, "no endpoint is named"));
-        }
-        let endpoints: Vec<String> = endpoints.iter().map(|endpoint| endpoint.as_ref().to_string()).collect();
+        let endpoints = endpoint_list(endpoints)?;
         let options = with_own_ids(options)?;
         Ok(Client {
             pool: pool(ClientMachine::new(endpoints.clone(), options.clone()), &security)?,
@@ -157,13 +163,7 @@ impl Client {
     /// # Errors
     /// [`Error`] says whether it may have been done.
     pub fn put(&mut self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Result<u64, Error> {
-        let op = Op::Put {
-            key: key.into(),
-            value: value.into(),
-            if_absent: false,
-            want_previous: false,
-        };
-        Ok(self.write(op)?.revision)
+        self.send(calls::put(key.into(), value.into()))
     }
 
     /// Sets `key` to `value` if it is absent. Returns whether it was absent.
@@ -171,13 +171,7 @@ impl Client {
     /// # Errors
     /// [`Error`] says whether it may have been done.
     pub fn put_if_absent(&mut self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Result<bool, Error> {
-        let op = Op::Put {
-            key: key.into(),
-            value: value.into(),
-            if_absent: true,
-            want_previous: false,
-        };
-        Ok(matches!(self.write(op)?.answer, Answer::Written { .. }))
+        self.send(calls::put_if_absent(key.into(), value.into()))
     }
 
     /// The value of `key`. It is never older than the newest write that was acknowledged before the call.
@@ -185,13 +179,7 @@ impl Client {
     /// # Errors
     /// [`Error::NotDone`]; reads are never unknown.
     pub fn get(&mut self, key: impl Into<Bytes>) -> Result<Option<Versioned>, Error> {
-        match self.call(RequestOp::Get { key: key.into() })? {
-            Served::Done(Done {
-                answer: Answer::Found(found),
-                ..
-            }) => Ok(Some(found)),
-            _ => Ok(None),
-        }
+        self.send(calls::get(key.into()))
     }
 
     /// Removes `key`. Returns whether it existed.
@@ -199,11 +187,7 @@ impl Client {
     /// # Errors
     /// [`Error`] says whether it may have been done.
     pub fn del(&mut self, key: impl Into<Bytes>) -> Result<bool, Error> {
-        let op = Op::Del {
-            key: key.into(),
-            want_previous: false,
-        };
-        Ok(matches!(self.write(op)?.answer, Answer::Written { .. }))
+        self.send(calls::del(key.into()))
     }
 
     /// Sets `key` to `new` if the present value is as expected.
@@ -211,17 +195,7 @@ impl Client {
     /// # Errors
     /// [`Error`] says whether it may have been done.
     pub fn cas(&mut self, key: impl Into<Bytes>, expect: Expect, new: impl Into<Bytes>) -> Result<Cas, Error> {
-        let op = Op::Cas {
-            key: key.into(),
-            expect,
-            value: new.into(),
-            want_previous: false,
-        };
-        let done = self.write(op)?;
-        Ok(match done.answer {
-            Answer::CasFailed { current } => Cas::Mismatch(current),
-            _ => Cas::Swapped { version: done.revision },
-        })
+        self.send(calls::cas(key.into(), expect, new.into()))
     }
 
     /// Runs any operation, with the timeout of the options.
@@ -323,17 +297,7 @@ impl Client {
     }
 
     fn result(&self, end: io::Result<End>) -> Result<Served, Error> {
-        match end.map_err(Error::Io)? {
-            End::Done(served) => Ok(served),
-            End::NotDone(failure) => Err(Error::NotDone(failure)),
-            End::Unknown(mut failure) => {
-                if let Some(write) = self.unknown_write() {
-                    let separator = if failure.detail.is_empty() { "" } else { "; " };
-                    failure.detail += &format!("{separator}write {write}");
-                }
-                Err(Error::Unknown(failure))
-            }
-        }
+        calls::result(end.map_err(Error::Io)?, self.unknown_write())
     }
 
     /// The nodes that the client has met, with the addresses of their debug ports.
@@ -352,17 +316,21 @@ impl Client {
         self.pool.close(CLOSE_TIMEOUT, &mut Vec::new())
     }
 
-    fn write(&mut self, op: Op) -> Result<Done, Error> {
-        match self.call(RequestOp::Write(op))? {
-            Served::Done(done) => Ok(done),
-            _ => Err(Error::Unknown(protocol_error())),
-        }
+    fn send<T>(&mut self, call: Call<T>) -> Result<T, Error> {
+        (call.decode)(self.call(call.op)?)
     }
+}
+
+pub(crate) fn endpoint_list<E: AsRef<str>>(endpoints: &[E]) -> io::Result<Vec<String>> {
+    if endpoints.is_empty() {
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, "no endpoint is named"));
+    }
+    Ok(endpoints.iter().map(|endpoint| endpoint.as_ref().to_string()).collect())
 }
 
 /// A program may use the same options for several clients. Their writes must not have the same names: the cluster would
 /// take one for a repeat of another, and not run it.
-fn with_own_ids(mut options: Options) -> io::Result<Options> {
+pub(crate) fn with_own_ids(mut options: Options) -> io::Result<Options> {
     let random = Options::random()?;
     options.seed ^= random.seed;
     options.session_id ^= random.session_id;
@@ -373,12 +341,6 @@ fn pool(machine: ClientMachine, security: &Security) -> io::Result<Pool> {
     let mut pool = Pool::with_security(security.clone())?;
     pool.add(machine);
     Ok(pool)
-}
-
-/// A node that answers a write with the answer to another request does not speak the protocol. The effect of the write is
-/// unknown.
-fn protocol_error() -> Failure {
-    Failure::new(Cause::Protocol, "the answer to another kind of request")
 }
 
 impl Drop for Client {

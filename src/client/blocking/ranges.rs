@@ -1,7 +1,7 @@
 //! Ranges of keys: pages, consistent scans, counting, and deleting.
 
 use super::{Client, Error};
-
+use crate::calls;
 use crate::tasks::count::Count;
 use crate::tasks::removal::Removal;
 use crate::tasks::scan::{Scan, Update};
@@ -96,10 +96,8 @@ impl Client {
         while let Some(op) = task.next_op() {
             let is_write = op.write().is_some();
             let served = self.call(op)?;
-            task.receive(served).map_err(|failure| match is_write {
-                true => Error::Unknown(failure),
-                false => Error::NotDone(failure),
-            })?;
+            task.receive(served)
+                .map_err(|failure| calls::task_error(failure, is_write))?;
         }
         Ok(())
     }

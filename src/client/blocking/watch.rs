@@ -1,16 +1,15 @@
 //! Watching a range: each change once, in order, also across the death of a node.
 
 use super::{Client, Error, pool, with_own_ids};
+use crate::calls;
+use crate::options::FOREVER;
 use crate::outcome::{Cause, End, Failure, Outage};
 use crate::pool::Pool;
 use std::collections::VecDeque;
 use std::time::Duration;
 use synod_paxos::time::Time;
-use synod_proto::kv::{KeyChange, KeyChanges, Query, Range};
+use synod_proto::kv::{KeyChange, KeyChanges, Range};
 use synod_proto::wire::{RequestOp, Served};
-
-/// A watch has no deadline. This is far enough.
-const FOREVER: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
 /// The only operation of a watch's client.
 const TOKEN: u64 = 1;
@@ -66,10 +65,7 @@ impl Client {
     /// # Errors
     /// [`Error::NotDone`]; reads are never unknown.
     pub fn revision(&mut self) -> Result<u64, Error> {
-        match self.call(RequestOp::Query(Query::Keys(Vec::new())))? {
-            Served::Done(done) => Ok(done.revision),
-            _ => Err(Error::NotDone(super::protocol_error())),
-        }
+        self.send(calls::revision())
     }
 }
 
@@ -126,7 +122,7 @@ impl Watch {
                     self.received = revision;
                     self.waiting.extend(changes);
                 }
-                end => self.end(Error::NotDone(failure_of(end))),
+                end => self.end(Error::NotDone(calls::watch_failure(end))),
             }
         }
         true
@@ -134,21 +130,6 @@ impl Watch {
 
     fn end(&mut self, error: Error) {
         (self.has_ended, self.error) = (true, Some(error));
-    }
-}
-
-/// Why a watch has ended.
-fn failure_of(end: End) -> Failure {
-    match end {
-        End::Done(Served::Compacted { after }) => Failure {
-            tries: 1,
-            ..Failure::new(
-                Cause::Compacted,
-                format!("they remember all changes after revision {after}"),
-            )
-        },
-        End::Done(_) => super::protocol_error(),
-        End::NotDone(failure) | End::Unknown(failure) => failure,
     }
 }
 

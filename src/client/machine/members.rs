@@ -14,6 +14,14 @@ impl ClientMachine {
         self
     }
 
+    /// Learns the members that `other` knows, and its cluster unless this client has found one itself.
+    pub(crate) fn learn_from(&mut self, other: &ClientMachine) {
+        if self.links.cluster_id() == 0 {
+            self.links.require_cluster(other.cluster_id());
+        }
+        self.links.learn(other.links.members().clone());
+    }
+
     /// A client that requests the list with each of its rare operations. The holder of a lock is idle between renewals, so
     /// a removed node may be stopped before it has refused one.
     #[must_use]

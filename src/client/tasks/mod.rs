@@ -4,9 +4,10 @@
 //! and a load generator can run the same tasks.
 //!
 //! * [`scan`]: a range of any size at one revision, page by page, with corrections. [`sorted`]: the same in one list.
-//! * [`count`]: the number of keys in a range. [`removal`]: deletes a range.
+//! * [`count`]: the number of keys in a range. [`removal`]: deletes a range. `lookup`: reads keys by name.
 
 pub mod count;
+pub(crate) mod lookup;
 pub mod removal;
 pub mod scan;
 pub mod sorted;

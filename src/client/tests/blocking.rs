@@ -14,7 +14,7 @@ use std::time::Duration;
 use synod_proto::kv::{Action, ActionAnswer, Answer, Condition, Expect, Op, Range, Ttl, Txn};
 use synod_proto::wire::RequestOp;
 
-fn options() -> Options {
+pub(super) fn options() -> Options {
     let mut options = Options::random().expect("randomness");
     options.timeout = Duration::from_secs(3);
     options
@@ -24,7 +24,7 @@ fn cluster(count: u16) -> (Vec<FakeNode>, Vec<String>) {
     cluster_of_version(1, count)
 }
 
-fn cluster_of_version(version: u16, count: u16) -> (Vec<FakeNode>, Vec<String>) {
+pub(super) fn cluster_of_version(version: u16, count: u16) -> (Vec<FakeNode>, Vec<String>) {
     let state = Arc::new(Mutex::new(store::state(version)));
     let nodes: Vec<FakeNode> = (1..=count).map(|node| FakeNode::start(node, state.clone())).collect();
     let addresses = nodes.iter().map(|node| node.address.clone()).collect();

@@ -1,7 +1,8 @@
 //! `machine`, `version_2`, `watch`: scenarios of the client machine. `random`: the machine with random faults.
-//! `blocking`, `tls`: the clients with sockets, against `node`. Its answers, and those in `random`, are from `store`: the
+//! `blocking`, `asynchronous`, `tls`: the clients with sockets, against `node`. Its answers, and those in `random`, are from `store`: the
 //! state machine without agreement.
 
+mod asynchronous;
 mod blocking;
 mod machine;
 mod members;

@@ -30,7 +30,9 @@ pub(crate) struct Conduct {
     pub(crate) is_forgetful: AtomicBool,
     /// The node reads no request.
     pub(crate) is_deaf: AtomicBool,
-    requests: AtomicU64,
+    /// Numbers of requests so far: those that end a watch, and the others.
+    pub(crate) unwatches: AtomicU64,
+    pub(crate) requests: AtomicU64,
     stop: AtomicBool,
 }
 
@@ -113,6 +115,10 @@ fn serve(mut stream: Stream, node: u16, state: &Mutex<State>, conduct: &Conduct)
                 }
                 // The client must do without the member list.
                 Frame::Request(request) if request.op == RequestOp::Nodes => {}
+                Frame::Request(request) if matches!(request.op, RequestOp::Unwatch { .. }) => {
+                    conduct.unwatches.fetch_add(1, Ordering::SeqCst);
+                }
+                Frame::Ping { nonce } => frame::encode(&Frame::Pong { nonce }, header.request_id, &mut out),
                 Frame::Request(_) if conduct.is_deaf.load(Ordering::SeqCst) => {}
                 Frame::Request(request) => {
                     let number = conduct.requests.fetch_add(1, Ordering::SeqCst) + 1;

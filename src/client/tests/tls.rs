@@ -59,6 +59,16 @@ fn a_program_reads_and_writes_with_tls() {
 }
 
 #[test]
+fn the_async_client_uses_tls_and_host_names() {
+    let ca = Authority::new();
+    let node = node(Credentials::load(&node_files(&ca)).unwrap());
+    let endpoints = [node.address.replace("127.0.0.1", "localhost")];
+    let (options, security) = (Options::random().unwrap(), security(admin_files(&ca)));
+    let client = crate::asynchronous::Client::connect_with(&endpoints, options, security).unwrap();
+    assert_eq!(super::asynchronous::block_on(client.incr("k", 2)).unwrap(), 2);
+}
+
+#[test]
 fn a_client_reads_changed_files_once_they_fit() {
     let ca = Authority::new();
     let node = node(Credentials::load(&node_files(&ca)).unwrap());

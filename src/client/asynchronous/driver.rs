@@ -1,0 +1,163 @@
+//! The thread of an async client: one [`Pool`], which takes its work from the [`Mailbox`] and wakes the futures.
+//!
+//! Calls and watches have a client machine each, and so a connection each. A long list of changes then delays no call.
+
+use super::mailbox::{Command, Mailbox, Queued, Reply, Request, abandon, answer, closed, now};
+use super::signal::Signal;
+use super::watch::Backlog;
+use super::{CALLS_MAX, Error};
+use crate::blocking::with_own_ids;
+use crate::options::{CLOSE_TIMEOUT, FOREVER};
+use crate::outcome::{Cause, End, Failure};
+use crate::{ClientMachine, Completion, Options, Pool, Security, calls};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::{io, mem, thread};
+use synod_proto::wire::{RequestOp, Served};
+
+/// The clients of the pool.
+const CALLS: usize = 0;
+const WATCHES: usize = 1;
+
+struct Driver {
+    pool: Pool,
+    mailbox: Arc<Mailbox>,
+    /// The open operations, by token.
+    calls: BTreeMap<u64, Reply>,
+    watches: BTreeMap<u64, Signal<Backlog>>,
+    /// The error that has ended the thread.
+    error: Option<io::Error>,
+}
+
+/// Starts the thread.
+pub(super) fn spawn(endpoints: &[String], options: &Options, security: Security) -> io::Result<Arc<Mailbox>> {
+    let mut pool = Pool::with_security(security)?;
+    for _ in [CALLS, WATCHES] {
+        pool.add(ClientMachine::new(endpoints.to_vec(), with_own_ids(options.clone())?));
+    }
+    let mailbox = Arc::new(Mailbox::new(pool.waker()?, options.timeout));
+    let mut driver = Driver {
+        pool,
+        mailbox: mailbox.clone(),
+        calls: BTreeMap::new(),
+        watches: BTreeMap::new(),
+        error: None,
+    };
+    let run = move || driver.error = driver.run().err();
+    thread::Builder::new().name("synod-client".into()).spawn(run)?;
+    Ok(mailbox)
+}
+
+impl Driver {
+    fn run(&mut self) -> io::Result<()> {
+        let mut completions = Vec::new();
+        loop {
+            let (commands, is_closing) = self.mailbox.take_commands();
+            commands.into_iter().for_each(|command| self.on_command(command));
+            self.admit_calls();
+            if is_closing && self.calls.is_empty() {
+                break;
+            }
+            let wait = self.mailbox.first_deadline().map(|until| until.since(now()));
+            self.pool
+                .turn(wait.map(|wait| self.pool.now() + wait), &mut completions)?;
+            completions.drain(..).for_each(|ended| self.on_completion(ended));
+        }
+        for token in self.watches.keys() {
+            self.pool.unwatch(WATCHES, *token);
+        }
+        self.pool.close(CLOSE_TIMEOUT, &mut completions)
+    }
+
+    /// Begins queued calls while there is room, and refuses those that have waited too long.
+    fn admit_calls(&mut self) {
+        let now = now();
+        loop {
+            let has_room = self.calls.len() < CALLS_MAX;
+            match self.mailbox.take_call(|call| has_room || call.until <= now) {
+                None => return,
+                Some((token, call)) if has_room => self.begin(token, call),
+                Some((_, call)) => {
+                    let detail = format!("the call waited {:?} behind earlier ones", call.timeout);
+                    call.refuse(Failure::new(Cause::TooManyOperations, detail));
+                }
+            }
+        }
+    }
+
+    fn begin(&mut self, token: u64, call: Queued) {
+        let now = self.pool.now();
+        self.calls.insert(token, call.reply);
+        match call.request {
+            Request::Run(op) => self.pool.submit(now, CALLS, token, op, call.timeout),
+            Request::Settle(write) => self.pool.settle(now, CALLS, token, write, call.timeout),
+        }
+    }
+
+    fn on_command(&mut self, command: Command) {
+        match command {
+            Command::Watch { token, range, backlog } => {
+                // `after` is a revision of the cluster that has answered the calls.
+                self.pool.share_cluster(CALLS, WATCHES);
+                let after = backlog.with(|backlog| backlog.received());
+                self.watches.insert(token, backlog);
+                let op = RequestOp::Watch { range, after };
+                self.pool.submit(self.pool.now(), WATCHES, token, op, FOREVER);
+            }
+            Command::Unwatch { token } => self.unwatch(token),
+            Command::Outage { token, reply } => {
+                let outage = self.pool.machine(WATCHES).outage(self.pool.now(), token);
+                reply.update(|reply| *reply = Some(outage));
+            }
+        }
+    }
+
+    fn unwatch(&mut self, token: u64) {
+        if self.watches.remove(&token).is_some() {
+            self.pool.unwatch(WATCHES, token);
+        }
+    }
+
+    fn on_completion(&mut self, Completion { client, token, end, .. }: Completion) {
+        if let Some(reply) = self.calls.remove(&token) {
+            let is_unknown = matches!(end, End::Unknown(_));
+            let write = is_unknown.then(|| self.pool.unknown_write(client, token));
+            return answer(&reply, end, write.flatten());
+        }
+        let Some(backlog) = self.watches.get(&token) else {
+            return; // the watch was paused or dropped earlier in this turn
+        };
+        let has_room = backlog.update(|backlog| match end {
+            End::Done(Served::Changes(changes)) => backlog.push(changes),
+            end => {
+                backlog.end(Error::NotDone(calls::watch_failure(end)));
+                false
+            }
+        });
+        if !has_room {
+            self.unwatch(token);
+        }
+    }
+}
+
+/// Ends everything that still waits, also after a panic.
+impl Drop for Driver {
+    fn drop(&mut self) {
+        let mut watches: Vec<_> = mem::take(&mut self.watches).into_values().collect();
+        for command in self.mailbox.stop() {
+            match command {
+                Command::Watch { backlog, .. } => watches.push(backlog),
+                Command::Unwatch { .. } => {}
+                Command::Outage { reply, .. } => reply.update(|reply| *reply = Some(None)),
+            }
+        }
+        for backlog in watches {
+            backlog.update(|backlog| backlog.end(Error::NotDone(closed())));
+        }
+        let why = self.error.as_ref().map(ToString::to_string);
+        for reply in self.calls.values() {
+            abandon(reply, why.as_deref().unwrap_or("the client's thread has panicked"));
+        }
+        self.mailbox.has_ended.update(|has_ended| *has_ended = true);
+    }
+}

@@ -1,0 +1,106 @@
+//! Ranges of keys: pages, consistent scans, counting, and deleting.
+
+use super::mailbox::{Pending, Request};
+use super::{Client, Error, Snapshot};
+use crate::calls;
+use crate::tasks::count::Count;
+use crate::tasks::removal::Removal;
+use crate::tasks::sorted::SortedScan;
+use crate::tasks::{Task, page_of};
+use futures_core::Stream;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::vec;
+use synod_proto::kv::query::Entry;
+use synod_proto::kv::{Query, Range};
+use synod_proto::wire::RequestOp;
+
+/// The entries of a range, fetched page by page: [`Client::entries`]. The stream ends after an error.
+#[derive(Debug)]
+pub struct Entries {
+    client: Client,
+    /// The next page; `None`: there is none, or the last one failed.
+    next: Option<Query>,
+    /// The read of that page, if it has begun.
+    pending: Option<Pending>,
+    page: vec::IntoIter<Entry>,
+}
+
+impl Client {
+    /// The entries of a range in order, fetched page by page as the stream is read. Later pages may show later writes;
+    /// [`Client::scan`] returns all entries as of one moment.
+    pub fn entries(&self, range: Range) -> Entries {
+        Entries {
+            client: self.clone(),
+            next: Some(Query::Range(range)),
+            pending: None,
+            page: Vec::new().into_iter(),
+        }
+    }
+
+    /// All entries of a range as of one revision, in memory.
+    pub async fn scan(&self, range: Range) -> Result<Snapshot, Error> {
+        let mut scan = SortedScan::new(range);
+        self.run_task(&mut scan).await?;
+        Ok(scan.into_snapshot().expect("the task is complete"))
+    }
+
+    /// The number of keys in a range, exact at one moment.
+    pub async fn count(&self, range: Range) -> Result<u64, Error> {
+        let mut count = Count::new(range);
+        self.run_task(&mut count).await?;
+        Ok(count.into_count().expect("the task is complete").0)
+    }
+
+    /// Deletes the keys of a range in transactions of 1,000 keys, and returns how many there were. After an error, or
+    /// if the future is dropped, the earlier transactions stay done.
+    pub async fn del_range(&self, range: Range) -> Result<u64, Error> {
+        let mut removal = Removal::new(range);
+        self.run_task(&mut removal).await?;
+        Ok(removal.removed())
+    }
+
+    /// Runs a task to its end, each operation with the timeout of the options. After an error, the task can continue.
+    pub async fn run_task(&self, task: &mut impl Task) -> Result<(), Error> {
+        while let Some(op) = task.next_op() {
+            let is_write = op.write().is_some();
+            let served = self.call(op).await?;
+            task.receive(served)
+                .map_err(|failure| calls::task_error(failure, is_write))?;
+        }
+        Ok(())
+    }
+}
+
+impl Entries {
+    /// The next entry. Dropping this future loses no entry.
+    pub async fn next(&mut self) -> Option<Result<Entry, Error>> {
+        poll_fn(|context| Pin::new(&mut *self).poll_next(context)).await
+    }
+}
+
+impl Stream for Entries {
+    type Item = Result<Entry, Error>;
+
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let this = self.get_mut();
+        loop {
+            if let Some(entry) = this.page.next() {
+                return Poll::Ready(Some(Ok(entry)));
+            }
+            let Some(query) = &this.next else {
+                return Poll::Ready(None);
+            };
+            let request = || Request::Run(RequestOp::Query(query.clone()));
+            let pending = this
+                .pending
+                .get_or_insert_with(|| this.client.mailbox().submit(request()));
+            let served = ready!(Pin::new(pending).poll(context));
+            let (query, _) = (this.next.take(), this.pending.take());
+            let (_, page) = page_of(served?).map_err(Error::NotDone)?;
+            this.next = query.and_then(|query| query.after(&page));
+            this.page = page.entries.into_iter();
+        }
+    }
+}

@@ -1,0 +1,233 @@
+//! The calls that the blocking and the async client share: each is one request, and the meaning of its answer.
+//!
+//! Not here: calls of several requests ([`tasks`](crate::tasks)).
+
+use crate::blocking::{Cas, Error, Settled, TxnDone};
+use crate::outcome::{Cause, End, Failure};
+use crate::write_id::WriteId;
+use bytes::Bytes;
+use synod_proto::kv::{
+    Action, ActionAnswer, Answer, Condition, Done, Expect, Op, Query, Ttl, Txn, TxnAnswer, Versioned,
+};
+use synod_proto::wire::{Code, RequestOp, Served};
+
+/// Precedes the token of an unknown write, at the end of a failure's detail.
+const WRITE_LABEL: &str = "write ";
+
+/// A request whose answer is a `T`.
+pub(crate) struct Call<T> {
+    pub(crate) op: RequestOp,
+    pub(crate) decode: fn(Served) -> Result<T, Error>,
+}
+
+fn write<T>(op: Op, decode: fn(Served) -> Result<T, Error>) -> Call<T> {
+    let op = RequestOp::Write(op);
+    Call { op, decode }
+}
+
+fn transact<T>(txn: Txn, decode: fn(Served) -> Result<T, Error>) -> Call<T> {
+    write(Op::Txn(Box::new(txn)), decode)
+}
+
+fn put_op(key: Bytes, value: Bytes, if_absent: bool) -> Op {
+    Op::Put {
+        key,
+        value,
+        if_absent,
+        want_previous: false,
+    }
+}
+
+pub(crate) fn put(key: Bytes, value: Bytes) -> Call<u64> {
+    write(put_op(key, value, false), |served| Ok(done(served)?.revision))
+}
+
+pub(crate) fn put_if_absent(key: Bytes, value: Bytes) -> Call<bool> {
+    write(put_op(key, value, true), is_written)
+}
+
+pub(crate) fn get(key: Bytes) -> Call<Option<Versioned>> {
+    Call {
+        op: RequestOp::Get { key },
+        decode: |served| match served {
+            Served::Done(Done {
+                answer: Answer::Found(found),
+                ..
+            }) => Ok(Some(found)),
+            _ => Ok(None),
+        },
+    }
+}
+
+pub(crate) fn del(key: Bytes) -> Call<bool> {
+    let want_previous = false;
+    write(Op::Del { key, want_previous }, is_written)
+}
+
+pub(crate) fn cas(key: Bytes, expect: Expect, value: Bytes) -> Call<Cas> {
+    let op = Op::Cas {
+        key,
+        expect,
+        value,
+        want_previous: false,
+    };
+    write(op, |served| {
+        let done = done(served)?;
+        Ok(match done.answer {
+            Answer::CasFailed { current } => Cas::Mismatch(current),
+            _ => Cas::Swapped { version: done.revision },
+        })
+    })
+}
+
+pub(crate) fn txn(txn: Txn) -> Call<TxnDone> {
+    transact(txn, txn_done)
+}
+
+pub(crate) fn put_with_ttl(key: Bytes, value: Bytes, ttl: Ttl) -> Call<u64> {
+    let txn = Txn::of(Action::put_with_ttl(key, value, ttl));
+    transact(txn, |served| Ok(action_done(served)?.0))
+}
+
+pub(crate) fn put_if_absent_with_ttl(key: Bytes, value: Bytes, ttl: Ttl) -> Call<bool> {
+    let txn = Txn::when([Condition::absent(key.clone())]).then([Action::put_with_ttl(key, value, ttl)]);
+    transact(txn, |served| Ok(txn_done(served)?.held))
+}
+
+pub(crate) fn cas_with_ttl(key: Bytes, expect: Expect, new: Bytes, ttl: Ttl) -> Call<Cas> {
+    let condition = match expect {
+        Expect::Value(value) => Condition::value(key.clone(), value),
+        Expect::Version(version) => Condition::version(key.clone(), version),
+    };
+    let txn = Txn::when([condition])
+        .then([Action::put_with_ttl(key.clone(), new, ttl)])
+        .otherwise([Action::get(key)]);
+    transact(txn, |served| {
+        let done = txn_done(served)?;
+        Ok(match done.answers.into_iter().next() {
+            _ if done.held => Cas::Swapped { version: done.revision },
+            Some(ActionAnswer::Found { value, .. }) => Cas::Mismatch(Some(value)),
+            _ => Cas::Mismatch(None),
+        })
+    })
+}
+
+pub(crate) fn expire(key: Bytes, ttl: Ttl) -> Call<bool> {
+    let txn = Txn::of(Action::expire(key, ttl));
+    transact(txn, |served| Ok(action_done(served)?.1 != ActionAnswer::Absent))
+}
+
+pub(crate) fn incr(key: Bytes, by: i64) -> Call<i64> {
+    transact(Txn::of(Action::incr(key, by)), |served| match action_done(served)? {
+        (_, ActionAnswer::Number(sum)) => Ok(sum),
+        _ => Err(Error::Unknown(protocol_error())),
+    })
+}
+
+pub(crate) fn revision() -> Call<u64> {
+    Call {
+        op: RequestOp::Query(Query::Keys(Vec::new())),
+        decode: |served| match served {
+            Served::Done(done) => Ok(done.revision),
+            _ => Err(Error::NotDone(protocol_error())),
+        },
+    }
+}
+
+/// The answer to a write.
+fn done(served: Served) -> Result<Done, Error> {
+    match served {
+        Served::Done(done) => Ok(done),
+        _ => Err(Error::Unknown(protocol_error())),
+    }
+}
+
+fn is_written(served: Served) -> Result<bool, Error> {
+    Ok(matches!(done(served)?.answer, Answer::Written { .. }))
+}
+
+fn txn_done(served: Served) -> Result<TxnDone, Error> {
+    let done = done(served)?;
+    match done.answer {
+        Answer::Txn(TxnAnswer { held, answers }) => Ok(TxnDone {
+            revision: done.revision,
+            held,
+            answers,
+        }),
+        _ => Err(Error::Unknown(protocol_error())),
+    }
+}
+
+/// The revision and the answer of a transaction with one action.
+fn action_done(served: Served) -> Result<(u64, ActionAnswer), Error> {
+    let done = txn_done(served)?;
+    match done.answers.into_iter().next() {
+        Some(ActionAnswer::Failed(error)) => Err(Error::NotDone(Failure {
+            tries: 1,
+            ..Failure::new(Cause::Rejected(error), "")
+        })),
+        Some(answer) => Ok((done.revision, answer)),
+        None => Err(Error::Unknown(protocol_error())),
+    }
+}
+
+/// An outcome as a result. `write`: the token for settling it, if it is unknown.
+pub(crate) fn result(end: End, write: Option<WriteId>) -> Result<Served, Error> {
+    match end {
+        End::Done(served) => Ok(served),
+        End::NotDone(failure) => Err(Error::NotDone(failure)),
+        End::Unknown(mut failure) => {
+            if let Some(write) = write {
+                let separator = if failure.detail.is_empty() { "" } else { "; " };
+                failure.detail += &format!("{separator}{WRITE_LABEL}{write}");
+            }
+            Err(Error::Unknown(failure))
+        }
+    }
+}
+
+/// The token that [`result`] has added to a failure.
+pub(crate) fn write_of(failure: &Failure) -> Option<WriteId> {
+    failure.detail.rsplit_once(WRITE_LABEL)?.1.parse().ok()
+}
+
+/// What the result of a `settle` says about its write.
+pub(crate) fn settled(result: Result<Served, Error>) -> Result<Settled, Error> {
+    match result.and_then(done) {
+        Ok(done) if done.answer == Answer::Never => Ok(Settled::Never),
+        Ok(done) => Ok(Settled::Done(done)),
+        Err(Error::NotDone(failure)) if failure.cause == Cause::Code(Code::NumberForgotten) => {
+            Err(Error::Unknown(failure))
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// The error of a task that cannot use the answer to its last operation.
+pub(crate) fn task_error(failure: Failure, was_write: bool) -> Error {
+    match was_write {
+        true => Error::Unknown(failure),
+        false => Error::NotDone(failure),
+    }
+}
+
+/// Why a watch has ended.
+pub(crate) fn watch_failure(end: End) -> Failure {
+    match end {
+        End::Done(Served::Compacted { after }) => Failure {
+            tries: 1,
+            ..Failure::new(
+                Cause::Compacted,
+                format!("they remember all changes after revision {after}"),
+            )
+        },
+        End::Done(_) => protocol_error(),
+        End::NotDone(failure) | End::Unknown(failure) => failure,
+    }
+}
+
+/// A node that answers a write with the answer to another request does not speak the protocol. The effect of the write is
+/// unknown.
+pub(crate) fn protocol_error() -> Failure {
+    Failure::new(Cause::Protocol, "the answer to another kind of request")
+}
