@@ -52,6 +52,7 @@ fn synonyms(verb: Verb) -> &'static [&'static str] {
         Verb::Expire => &["persist", "touch"],
         Verb::Watch => &["subscribe", "follow", "observe", "tail"],
         Verb::Txn => &["transaction", "multi", "tx", "atomic"],
+        Verb::Lease => &["leases", "session", "grant", "keep-alive", "keepalive", "revoke"],
         Verb::Ttl | Verb::Settle | Verb::FinishUpgrade => &[],
     }
 }

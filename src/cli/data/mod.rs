@@ -15,8 +15,8 @@ mod watch;
 use super::global::cluster_flags;
 use super::{Global, Output, exit};
 use crate::client::blocking::Client;
-use crate::client::{Cause, End, Failure, WriteId};
-use crate::command::{DataCommand, Form, ParseError, Part, Reply, render};
+use crate::client::{Cause, End, Failure, Options, WriteId};
+use crate::command::{DataCommand, Form, ParseError, Part, Reply, Verb, render};
 use crate::console::{print, print_error, report};
 use crate::kv::Answer;
 use crate::text::escape;
@@ -61,7 +61,11 @@ fn prepare(global: &Global, command: &DataCommand) -> Result<DataCommand, String
     Ok(command)
 }
 
-fn run_prepared(global: &Global, client: &mut Client, command: DataCommand) -> io::Result<u8> {
+fn run_prepared(global: &Global, client: &mut Client, mut command: DataCommand) -> io::Result<u8> {
+    if command.verb() == Verb::Lease {
+        let random = Options::random()?.seed;
+        command.name_lease(|| random);
+    }
     match command {
         DataCommand::List { count: true, .. } => list::count(global, client, command),
         DataCommand::List { .. } => list::run(global, client, command),

@@ -1,9 +1,9 @@
 //! Replies as text.
 
-use crate::command::{Reply, Shape, render};
+use crate::command::{LeaseReply, Reply, Shape, render};
 use crate::console::{counted, print_error};
 use crate::kv::query::Entry;
-use crate::kv::{ActionAnswer, Answer, KeyChange, Previous, TxnAnswer, Versioned};
+use crate::kv::{ActionAnswer, Answer, KeyChange, LeaseInfo, Previous, TxnAnswer, Versioned};
 use crate::units::format_duration;
 use crate::wire::Served;
 use std::io::{self, IsTerminal};
@@ -12,15 +12,14 @@ use std::time::Duration;
 /// The reply for standard output. Everything else goes to standard error.
 pub(super) fn reply(reply: &Reply, is_raw: bool) -> Vec<u8> {
     match &reply.shape {
-        Shape::Sum(ActionAnswer::Failed(error)) => {
+        Shape::Action(ActionAnswer::Failed(error)) => {
             print_error(&error.to_string());
             return Vec::new();
         }
-        Shape::Sum(_) => return [&*reply.value().unwrap_or_default(), b"\n"].concat(),
+        Shape::Action(_) => return [&*reply.value().unwrap_or_default(), b"\n"].concat(),
         Shape::Ttl(None) => return b"never\n".to_vec(),
-        Shape::Ttl(Some(ttl_ms)) => {
-            return format!("{}\n", format_duration(Duration::from_millis(*ttl_ms))).into_bytes();
-        }
+        Shape::Ttl(Some(ttl_ms)) => return format!("{}\n", time(*ttl_ms)).into_bytes(),
+        Shape::Lease(lease) => return lease_reply(lease),
         Shape::Plain | Shape::Keys | Shape::Removed => {}
     }
     match &reply.served {
@@ -42,6 +41,30 @@ pub(super) fn reply(reply: &Reply, is_raw: bool) -> Vec<u8> {
             .flatten()
             .copied()
             .collect(),
+    }
+}
+
+fn time(ms: u64) -> String {
+    format_duration(Duration::from_millis(ms)).to_string()
+}
+
+fn lease_reply(reply: &LeaseReply) -> Vec<u8> {
+    let after_id = |id: &[u8], rest: String| [&*render::field(id), rest.as_bytes()].concat();
+    match reply {
+        LeaseReply::Granted(id) => after_id(id, "\n".into()),
+        LeaseReply::Renewed(ttl_ms) => format!("renewed for {}\n", time(*ttl_ms)).into_bytes(),
+        LeaseReply::Revoked(keys) => format!("revoked, {} deleted\n", counted(*keys, "key")).into_bytes(),
+        LeaseReply::Found(lease) => {
+            let (ttl, remaining) = (time(lease.ttl_ms), time(lease.remaining_ms));
+            format!("ttl {ttl}\nremaining {remaining}\nkeys {}\n", lease.keys).into_bytes()
+        }
+        LeaseReply::Page(leases, _) => {
+            let row = |lease: &LeaseInfo| {
+                let (ttl, remaining) = (time(lease.ttl_ms), time(lease.remaining_ms));
+                after_id(&lease.id, format!("\t{ttl}\t{remaining}\t{}\n", lease.keys))
+            };
+            leases.iter().flat_map(row).collect()
+        }
     }
 }
 
@@ -94,7 +117,13 @@ fn answer(reply: &Reply, answer: &Answer, revision: u64, is_raw: bool) -> Vec<u8
             }
             answer.answers.iter().flat_map(action_line).collect()
         }
-        Answer::Page(page) => page.entries.iter().flat_map(|entry| entry_line(entry, true)).collect(),
+        Answer::Page(page) => {
+            let has_values = reply.shape != Shape::Keys;
+            page.entries
+                .iter()
+                .flat_map(|entry| entry_line(entry, has_values))
+                .collect()
+        }
         Answer::Never => {
             print_error("the write did not run, and never will");
             Vec::new()

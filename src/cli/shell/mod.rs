@@ -21,7 +21,7 @@ use super::{Global, Output, data, exit};
 use crate::client::blocking::Client;
 use crate::command::lexer::Token;
 use crate::command::render::quote;
-use crate::command::{DataCommand, Verb, arguments, check_one_command};
+use crate::command::{DataCommand, LeaseCommand, Verb, arguments, check_one_command};
 use crate::console::{print, print_error};
 use crate::text::stream::{self, Lines};
 use bytes::Bytes;
@@ -351,6 +351,14 @@ fn is_one_request(command: &DataCommand) -> bool {
         Verb::Put | Verb::Get | Verb::Cas | Verb::Incr | Verb::Expire | Verb::Ttl | Verb::Txn => true,
         Verb::Settle | Verb::FinishUpgrade => true,
         Verb::Del => command.key().is_some(),
+        Verb::Lease => !matches!(
+            command,
+            DataCommand::Lease {
+                command: LeaseCommand::KeepAlive { once: false, .. }
+                    | LeaseCommand::List { .. }
+                    | LeaseCommand::Run { .. }
+            }
+        ),
         Verb::List | Verb::Watch => false,
     }
 }

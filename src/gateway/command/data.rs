@@ -5,13 +5,12 @@
 
 #![allow(rustdoc::invalid_html_tags, reason = "the comments are also the text of --help")]
 
-use super::error::ParseError;
+use super::lease::{LeaseCommand, lease_id};
+use super::part::{Part, word};
 use super::verb::Verb;
 use bytes::Bytes;
-use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::{ArgGroup, Subcommand};
-use std::os::unix::ffi::OsStringExt;
-use synod_proto::kv::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
+use synod_proto::kv::Comparison;
 
 /// A data command.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
@@ -33,6 +32,9 @@ pub enum DataCommand {
         /// Expire the key after this time, such as 30s, 5m or 7days [default: never]
         #[arg(long, value_name = "TIME", value_parser = word())]
         ttl: Option<Bytes>,
+        /// Delete the key when this lease ends; if it has ended, write nothing and exit with 1
+        #[arg(long, value_name = "ID", value_parser = word(), allow_hyphen_values = true, conflicts_with = "ttl")]
+        lease: Option<Bytes>,
     },
     /// Print the value of KEY, or KEY<tab>VALUE lines for several keys
     Get {
@@ -114,6 +116,9 @@ pub enum DataCommand {
         /// Expire the key after this time, such as 30s, 5m or 7days [default: never]
         #[arg(long, value_name = "TIME", value_parser = word())]
         ttl: Option<Bytes>,
+        /// Delete the key when this lease ends; if it has ended, write nothing and exit with 1
+        #[arg(long, value_name = "ID", value_parser = word(), allow_hyphen_values = true, conflicts_with = "ttl")]
+        lease: Option<Bytes>,
     },
     /// Add N to the integer in KEY and print the result
     Incr {
@@ -138,6 +143,12 @@ pub enum DataCommand {
         /// 1 to 1024 bytes
         #[arg(value_parser = word(), allow_hyphen_values = true)]
         key: Bytes,
+    },
+    /// Grant, renew and revoke leases: one TTL for many keys
+    Lease {
+        /// What to do.
+        #[command(subcommand)]
+        command: LeaseCommand,
     },
     /// Stream the changes to a key or prefix
     #[command(group(ArgGroup::new("watched").required(true).args(["key", "prefix"])), after_help = WATCH_HELP)]
@@ -191,6 +202,7 @@ pub struct TxnLines {
 /// A condition, with its arguments as words.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct If {
+    /// For [`IfTest::Alive`]: the id of the lease.
     pub(super) key: Bytes,
     pub(super) test: IfTest,
 }
@@ -201,17 +213,36 @@ pub(super) enum IfTest {
     Exists,
     Value(Bytes),
     Version(Bytes),
+    Number(Comparison, Bytes),
+    Alive,
+}
+
+impl If {
+    /// As [`DataCommand::each_word`].
+    pub(super) fn each_word<E>(&mut self, visit: &mut dyn FnMut(Part, &mut Bytes) -> Result<(), E>) -> Result<(), E> {
+        let is_lease = self.test == IfTest::Alive;
+        visit(if is_lease { Part::Lease } else { Part::Key }, &mut self.key)?;
+        match &mut self.test {
+            IfTest::Absent | IfTest::Exists | IfTest::Alive => Ok(()),
+            IfTest::Value(value) => visit(Part::Value, value),
+            IfTest::Version(number) | IfTest::Number(_, number) => visit(Part::Number, number),
+        }
+    }
 }
 
 const TXN_HELP: &str = "\
 Each line is a condition or a command:
   if KEY absent            if KEY exists
   if KEY = VALUE           if KEY version N         (version 0: absent)
-  put KEY VALUE [--ttl TIME]
+  if KEY > N               also <, <=, >= and !=    (absent: 0; false if it is no integer)
+  if ID alive              the lease exists
+  put KEY VALUE [--ttl TIME | --lease ID]
   get KEY…
   del KEY…
   incr KEY [N]
   expire KEY TIME|never
+  lease grant TTL --id ID  lease keep-alive ID
+  lease attach ID KEY      lease revoke ID
   else                     the commands below run if a condition does not hold
 
 A VALUE may be quoted as `list` prints it, or span lines within quotes. An unquoted @FILE is the content of that file.
@@ -227,43 +258,6 @@ COMMAND runs once for each change, sequentially, with these environment variable
   SYNOD_REVISION           the revision of this change
 If COMMAND fails, the watch exits with its exit code.";
 
-/// The role of an argument.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Part {
-    /// A key.
-    Key,
-    /// The beginning of keys, or a bound between them. It may be empty.
-    Bound,
-    /// A value.
-    Value,
-    /// A whole number.
-    Number,
-    /// A duration.
-    Time,
-}
-
-impl Part {
-    /// Checks the size of an argument in this role.
-    pub(super) fn check(self, word: &[u8]) -> Result<(), ParseError> {
-        match (self, word.len()) {
-            (Part::Key, 0) => Err(ParseError::EmptyKey),
-            (Part::Key | Part::Bound, bytes) if bytes > KEY_BYTES_MAX => Err(ParseError::KeyTooLong { bytes }),
-            (Part::Value, bytes) if bytes > VALUE_BYTES_MAX => Err(ParseError::ValueTooLong { bytes }),
-            _ => Ok(()),
-        }
-    }
-
-    /// A valid argument in this role.
-    pub(super) fn example(self) -> Bytes {
-        Bytes::from_static(match self {
-            Part::Key | Part::Value => b"k",
-            Part::Bound => b"",
-            Part::Number => b"1",
-            Part::Time => b"1s",
-        })
-    }
-}
-
 impl DataCommand {
     /// The command without its arguments.
     pub fn verb(&self) -> Verb {
@@ -276,6 +270,7 @@ impl DataCommand {
             DataCommand::Incr { .. } => Verb::Incr,
             DataCommand::Expire { .. } => Verb::Expire,
             DataCommand::Ttl { .. } => Verb::Ttl,
+            DataCommand::Lease { .. } => Verb::Lease,
             DataCommand::Watch { .. } => Verb::Watch,
             DataCommand::Txn { .. } => Verb::Txn,
             DataCommand::Settle { .. } => Verb::Settle,
@@ -296,7 +291,7 @@ impl DataCommand {
             Get { key, more, .. } => (Some(key), more),
             Del { key, more, .. } => (key.as_ref(), more),
             Watch { key, .. } => (key.as_ref(), &[]),
-            List { .. } | Txn { .. } | Settle { .. } | FinishUpgrade => (None, &[]),
+            List { .. } | Lease { .. } | Txn { .. } | Settle { .. } | FinishUpgrade => (None, &[]),
         }
     }
 
@@ -307,7 +302,7 @@ impl DataCommand {
             Put { value, .. } => vec![value],
             Cas { old, new, .. } => old.iter_mut().chain([new]).collect(),
             Get { .. } | List { .. } | Del { .. } | Incr { .. } | Expire { .. } | Ttl { .. } => Vec::new(),
-            Watch { .. } | Txn { .. } | Settle { .. } | FinishUpgrade => Vec::new(),
+            Lease { .. } | Watch { .. } | Txn { .. } | Settle { .. } | FinishUpgrade => Vec::new(),
         }
     }
 
@@ -315,6 +310,18 @@ impl DataCommand {
     pub fn watch_after(&mut self, revision: impl Into<Bytes>) {
         if let DataCommand::Watch { from, .. } = self {
             from.get_or_insert_with(|| revision.into());
+        }
+    }
+
+    /// Chooses the id of a `lease grant`, unless it names one.
+    pub fn name_lease(&mut self, random: impl FnOnce() -> u64) {
+        if let DataCommand::Lease {
+            command: LeaseCommand::Grant {
+                prefix, id: id @ None, ..
+            },
+        } = self
+        {
+            *id = Some(lease_id(&prefix.take().unwrap_or_default(), random()));
         }
     }
 
@@ -330,10 +337,13 @@ impl DataCommand {
             Ok(())
         };
         match self {
-            DataCommand::Put { key, value, ttl, .. } => {
+            DataCommand::Put {
+                key, value, ttl, lease, ..
+            } => {
                 each(Part::Key, &mut [key].into_iter())?;
                 each(Part::Value, &mut [value].into_iter())?;
-                each(Part::Time, &mut ttl.iter_mut())
+                each(Part::Time, &mut ttl.iter_mut())?;
+                each(Part::Lease, &mut lease.iter_mut())
             }
             DataCommand::Get {
                 key, more, at_least, ..
@@ -361,12 +371,14 @@ impl DataCommand {
                 version,
                 new,
                 ttl,
+                lease,
                 ..
             } => {
                 each(Part::Key, &mut [key].into_iter())?;
                 each(Part::Value, &mut [new].into_iter().chain(old))?;
                 each(Part::Number, &mut version.iter_mut())?;
-                each(Part::Time, &mut ttl.iter_mut())
+                each(Part::Time, &mut ttl.iter_mut())?;
+                each(Part::Lease, &mut lease.iter_mut())
             }
             DataCommand::Incr { key, by } => {
                 each(Part::Key, &mut [key].into_iter())?;
@@ -382,6 +394,10 @@ impl DataCommand {
                 each(Part::Bound, &mut prefix.iter_mut())?;
                 each(Part::Number, &mut from.iter_mut())
             }
+            DataCommand::Lease { command } => command
+                .words_mut()
+                .into_iter()
+                .try_for_each(|(part, word)| visit(part, word)),
             DataCommand::Txn { lines, .. } => lines.each_word(visit),
             DataCommand::Settle { .. } | DataCommand::FinishUpgrade => Ok(()),
         }
@@ -392,12 +408,7 @@ impl TxnLines {
     /// As [`DataCommand::each_word`].
     pub(super) fn each_word<E>(&mut self, visit: &mut dyn FnMut(Part, &mut Bytes) -> Result<(), E>) -> Result<(), E> {
         for condition in &mut self.conditions {
-            visit(Part::Key, &mut condition.key)?;
-            match &mut condition.test {
-                IfTest::Absent | IfTest::Exists => {}
-                IfTest::Value(value) => visit(Part::Value, value)?,
-                IfTest::Version(version) => visit(Part::Number, version)?,
-            }
+            condition.each_word(visit)?;
         }
         let commands = self.then.iter_mut().chain(self.otherwise.iter_mut().flatten());
         for command in commands {
@@ -405,9 +416,4 @@ impl TxnLines {
         }
         Ok(())
     }
-}
-
-/// Parses a word as bytes, independent of the terminal's encoding.
-fn word() -> impl TypedValueParser<Value = Bytes> {
-    OsStringValueParser::new().map(|word| Bytes::from(word.into_vec()))
 }

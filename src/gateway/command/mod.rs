@@ -6,7 +6,7 @@
 //!
 //! A data command passes through these modules, each of which imports only earlier ones:
 //!
-//! 1. [`Verb`] and [`data`] define the commands: [`DataCommand`], with its arguments as words.
+//! 1. [`Verb`], [`LeaseCommand`] and [`data`] define the commands: [`DataCommand`], with its arguments as words.
 //! 2. [`lexer`] splits a line, and `words` parses it. `txn` parses the clauses of a transaction.
 //! 3. [`request`] checks the arguments and builds the request.
 //! 4. [`reply`] interprets the answer. [`AnswerKind`] names it, and [`Class`] determines the exit code.
@@ -17,9 +17,13 @@
 pub mod data;
 mod error;
 pub mod fault;
+mod lease;
+#[cfg(test)]
+mod lease_tests;
 pub mod lexer;
 mod numbers;
 mod outcome;
+mod part;
 mod quote;
 pub mod render;
 pub mod reply;
@@ -30,11 +34,14 @@ mod txn;
 mod verb;
 mod words;
 
-pub use data::{DataCommand, Part, TxnLines};
+pub use data::{DataCommand, TxnLines};
 pub use error::ParseError;
 pub use fault::{AcceptorFailures, FaultCommand, parse_node};
+pub use lease::{LeaseCommand, lease_id};
+pub use numbers::lease_ttl;
 pub use outcome::{AnswerKind, Class};
-pub use reply::{Reply, Shape};
+pub use part::Part;
+pub use reply::{LeaseReply, Reply, Shape};
 pub use request::Form;
 pub use txn::ReadFile;
 pub use verb::Verb;

@@ -29,20 +29,34 @@ fn parsed<T: FromStr>(word: &[u8]) -> Option<T> {
 
 /// The time after which a key expires.
 pub(super) fn time_to_live(word: &[u8]) -> Result<Ttl, ParseError> {
+    let hints = ("del removes a key immediately", "a key without a TTL never expires");
+    ttl_ms(word, hints).map(Ttl::After)
+}
+
+/// The TTL of a lease, in whole milliseconds.
+///
+/// # Errors
+/// [`ParseError`] if it is no duration, zero or too long.
+pub fn lease_ttl(word: &[u8]) -> Result<Duration, ParseError> {
+    let hints = ("lease revoke ends a lease immediately", "a lease can be renewed");
+    ttl_ms(word, hints).map(Duration::from_millis)
+}
+
+fn ttl_ms(word: &[u8], (if_zero, if_too_long): (&str, &str)) -> Result<u64, ParseError> {
     let text = String::from_utf8_lossy(word);
     let time = parse_positive_duration(&text).map_err(|error| match error {
-        UnitError::ZeroDuration => ParseError::usage("a TTL must be above zero; del removes a key immediately"),
+        UnitError::ZeroDuration => ParseError::usage(format!("a TTL must be above zero; {if_zero}")),
         error => ParseError::usage(error.to_string()),
     })?;
     let most = Duration::from_millis(TTL_MS_MAX);
     if time > most {
         let days = most.as_secs() / DAY_SECONDS;
-        let words = format!("{text} exceeds the maximum TTL of {days} days; a key without a TTL never expires");
+        let words = format!("{text} exceeds the maximum TTL of {days} days; {if_too_long}");
         return Err(ParseError::usage(words));
     }
     // A fraction of a millisecond counts as a whole one.
     let ms = time.as_nanos().div_ceil(1_000_000);
-    Ok(Ttl::After(u64::try_from(ms).unwrap_or(TTL_MS_MAX).min(TTL_MS_MAX)))
+    Ok(u64::try_from(ms).unwrap_or(TTL_MS_MAX).min(TTL_MS_MAX))
 }
 
 #[cfg(test)]

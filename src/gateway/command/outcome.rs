@@ -78,6 +78,12 @@ pub enum AnswerKind {
     NotADecimal,
     Overflow,
     TooLarge,
+    Granted,
+    Renewed,
+    Revoked,
+    NoLease,
+    LeaseExists,
+    LeaseFull,
 }
 
 static NAMES: LazyLock<Vec<PossibleValue>> = LazyLock::new(|| {
@@ -132,7 +138,9 @@ impl AnswerKind {
             ActionError::NotADecimal => AnswerKind::NotADecimal,
             ActionError::Overflow => AnswerKind::Overflow,
             ActionError::TooLarge => AnswerKind::TooLarge,
-            ActionError::NoLease | ActionError::LeaseExists | ActionError::LeaseFull => AnswerKind::Failed,
+            ActionError::NoLease => AnswerKind::NoLease,
+            ActionError::LeaseExists => AnswerKind::LeaseExists,
+            ActionError::LeaseFull => AnswerKind::LeaseFull,
         }
     }
 
@@ -153,9 +161,9 @@ impl AnswerKind {
             Opened | Closed | Written | Found | Txn | Page | Version | Status | Nodes | Changes | Unwatched => {
                 Class::Yes
             }
-            Done | Number | Length => Class::Yes,
+            Done | Number | Length | Granted | Renewed | Revoked => Class::Yes,
             Exists | NotFound | CasFailed | NotHeld | NotReady => Class::No,
-            Failed | NotANumber | NotADecimal | Overflow | TooLarge => Class::No,
+            Failed | NotANumber | NotADecimal | Overflow | TooLarge | NoLease | LeaseExists | LeaseFull => Class::No,
             Never | Compacted => Class::NotDone,
         }
     }
@@ -178,7 +186,7 @@ mod tests {
         for (class, codes) in [
             (
                 Class::No,
-                "not_found exists cas_failed not_held not_a_number overflow not_ready",
+                "not_found exists cas_failed not_held not_a_number overflow not_ready no_lease",
             ),
             (Class::Invalid, "bad_request unknown_command too_large"),
             (Class::Unknown, "leader_lost deadline_passed"),
@@ -195,8 +203,7 @@ mod tests {
 
     #[test]
     fn a_failed_action_keeps_its_name() {
-        use ActionError::*;
-        for error in [NotANumber, NotADecimal, Overflow, TooLarge] {
+        for error in ActionError::ALL {
             assert_eq!(AnswerKind::of_action_error(error).name(), error.name());
         }
     }

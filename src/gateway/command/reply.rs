@@ -3,7 +3,7 @@
 use super::outcome::{AnswerKind, is_no};
 use super::request::Form;
 use bytes::Bytes;
-use synod_proto::kv::{ActionAnswer, Answer, Done, Previous, TxnAnswer, Versioned};
+use synod_proto::kv::{ActionAnswer, ActionError, Answer, Done, LeaseInfo, Previous, TxnAnswer, Versioned};
 use synod_proto::wire::Served;
 
 /// The answer of a command.
@@ -26,10 +26,27 @@ pub enum Shape {
     Keys,
     /// Whether each of several keys was there when it was removed.
     Removed,
-    /// The sum of an `incr`, or why there is none.
-    Sum(ActionAnswer),
+    /// The sum of an `incr`, or why the command's action failed.
+    Action(ActionAnswer),
     /// The time that a key has to live, in milliseconds; `None`: it does not expire.
     Ttl(Option<u64>),
+    /// The result of a `lease` command.
+    Lease(LeaseReply),
+}
+
+/// The result of a `lease` command that has succeeded.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LeaseReply {
+    /// The id of the new lease.
+    Granted(Bytes),
+    /// The TTL that has started again, in milliseconds.
+    Renewed(u64),
+    /// The number of deleted keys.
+    Revoked(u64),
+    /// Of `lease show`.
+    Found(LeaseInfo),
+    /// Of `lease list`: the leases, and the id at which the next page begins.
+    Page(Vec<LeaseInfo>, Option<Bytes>),
 }
 
 impl Form {
@@ -50,6 +67,9 @@ impl Form {
     }
 
     fn read_answer(&self, answer: Answer) -> (Answer, Shape) {
+        if let Some(shape) = self.lease_shape(&answer).or_else(|| self.failure(&answer)) {
+            return (answer, shape);
+        }
         let answer = match (self, answer) {
             (Form::Put { prev }, Answer::Txn(answer)) => put_answer(answer, *prev),
             (Form::Cas { prev }, Answer::Txn(answer)) => match put_answer(answer, *prev) {
@@ -59,7 +79,7 @@ impl Form {
             (Form::Expire, Answer::Txn(answer)) if answer.answers == [ActionAnswer::Absent] => Answer::NotFound,
             (Form::Expire, Answer::Txn(_)) => written(Previous::NotAsked),
             (Form::Incr, Answer::Txn(mut answer)) => {
-                let sum = answer.answers.pop().map_or(Shape::Plain, Shape::Sum);
+                let sum = answer.answers.pop().map_or(Shape::Plain, Shape::Action);
                 return (written(Previous::NotAsked), sum);
             }
             (Form::Ttl(key), Answer::Page(page)) => {
@@ -75,8 +95,43 @@ impl Form {
         (answer, Shape::Plain)
     }
 
+    fn lease_shape(&self, answer: &Answer) -> Option<Shape> {
+        let reply = match answer {
+            Answer::Txn(answer) => match (self, &answer.answers[..]) {
+                (Form::Grant { id }, [ActionAnswer::Done]) => LeaseReply::Granted(id.clone()),
+                (Form::KeepAlive, [ActionAnswer::Number(ttl_ms)]) => LeaseReply::Renewed(ttl_ms.unsigned_abs()),
+                (Form::Revoke, [ActionAnswer::Number(keys)]) => LeaseReply::Revoked(keys.unsigned_abs()),
+                _ => return None,
+            },
+            Answer::Page(page) => {
+                let mut leases = page.entries.iter().filter_map(LeaseInfo::of_entry);
+                match self {
+                    Form::Leases => LeaseReply::Page(leases.collect(), page.next.clone()),
+                    Form::Lease => match leases.next() {
+                        Some(lease) => LeaseReply::Found(lease),
+                        None => return Some(Shape::Action(ActionAnswer::Failed(ActionError::NoLease))),
+                    },
+                    _ => return None,
+                }
+            }
+            _ => return None,
+        };
+        Some(Shape::Lease(reply))
+    }
+
+    /// A command that was sent as a transaction has failed if its write has, which is the last action.
+    fn failure(&self, answer: &Answer) -> Option<Shape> {
+        let Answer::Txn(TxnAnswer { held: true, answers }) = answer else {
+            return None;
+        };
+        let failed = answers
+            .last()
+            .filter(|answer| matches!(answer, ActionAnswer::Failed(_)));
+        failed.filter(|_| *self != Form::Plain).cloned().map(Shape::Action)
+    }
+
     fn no(&self, served: &Served, shape: &Shape) -> Option<AnswerKind> {
-        if let Shape::Sum(ActionAnswer::Failed(error)) = shape {
+        if let Shape::Action(ActionAnswer::Failed(error)) = shape {
             return Some(AnswerKind::of_action_error(*error));
         }
         let (Served::Done(done) | Served::StaleDone { done, .. }) = served else {
@@ -101,7 +156,12 @@ impl Reply {
     /// What the answer says.
     pub fn kind(&self) -> AnswerKind {
         match &self.shape {
-            Shape::Sum(answer) => AnswerKind::of_action(answer),
+            Shape::Action(answer) => AnswerKind::of_action(answer),
+            Shape::Lease(LeaseReply::Granted(_)) => AnswerKind::Granted,
+            Shape::Lease(LeaseReply::Renewed(_)) => AnswerKind::Renewed,
+            Shape::Lease(LeaseReply::Revoked(_)) => AnswerKind::Revoked,
+            Shape::Lease(LeaseReply::Found(_)) => AnswerKind::Found,
+            Shape::Lease(LeaseReply::Page(..)) => AnswerKind::Page,
             Shape::Plain | Shape::Ttl(_) | Shape::Keys | Shape::Removed => AnswerKind::of(&self.served),
         }
     }
@@ -109,9 +169,12 @@ impl Reply {
     /// The value in the answer, as a script's `$value`: the value that was found, or a number. Of several, the last one.
     pub fn value(&self) -> Option<Bytes> {
         match &self.shape {
-            Shape::Sum(answer) => return value_of(answer),
+            Shape::Action(answer) => return value_of(answer),
             Shape::Ttl(ttl_ms) => return Some(ttl_ms.map_or(Bytes::from_static(b"never"), number)),
-            Shape::Plain | Shape::Keys | Shape::Removed => {}
+            Shape::Lease(LeaseReply::Granted(id)) => return Some(id.clone()),
+            Shape::Lease(LeaseReply::Renewed(count) | LeaseReply::Revoked(count)) => return Some(number(*count)),
+            Shape::Lease(LeaseReply::Found(lease)) => return Some(number(lease.remaining_ms)),
+            Shape::Lease(LeaseReply::Page(..)) | Shape::Plain | Shape::Keys | Shape::Removed => {}
         }
         if let Served::Changes(changes) = &self.served {
             return changes.changes.last()?.value.clone();

@@ -3,15 +3,17 @@
 //! What version 1 of the protocol has is sent in its form, so that it works with every cluster. The other commands are
 //! transactions or queries; [`Form`] says how their answers are read.
 
-use super::data::{DataCommand, Part};
+use super::data::DataCommand;
 use super::error::ParseError;
-use super::numbers::{time_to_live, whole_number};
-use super::txn::actions_of;
+use super::lease::LeaseCommand;
+use super::numbers::whole_number;
+use super::part::Part;
+use super::txn::{actions_of, put_action};
 use bytes::Bytes;
 use std::ffi::OsString;
 use synod_paxos::Slot;
 use synod_proto::kv::query::end_of_prefix;
-use synod_proto::kv::{Action, Condition, Expect, Op, Query, Range, RangeContent, Test, Txn};
+use synod_proto::kv::{Action, Condition, Expect, LeaseQuery, Op, Query, Range, RangeContent, Test, Txn};
 use synod_proto::wire::{Code, RequestOp};
 
 /// What the answer to a command's request means.
@@ -20,17 +22,17 @@ pub enum Form {
     /// What it says.
     #[default]
     Plain,
-    /// `put --ttl`: a transaction that puts, after a `get` for `--prev`.
+    /// `put --ttl` or `--lease`: a transaction that puts, after a `get` for `--prev`.
     Put {
         /// Whether the answer shows the previous value.
         prev: bool,
     },
-    /// `cas --ttl`: the same with a condition.
+    /// `cas --ttl` or `--lease`: the same with a condition.
     Cas {
         /// Whether the answer shows the previous value.
         prev: bool,
     },
-    /// `expire`: a transaction of one action.
+    /// `expire` or `lease attach`: a transaction of one action.
     Expire,
     /// `incr`: a transaction of one action.
     Incr,
@@ -42,6 +44,19 @@ pub enum Form {
     Keys,
     /// `ttl` of this key: a query of the first key from it on.
     Ttl(Bytes),
+    /// `lease grant`: a transaction of one action.
+    Grant {
+        /// The id to show.
+        id: Bytes,
+    },
+    /// `lease keep-alive`: the same.
+    KeepAlive,
+    /// `lease revoke`: the same.
+    Revoke,
+    /// `lease show`: a query of one id.
+    Lease,
+    /// `lease list`: a query.
+    Leases,
 }
 
 impl DataCommand {
@@ -67,10 +82,16 @@ impl DataCommand {
             }
             Ok::<(), ParseError>(())
         })?;
-        example.into_request().map(drop)
+        example.check_request()
+    }
+
+    fn check_request(mut self) -> Result<(), ParseError> {
+        self.name_lease(|| 0);
+        self.into_request().map(drop)
     }
 
     /// The request that a client sends for this command, and the form of its answer. Of `list`: the first page.
+    /// A `lease grant` needs its id first ([`DataCommand::name_lease`]).
     ///
     /// # Errors
     /// [`ParseError`] if an argument is not valid, or if the command is more than one request.
@@ -83,6 +104,7 @@ impl DataCommand {
                 if_absent,
                 prev,
                 ttl: None,
+                lease: None,
             } => plain(Op::Put {
                 key,
                 value,
@@ -94,10 +116,14 @@ impl DataCommand {
                 value,
                 if_absent,
                 prev,
-                ttl: Some(ttl),
+                ttl,
+                lease,
             } => {
                 let test = if_absent.then_some(Test::Absent);
-                (put_for_a_time(key, value, test, prev, &ttl)?, Form::Put { prev })
+                (
+                    put_for_a_time(put_action(key, value, ttl, lease)?, test, prev),
+                    Form::Put { prev },
+                )
             }
             DataCommand::Get {
                 key,
@@ -127,6 +153,7 @@ impl DataCommand {
                 new,
                 prev,
                 ttl: None,
+                lease: None,
             } => plain(Op::Cas {
                 key,
                 expect: expected(old, version)?,
@@ -139,13 +166,17 @@ impl DataCommand {
                 version,
                 new,
                 prev,
-                ttl: Some(ttl),
+                ttl,
+                lease,
             } => {
                 let test = match expected(old, version)? {
                     Expect::Value(old) => Test::Value(old),
                     Expect::Version(version) => Test::Version(version),
                 };
-                (put_for_a_time(key, new, Some(test), prev, &ttl)?, Form::Cas { prev })
+                (
+                    put_for_a_time(put_action(key, new, ttl, lease)?, Some(test), prev),
+                    Form::Cas { prev },
+                )
             }
             DataCommand::Incr { .. } => (transaction(self)?, Form::Incr),
             DataCommand::Expire { .. } => (transaction(self)?, Form::Expire),
@@ -163,6 +194,7 @@ impl DataCommand {
                 let form = if values { Form::Plain } else { Form::Keys };
                 (RequestOp::Query(Query::Range(range_of(self)?)), form)
             }
+            DataCommand::Lease { command } => lease_request(command)?,
             DataCommand::Watch { initial: true, .. } => {
                 let words =
                     "only the command line has --initial: list shows the current keys, and its revision is for --from";
@@ -218,7 +250,14 @@ impl DataCommand {
             DataCommand::Watch { .. } => watched(self.clone()).map(drop),
             DataCommand::Settle { .. } => Ok(()),
             DataCommand::Txn { file, .. } if !file.is_empty() => Ok(()),
-            command => command.clone().into_request().map(drop),
+            DataCommand::Lease {
+                command: LeaseCommand::Run { ttl, prefix, .. },
+            } => {
+                let (ttl, prefix) = (ttl.clone(), prefix.clone());
+                let command = LeaseCommand::Grant { ttl, prefix, id: None };
+                DataCommand::Lease { command }.check_request()
+            }
+            command => command.clone().check_request(),
         }
     }
 }
@@ -237,24 +276,47 @@ fn transaction(command: DataCommand) -> Result<RequestOp, ParseError> {
 }
 
 /// A transaction that puts a key if a condition holds, and otherwise gets it.
-fn put_for_a_time(
-    key: Bytes,
-    value: Bytes,
-    test: Option<Test>,
-    prev: bool,
-    ttl: &[u8],
-) -> Result<RequestOp, ParseError> {
-    let get = Action::Get { key: key.clone() };
-    let ttl = time_to_live(ttl)?;
+fn put_for_a_time(put: Action, test: Option<Test>, prev: bool) -> RequestOp {
+    let get = Action::get(put.key().clone());
     let shows_previous = prev && test != Some(Test::Absent);
     let otherwise = test.is_some().then(|| get.clone());
-    let condition = test.map(|test| Condition { key: key.clone(), test });
-    let put = Action::Put { key, value, ttl };
-    Ok(RequestOp::Write(Op::Txn(Box::new(Txn {
+    let condition = test.map(|test| Condition {
+        key: put.key().clone(),
+        test,
+    });
+    RequestOp::Write(Op::Txn(Box::new(Txn {
         conditions: condition.into_iter().collect(),
         then: shows_previous.then_some(get).into_iter().chain([put]).collect(),
         otherwise: otherwise.into_iter().collect(),
-    }))))
+    })))
+}
+
+fn lease_request(command: LeaseCommand) -> Result<(RequestOp, Form), ParseError> {
+    let read = |query: LeaseQuery, form| Ok((RequestOp::Query(query.into()), form));
+    let form = match command.clone() {
+        LeaseCommand::Grant { id, .. } => Form::Grant {
+            id: id.unwrap_or_default(),
+        },
+        LeaseCommand::KeepAlive { .. } => Form::KeepAlive,
+        LeaseCommand::Revoke { .. } => Form::Revoke,
+        LeaseCommand::Attach { .. } => Form::Expire,
+        LeaseCommand::Show { id } => return read(LeaseQuery::Range(Range::of_key(id)), Form::Lease),
+        LeaseCommand::Keys { id: lease, from } => {
+            let start = from.unwrap_or_default();
+            return read(LeaseQuery::Keys { lease, start }, Form::Keys);
+        }
+        LeaseCommand::List { prefix, from, limit } => {
+            return read(
+                LeaseQuery::Range(bounded_range(prefix, from, None, limit)?),
+                Form::Leases,
+            );
+        }
+        LeaseCommand::Run { .. } => {
+            let words = "only the command line has lease run; use lease grant, keep-alive and revoke";
+            return Err(ParseError::usage(words));
+        }
+    };
+    Ok((transaction(DataCommand::Lease { command })?, form))
 }
 
 fn get(key: Bytes, more: Vec<Bytes>, stale: bool, at_least: Option<Bytes>) -> Result<(RequestOp, Form), ParseError> {
@@ -293,6 +355,23 @@ pub fn range_of(list: DataCommand) -> Result<Range, ParseError> {
     else {
         return Err(ParseError::usage("only list has a range"));
     };
+    Ok(Range {
+        content: match (count, values) {
+            (true, _) => RangeContent::Count,
+            (false, true) => RangeContent::Values,
+            (false, false) => RangeContent::Keys,
+        },
+        reverse,
+        ..bounded_range(prefix, from, to, limit)?
+    })
+}
+
+fn bounded_range(
+    prefix: Option<Bytes>,
+    from: Option<Bytes>,
+    to: Option<Bytes>,
+    limit: Option<Bytes>,
+) -> Result<Range, ParseError> {
     if let (Some(from), Some(to)) = (&from, &to)
         && from > to
         && !to.is_empty()
@@ -313,12 +392,7 @@ pub fn range_of(list: DataCommand) -> Result<Range, ParseError> {
         start: from.unwrap_or_default().max(prefix),
         end: ends.into_iter().filter(|end| !end.is_empty()).min().unwrap_or_default(),
         limit: limit.map_or(0, |limit| u32::try_from(limit).unwrap_or(u32::MAX)),
-        content: match (count, values) {
-            (true, _) => RangeContent::Count,
-            (false, true) => RangeContent::Values,
-            (false, false) => RangeContent::Keys,
-        },
-        reverse,
+        ..Range::default()
     })
 }
 

@@ -2,19 +2,21 @@
 //!
 //! In a file, each line is one clause. On a line of the debug port, semicolons separate them.
 
-use super::data::{DataCommand, If, IfTest, Part, TxnLines};
+use super::data::{DataCommand, If, IfTest, TxnLines};
 use super::error::ParseError;
+use super::lease::LeaseCommand;
 use super::lexer::{self, Token};
-use super::numbers::{signed_number, time_to_live, whole_number};
+use super::numbers::{lease_ttl, signed_number, time_to_live, whole_number};
 use super::verb::Verb;
 use super::words::{arguments, check_one_command, split_clauses};
 use bytes::Bytes;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 use synod_proto::kv::txn::ACTIONS_MAX;
-use synod_proto::kv::{Action, Condition, Test, Ttl, Txn};
+use synod_proto::kv::{Action, Comparison, Condition, Test, Ttl, Txn};
 
-const IF_FORMS: &str = "`if KEY absent`, `if KEY exists`, `if KEY = VALUE` or `if KEY version N`";
+const IF_FORMS: &str = "`if KEY absent`, `if KEY exists`, `if KEY = VALUE`, `if KEY version N`, \
+                        `if KEY > N` (also <, <=, >=, !=) or `if ID alive`";
 
 /// Returns the content of the file with this name, or a message.
 pub type ReadFile<'a> = &'a mut dyn FnMut(&[u8]) -> Result<Vec<u8>, String>;
@@ -131,6 +133,10 @@ impl TxnLines {
             (Some("exists"), []) => IfTest::Exists,
             (Some("=" | "=="), [value]) => IfTest::Value(bytes(value)),
             (Some("version"), [version]) => IfTest::Version(bytes(version)),
+            (Some("alive"), []) => IfTest::Alive,
+            (Some(symbol), [number]) => {
+                IfTest::Number(Comparison::of_symbol(symbol).ok_or_else(unknown)?, bytes(number))
+            }
             _ => return Err(unknown()),
         };
         self.conditions.push(If { key: bytes(key), test });
@@ -175,14 +181,18 @@ impl TxnLines {
 }
 
 impl If {
-    fn into_condition(self) -> Result<Condition, ParseError> {
-        Part::Key.check(&self.key)?;
+    fn into_condition(mut self) -> Result<Condition, ParseError> {
+        self.each_word(&mut |part, word| part.check(word))?;
         let test = match self.test {
             IfTest::Absent => Test::Absent,
             IfTest::Exists => Test::Exists,
-            IfTest::Value(value) => {
-                Part::Value.check(&value)?;
-                Test::Value(value)
+            IfTest::Value(value) => Test::Value(value),
+            IfTest::Alive => Test::Lease,
+            IfTest::Number(comparison, number) => {
+                let value = signed_number(&number).map_err(|error| {
+                    ParseError::usage(format!("{} compares numbers, and {error}", comparison.symbol()))
+                })?;
+                Test::Number { comparison, value }
             }
             IfTest::Version(version) => match whole_number(&version)? {
                 // No key has version 0. It is how etcd says that a key is absent.
@@ -215,6 +225,17 @@ fn check_form(command: &DataCommand) -> Result<(), ParseError> {
         DataCommand::Del { prefix: Some(_), .. } => "del --prefix: name the keys",
         DataCommand::Cas { .. } => "cas: write a line `if KEY = VALUE`, and put",
         DataCommand::Txn { .. } => "another one",
+        DataCommand::Lease { command } => match command {
+            LeaseCommand::Grant { id: None, .. } => "lease grant without --id ID, by which other lines name the lease",
+            LeaseCommand::Show { .. } => "lease show: write a line `if ID alive`",
+            LeaseCommand::Keys { .. } => "lease keys",
+            LeaseCommand::List { .. } => "lease list",
+            LeaseCommand::Run { .. } => "lease run",
+            LeaseCommand::Grant { .. }
+            | LeaseCommand::KeepAlive { .. }
+            | LeaseCommand::Revoke { .. }
+            | LeaseCommand::Attach { .. } => return Ok(()),
+        },
         command if command.verb().is_action() => return Ok(()),
         command => command.verb().name(),
     };
@@ -225,11 +246,21 @@ fn check_form(command: &DataCommand) -> Result<(), ParseError> {
 pub(super) fn actions_of(mut command: DataCommand) -> Result<Vec<Action>, ParseError> {
     command.each_word(&mut |part, word| part.check(word))?;
     Ok(match command {
-        DataCommand::Put { key, value, ttl, .. } => vec![Action::Put {
-            key,
-            value,
-            ttl: ttl.map_or(Ok(Ttl::Never), |ttl| time_to_live(&ttl))?,
-        }],
+        DataCommand::Put {
+            key, value, ttl, lease, ..
+        } => vec![put_action(key, value, ttl, lease)?],
+        DataCommand::Lease {
+            command: LeaseCommand::Grant { ttl, id: Some(id), .. },
+        } => vec![Action::grant(id, lease_ttl(&ttl)?)],
+        DataCommand::Lease {
+            command: LeaseCommand::KeepAlive { id, .. },
+        } => vec![Action::keep_alive(id)],
+        DataCommand::Lease {
+            command: LeaseCommand::Revoke { id },
+        } => vec![Action::revoke(id)],
+        DataCommand::Lease {
+            command: LeaseCommand::Attach { id, key },
+        } => vec![Action::attach(key, id)],
         DataCommand::Get { key, more, .. } => {
             let keys = [key].into_iter().chain(more);
             keys.map(|key| Action::Get { key }).collect()
@@ -252,9 +283,24 @@ pub(super) fn actions_of(mut command: DataCommand) -> Result<Vec<Action>, ParseE
         DataCommand::List { .. }
         | DataCommand::Cas { .. }
         | DataCommand::Ttl { .. }
+        | DataCommand::Lease { .. }
         | DataCommand::Watch { .. }
         | DataCommand::Txn { .. }
         | DataCommand::Settle { .. }
         | DataCommand::FinishUpgrade => return check_form(&command).map(|()| Vec::new()),
+    })
+}
+
+/// The action of a `put` with these flags. Clap allows only one of them.
+pub(super) fn put_action(
+    key: Bytes,
+    value: Bytes,
+    ttl: Option<Bytes>,
+    lease: Option<Bytes>,
+) -> Result<Action, ParseError> {
+    Ok(match (ttl, lease) {
+        (_, Some(lease)) => Action::put_with_lease(key, value, lease),
+        (Some(ttl), None) => Action::put_with_ttl(key, value, time_to_live(&ttl)?),
+        (None, None) => Action::put(key, value),
     })
 }

@@ -20,6 +20,7 @@ pub enum Verb {
     Incr,
     Expire,
     Ttl,
+    Lease,
     Watch,
     Txn,
     Settle,
@@ -55,7 +56,7 @@ impl Verb {
     pub fn is_write(self) -> bool {
         match self {
             Verb::Put | Verb::Del | Verb::Cas | Verb::Incr | Verb::Expire | Verb::Txn => true,
-            Verb::Settle | Verb::FinishUpgrade => true,
+            Verb::Lease | Verb::Settle | Verb::FinishUpgrade => true,
             Verb::Get | Verb::List | Verb::Ttl | Verb::Watch => false,
         }
     }
@@ -63,7 +64,7 @@ impl Verb {
     /// Whether a transaction can contain the command.
     pub fn is_action(self) -> bool {
         match self {
-            Verb::Put | Verb::Get | Verb::Del | Verb::Incr | Verb::Expire => true,
+            Verb::Put | Verb::Get | Verb::Del | Verb::Incr | Verb::Expire | Verb::Lease => true,
             Verb::List | Verb::Cas | Verb::Ttl | Verb::Watch | Verb::Txn | Verb::Settle | Verb::FinishUpgrade => false,
         }
     }
@@ -77,7 +78,7 @@ impl Verb {
     pub fn help(self) -> (&'static str, &'static str) {
         match self {
             Verb::Put => (
-                "put KEY VALUE [--if-absent] [--prev] [--ttl TIME]",
+                "put KEY VALUE [--if-absent] [--prev] [--ttl TIME|--lease ID]",
                 "set a key, through consensus",
             ),
             Verb::Get => (
@@ -90,12 +91,16 @@ impl Verb {
             ),
             Verb::Del => ("del KEY… [--prev]", "delete keys"),
             Verb::Cas => (
-                "cas KEY (--old VALUE|--version N) NEW [--prev] [--ttl TIME]",
+                "cas KEY (--old VALUE|--version N) NEW [--prev] [--ttl TIME|--lease ID]",
                 "set a key if it has the expected value or version",
             ),
             Verb::Incr => ("incr KEY [N]", "add to an integer"),
             Verb::Expire => ("expire KEY TIME", "set a key's TTL; never: remove the TTL"),
             Verb::Ttl => ("ttl KEY", "show a key's remaining TTL"),
+            Verb::Lease => (
+                "lease grant TTL|keep-alive ID|revoke ID|attach ID KEY|show ID|keys ID|list [PREFIX]",
+                "one TTL for many keys, which end together",
+            ),
             Verb::Watch => (
                 "watch (KEY|--prefix PREFIX) [--from REV]",
                 "stream changes as this node applies them, until another line arrives",

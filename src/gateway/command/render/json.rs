@@ -3,12 +3,12 @@
 //! Bytes in UTF-8 are a string under their name. Any others are in base64, and their name ends in `_base64`.
 
 use super::super::outcome::AnswerKind;
-use super::super::reply::{Reply, Shape};
+use super::super::reply::{LeaseReply, Reply, Shape};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
 use synod_proto::kv::query::Entry;
-use synod_proto::kv::{ActionAnswer, Answer, Done, KeyChange, Page, Previous, Versioned};
+use synod_proto::kv::{ActionAnswer, Answer, Done, KeyChange, LeaseInfo, Page, Previous, Versioned};
 use synod_proto::wire::Served;
 use synod_proto::wire::nodes::NodeRecord;
 
@@ -29,10 +29,11 @@ pub fn reply_json(reply: &Reply) -> Value {
     object.insert("outcome".into(), "done".into());
     object.insert("answer".into(), reply.kind().name().into());
     match (&reply.shape, answer) {
-        (Shape::Sum(answer), _) => put_action(&mut object, answer),
+        (Shape::Action(answer), _) => put_action(&mut object, answer),
         (Shape::Ttl(ttl_ms), _) => {
             object.insert("ttl_ms".into(), json!(ttl_ms));
         }
+        (Shape::Lease(reply), _) => put_lease_reply(&mut object, reply),
         (Shape::Keys, Answer::Page(page)) => put_page(&mut object, page, false),
         (Shape::Plain | Shape::Keys | Shape::Removed, answer) => put_answer(&mut object, answer),
     }
@@ -162,6 +163,34 @@ fn put_answer(object: &mut Map<String, Value>, answer: &Answer) {
             object.insert("protocol".into(), (*version).into());
         }
     }
+}
+
+fn put_lease_reply(object: &mut Map<String, Value>, reply: &LeaseReply) {
+    match reply {
+        LeaseReply::Granted(id) => put_bytes(object, "id", id),
+        LeaseReply::Renewed(ttl_ms) => put_ttl(object, Some(*ttl_ms)),
+        LeaseReply::Revoked(keys) => {
+            object.insert("key_count".into(), (*keys).into());
+        }
+        LeaseReply::Found(lease) => object.extend(lease_json(lease)),
+        LeaseReply::Page(leases, next) => {
+            object.insert("leases".into(), leases.iter().map(lease_json).collect());
+            object.insert("count".into(), leases.len().into());
+            if let Some(next) = next {
+                put_bytes(object, "next", next);
+            }
+        }
+    }
+}
+
+/// The fields of a lease.
+pub fn lease_json(lease: &LeaseInfo) -> Map<String, Value> {
+    let mut object = Map::new();
+    put_bytes(&mut object, "id", &lease.id);
+    object.insert("ttl_ms".into(), lease.ttl_ms.into());
+    object.insert("remaining_ms".into(), lease.remaining_ms.into());
+    object.insert("key_count".into(), lease.keys.into());
+    object
 }
 
 /// One key of a page, with its value unless that was left out.

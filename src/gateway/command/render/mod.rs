@@ -7,12 +7,12 @@ mod json;
 
 pub use super::outcome::is_no;
 pub use super::quote::{field, quote};
-pub use json::{action_json, change_json, entry_json, json, put_bytes, reply_json};
+pub use json::{action_json, change_json, entry_json, json, lease_json, put_bytes, reply_json};
 
 use super::outcome::AnswerKind;
-use super::reply::{Reply, Shape};
+use super::reply::{LeaseReply, Reply, Shape};
 use synod_proto::kv::query::Entry;
-use synod_proto::kv::{ActionAnswer, Answer, Done, KeyChange, Page, Previous, TxnAnswer, Versioned};
+use synod_proto::kv::{ActionAnswer, Answer, Done, KeyChange, LeaseInfo, Page, Previous, TxnAnswer, Versioned};
 use synod_proto::wire::Served;
 use synod_proto::wire::nodes::NodeList;
 
@@ -27,9 +27,10 @@ pub fn reply_lines(reply: &Reply) -> Vec<String> {
         return lines(&reply.served);
     };
     let mut lines = match (&reply.shape, answer) {
-        (Shape::Sum(answer), _) => vec![action_line(answer)],
+        (Shape::Action(answer), _) => vec![action_line(answer)],
         (Shape::Ttl(None), _) => vec!["ttl_ms none".into()],
         (Shape::Ttl(Some(ttl_ms)), _) => vec![format!("ttl_ms {ttl_ms}")],
+        (Shape::Lease(reply), _) => lease_lines(reply),
         (Shape::Keys, Answer::Page(page)) => page_lines(page, false),
         (Shape::Plain | Shape::Keys | Shape::Removed, answer) => answer_lines(answer),
     };
@@ -146,6 +147,35 @@ fn answer_lines(answer: &Answer) -> Vec<String> {
         Answer::ReplyLost => vec!["reply lost".into()],
         Answer::Elements(page) => vec![format!("elements {}", page.elements.len())],
         Answer::Version(version) => vec![format!("protocol {version}")],
+    }
+}
+
+fn lease_lines(reply: &LeaseReply) -> Vec<String> {
+    match reply {
+        LeaseReply::Granted(id) => vec![format!("id {}", quote(id))],
+        LeaseReply::Renewed(ttl_ms) => vec![format!("ttl_ms {ttl_ms}")],
+        LeaseReply::Revoked(keys) => vec![format!("key_count {keys}")],
+        LeaseReply::Found(lease) => vec![
+            format!("id {}", quote(&lease.id)),
+            format!("ttl_ms {}", lease.ttl_ms),
+            format!("remaining_ms {}", lease.remaining_ms),
+            format!("key_count {}", lease.keys),
+        ],
+        LeaseReply::Page(leases, next) => {
+            let row = |lease: &LeaseInfo| {
+                let LeaseInfo {
+                    ttl_ms,
+                    remaining_ms,
+                    keys,
+                    ..
+                } = lease;
+                let id = quote(&lease.id);
+                format!("lease {id} ttl_ms={ttl_ms} remaining_ms={remaining_ms} key_count={keys}")
+            };
+            let count = [format!("count {}", leases.len())];
+            let next = next.iter().map(|next| format!("next {}", quote(next)));
+            leases.iter().map(row).chain(count).chain(next).collect()
+        }
     }
 }
 

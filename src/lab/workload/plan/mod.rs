@@ -32,7 +32,7 @@ use super::script::program::{CommandTemplate, MAIN, Program, Step};
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
-use synod_gateway::command::DataCommand;
+use synod_gateway::command::{DataCommand, Form};
 use synod_paxos::time::Time;
 use synod_proto::wire::RequestOp;
 use timers::Timers;
@@ -390,7 +390,11 @@ impl Plan {
     /// The request of a command. The worker notes how to read its answer.
     fn request(&mut self, program: &Program, id: usize, command: DataCommand) -> Result<RequestOp, Stop> {
         match command.into_request() {
-            Ok((op, form)) => {
+            Ok((op, mut form)) => {
+                // The script gets the id without the run's prefix, which every command adds again.
+                if let Form::Grant { id } = &mut form {
+                    *id = id.slice(self.generators.run.len()..);
+                }
                 self.workers[id].form = form;
                 Ok(op)
             }
@@ -421,6 +425,7 @@ impl Plan {
             if_absent: false,
             prev: false,
             ttl: None,
+            lease: None,
         };
         let client = worker.client;
         let op = self.request(program, id, command)?;

@@ -8,7 +8,7 @@ use crate::workload::script::template::{Part, Template};
 use bytes::Bytes;
 use std::str::FromStr;
 use synod_client::Cause;
-use synod_gateway::command::{DataCommand, Form, Part as Role, Reply, render};
+use synod_gateway::command::{DataCommand, Form, LeaseCommand, Part as Role, Reply, render};
 use synod_paxos::time::Time;
 use synod_proto::wire::Served;
 
@@ -325,13 +325,19 @@ impl Worker {
         let expects_absent = self.expects_absent(template);
         let mut command = match &template.pattern {
             DataCommand::Cas {
-                key, new, prev, ttl, ..
+                key,
+                new,
+                prev,
+                ttl,
+                lease,
+                ..
             } if expects_absent => DataCommand::Put {
                 key: key.clone(),
                 value: new.clone(),
                 if_absent: true,
                 prev: *prev,
                 ttl: ttl.clone(),
+                lease: lease.clone(),
             },
             pattern => pattern.clone(),
         };
@@ -341,19 +347,23 @@ impl Worker {
             let (_, template) = words.next().ok_or("a word is missing")?;
             let rendered = self.render(generators, program, template)?;
             *word = match role {
-                Role::Key | Role::Bound => generators.with_run_prefix(rendered),
+                Role::Key | Role::Bound | Role::Lease => generators.with_run_prefix(rendered),
                 Role::Value | Role::Number | Role::Time => rendered,
             };
             Ok::<(), String>(())
         })?;
         let run = || Bytes::from(generators.run.clone());
         match &mut command {
-            DataCommand::List { prefix, .. } if prefix.as_ref().is_none_or(Bytes::is_empty) => *prefix = Some(run()),
+            DataCommand::List { prefix, .. }
+            | DataCommand::Lease {
+                command: LeaseCommand::List { prefix, .. } | LeaseCommand::Grant { prefix, id: None, .. },
+            } if prefix.as_ref().is_none_or(Bytes::is_empty) => *prefix = Some(run()),
             DataCommand::Watch {
                 prefix: Some(prefix), ..
             } if prefix.is_empty() => *prefix = run(),
             _ => {}
         }
+        command.name_lease(|| self.rng.u64(..));
         Ok(command)
     }
 

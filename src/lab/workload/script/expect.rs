@@ -16,7 +16,7 @@ pub(crate) const CLASSES: [&str; 3] = ["done", "not_done", "unknown"];
 pub(crate) fn is_measured(verb: Verb) -> bool {
     match verb {
         Verb::Get | Verb::Put | Verb::Del | Verb::Cas | Verb::List | Verb::Incr | Verb::Expire | Verb::Ttl => true,
-        Verb::Txn | Verb::FinishUpgrade => true,
+        Verb::Lease | Verb::Txn | Verb::FinishUpgrade => true,
         Verb::Watch | Verb::Settle => false,
     }
 }
@@ -27,6 +27,7 @@ fn is_expectable(kind: AnswerKind) -> bool {
     match kind {
         Found | Written | Exists | NotFound | CasFailed | Page | Txn | NotHeld | Version => true,
         Number | Failed | NotANumber | Overflow => true,
+        Granted | Renewed | Revoked | NoLease | LeaseExists | LeaseFull => true,
         Opened | Closed | Never | Status | NotReady | Nodes | Changes | Compacted | Unwatched => false,
         Done | Length | NotADecimal | TooLarge => false,
     }
