@@ -308,6 +308,13 @@ impl<'a> Joiner<'a> {
                 view.nodes.insert(report.node, progress);
             }
         }
+        // A node has no times for what it applied before its restart, or received in a snapshot.
+        for report in self.reports {
+            let applied = Slot(report.status["applied"].as_u64().unwrap_or_default());
+            for (_, view) in slots.range_mut(..=applied) {
+                view.nodes.insert(report.node, Progress::Applied);
+            }
+        }
         slots.into_values().collect()
     }
 }

@@ -1,7 +1,7 @@
 //! Joins the reports of a real cluster of three nodes.
 
 use super::event::{Event, What};
-use super::joined::{Delivery, Message, Stage};
+use super::joined::{Delivery, Message, Progress, Stage};
 use super::report::Request;
 use super::{Report, Trace};
 use serde_json::{Value, json};
@@ -166,6 +166,17 @@ fn messages_of_a_leader_that_is_cut_off_are_lost() {
         Some(NodeId(3)),
         "the new leader filled it"
     );
+}
+
+#[test]
+fn a_restarted_node_has_the_slots_that_it_applied_before() {
+    let mut reports = reports();
+    reports[1].slots.clear();
+    reports[1].status["applied"] = 2.into();
+    let trace = Trace::join(&reports, NodeId(1));
+    let states = trace.slots.iter().map(|view| view.nodes.get(&NodeId(2)).copied());
+    let applied = Some(Progress::Applied);
+    assert_eq!(states.take(3).collect::<Vec<_>>(), [applied, applied, None]);
 }
 
 #[test]
