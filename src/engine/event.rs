@@ -3,7 +3,7 @@
 use crate::machine::Note;
 use std::fmt;
 use std::time::Duration;
-use synod_paxos::{Ballot, NodeId, Slot};
+use synod_paxos::{Ballot, Message, NodeId, Slot};
 use synod_proto::wire::Frame;
 
 /// A protocol event on this node.
@@ -68,6 +68,45 @@ pub struct FrameSummary {
     pub place: Option<Place>,
     /// How long an injected fault holds the frame back on this node.
     pub delayed: Duration,
+    pub gist: Option<Gist>,
+}
+
+/// What a Paxos message says beyond its ballot and slots. An entry is named by its checksum, so no value is recorded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the names say it")]
+pub enum Gist {
+    /// ACCEPT.
+    Entry { checksum: u32 },
+    /// PREVOTE_ANSWER.
+    Answer { granted: bool },
+    /// NACK.
+    Refusal { promised: Ballot },
+    /// A PROMISE that reports no vote.
+    NoVotes,
+    /// A PROMISE that reports `count` votes. The other fields are those of the first.
+    Votes {
+        count: u32,
+        slot: Slot,
+        ballot: Ballot,
+        checksum: u32,
+    },
+}
+
+impl Gist {
+    fn of(message: &Message) -> Option<Gist> {
+        Some(match message {
+            Message::Accept { entry, .. } => Gist::Entry { checksum: entry.crc },
+            Message::PreVoteAnswer { granted, .. } => Gist::Answer { granted: *granted },
+            Message::Nack { promised, .. } => Gist::Refusal { promised: *promised },
+            Message::Promise(promise) => promise.accepted.first().map_or(Gist::NoVotes, |vote| Gist::Votes {
+                count: u32::try_from(promise.accepted.len()).unwrap_or(u32::MAX),
+                slot: vote.slot,
+                ballot: vote.ballot,
+                checksum: vote.entry.crc,
+            }),
+            _ => return None,
+        })
+    }
 }
 
 /// The place of a frame. TCP keeps the order and loses nothing, so the n-th frame that one node sends on a connection is
@@ -83,9 +122,9 @@ pub struct Place {
 impl FrameSummary {
     /// The summary of a frame. `request`: its request id.
     pub fn of(frame: &Frame, request: u64) -> FrameSummary {
-        let (ballot, slot, last_slot) = match frame {
-            Frame::Paxos(message) => (message.ballot(), message.slot(), message.last_slot()),
-            _ => (None, None, None),
+        let (ballot, slot, last_slot, gist) = match frame {
+            Frame::Paxos(message) => (message.ballot(), message.slot(), message.last_slot(), Gist::of(message)),
+            _ => (None, None, None, None),
         };
         FrameSummary {
             name: frame.name(),
@@ -95,6 +134,7 @@ impl FrameSummary {
             request,
             place: None,
             delayed: Duration::ZERO,
+            gist,
         }
     }
 }

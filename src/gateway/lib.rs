@@ -56,6 +56,7 @@
 //! | [`access`], `rights` | users, and the rights that each request needs |
 //! | [`redis`], [`command`], `local_client` | Redis commands; the commands that the debug port shares with the CLI; retries |
 //! | [`monitor`], `cluster`, [`trace`], [`faults`] | metrics and status; questions to other nodes, and their joined answers; injected faults |
+//! | [`page`] | the web UI |
 //! | [`config`], [`first_line`], [`text`] | the node's settings; clients on the wrong port; decoding and escaping |
 //!
 //! Not here: sockets, TLS and files (`synod-node`), the handshake of the binary port and everything about peers
@@ -71,6 +72,7 @@ pub mod faults;
 pub mod first_line;
 pub mod limits;
 pub mod monitor;
+pub mod page;
 pub mod redis;
 pub mod text;
 pub mod timers;

@@ -101,6 +101,7 @@ mod tests {
                 number,
             }),
             delayed_us: 0,
+            says: None,
         };
         let (out_us, in_us) = match node {
             1 => (age_us - round_trip_us, age_us),

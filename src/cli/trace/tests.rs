@@ -24,6 +24,7 @@ fn message(kind: &'static str, [from, to]: [u16; 2], slot: u64, sent_us: Micros)
         received_us: Some(sent_us + 150),
         state: Delivery::Ok,
         reason: None,
+        says: None,
     }
 }
 
@@ -46,7 +47,12 @@ fn trace() -> Trace {
         outcome: "done".into(),
         slot: Some(Slot(8)),
         forwarded_to: None,
-        steps: vec![step(1_100, 1, Stage::AcceptSent), step(1_250, 2, Stage::AcceptReceived)],
+        steps: vec![
+            step(1_100, 1, Stage::AcceptSent),
+            step(1_250, 2, Stage::AcceptReceived),
+            step(2_900, 1, Stage::Synced),
+            step(3_100, 2, Stage::Synced),
+        ],
     };
     let sync = |node, from_us, to_us| Sync {
         node: NodeId(node),
@@ -98,6 +104,14 @@ fn a_write_is_drawn_with_its_own_messages_in_80_columns() {
      2.400      ◀────────┤        │        │      done after 2.4 ms";
     assert_eq!(lines[1..].join("\n"), expected);
     assert!(select::of_key(&trace(), b"other").is_none());
+}
+
+#[test]
+fn a_write_whose_syncs_are_forgotten_gets_none_of_a_later_write() {
+    let mut trace = trace();
+    trace.syncs.retain(|sync| sync.from_us > 4_000);
+    assert_eq!(trace.syncs.len(), 1);
+    assert_eq!(select::of_key(&trace, KEY).expect("the key is there").syncs, []);
 }
 
 #[test]

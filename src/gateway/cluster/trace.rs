@@ -15,7 +15,7 @@ use synod_paxos::NodeId;
 /// Newest requests of each node on the page.
 const PAGE_REQUESTS: usize = 100;
 /// Newest slots of each node on the page.
-const PAGE_SLOTS: usize = 200;
+pub(crate) const PAGE_SLOTS: usize = 200;
 
 /// The command with which a node asks all nodes for their reports. Each has at most `events` events. The page asks each
 /// second, and gets only the requests and slots that it draws.

@@ -8,6 +8,7 @@
 use super::json::{self, Form, Name, ReportError};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use synod_engine::event::Gist;
 pub use synod_engine::event::Place;
 use synod_paxos::{Ballot, NodeId, Slot};
 
@@ -72,6 +73,54 @@ pub struct Frame {
     pub place: Option<Place>,
     /// How long an injected fault held it back on this node, microseconds.
     pub delayed_us: u64,
+    /// `None`: its kind says nothing more, or the node is of an older build.
+    pub says: Option<Says>,
+}
+
+/// What a message says beyond its ballot and slots. Each kind has only some of the fields.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Says {
+    /// Of the entry in an ACCEPT, or of the first that a PROMISE reports.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub checksum: Option<u64>,
+    /// Whether a PREVOTE_ANSWER is a yes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub granted: Option<bool>,
+    /// The higher ballot in a NACK.
+    #[serde(skip_serializing_if = "Option::is_none", with = "Form")]
+    pub promised: Option<Ballot>,
+    /// How many votes a PROMISE reports.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reported: Option<u64>,
+    /// The slot of the first one.
+    #[serde(skip_serializing_if = "Option::is_none", with = "Form")]
+    pub reported_slot: Option<Slot>,
+    /// The ballot of the first one.
+    #[serde(skip_serializing_if = "Option::is_none", with = "Form")]
+    pub reported_ballot: Option<Ballot>,
+}
+
+impl From<Gist> for Says {
+    fn from(gist: Gist) -> Says {
+        let mut says = Says::default();
+        match gist {
+            Gist::Entry { checksum } => says.checksum = Some(checksum.into()),
+            Gist::Answer { granted } => says.granted = Some(granted),
+            Gist::Refusal { promised } => says.promised = Some(promised),
+            Gist::NoVotes => says.reported = Some(0),
+            Gist::Votes {
+                count,
+                slot,
+                ballot,
+                checksum,
+            } => {
+                (says.reported, says.checksum) = (Some(count.into()), Some(checksum.into()));
+                (says.reported_slot, says.reported_ballot) = (Some(slot), Some(ballot));
+            }
+        }
+        says
+    }
 }
 
 /// The fields that every event has, even one of a newer build.
@@ -109,6 +158,8 @@ struct Flat {
     frame: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     delayed_us: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    says: Option<Says>,
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<Name>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -238,6 +289,7 @@ impl From<Frame> for Flat {
             dialled_by: frame.place.map(|place| place.dialled_by),
             frame: frame.place.map(|place| place.number),
             delayed_us: Some(frame.delayed_us).filter(|delay| *delay != 0),
+            says: frame.says,
             ..Flat::default()
         }
     }
@@ -255,6 +307,7 @@ impl From<Flat> for Frame {
             request: flat.request.unwrap_or_default(),
             place: place.map(|(dialled_by, number)| Place { dialled_by, number }),
             delayed_us: flat.delayed_us.unwrap_or_default(),
+            says: flat.says,
         }
     }
 }

@@ -5,6 +5,7 @@
 //!
 //! Not here: how it is made (`join`).
 
+use super::event::Says;
 use super::json::{self, Form, Name};
 use super::report::Times;
 use serde::{Serialize, Serializer};
@@ -115,6 +116,9 @@ pub struct Message {
     pub state: Delivery,
     /// Why it was lost.
     pub reason: Option<Name>,
+    /// What it says beyond its ballot and slots.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub says: Option<Says>,
 }
 
 /// What became of a message.

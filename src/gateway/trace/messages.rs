@@ -192,6 +192,7 @@ fn message(from: NodeId, to: NodeId, frame: &Frame) -> Message {
         received_us: None,
         state: Delivery::Unmatched,
         reason: None,
+        says: frame.says,
     }
 }
 

@@ -83,6 +83,7 @@ fn run(seed: u64, max_drift: Micros, events_max: usize) -> Run {
                     number,
                 }),
                 delayed_us: 0,
+                says: None,
             };
             events[usize::from(from)].push((at_us, What::Sent(frame(receiver))));
             if !is_lost && arrived_us < RUN_US {

@@ -296,6 +296,7 @@ mod tests {
             received_us: None,
             state: Delivery::Unmatched,
             reason: None,
+            says: None,
         };
         for words in WORDS {
             for text in [words.meaning(&message), words.safety(&message)] {

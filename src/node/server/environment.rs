@@ -33,7 +33,7 @@ pub(super) struct Delayed {
 #[derive(Debug)]
 enum Held {
     In(Box<TurnInput>),
-    Out(HeldFrame),
+    Out(Box<HeldFrame>),
 }
 
 /// An encoded frame for a peer.
@@ -112,7 +112,7 @@ impl Environment<File> for Server {
                     },
                     pieces: self.encode_once(request_id, frame),
                 };
-                self.delayed.hold(now + span, Held::Out(held));
+                self.delayed.hold(now + span, Held::Out(Box::new(held)));
             }
             Delivery::Pass => self.push_or_hold((number, to), request_id, frame, summary),
         }

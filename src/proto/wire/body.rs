@@ -195,18 +195,24 @@ pub fn commands(entry: &Entry) -> Result<Vec<Command>, DecodeError> {
 
 /// The number of commands of an entry, without reading them.
 pub fn command_count(entry: &Entry) -> u32 {
+    count_and_commands(entry).map_or(0, BigEndian::read_u32)
+}
+
+/// The commands of an entry, decoded one at a time, for a reader that wants only a few. Ends at one that is damaged.
+pub fn first_commands(entry: &Entry) -> impl Iterator<Item = Command<&[u8]>> {
+    let mut from = Reader::copying(count_and_commands(entry).map_or(&[], |bytes| &bytes[4..]));
+    std::iter::from_fn(move || command::take_command(&mut from).ok())
+}
+
+/// The body of a batch from its count on, which takes four bytes.
+fn count_and_commands(entry: &Entry) -> Option<&[u8]> {
     let unix_time = match entry.body.get(1) {
         Some(&FORMAT_WITH_TIME) => UNIX_TIME_BYTES,
         Some(&FORMAT_WITH_BALLOT) => ORIGIN_BYTES,
         _ => 0,
     };
-    let count = entry
-        .body
-        .get(BODY_HEAD_BYTES + unix_time..BATCH_HEAD_BYTES + unix_time);
-    match (entry.kind, count) {
-        (EntryKind::Batch, Some(count)) => BigEndian::read_u32(count),
-        _ => 0,
-    }
+    let is_batch = entry.kind == EntryKind::Batch && entry.body.len() >= BATCH_HEAD_BYTES + unix_time;
+    is_batch.then(|| &entry.body[BODY_HEAD_BYTES + unix_time..])
 }
 
 /// The content of an entry. With borrowed byte strings for applying it, since the store copies what it keeps.

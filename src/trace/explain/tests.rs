@@ -103,6 +103,7 @@ fn a_vote_that_waits_behind_a_blocking_sync_counts_as_disk_time() {
         received_us: Some(200_000),
         state: Delivery::Ok,
         reason: None,
+        says: None,
     }];
     assert_eq!(explain(&trace, None)[2], "ACCEPTED took 400 ms from node 2 to node 1.");
 }
@@ -158,6 +159,7 @@ fn what_happened_meanwhile_is_told() {
         text: "follower of n1, ballot=1.1".into(),
     }];
     trace.messages = vec![Message {
+        says: None,
         from: NodeId(1),
         to: NodeId(3),
         kind: "ACCEPT".into(),

@@ -62,6 +62,7 @@ mod tests {
                 number: 9,
             }),
             delayed: Duration::ZERO,
+            gist: None,
         };
         event_log.push(Time::from_millis(3), Event::Sent(NodeId(2), summary));
         let synced = Event::Synced {

@@ -1,8 +1,7 @@
 //! HTTP for probes, scrapers and the web UI: one request on each connection, and one response.
 //!
-//! * [`request`]: from the bytes of a request to those of its response, with the rules for browsers. `page`: the web UI.
+//! * [`request`]: from the bytes of a request to those of its response, with the rules for browsers.
 
-mod page;
 pub mod request;
 
 use super::debug;
@@ -11,7 +10,7 @@ use crate::budget::Pressure;
 use crate::client::{Client, Limits};
 use crate::cluster::TOO_MANY_QUESTIONS;
 use crate::cluster::collector::{Answer, Purpose};
-use crate::cluster::trace::{TraceForm, split_reply};
+use crate::cluster::trace::{PAGE_SLOTS, TraceForm, split_reply};
 use crate::command::parse_node;
 use crate::config::{Config, split_port};
 use crate::context::Context;
@@ -19,6 +18,7 @@ use crate::host::Node;
 use crate::limits::{HTTP_TIMEOUT, PAGE_COMMAND_TIMEOUT, SMALL_READ_BYTES};
 use crate::monitor::metrics::prometheus::{self, Observation};
 use crate::monitor::readiness::Readiness;
+use crate::page;
 use crate::session::{Session, Step};
 use crate::trace::words;
 use bytes::Bytes;
@@ -177,7 +177,7 @@ impl HttpSession {
     fn answer(&self, context: &mut Context<'_>, node: &Node<'_>, request: &HttpRequest) -> Option<Response> {
         let is_asked = match request.page {
             Page::Index if self.is_public => return Some(index(&context.shared.config)),
-            Page::Index => return Some(Response::html(page::HTML, page::security_policy())),
+            Page::Index => return Some(Response::html(&page::LIVE.html, page::LIVE.security_policy.clone())),
             Page::Live | Page::Ready | Page::Metrics => return Some(observe(context, node, request.page)),
             Page::Trace { events } => context.ask_for_reports(node, events, true),
             Page::Command => match parse_command(context, node, &request.body) {
@@ -219,8 +219,8 @@ fn parse_command(context: &Context<'_>, node: &Node<'_>, body: &[u8]) -> Result<
     Ok((id, [b"json", command].concat()))
 }
 
-/// What the web UI needs besides the trace: the addresses of the other nodes' UIs, what each kind of message means, and
-/// whether this node allows faults.
+/// What the web UI needs besides the trace: the addresses of the other nodes' UIs, what each kind of message means,
+/// whether this node allows faults, and what the entries hold. Values are shown only if the page could also read them.
 fn trace_form(context: &Context<'_>, node: &Node<'_>) -> TraceForm {
     let (config, members) = (&context.shared.config, node.machine.node_list(context.now).nodes);
     let own = members.iter().find(|member| member.node == config.node);
@@ -231,6 +231,10 @@ fn trace_form(context: &Context<'_>, node: &Node<'_>) -> TraceForm {
             ("cluster_name", config.cluster_name.as_str().into()),
             ("allow_faults", config.allow_faults.into()),
             ("words", words::to_json()),
+            (
+                "entries",
+                page::entries::newest(node.machine, PAGE_SLOTS, config.allow_faults),
+            ),
         ],
     }
 }

@@ -37,50 +37,42 @@ const answers = (rates) =>
 function showCluster() {
   const { trace } = seen;
   const leader = leaderOf(trace);
-  drawMap(trace, leader);
-  const list = byId("nodes");
-  const ids = trace.nodes.map((node) => node.id).join();
-  if ([...list.children].map((card) => card.dataset.node).join() !== ids) list.replaceChildren();
-  for (const node of trace.nodes) {
-    const card = list.querySelector(`[data-node="${node.id}"]`) ?? list.appendChild(newCard(node));
-    fillCard(card, node, node.id === leader);
-  }
+  const cards = trace.nodes.map((node) => cardOf(node, leader));
+  showCards(cards);
+  drawMap(trace, leader, cards);
 }
 
-function newCard(node) {
-  const fact = (name, label) => make("div", { "data-fact": name }, make("dt", {}, label), make("dd"));
-  const plot = (name, label) =>
-    make("div", { "data-plot": name }, make("dt", {}, label), draw("svg", { viewBox: "0 0 60 18", "aria-hidden": "true", preserveAspectRatio: "none" }, draw("path")), make("dd"));
-  return make("li", { "data-node": node.id },
-    make("h3", {}, make("a", {}, `Node ${node.id}`), make("span", { class: "role" })),
-    make("p", { class: "problem" }),
-    make("dl", { class: "facts" }, fact("ballot", "ballot"), fact("promised", "promised"), fact("applied", "applied slot")),
-    make("dl", { class: "plots" }, plot("requests", "requests"), plot("latency", "latency"), plot("sync", "disk sync")));
-}
-
-function fillCard(card, node, isLeader) {
+function cardOf(node, leader) {
   const { status } = node;
-  const role = node.up ? (isLeader ? "leader" : (status.role ?? "")) : "no answer";
-  const faults = (status?.faults ?? []).map((fault) => (typeof fault === "string" ? fault : JSON.stringify(fault)));
-  card.className = `${node.up ? role : "down"}${faults.length > 0 ? " faulty" : ""}`;
-  say(card.querySelector(".role"), role);
-  say(card.querySelector(".problem"), node.up ? faults.join("; ") : (node.problem ?? ""));
-  const link = pageOf(node);
-  const name = card.querySelector("h3 a");
-  if (link && node.id !== seen.trace.viewpoint) name.href = link;
-  else name.removeAttribute("href");
-  const facts = { ballot: status?.ballot, promised: status?.promised ?? "–", applied: status?.applied };
-  for (const [fact, value] of Object.entries(facts)) say(card.querySelector(`[data-fact=${fact}] dd`), String(value ?? "–"));
   const known = samples.get(node.id);
   const rate = known.requests.at(-1);
-  showPlot(card, "requests", known.requests, rate === null ? "–" : `${rate < 10 ? rate.toFixed(rate > 0 ? 1 : 0) : Math.round(rate)}/s`);
-  showPlot(card, "latency", known.latency, duration(node.latency_us?.p50));
-  showPlot(card, "sync", known.sync, duration(node.sync_us?.p50));
+  const faults = (status?.faults ?? []).map((fault) => (typeof fault === "string" ? fault : JSON.stringify(fault)));
+  return {
+    id: node.id,
+    ...roleOf(node, leader),
+    href: node.id === seen.trace.viewpoint ? null : pageOf(node),
+    problem: node.up ? faults.join("; ") : node.problem,
+    facts: [["promised", status?.promised], ["applied slot", status?.applied]],
+    children: [make("dl", { class: "plots" },
+      plot("requests", known.requests, rate === null ? "–" : `${rate < 10 ? rate.toFixed(rate > 0 ? 1 : 0) : Math.round(rate)}/s`),
+      plot("latency", known.latency, duration(node.latency_us?.p50)),
+      plot("sync", known.sync, duration(node.sync_us?.p50)))],
+  };
 }
 
-function showPlot(card, name, values, text) {
-  const plot = card.querySelector(`[data-plot=${name}]`);
-  say(plot.querySelector("dd"), text);
+/** The tone marks a node that suffers from a fault, not the one at which the fault was injected. */
+function roleOf({ id, up, status }, leader) {
+  const warn = (role) => ({ role, tone: "warning" });
+  if (!up) return { role: "no answer", tone: "down" };
+  if (status.disk_stalled) return warn("disk stalled");
+  if (status.acceptor_up === false) return warn("not voting");
+  if (id === leader) return { role: "leader", tone: "leader" };
+  if (status.role === "leader") return warn("old leader");
+  if (status.has_quorum || status.role === "removed") return { role: status.role };
+  return warn(leader !== null ? "cut off" : status.role === "follower" ? "no leader" : status.role);
+}
+
+function plot(label, values, text) {
   const highest = Math.max(1e-9, ...values);
   const from = SAMPLES_MAX - values.length;
   let path = "";
@@ -88,7 +80,8 @@ function showPlot(card, name, values, text) {
     const isNew = place === 0 || values[place - 1] === null;
     if (value !== null) path += `${isNew ? "M" : "L"}${from + place} ${(17 - (15 * value) / highest).toFixed(1)}`;
   });
-  plot.querySelector("path").setAttribute("d", path);
+  const line = draw("svg", { viewBox: "0 0 60 18", "aria-hidden": "true", preserveAspectRatio: "none" }, draw("path", { d: path }));
+  return make("div", {}, make("dt", {}, label), line, make("dd", {}, text));
 }
 
 /** The address of the page of a node, if the trace names it. */
@@ -100,28 +93,27 @@ function pageOf(node) {
 let mapPlaces = new Map();
 
 /** The nodes in a circle, and a line for each direction of each link. */
-function drawMap(trace, leader) {
+function drawMap(trace, leader, cards) {
   const count = trace.nodes.length;
   mapPlaces = new Map(trace.nodes.map((node, place) => {
     const angle = ((place + (count === 2 ? 0.25 : 0)) / count) * 2 * Math.PI - Math.PI / 2;
-    return [node.id, { x: 160 + 118 * Math.cos(angle), y: (count === 3 ? 142 : 126) + 92 * Math.sin(angle) }];
+    return [node.id, { x: 160 + 118 * Math.cos(angle), y: (count === 3 ? 124 : 110) + 78 * Math.sin(angle) }];
   }));
   const places = mapPlaces;
   const shapes = [];
   for (const node of trace.nodes) {
     for (const link of node.links ?? []) shapes.push(...drawLink(node, link, places));
   }
-  for (const node of trace.nodes) {
-    const { x, y } = places.get(node.id);
-    const state = node.up ? (node.id === leader ? "leader" : "follower") : "down";
+  for (const { id, tone = "" } of cards) {
+    const { x, y } = places.get(id);
     shapes.push(
-      draw("circle", { class: `place ${state}`, cx: x, cy: y, r: 21 }),
-      draw("text", { class: `place ${state}`, x, y: y + 6 }, String(node.id)),
+      draw("circle", { class: `place ${tone}`, cx: x, cy: y, r: 22 }),
+      draw("text", { class: `place ${tone}`, x, y: y + 8 }, String(id)),
     );
   }
   byId("map").replaceChildren(...shapes, byId("dots") ?? draw("g", { id: "dots" }));
   const status = trace.nodes.find((node) => node.id === leader)?.status;
-  say(byId("map-caption"), leader === null ? "No node leads." : `Node ${leader} leads at ballot ${status.ballot}.`);
+  say(byId("map-caption"), leader === null ? "No node leads." : `Node ${leader} leads at ballot ${status.ballot}`);
 }
 
 function drawLink(node, link, places) {
@@ -136,12 +128,7 @@ function drawLink(node, link, places) {
   const isLost = !link.up || isLossy(node.id, link.to);
   const title = `node ${node.id} to node ${link.to}: ${isLost ? "messages are lost" : `${duration(link.round_trip_us)} there and back`}`;
   const head = `M${x2 - dx * 7 + sideX * 1.1} ${y2 - dy * 7 + sideY * 1.1}L${x2} ${y2}`;
-  const shapes = [draw("path", { class: `link${isLost ? " lost" : ""}`, d: `M${x1} ${y1}L${x2} ${y2}${head}` }, draw("title", {}, title))];
-  if (node.id < link.to && link.round_trip_us !== null && places.size <= 3) {
-    const [x, y] = [(a.x + b.x) / 2 - sideX * 4.5, (a.y + b.y) / 2 - sideY * 4.5 + 3];
-    shapes.push(draw("text", { class: "trip", x, y }, duration(link.round_trip_us)));
-  }
-  return shapes;
+  return [draw("path", { class: `link${isLost ? " lost" : ""}`, d: `M${x1} ${y1}L${x2} ${y2}${head}` }, draw("title", {}, title))];
 }
 
 /** Whether a message from one node to another was lost within the last second. */

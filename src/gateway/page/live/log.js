@@ -82,17 +82,35 @@ let lastSlots = new Map();
 const isHole = (slot, node) => slot.slot < lastSlots.get(node);
 
 const ENTRIES = {
-  data: "It holds writes of clients.",
-  noop: "It holds a no-op: a new leader's barrier, the filler of a gap, or a step of log time, by which keys expire.",
+  data: "It holds the writes that reached the leader together.",
   config: "It holds the list of members.",
   version: "It holds the version of the protocol.",
 };
 
+/** A new leader fills the gaps between the slots that it rescues, and then adds its barrier. Later no-ops tell the time. */
+function purposeOfNoop({ slot, ballot }) {
+  const before = seen.slots.get(slot - 1);
+  const isGap = [...seen.slots.values()].some((later) => later.slot > slot && later.ballot === ballot && later.taken_over);
+  if (isGap) return "It holds a no-op, with which a new leader filled a gap.";
+  if (slot === 1 || before?.taken_over || (before && before.ballot !== ballot)) {
+    return "It holds a no-op: the barrier of a new leader, which serves clients once it has applied this slot.";
+  }
+  return before ? "It holds a no-op that advances log time, by which keys and client records expire." : "It holds a no-op.";
+}
+
 function showSlot({ slotView: slot, nodeId: node }) {
   Object.assign(cursor, { slot: slot.slot, node });
-  const takenOver = slot.taken_over ? " An older leader had begun it, and a new one proposed it again." : "";
-  const states = Object.entries(slot.nodes).map(([id, state]) => `node ${id} ${state}`).join(", ");
-  say(byId("slot-detail"), `Slot ${slot.slot}, ballot ${slot.ballot ?? "–"}. ${ENTRIES[slot.entry] ?? ""}${takenOver} ${states}.`);
+  const entry = slot.entry === "data" && entryAt(slot.slot);
+  const nodesIn = (state) => Object.keys(slot.nodes).filter((id) => slot.nodes[id] === state).map((id) => `n${id}`).join(" ");
+  const fields = [
+    ["ballot", slot.ballot ?? "–"], ...(entry ? [["writes", contentOf(entry)]] : []),
+    ...[...new Set(Object.values(slot.nodes))].map((state) => [state, nodesIn(state)]),
+  ];
+  choose(null);
+  byId("detail").replaceChildren(
+    make("h2", {}, `Slot ${slot.slot}`), fieldList(fields),
+    make("p", {}, slot.entry === "noop" ? purposeOfNoop(slot) : (ENTRIES[slot.entry] ?? ""),
+      slot.taken_over ? " An older leader had begun it, and a new one proposed it again." : ""));
 }
 
 function startLog() {

@@ -3,7 +3,6 @@
 // Times are microseconds on the clock of this page's node. What is older than SETTLED_US keeps its times, so that nothing
 // moves under the eyes of a reader.
 
-const SETTLED_US = 300_000;
 /** Two records of one event differ by less, after the clocks were aligned again. */
 const SAME_US = 2_000;
 const MESSAGES_MAX = 8_000;
@@ -22,7 +21,7 @@ forget();
 /** `at`: when the record was complete. `key`: what else identifies it. */
 const records = {
   messages: {
-    at: (message) => message.sent_us ?? message.received_us,
+    at: timeOfMessage,
     key: (message) => [message.from, message.to, message.kind, message.ballot, message.slot, message.request].join(),
   },
   syncs: { at: (sync) => sync.to_us, key: (sync) => [sync.node, sync.records].join() },
@@ -88,18 +87,10 @@ function join(old, fresh, cut, { at, key }) {
 function trim() {
   const excess = seen.messages.length - MESSAGES_MAX;
   if (excess > 0) {
-    const from = records.messages.at(seen.messages[excess + MESSAGES_MAX / 5]);
+    const from = timeOfMessage(seen.messages[excess + MESSAGES_MAX / 5]);
     for (const [name, { at }] of Object.entries(records)) seen[name] = seen[name].filter((record) => at(record) >= from);
     seen.gaps = seen.gaps.filter((gap) => gap.to_us >= from);
   }
   const newest = Math.max(0, ...seen.slots.keys());
   for (const slot of seen.slots.keys()) if (slot <= newest - SLOTS_MAX) seen.slots.delete(slot);
-}
-
-/** The time of day of a moment of the trace, with milliseconds. */
-function clock(us) {
-  const date = new Date(seen.startUnixMs + us / 1000);
-  const two = (number) => String(number).padStart(2, "0");
-  const time = [date.getHours(), date.getMinutes(), date.getSeconds()].map(two).join(":");
-  return `${time}.${String(date.getMilliseconds()).padStart(3, "0")}`;
 }

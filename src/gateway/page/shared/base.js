@@ -36,3 +36,38 @@ const shorten = (text, length) => (text.length > length ? `${text.slice(0, Math.
 const plural = (count, noun) => `${count} ${noun}${count === 1 ? "" : "s"}`;
 
 const isCalm = matchMedia("(prefers-reduced-motion: reduce)");
+
+/** A ballot is `round.node` in the first configuration, and `config:round.node` in later ones. */
+function isAbove(ballot, other) {
+  const numbers = (text) => ["1", ...String(text).split(/[:.]/)].slice(-3).map(Number);
+  const [own, others] = [numbers(ballot), numbers(other)];
+  const place = own.findIndex((number, at) => number !== others[at]);
+  return place >= 0 && own[place] > others[place];
+}
+
+/** The top bar: the name of the page, a line about its state, and `live`, `paused`, `gone` or `locked` for the light. */
+function showState(name, text, tone) {
+  say(byId("page-name"), name);
+  say(byId("state-text"), text);
+  document.body.dataset.state = tone;
+}
+
+/**
+ * Fills `box` with a button for each action `{ name, title, run, disabled, isPrimary }`. Buttons are reused, so that the
+ * keyboard focus survives an update.
+ */
+function showActions(box, actions = []) {
+  while (box.children.length > actions.length) box.lastChild.remove();
+  actions.forEach((action, at) => {
+    const button = box.children[at] ?? box.appendChild(make("button", { type: "button" }));
+    say(button, action.name);
+    const className = action.isPrimary ? "small primary" : "small";
+    Object.assign(button, { className, title: action.title ?? "", disabled: Boolean(action.disabled), onclick: () => action.run() });
+  });
+  return box;
+}
+
+for (const template of document.querySelectorAll("template[data-into]")) {
+  const { into } = template.dataset;
+  (into === "body" ? document.body : byId(into)).append(template.content);
+}

@@ -24,7 +24,7 @@ function play(items, top, bottom) {
   const took = (bottom - top) * MS_PER_PIXEL;
   const realUs = Math.max(...items.map((item) => item.to ?? item.from)) - Math.min(...items.map((item) => item.from));
   const slower = Math.max(1, Math.round((took * 1000) / Math.max(1, realUs)));
-  say(byId("replay"), slower > 1 ? `Replay: ${duration(realUs)}, ${slower.toLocaleString("en")} times slower` : "");
+  say(byId("replay"), slower > 1 ? `Replay, ${slower.toLocaleString("en")} × slower` : "");
   const shapes = items.map((item) => [item, shapeOf(item)]);
   const dots = byId("dots");
   dots.replaceChildren(...shapes.map(([, shape]) => shape));
@@ -35,6 +35,7 @@ function play(items, top, bottom) {
     for (const [item, shape] of shapes) move(item, shape, (y - item.y1) / Math.max(1, item.y2 - item.y1));
     if (y < bottom) return requestAnimationFrame(step);
     dots.replaceChildren();
+    say(byId("replay"), "");
     replay.isRunning = false;
   };
   requestAnimationFrame(step);
@@ -43,10 +44,10 @@ function play(items, top, bottom) {
 function shapeOf({ message, sync }) {
   if (sync) {
     const { x, y } = mapPlaces.get(sync.node);
-    return draw("circle", { class: "ring", cx: x, cy: y, r: 24, visibility: "hidden" });
+    return draw("circle", { class: "ring", cx: x, cy: y, r: 27, visibility: "hidden" });
   }
   const family = message.state === "lost" ? "lost" : familyOf(message.kind);
-  return draw("circle", { class: `dot ${family}`, r: 5, visibility: "hidden" });
+  return draw("circle", { class: `dot ${family}`, r: 8, visibility: "hidden" });
 }
 
 /** `part`: 0 when the item begins, 1 when it ends. */

@@ -1,0 +1,112 @@
+//! What the newest entries hold, as short texts for the arrows and slots of the live view.
+//!
+//! The node that serves the page reads its own copies. Reports name an entry only by its checksum, so no value passes
+//! through them to `synod trace` or into a bundle.
+
+use crate::command::render::field;
+use serde_json::{Value, json};
+use synod_engine::machine::Machine;
+use synod_paxos::{Entry, EntryKind, Slot};
+use synod_proto::kv::{Action, Effect, Op};
+use synod_proto::wire::body;
+
+/// Maximum number of writes that are described for one entry.
+const WRITES_MAX: usize = 3;
+/// Bytes of a key or value that are shown.
+const SHOWN_BYTES: usize = 48;
+
+/// The last `count` entries that the node has in memory. Without `shows_values`, writes name only their keys.
+pub(crate) fn newest(machine: &Machine, count: usize, shows_values: bool) -> Value {
+    let from = machine.last_slot().0.saturating_sub(count as u64) + 1;
+    let slots = machine.slots(Slot(from), count);
+    let rows = slots.iter().filter_map(|view| {
+        let entry = view.entry.as_ref()?;
+        Some(json!({
+            "slot": view.slot.0,
+            "checksum": entry.crc,
+            "commands": body::command_count(entry),
+            "writes": writes(entry, shows_values),
+        }))
+    });
+    rows.collect()
+}
+
+fn writes(entry: &Entry, shows_values: bool) -> Vec<String> {
+    let name = match entry.kind {
+        EntryKind::Batch => {
+            let commands = body::first_commands(entry).take(WRITES_MAX);
+            return commands.map(|command| describe(&command.op, shows_values)).collect();
+        }
+        EntryKind::Noop => "no-op",
+        EntryKind::Config => "members",
+        EntryKind::Version => "version",
+        EntryKind::Unknown(_) => "unknown",
+    };
+    vec![name.into()]
+}
+
+/// Such as `color=blue` or `del color`. Of a transaction or a program, the first key.
+fn describe(op: &Op<&[u8]>, shows_values: bool) -> String {
+    let put = |key: &[u8], value: &[u8]| match shows_values {
+        true => format!("{}={}", shown(key), shown(value)),
+        false => format!("put {}", shown(key)),
+    };
+    let other = |name: &str, key: &[u8]| format!("{name} {}", shown(key));
+    match op {
+        Op::Put { key, value, .. } => put(key, value),
+        Op::Cas { key, value, .. } if shows_values => format!("cas {}", put(key, value)),
+        Op::Cas { key, .. } => other("cas", key),
+        Op::Del { key, .. } => other("del", key),
+        Op::Txn(txn) => match (&txn.conditions[..], &txn.then[..]) {
+            ([], [Action::Put { key, value, .. }]) => put(key, value),
+            _ => txn
+                .actions()
+                .next()
+                .map_or("txn".into(), |action| other("txn", action.key())),
+        },
+        Op::Effects(effects) => match effects.iter().next() {
+            Some(Effect::Put { key, value, .. }) => put(key, value),
+            first => first
+                .and_then(|effect| effect.changed_key())
+                .map_or("redis".into(), |key| other("redis", key)),
+        },
+        _ => op.name().into(),
+    }
+}
+
+/// The beginning of a key or value, quoted if it is not printable.
+fn shown(bytes: &[u8]) -> String {
+    let text = |bytes| String::from_utf8_lossy(&field(bytes)).into_owned();
+    if bytes.len() <= SHOWN_BYTES {
+        return text(bytes);
+    }
+    let is_continuation = |at: &usize| bytes[*at] & 0xc0 == 0x80;
+    let end = (SHOWN_BYTES - 3..=SHOWN_BYTES).rfind(|at| !is_continuation(at));
+    format!("{}…", text(&bytes[..end.unwrap_or(SHOWN_BYTES)]))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn put<'a>(key: &'a [u8], value: &'a [u8]) -> Op<&'a [u8]> {
+        Op::Put {
+            key,
+            value,
+            if_absent: false,
+            want_previous: false,
+        }
+    }
+
+    #[test]
+    fn a_write_is_described_briefly_and_its_value_only_with_permission() {
+        assert_eq!(describe(&put(b"color", b"blue"), true), "color=blue");
+        assert_eq!(describe(&put(b"color", b"blue"), false), "put color");
+        assert_eq!(describe(&put(b"\xff", b"a\nb"), true), r#""\xff"="a\x0ab""#);
+        let long = format!("a{}", "é".repeat(100));
+        assert_eq!(
+            describe(&put(b"k", long.as_bytes()), true),
+            format!("k=a{}…", "é".repeat(23))
+        );
+    }
+}

@@ -1,0 +1,113 @@
+// Things to try, in the order of a tour: what to do, and what to watch for.
+
+const quote = (word) => `'${word.replaceAll("'", "'\\''")}'`;
+
+const put = (node, { key, value }) => [node, `put ${quote(key)} ${quote(value)}`];
+
+/**
+ * Each step has fields, buttons, and what to watch for: a sentence, and a test for the message or note that shows it.
+ * A button sends its `commands`, each `[node, command]`, together, and then those of `next`. Both, and the tests, get the
+ * values of the fields and the `leader` at the time of the click. `seconds`: how long its fault lasts. `follows`: the
+ * diagram follows its request.
+ */
+const TOUR = [
+  {
+    title: "Write a key",
+    about: "Ask this page's node. If another one leads, it forwards the write.",
+    fields: [{ name: "key", value: "color" }, { name: "value", value: "blue" }],
+    buttons: [
+      { name: "Write", follows: true, commands: (values) => [put(seen.trace.viewpoint, values)] },
+      { name: "Read", follows: true, commands: ({ key }) => [[seen.trace.viewpoint, `get ${quote(key)}`]] },
+    ],
+    watch: [
+      ["The leader sends ACCEPT to all others at once, and all disks sync at the same time.", ({ kind }) => kind === "ACCEPT"],
+      ["The answer leaves as soon as a majority has the entry on disk. Later votes change nothing.", ({ kind }) => kind === "ACCEPTED"],
+      [
+        "A read takes no slot and no sync: it only confirms that the leader still leads. Read turns on Heartbeats, which " +
+          "carry that confirmation.",
+      ],
+    ],
+  },
+  {
+    title: "Fail an acceptor",
+    about: "The part of a node that votes fails for 10 s, and forgets what it had in memory.",
+    fields: [{ name: "node", choose: (others) => others[0] }],
+    buttons: [{ name: "Fail it", seconds: 10, commands: ({ node }) => [[node, "fault acceptor down 10s"]] }, { name: "Write", isAside: true }],
+    watch: [
+      [
+        "Write meanwhile. The failed acceptor gets ACCEPT and does not vote. The others are a majority without it.",
+        ({ kind, to }, { node }) => kind === "ACCEPT" && to === Number(node),
+      ],
+      ["Then it reads its promises and votes back from the disk. Without them, it could vote twice."],
+      ["Fail more acceptors until no majority is left, and writes wait."],
+    ],
+  },
+  {
+    title: "Cut a link",
+    about: "For 10 s, all messages between the leader and another node are lost.",
+    fields: [{ name: "node", choose: (others) => others.at(-1) }],
+    buttons: [{ name: "Cut it", seconds: 10, commands: ({ node }) => [["leader", `fault drop ${node} 10s`]] }, { name: "Write", isAside: true }],
+    watch: [
+      ["Write meanwhile: the arrow breaks, and the node's log falls behind.", ({ kind, state }) => kind === "ACCEPT" && state === "lost"],
+      [
+        "The node misses its leader and asks the others with PREVOTE. They still hear the leader, and answer no.",
+        ({ says, to }, { node }) => says?.granted === false && to === Number(node),
+      ],
+      [
+        "At the end, it asks for the missing slots with FETCH, and catches up.",
+        ({ kind, from }, { node }) => kind === "FETCH" && from === Number(node),
+      ],
+    ],
+  },
+  {
+    title: "Stop the leader for 5 s",
+    about: "It neither reads nor answers, like a machine that hangs.",
+    buttons: [{ name: "Stop it", seconds: 5, commands: () => [["leader", "fault pause 5s"]] }],
+    caution: () => leaderOf(seen.trace) === seen.trace.viewpoint &&
+      "This page comes from the leader, so it stands still, too, and then shows what happened. To watch live, click another node's name.",
+    watch: [
+      ["When the heartbeats stop, a node asks with PREVOTE whether the others miss the leader, too.", ({ kind }) => kind === "PREVOTE"],
+      [
+        "Then it sends PREPARE with a higher ballot. A majority promises it, and the node leads. It serves clients once " +
+          "it has applied a no-op, its barrier.",
+        ({ kind }) => kind === "PREPARE",
+      ],
+      [
+        "The old leader wakes up and still believes that it leads. The higher ballot shows it that it does not.",
+        ({ text, node }, { leader }) => node === leader && text?.startsWith("steps down"),
+      ],
+    ],
+  },
+  {
+    title: "Rescue an accepted write",
+    about: "For 3 s, the leader can send but hears nothing. Then it gets a write.",
+    fields: [{ name: "key", value: "color" }, { name: "value", value: "green" }],
+    buttons: [{
+      name: "Lose the votes",
+      commands: ({ leader }) => seen.trace.nodes.filter(({ id }) => id !== leader).map(({ id }) => [leader, `fault drop ${id}:in 3s`]),
+      next: (values) => [put(values.leader, values)],
+    }],
+    watch: [
+      [
+        "The others accept the write, but their votes are lost. It is chosen, and no node knows that.",
+        ({ kind, state }) => kind === "ACCEPTED" && state === "lost",
+      ],
+      ["Another node runs for leader. The promises report the write, with its old ballot.", ({ says }) => says?.reported > 0],
+      [
+        "So the new leader must propose that same write in that slot, at its own ballot, before anything new. The client " +
+          "gets its answer, and the write ran once.",
+        ({ kind, slot, from }, { leader }) => kind === "ACCEPT" && from !== leader && seen.slots.get(slot)?.taken_over,
+      ],
+    ],
+  },
+  {
+    title: "Start a duel",
+    about: "For 3 s, two nodes want to lead and never wait for each other.",
+    buttons: [{ name: "Start it", seconds: 3, commands: () => seen.trace.nodes.slice(0, 2).map(({ id }) => [id, "fault duel 3s"]) }],
+    watch: [
+      ["Ballots climb. Each PREPARE takes back the promises that the other node has just got.", ({ kind }) => kind === "PREPARE"],
+      ["So its ACCEPT is answered by NACK. Nothing goes wrong, but little gets done.", ({ kind }) => kind === "NACK"],
+      ["Without the fault, a node that lost an election waits for a random time. That ends every duel."],
+    ],
+  },
+];

@@ -1,0 +1,141 @@
+// Runs the tour: sends the commands of a step, and points at what they caused.
+
+/** How long a result stays, unless it lasts as long as a fault. */
+const RESULT_SECONDS = 10;
+
+/** By step: when its button was pressed, and with which values. */
+const begun = new Map();
+/** The request of the last button, `{ key, afterUs }` until a trace shows it; then the `followed` request. */
+const wanted = { request: null, followed: null };
+
+/** Has a node carry out a command. Returns whether it did, and what to say about it. */
+async function order(node, command) {
+  try {
+    const response = await request("do", { method: "POST", headers: { "X-Synod": "page" }, body: `${node} ${command}` });
+    if (!response.ok) return { isDone: false, text: (await response.text()).trim() };
+    const { code, text, reply } = await response.json();
+    return code ? { isDone: false, text: `${code}: ${text}` } : { isDone: true, text: answerOf(reply ?? {}) };
+  } catch {
+    return { isDone: false, text: "The node did not answer." };
+  }
+}
+
+function answerOf(reply) {
+  if (reply.faults) return reply.faults.length > 0 ? "The fault has begun." : "There are no faults.";
+  if (reply.answer === "not_found") return "There is no such key.";
+  if (reply.answer === "found") return `The value is ${shorten(reply.value ?? `base64:${reply.value_base64}`, 200)}`;
+  return reply.slot ? `Written in slot ${reply.slot}.` : (reply.outcome ?? "Done.");
+}
+
+function startTour() {
+  byId("steps").replaceChildren(...TOUR.map(stepOf));
+  const clear = { commands: () => seen.trace.nodes.filter(({ up }) => up).map(({ id }) => [id, "fault clear"]) };
+  byId("clear").addEventListener("click", () => {
+    for (const output of byId("steps").querySelectorAll("output")) say(output, "");
+    carryOut(clear, {}, byId("clear").nextElementSibling);
+  });
+}
+
+function stepOf(step, number) {
+  const fields = (step.fields ?? []).map((field) => fieldOf(field, number));
+  const output = make("output");
+  const buttons = step.buttons.map((button, at) => make("button", { value: at, class: at === 0 ? "primary" : undefined }, button.name));
+  const onsubmit = (event) => {
+    event.preventDefault();
+    const button = step.buttons[event.submitter?.value ?? 0];
+    // A write beside a fault is that of the first step. It goes to the leader, since this node may be the one that fails.
+    if (button.isAside) return carryOut({ commands: (values) => [put("leader", values)] }, valuesOf(0), output);
+    const values = { ...valuesOf(number), leader: leaderOf(seen.trace) ?? "leader" };
+    begun.set(step, { afterUs: seen.untilUs, values });
+    byId("heartbeats").checked = button.name === "Read";
+    carryOut(button, values, output);
+  };
+  return make("li", {}, make("details", { name: "step", open: number === 0 },
+    make("summary", {}, step.title), make("p", {}, step.about), make("form", { onsubmit }, ...fields, ...buttons),
+    make("p", { class: "caution", hidden: true }), output, make("ul", { "aria-label": "Watch for" }, ...step.watch.map(watchedLine))));
+}
+
+const valuesOf = (number) => Object.fromEntries(TOUR[number].fields?.map(({ name }) => [name, byId(`field-${number}-${name}`).value]) ?? []);
+
+function fieldOf({ name, value }, number) {
+  const id = `field-${number}-${name}`;
+  const input = name === "node"
+    ? make("select", { id })
+    : make("input", { id, value, required: true, maxlength: 1000, autocomplete: "off", spellcheck: "false" });
+  return make("label", { for: id }, `${name} `, input);
+}
+
+function watchedLine([text]) {
+  const button = make("button", { type: "button", class: "show", hidden: true, "aria-label": `Show: ${text}` }, "Show");
+  button.addEventListener("click", () => {
+    showRecord(button.record);
+    byId("diagram").scrollIntoView({ block: "nearest" });
+  });
+  return make("li", {}, `${text} `, button);
+}
+
+/** What a reader should watch for can be shown as soon as it has happened. */
+function findWatched(step, item) {
+  const begin = begun.get(step);
+  if (!begin) return;
+  const fresh = [...seen.messages, ...seen.notes].filter((record) => (record.at_us ?? timeOfMessage(record)) > begin.afterUs);
+  step.watch.forEach(([, isIt], at) => {
+    const found = isIt ? fresh.filter((record) => isIt(record, begin.values)) : [];
+    const button = item.querySelectorAll(".show")[at];
+    button.record = found.find(({ state }) => state !== "unmatched") ?? found[0];
+    button.hidden = !button.record;
+  });
+}
+
+/** Nodes come and go, and so do leaders. A list that is in use stays as it is. */
+function showTour() {
+  const { trace } = seen;
+  const leader = leaderOf(trace);
+  const others = trace.nodes.map((node) => node.id).filter((id) => id !== leader);
+  [...byId("steps").children].forEach((item, number) => {
+    const step = TOUR[number];
+    const list = item.querySelector("select");
+    if (list && list !== document.activeElement && list.dataset.nodes !== `${leader}/${others}`) {
+      list.dataset.nodes = `${leader}/${others}`;
+      const chosen = step.fields[0].choose(others);
+      list.replaceChildren(...others.map((id) => make("option", { value: id, selected: id === chosen }, id)));
+    }
+    const caution = step.caution?.();
+    item.querySelector(".caution").hidden = !caution;
+    say(item.querySelector(".caution"), caution || "");
+    findWatched(step, item);
+  });
+  byId("no-faults").hidden = trace.allow_faults;
+  for (const control of byId("try").querySelectorAll("button:not(.show), input, select")) control.disabled = !trace.allow_faults;
+  followWanted();
+}
+
+/** Sends the commands of a button, and shows what came of them. */
+async function carryOut(button, values, output) {
+  const send = (commands) => Promise.all(commands.map(([node, command]) => order(node, command)));
+  clearTimeout(output.timer);
+  Object.assign(output, { className: "", textContent: "…" });
+  showNewest();
+  wanted.request = button.follows ? { key: values.key, afterUs: seen.untilUs } : null;
+  let results = await send(button.commands(values));
+  if (button.next && results.every((result) => result.isDone)) results = await send(button.next(values));
+  const failed = results.find((result) => !result.isDone);
+  Object.assign(output, { className: failed ? "failed" : "done", textContent: (failed ?? results[0])?.text ?? "" });
+  output.timer = setTimeout(() => say(output, ""), 1_000 * ((!failed && button.seconds) || RESULT_SECONDS));
+  refresh();
+}
+
+/** The diagram stays at the request of a button until an election begins, unless the reader has selected something else. */
+function followWanted() {
+  const { request: sent, followed } = wanted;
+  const found = sent && seen.requests.findLast(({ key, at_us: at }) => key === sent.key && at > sent.afterUs);
+  if (found) {
+    Object.assign(wanted, { request: null, followed: found });
+    showRecord(found);
+  } else if (followed && chosenRecord() === followed) {
+    const isElection = (message) => familyOf(message.kind) === "election" && timeOfMessage(message) > followed.at_us + followed.took_us;
+    if (seen.messages.some(isElection)) showNewest();
+  } else {
+    wanted.followed = null;
+  }
+}
