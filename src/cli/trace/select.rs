@@ -100,15 +100,14 @@ fn is_during(message: &Message, request: &Request) -> bool {
     (request.at_us..=end_us).contains(&message.at_us())
 }
 
-/// On each node, the first sync that ended after it had the entry.
+/// The syncs that stored the entry. A node remembers when they ended for longer than it remembers the syncs themselves.
 fn syncs(trace: &Trace, request: &Request) -> Vec<Sync> {
-    let has_entry = |what| matches!(what, Stage::AcceptSent | Stage::AcceptReceived);
-    let entries = request.steps.iter().filter(|step| has_entry(step.what));
-    let first_after = |node: NodeId, at_us: Micros| {
+    let stored = request.steps.iter().filter(|step| step.what == Stage::Synced);
+    let ending_at = |node: NodeId, at_us: Micros| {
         let mut syncs = trace.syncs.iter();
-        syncs.find(|sync| sync.node == node && sync.to_us > at_us).copied()
+        syncs.find(|sync| (sync.node, sync.to_us) == (node, at_us)).copied()
     };
-    let mut syncs: Vec<Sync> = entries.filter_map(|step| first_after(step.node, step.at_us)).collect();
+    let mut syncs: Vec<Sync> = stored.filter_map(|step| ending_at(step.node, step.at_us)).collect();
     syncs.sort_by_key(|sync| sync.from_us);
     syncs
 }
