@@ -139,7 +139,8 @@ impl Cause {
         }
     }
 
-    pub(super) fn words(self) -> &'static str {
+    /// A description for a person.
+    pub fn words(self) -> &'static str {
         match self {
             Cause::Code(code) => code_words(code),
             Cause::NoEndpoint => "no endpoint could be reached",

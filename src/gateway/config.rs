@@ -58,6 +58,8 @@ pub struct Config {
     pub debug_allow_remote: bool,
     /// `host:port`. `None`: only the debug port serves HTTP.
     pub http_listen: Option<String>,
+    /// `host:port`. `None`: no port serves the HTTP API.
+    pub api_listen: Option<String>,
     /// `host:port`. `None`: there is no Redis port.
     pub redis_listen: Option<String>,
     /// `host:port`. `None`: the node does not answer like a Sentinel.
@@ -125,6 +127,7 @@ impl Config {
             debug: DebugListen::Off,
             debug_allow_remote: false,
             http_listen: None,
+            api_listen: None,
             redis_listen: None,
             sentinel_listen: None,
             redis_advertise: RedisAddresses::default(),

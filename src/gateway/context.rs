@@ -169,6 +169,16 @@ impl Context<'_> {
         }
     }
 
+    /// Queues output that may share its memory with the store.
+    pub(crate) fn write_shared(&mut self, bytes: Bytes) {
+        let output = &mut self.client.buffers.output;
+        if bytes.len() > COPIED_BYTES_MAX {
+            output.push(bytes);
+        } else {
+            output.push_copy(&bytes);
+        }
+    }
+
     /// Queues the last bytes, and ends the session. The client gets a moment to read them.
     pub(crate) fn finish(&mut self, bytes: impl Into<Bytes>) {
         self.client.buffers.output.push(bytes.into());

@@ -1,8 +1,9 @@
 //! Everything between a client's bytes and the state machine, without sockets.
 //!
-//! A node serves clients in four protocols: its own binary one, Redis, HTTP, and the lines of the debug port. They differ
-//! in syntax, but must not differ in who may do what, how much memory they may hold, or what is logged and measured. The
-//! [`Gateway`] enforces those rules once. It does no I/O and reads no clock, so the simulator runs it as a real node does.
+//! A node serves clients in five protocols: its own binary one, Redis, a JSON API, HTTP for probes and the web UI, and the
+//! lines of the debug port. They differ in syntax, but must not differ in who may do what, how much memory they may hold, or
+//! what is logged and measured. The [`Gateway`] enforces those rules once. It does no I/O and reads no clock, so the simulator
+//! runs it as a real node does.
 //!
 //! ```text
 //!               bytes                          TurnInput
@@ -26,8 +27,8 @@
 //!    with [`Gateway::reply`]. The session encodes it.
 //! 5. The host carries out the gateway's [`Action`]s: write this connection, read that one again, close a third.
 //!
-//! A binary client retries by itself, and numbers its writes so that each runs once. A Redis client or a person with `nc`
-//! does neither. Their sessions therefore contain a *local client*: the client library's state machine, with this node as
+//! A binary client retries by itself, and numbers its writes so that each runs once. A Redis client, `curl` or a person with
+//! `nc` does neither. Their sessions therefore contain a *local client*: the client library's state machine, with this node as
 //! its only endpoint.
 //!
 //! # What the gateway guarantees
@@ -104,4 +105,5 @@ pub use budget::{Budget, Held};
 pub use gateway::{Gateway, Handover};
 pub use host::{Action, Host, Node, SocketCounts};
 pub use port::{NotLoopback, Port};
+pub use protocols::api::check_request as check_api_request;
 pub use protocols::http::request as http;

@@ -50,6 +50,8 @@ pub const DEBUG_CONNECTIONS_MAX: usize = 512;
 pub const HTTP_CONNECTIONS_MAX: usize = 64;
 /// Time for an HTTP request to arrive, and then for its response to be read.
 pub const HTTP_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time after which an idle connection of the HTTP API is closed. Load balancers close theirs after a minute, and should be first.
+pub const API_IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 /// Time for nodes to report what happened, for a trace.
 pub const TRACE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time for a node to answer a relayed command. A data command gets `--request-timeout` in addition.

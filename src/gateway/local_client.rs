@@ -1,4 +1,4 @@
-//! The client that a connection of the debug port or the Redis port uses: one operation at a time, through consensus.
+//! The client that a connection of the debug, Redis or HTTP API port uses: one operation at a time, through consensus.
 //!
 //! The client library names each write, repeats attempts and decides what is certain about the outcome. Its one endpoint
 //! is this node, whose machine serves or forwards each request. Time is an argument; nothing here waits.

@@ -13,6 +13,8 @@ pub enum Port {
     Debug,
     /// HTTP for probes and scrapers.
     Http,
+    /// The JSON API over HTTP.
+    Api,
     /// Redis commands.
     Redis,
     /// Redis Sentinel commands.
@@ -25,7 +27,14 @@ pub struct NotLoopback(String);
 
 impl Port {
     /// Every port.
-    pub(crate) const ALL: [Port; 5] = [Port::Binary, Port::Debug, Port::Http, Port::Redis, Port::Sentinel];
+    pub(crate) const ALL: [Port; 6] = [
+        Port::Binary,
+        Port::Debug,
+        Port::Http,
+        Port::Api,
+        Port::Redis,
+        Port::Sentinel,
+    ];
 
     /// The ports that a node listens on, with their addresses.
     pub fn enabled(config: &Config) -> impl Iterator<Item = (Port, &str)> {
@@ -34,6 +43,7 @@ impl Port {
             (Port::Debug, DebugListen::At(address)) => Some(address),
             (Port::Debug, DebugListen::Off) => None,
             (Port::Http, _) => config.http_listen.as_ref(),
+            (Port::Api, _) => config.api_listen.as_ref(),
             (Port::Redis, _) => config.redis_listen.as_ref(),
             (Port::Sentinel, _) => config.sentinel_listen.as_ref(),
         };
@@ -44,7 +54,7 @@ impl Port {
 
     /// Whether TLS 1.2 is accepted, which some third-party clients need.
     pub fn accepts_tls_1_2(self) -> bool {
-        matches!(self, Port::Redis | Port::Sentinel)
+        matches!(self, Port::Api | Port::Redis | Port::Sentinel)
     }
 
     /// Checks that the port may listen on `address`, which `given` resolved to. Warns if that exposes the data.
@@ -53,7 +63,7 @@ impl Port {
         match self {
             _ if address.ip().is_loopback() => {}
             Port::Debug if !config.debug_allow_remote => return Err(NotLoopback(given.into())),
-            Port::Binary | Port::Redis | Port::Sentinel if !requires_tls => log::warn!(
+            Port::Binary | Port::Api | Port::Redis | Port::Sentinel if !requires_tls => log::warn!(
                 "listening beyond loopback, on {address}, where anyone can read and write all keys: restrict access with \
                  --tls-cert, --tls-key and --tls-ca, and --tls-mode require"
             ),
@@ -69,6 +79,7 @@ impl fmt::Display for Port {
             Port::Binary => "binary",
             Port::Debug => "debug",
             Port::Http => "HTTP",
+            Port::Api => "HTTP API",
             Port::Redis => "Redis",
             Port::Sentinel => "Sentinel",
         })

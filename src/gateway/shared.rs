@@ -112,6 +112,7 @@ impl Shared {
             peers: sockets.peers,
             debug: self.connections(Port::Debug).len(),
             http: self.connections(Port::Http).len(),
+            api: self.connections(Port::Api).len(),
             redis: self.redis_connections(),
             redis_counts: self.redis.shared.counts,
             tls: sockets.tls,

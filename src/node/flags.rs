@@ -98,6 +98,11 @@ pub struct Flags {
     #[arg(long, env = "SYNOD_HTTP_LISTEN", value_name = "HOST:PORT")]
     pub http_listen: Option<String>,
 
+    /// Address to listen on for the JSON API over HTTP, which reads and writes keys. The debug port then serves the API
+    /// too, for the key browser [default: none]
+    #[arg(long, env = "SYNOD_API_LISTEN", value_name = "HOST:PORT")]
+    pub api_listen: Option<String>,
+
     /// Address to listen on for Redis clients, such as redis-cli [default: none]
     #[arg(long, env = "SYNOD_REDIS_LISTEN", value_name = "HOST:PORT")]
     pub redis_listen: Option<String>,
@@ -296,18 +301,12 @@ impl Flags {
         let listen = address("--listen", self.listen.clone(), &own_address)?;
         let advertise = address("--advertise", self.advertise.clone(), &own_address)?;
         let debug = self.debug_listen(own.port())?;
-        let http_listen = self.http_listen.clone();
-        let http_listen = http_listen
-            .map(|given| address("--http-listen", Some(given), ""))
-            .transpose()?;
-        let redis_listen = self.redis_listen.clone();
-        let redis_listen = redis_listen
-            .map(|given| address("--redis-listen", Some(given), ""))
-            .transpose()?;
-        let sentinel_listen = self.sentinel_listen.clone();
-        let sentinel_listen = sentinel_listen
-            .map(|given| address("--sentinel-listen", Some(given), ""))
-            .transpose()?;
+        let optional =
+            |flag, given: &Option<String>| given.clone().map(|given| address(flag, Some(given), "")).transpose();
+        let http_listen = optional("--http-listen", &self.http_listen)?;
+        let api_listen = optional("--api-listen", &self.api_listen)?;
+        let redis_listen = optional("--redis-listen", &self.redis_listen)?;
+        let sentinel_listen = optional("--sentinel-listen", &self.sentinel_listen)?;
         if self.redis_advertise.is_some() && redis_listen.is_none() {
             return Err(UsageError::NoRedisPort);
         }
@@ -347,6 +346,7 @@ impl Flags {
             debug,
             debug_allow_remote: self.debug_allow_remote,
             http_listen,
+            api_listen,
             redis_listen,
             sentinel_listen,
             redis_advertise,

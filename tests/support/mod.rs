@@ -33,8 +33,8 @@ use synod::wire::{Frame, Hello, Outcome, Request, RequestOp};
 
 /// The node of this build.
 pub const SYNODD: &str = env!("CARGO_BIN_EXE_synodd");
-/// First port. Each block has the nodes' ports, their debug ports 100 higher, those for clients of Redis 200, and
-/// those like a Sentinel's 300.
+/// First port. Each block has the nodes' ports, their debug ports 100 higher, those for clients of Redis 200,
+/// those like a Sentinel's 300, and those of the HTTP API 500.
 const PORT_MIN: u16 = 10_000;
 /// Number of blocks. On Linux, ephemeral ports begin at 32768.
 const BLOCKS: u16 = 54;
@@ -152,7 +152,9 @@ pub fn options(directory: &Path, nodes: u16, flags: &[&str]) -> Options {
 fn next_block() -> u16 {
     static NEXT: OnceLock<AtomicU16> = OnceLock::new();
     let next = NEXT.get_or_init(|| AtomicU16::new(fastrand::u16(0..BLOCKS)));
-    PORT_MIN + next.fetch_add(1, Ordering::Relaxed) % BLOCKS * BLOCK_PORTS
+    let block = next.fetch_add(1, Ordering::Relaxed) % BLOCKS;
+    // The API's ports reach into the next block, where they fall between the ports in use.
+    PORT_MIN + block * BLOCK_PORTS + block % 2 * 50
 }
 
 impl TestCluster {

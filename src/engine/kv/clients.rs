@@ -10,9 +10,12 @@
 //!
 //! All limits are constants of the state machine, so that replicas do not differ.
 //!
-//! Not here: the table itself and its snapshot (`records`), and the numbers and kept replies of one client (`replies`).
+//! Not here: the table itself and its snapshot (`records`), the numbers and kept replies of one client (`replies`), and
+//! writes under an idempotency key (`keyed`).
 
 pub use super::command::VALID_MS_MAX;
+
+mod keyed;
 
 use super::command::{Command, Done, Op, Refusal, Writer};
 use super::digest;
@@ -110,6 +113,9 @@ impl Clients {
         now: LogTime,
         rules: Rules,
     ) -> Admission<'_> {
+        if command.is_keyed() {
+            return self.admit_keyed((id, until), command.number, slot, now, rules);
+        }
         let is_full = self.bytes >= REPLIES_BYTES_MAX && !matches!(command.op, Op::Settle);
         let refusal = late(now, until).or(is_full.then_some(Refusal::Busy));
         let mut place = self.records.find(id);
@@ -122,6 +128,9 @@ impl Clients {
             place = self.records.find(id);
         }
         let (client, content) = self.records.at_mut(place.expect("it was there, or was inserted"));
+        if client.is_keyed() {
+            return Admission::Refused(Refusal::NumberReused);
+        }
         let (head_before, bytes_before) = (client.head_digest(id), client.replies.bytes());
         client.changed_in = slot;
         let dropped = client.replies.raise_low(command.low);

@@ -454,7 +454,7 @@ impl Machine {
             false => self.refusal(),
         };
         match refusal {
-            None if request.op.version() > 1 => self.version_refusal(request).map_or(Ok(()), Err),
+            None if request.version() > 1 => self.version_refusal(request).map_or(Ok(()), Err),
             None => Ok(()),
             Some(Code::NotFounded) => Err(not_founded(&self.identity.waits_for())),
             Some(Code::ShuttingDown) if !self.is_member() => Err(not_member()),

@@ -27,7 +27,7 @@ impl Machine {
     /// Why this node does not take a write of a newer version of the protocol than the one in force. Only a leader that
     /// has applied everything before its ballot can say that the version is not in force.
     pub(super) fn version_refusal(&self, request: &Request) -> Option<Outcome> {
-        let needs = request.op.version();
+        let needs = request.version();
         let is_in_force = self.state.version() >= needs || request.op.write().is_none();
         if is_in_force || !self.replica.role().keeps_clients() {
             return None;

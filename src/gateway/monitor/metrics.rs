@@ -167,8 +167,10 @@ pub struct Gauges {
     pub peers: usize,
     /// Connections of the debug port.
     pub debug: usize,
-    /// Connections that speak HTTP.
+    /// Connections that speak HTTP, apart from the API.
     pub http: usize,
+    /// Connections of the HTTP API.
+    pub api: usize,
     /// Connections of clients of Redis.
     pub redis: usize,
     /// What these clients have done.
@@ -302,6 +304,7 @@ impl Metrics {
             ("peer_connections", now.peers as u64),
             ("debug_connections", now.debug as u64),
             ("http_connections", now.http as u64),
+            ("api_connections", now.api as u64),
             ("redis_connections", now.redis as u64),
             ("redis_commands", now.redis_counts.commands),
             ("tls_connections", now.tls as u64),

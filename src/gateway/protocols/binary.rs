@@ -205,6 +205,16 @@ impl BinarySession {
             context.admit_local(id, &request.op, status);
             return Step::Taken;
         }
+        // A client could otherwise answer in advance for the idempotency key of another user.
+        if request.is_keyed() {
+            let refusal = |_: &Context<'_>| Outcome::NotDone {
+                code: Code::BadRequest,
+                retry_after_ms: 0,
+                detail: "the low mark is not between 1 and the number".into(),
+            };
+            context.admit_local(id, &request.op, refusal);
+            return Step::Taken;
+        }
         let bytes = match answer_size(&request.op) {
             AnswerSize::Bytes(bytes) => bytes,
             // A lone request may reserve the largest reply, which saves a lookup.

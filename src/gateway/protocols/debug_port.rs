@@ -1,10 +1,12 @@
 //! The beginning of a connection to the debug port, whose first line decides between commands and HTTP
 //! (`first-line-decides`).
 
+use super::api::{self, ApiSession};
 use super::debug::{self, DebugSession, LINE_BYTES_MAX, LineReader};
 use super::http::HttpSession;
 use super::http::request::Response;
 use super::wrong_port::wrong_port;
+use super::{Room, room};
 use crate::budget::Pressure;
 use crate::client::{Client, Limits};
 use crate::context::Context;
@@ -42,6 +44,7 @@ impl Session for FirstLine {
                 foreign => foreign,
             },
         };
+        let is_api = api::is_for_api(input);
         // Anyone on this machine may use the port, as long as no other machine can reach it.
         let is_allowed = if context.shared.is_debug_remote {
             context.check_channel()
@@ -53,6 +56,9 @@ impl Session for FirstLine {
             (None, Err(why)) => return Step::Refuse(ErrorCode::NotAllowed, why),
             (Some(Foreign::Http { .. }), Ok(())) => {
                 context.client.authenticate_by = None; // each request names its user
+                if is_api {
+                    return open_api(context);
+                }
                 return Step::Become(Port::Http, Box::new(HttpSession::new(false, context.now)));
             }
             (Some(Foreign::Http { .. }), Err(why)) => context.finish(Response::bad_request(&why).encode(false)),
@@ -85,4 +91,17 @@ impl Session for FirstLine {
     fn limits(&self) -> Limits {
         debug::LIMITS
     }
+}
+
+/// The web UI may use only its own origin, so the debug port serves the API too.
+fn open_api(context: &mut Context<'_>) -> Step {
+    match room(context.shared, Port::Api, true) {
+        _ if context.shared.config.api_listen.is_none() => context.finish(api::refusal_when_off()),
+        Room::Full(refusal) => context.finish(refusal),
+        Room::Free => {
+            let session = ApiSession::new(context.shared, context.client, true, context.now);
+            return Step::Become(Port::Api, Box::new(session));
+        }
+    }
+    Step::NeedsInput
 }

@@ -1,9 +1,10 @@
 //! The client protocols. Each is a module that implements [`Session`], and a few lines in this file.
 //!
-//! * [`binary`]: frames, as in `protocol.md`. [`redis`]: Redis and Sentinel commands. [`http`]: probes, metrics and the
-//!   web UI. [`debug`]: lines of text.
-//! * [`debug_port`]: decides between the last two by the first line. [`remote`]: a command that another node has sent.
+//! * [`binary`]: frames, as in `protocol.md`. [`redis`]: Redis and Sentinel commands. [`api`]: the JSON API.
+//!   [`http`]: probes, metrics and the web UI. [`debug`]: lines of text.
+//! * [`debug_port`]: decides between the last three by the first line. [`remote`]: a command that another node has sent.
 
+pub(crate) mod api;
 pub(crate) mod binary;
 mod debug;
 mod debug_port;
@@ -43,6 +44,10 @@ pub(crate) fn room(shared: &Shared, port: Port, has_descriptors: bool) -> Room {
             b"ERR too_many_connections\n",
         ),
         Port::Http => (true, b""),
+        Port::Api => (
+            shared.connections(port).len() < shared.config.max_connections,
+            api::REFUSAL_WHEN_FULL,
+        ),
         Port::Redis | Port::Sentinel => (
             shared.redis_connections() < shared.config.max_connections,
             b"-ERR max number of clients reached\r\n",
@@ -60,6 +65,7 @@ pub(crate) fn open(shared: &mut Shared, port: Port, client: &mut Client, now: Ti
         Port::Binary => unreachable!("clients of the binary port are adopted after their HELLO"),
         Port::Debug => Box::<debug_port::FirstLine>::default(),
         Port::Http => Box::new(http::HttpSession::new(true, now)),
+        Port::Api => Box::new(api::ApiSession::new(shared, client, false, now)),
         Port::Redis => Box::new(redis::RedisSession::new(shared, client, now)),
         Port::Sentinel => Box::new(redis::SentinelSession::new(client, now)),
     }
@@ -77,7 +83,7 @@ pub(crate) fn listening(shared: &mut Shared, port: Port, address: SocketAddr) {
     match port {
         Port::Debug => shared.is_debug_remote = !address.ip().is_loopback(),
         Port::Redis => shared.redis.facts.port = address.port(),
-        Port::Binary | Port::Http | Port::Sentinel => {}
+        Port::Binary | Port::Http | Port::Api | Port::Sentinel => {}
     }
 }
 

@@ -21,11 +21,14 @@ use synod_paxos::NodeId;
 const REDIS_PORT_OFFSET: u16 = 200;
 /// The same for the port that answers like a Sentinel.
 const SENTINEL_PORT_OFFSET: u16 = 300;
+/// The same for the HTTP API. 400 is left to `--http-listen`.
+const API_PORT_OFFSET: u16 = 500;
 /// In a flag, this stands for the address of the port for clients of Redis.
 pub const REDIS_ADDRESS: &str = "{redis}";
 /// The same for the port that answers like a Sentinel.
 pub const SENTINEL_ADDRESS: &str = "{sentinel}";
-const REDIS_FLAG: &str = "--redis-listen";
+/// The same for the HTTP API.
+pub const API_ADDRESS: &str = "{api}";
 /// Time for a clean end before a node is killed. A node needs at most one second.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 /// Longer log lines are split.
@@ -38,15 +41,15 @@ const DEBUG_TIMEOUT: Duration = Duration::from_millis(500);
 pub struct Options {
     /// Number of nodes, 1..=64.
     pub nodes: u16,
-    /// Port of node 1. Node N has `base_port + N - 1`. Its debug port is 100 higher, a port for clients of Redis 200, and one
-    /// like that of a Sentinel 300.
+    /// Port of node 1. Node N has `base_port + N - 1`. Its debug port is 100 higher, a port for clients of Redis 200, one
+    /// like that of a Sentinel 300, and the HTTP API 500.
     pub base_port: u16,
     /// Parent of the nodes' data directories.
     pub data_dir: PathBuf,
     /// Path of the `synodd` binary.
     pub synodd: PathBuf,
-    /// Additional flags of every node. `{id}` is replaced by the node's id, [`REDIS_ADDRESS`] and
-    /// [`SENTINEL_ADDRESS`] by addresses.
+    /// Additional flags of every node. `{id}` is replaced by the node's id, [`REDIS_ADDRESS`],
+    /// [`SENTINEL_ADDRESS`] and [`API_ADDRESS`] by addresses.
     pub flags: Vec<String>,
     /// Whether nodes accept encrypted connections only. The certificates are in `certs` of `data_dir`, where the first
     /// start makes them.
@@ -56,8 +59,17 @@ pub struct Options {
 impl Options {
     /// Gives each node a Redis port at [`LocalCluster::redis_address`], unless the flags already choose an address.
     pub(crate) fn serve_redis(&mut self) {
-        if !self.flags.iter().any(|flag| flag.starts_with(REDIS_FLAG)) {
-            self.flags.extend([REDIS_FLAG, REDIS_ADDRESS].map(String::from));
+        self.add_default("--redis-listen", REDIS_ADDRESS);
+    }
+
+    /// The same for the HTTP API, at [`LocalCluster::api_address`].
+    pub(crate) fn serve_api(&mut self) {
+        self.add_default("--api-listen", API_ADDRESS);
+    }
+
+    fn add_default(&mut self, name: &str, value: &str) {
+        if !self.flags.iter().any(|flag| flag.starts_with(name)) {
+            self.flags.extend([name, value].map(String::from));
         }
     }
 }
@@ -129,15 +141,16 @@ impl LocalCluster {
             options,
         };
         let has = |name| cluster.options.flags.iter().any(|flag| flag == name);
-        let (has_redis, has_sentinel) = (has(REDIS_ADDRESS), has(SENTINEL_ADDRESS));
+        let [has_redis, has_sentinel, has_api] = [REDIS_ADDRESS, SENTINEL_ADDRESS, API_ADDRESS].map(has);
         for id in cluster.ids() {
             let redis = has_redis.then(|| (cluster.redis_address(id).port(), "clients of Redis"));
             let sentinel = has_sentinel.then(|| (cluster.sentinel_address(id).port(), "questions to a Sentinel"));
+            let api = has_api.then(|| (cluster.api_address(id).port(), "the HTTP API"));
             let ports = [
                 (cluster.port(id), "peers and clients"),
                 (cluster.debug_port(id), "the debug port"),
             ];
-            for (port, purpose) in ports.into_iter().chain(redis).chain(sentinel) {
+            for (port, purpose) in ports.into_iter().chain(redis).chain(sentinel).chain(api) {
                 if TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_err() {
                     return Err(ClusterError::PortTaken { port, purpose });
                 }
@@ -205,6 +218,11 @@ impl LocalCluster {
     /// The address of node `id` for clients of Redis, if a flag makes it listen there.
     pub fn redis_address(&self, id: u16) -> SocketAddr {
         (Ipv4Addr::LOCALHOST, self.port(id) + REDIS_PORT_OFFSET).into()
+    }
+
+    /// The address of node `id`'s HTTP API, if a flag makes it listen there.
+    pub fn api_address(&self, id: u16) -> SocketAddr {
+        (Ipv4Addr::LOCALHOST, self.port(id) + API_PORT_OFFSET).into()
     }
 
     /// Whether the nodes listen at [`LocalCluster::redis_address`].
@@ -330,6 +348,7 @@ impl LocalCluster {
         let addresses = [
             (REDIS_ADDRESS, self.redis_address(id).to_string()),
             (SENTINEL_ADDRESS, self.sentinel_address(id).to_string()),
+            (API_ADDRESS, self.api_address(id).to_string()),
         ];
         let id = id.to_string();
         let own = |flag: &String| {

@@ -24,7 +24,7 @@ pub struct ClusterArgs {
     #[arg(long, default_value_t = 3, env = "SYNOD_NODES", value_parser = clap::value_parser!(u16).range(1..=64))]
     pub nodes: u16,
 
-    /// Port of node 1; the other nodes follow. Debug ports are 100 higher, and Redis ports 200 higher
+    /// Port of node 1; the other nodes follow. Debug ports are 100 higher, Redis ports 200, and the HTTP API 500
     #[arg(long, default_value_t = 7001, env = "SYNOD_BASE_PORT", value_parser = clap::value_parser!(u16).range(1..=65_000))]
     pub base_port: u16,
 
@@ -130,6 +130,7 @@ pub fn options(args: &ClusterArgs) -> Result<Options, ClusterError> {
         is_tls: args.tls,
     };
     options.serve_redis();
+    options.serve_api();
     Ok(options)
 }
 
@@ -230,17 +231,21 @@ fn welcome(cluster: &LocalCluster, leader: u16, users: Option<&UserFiles>) -> St
             cluster.debug_address(id),
             cluster.redis_address(id),
         );
-        format!("node {id}  {address}  debug {debug}  redis {redis}{role}\n")
+        let api = cluster.api_address(id);
+        format!("node {id}  {address}  debug {debug}  redis {redis}  http {api}{role}\n")
     };
     let nodes: String = cluster.ids().into_iter().map(node).collect();
     let redis = cluster.redis_address(leader).port();
-    let debug = cluster.debug_address(leader);
+    let (debug, api) = (cluster.debug_address(leader), cluster.api_address(leader));
     let (ip, port) = (debug.ip(), debug.port());
     let more = match cluster.certificates() {
-        None => format!("  echo status | nc -N {ip} {port}\n  redis-cli -p {redis} get color\n"),
+        None => {
+            format!("  echo status | nc -N {ip} {port}\n  redis-cli -p {redis} get color\n  curl {api}/v1/keys/color\n")
+        }
         Some(_) => format!(
             "  synod debug {leader} status
-  redis-cli -p {redis} --tls --cacert \"$SYNOD_TLS_CA\" --cert \"$SYNOD_TLS_CERT\" --key \"$SYNOD_TLS_KEY\" get color\n"
+  redis-cli -p {redis} --tls --cacert \"$SYNOD_TLS_CA\" --cert \"$SYNOD_TLS_CERT\" --key \"$SYNOD_TLS_KEY\" get color
+  curl --cacert \"$SYNOD_TLS_CA\" --cert \"$SYNOD_TLS_CERT\" --key \"$SYNOD_TLS_KEY\" https://{api}/v1/keys/color\n"
         ),
     };
     // The page of a follower goes on when the leader is stopped.

@@ -96,6 +96,14 @@ pub enum EntryContent<B = Bytes> {
     Config(Arc<Configuration>),
 }
 
+impl<B> Command<B> {
+    /// Version 3: whether this is a write under an idempotency key, which the low mark 0 shows. Its client id stands for
+    /// the key, and its number for the request. Its copies may differ in their `valid_until`.
+    pub fn is_keyed(&self) -> bool {
+        self.low == 0 && matches!(self.writer, Writer::Client { .. })
+    }
+}
+
 impl<B> Default for EntryContent<B> {
     /// The content of a no-op.
     fn default() -> EntryContent<B> {

@@ -448,6 +448,16 @@ impl Request {
         }
     }
 
+    /// Whether it is a keyed write ([`Command::is_keyed`](crate::kv::Command::is_keyed)). Only nodes send one.
+    pub fn is_keyed(&self) -> bool {
+        self.low == 0 && matches!(self.op, RequestOp::WriteOnce { .. })
+    }
+
+    /// The lowest version of the protocol that has this request.
+    pub fn version(&self) -> u16 {
+        if self.is_keyed() { 3 } else { self.op.version() }
+    }
+
     /// Checks the request by itself: sizes, and whether the op has the session and number that it needs. Clients check
     /// before sending, nodes before proposing. A request that passes fits every frame, batch, part and chunk.
     ///
@@ -465,7 +475,7 @@ impl Request {
     fn check_client(&self, valid_until: LogTime, op: &Op) -> Result<(), (Code, String)> {
         let is_write = !matches!(op, Op::Open | Op::Close);
         let is_named = self.session.id != 0 && valid_until.0 > 0;
-        if is_write && is_named && self.low >= 1 && self.low <= self.number {
+        if is_write && is_named && self.number >= 1 && self.low <= self.number {
             return check_counter("write number", self.number).and_then(|()| check_counter("time", valid_until.0));
         }
         let words = "a client without a session names its id, a number, a low mark up to it, and a time";

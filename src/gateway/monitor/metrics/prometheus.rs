@@ -259,6 +259,7 @@ fn connections(page: &mut Page, now: &Observation<'_>) {
         ("peer", gauges.peers),
         ("debug", gauges.debug),
         ("http", gauges.http),
+        ("api", gauges.api),
         ("redis", gauges.redis),
         ("new", gauges.fresh),
     ];

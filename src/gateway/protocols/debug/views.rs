@@ -241,6 +241,7 @@ pub(super) fn config(config: &Config) -> Value {
         "debug_listen": debug,
         "debug_allow_remote": config.debug_allow_remote,
         "http_listen": config.http_listen,
+        "api_listen": config.api_listen,
         "http_hosts": config.http_hosts,
         "users": config.users.as_ref().map(|path| path.to_string_lossy()),
         "redis_listen": config.redis_listen,

@@ -190,7 +190,7 @@ impl HttpSession {
 }
 
 /// The host names by which requests may address this node.
-fn known_hosts(context: &Context<'_>, node: &Node<'_>) -> Hosts {
+pub(super) fn known_hosts(context: &Context<'_>, node: &Node<'_>) -> Hosts {
     let (config, members) = (&context.shared.config, node.machine.node_list(context.now).nodes);
     let listed = config.members.iter().map(|member| member.address.as_str());
     let members = members.iter().map(|member| member.advertise.as_str());

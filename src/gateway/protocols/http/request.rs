@@ -31,8 +31,8 @@ use synod_proto::wire::frame::DEBUG_LINE_BYTES_MAX;
 
 /// Longest request line with all headers, bytes. Browsers send the cookies of all programs on a host, whatever their port.
 pub const HEAD_BYTES_MAX: usize = 32 * 1024;
-/// Most headers of a request.
-const HEADERS_MAX: usize = 100;
+/// Maximum number of headers of a request.
+pub(crate) const HEADERS_MAX: usize = 100;
 /// Longest body of a request: the id of a node, and a command.
 const BODY_BYTES_MAX: usize = DEBUG_LINE_BYTES_MAX;
 /// The policy for everything but the page.
@@ -190,6 +190,13 @@ fn check_site(request: &Request<'_, '_>, path: &str, hosts: &Hosts) -> Result<()
     }
 }
 
+/// Why a request breaks `http-host-is-known`, and whether it is forbidden and not only malformed.
+pub(crate) fn foreign_site(request: &Request<'_, '_>, path: &str, hosts: &Hosts) -> Option<(bool, &'static str)> {
+    let refusal = check_site(request, path, hosts).err()?;
+    let (_, _, words) = refusal.parts();
+    Some((matches!(refusal, Refusal::HostForeign | Refusal::OriginForeign), words))
+}
+
 /// The body of a POST of the page. `None`: it is not complete.
 fn command_body<'a>(request: &Request<'_, '_>, rest: &'a [u8]) -> Result<Option<&'a [u8]>, Refusal> {
     if request.method != Some("POST") {
@@ -275,7 +282,16 @@ fn normal(name: &str) -> String {
 
 impl Refusal {
     fn response(self) -> Response {
-        let (status, headers, words) = match self {
+        let (status, headers, words) = self.parts();
+        Response {
+            headers,
+            ..Response::text(status, words)
+        }
+    }
+
+    /// The status, further headers, and the message.
+    fn parts(self) -> (&'static str, &'static str, &'static str) {
+        match self {
             Refusal::Incomplete => ("400 Bad Request", "", "the request is not complete"),
             Refusal::Malformed => ("400 Bad Request", "", "this is no request of HTTP/1.0 or HTTP/1.1"),
             Refusal::TooLarge => (
@@ -299,10 +315,6 @@ impl Refusal {
             ),
             Refusal::LengthMissing => ("411 Length Required", "", "the request has no Content-Length"),
             Refusal::Path => ("404 Not Found", "", "no such page; / lists them"),
-        };
-        Response {
-            headers,
-            ..Response::text(status, words)
         }
     }
 }

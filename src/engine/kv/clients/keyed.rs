@@ -1,0 +1,126 @@
+//! Writes under an idempotency key, whose repeats may come from different nodes and name different times.
+//!
+//! Such a write has a client record of its own. The id stands for the user and the key, and the number for the request.
+//! * `keyed-write-runs-once`: For [`KEY_KEPT_MS`] after a keyed write has run, a write with its id and number gets its
+//!   reply, and any other write with its id is refused.
+//!
+//! Not here: how the HTTP API derives the id and the number (`synod_gateway`).
+
+use super::{CLIENTS_MAX, Client, Clients, REPLIES_BYTES_MAX, late, move_group};
+use crate::kv::command::Refusal;
+use crate::kv::records::Record;
+use crate::kv::replies::{Mark, Replies};
+use crate::kv::session::{Admission, Admitted, changed};
+use synod_paxos::ids::{LogTime, Slot};
+use synod_paxos::rules::Rules;
+
+/// A key is remembered for this many milliseconds of log time, and then for the grace of every record.
+const KEY_KEPT_MS: u64 = 60_000;
+/// Marks the reply of a keyed write. No other write has this time.
+const KEYED: Mark = Mark::ValidUntil(LogTime(0));
+
+impl Client {
+    pub(super) fn is_keyed(&self) -> bool {
+        self.replies.get(0).is_some_and(|kept| kept.mark == KEYED)
+    }
+}
+
+impl Clients {
+    /// Decides whether a keyed write is new, a repeat, or refused.
+    pub(super) fn admit_keyed(
+        &mut self,
+        (id, until): (u128, LogTime),
+        number: u64,
+        slot: Slot,
+        now: LogTime,
+        rules: Rules,
+    ) -> Admission<'_> {
+        let first = self.records.get(id).and_then(|client| client.replies.get(0));
+        if let Some(first) = first.filter(|_| rules.run_writes_once) {
+            return match first.mark == KEYED && first.number == number {
+                true => Admission::Repeat(first.done.clone()),
+                false => Admission::Refused(Refusal::NumberReused),
+            };
+        }
+        // Each of these writes takes a record for long, so they leave half of the table to other clients.
+        let is_full = self.records.len() >= CLIENTS_MAX / 2 || self.bytes >= REPLIES_BYTES_MAX / 2;
+        if let Some(refusal) = late(now, until).or(is_full.then_some(Refusal::Busy)) {
+            return Admission::Refused(refusal);
+        }
+        let kept_until = until.max(LogTime(now.0 + KEY_KEPT_MS));
+        if self.records.find(id).is_none() {
+            self.insert(id, kept_until, slot);
+        }
+        // A record without a reply is left by a write that was refused when it ran. That write has not used the key.
+        let place = self.records.find(id).expect("it was there, or was inserted");
+        let (client, content) = self.records.at_mut(place);
+        let before = client.digest(id);
+        self.bytes -= client.replies.bytes() as u64;
+        let kept_until = kept_until.max(client.until);
+        move_group(&mut self.by_end, id, client.until, kept_until);
+        *client = Client {
+            changed_in: slot,
+            until: kept_until,
+            replies: Replies::new(number, 1),
+        };
+        *content = changed(*content, before, client.digest(id));
+        Admission::Run(Admitted {
+            id,
+            replies: &mut client.replies,
+            content,
+            bytes: &mut self.bytes,
+            mark: KEYED,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{GRACE_MS, GROUP_MS};
+    use super::*;
+    use crate::kv::command::{Applied, Command, Op, Writer};
+    use crate::kv::testing::{ClientLog, put};
+
+    const REUSED: Applied = Applied::Refused(Refusal::NumberReused);
+
+    /// Applies a write of client 1 that may run for another second.
+    fn apply(log: &mut ClientLog, (number, low): (u64, u64), op: Op) -> Applied {
+        let (id, valid_until) = (1, LogTime(log.now.0 + 1000));
+        let writer = Writer::Client { id, valid_until };
+        log.entry(&[Command {
+            writer,
+            number,
+            low,
+            op,
+        }])
+        .remove(0)
+    }
+
+    #[test]
+    fn a_key_gives_its_first_reply_for_a_minute_and_is_then_forgotten() {
+        let mut log = ClientLog::new();
+        let first = apply(&mut log, (1 << 60, 0), put("k", "a"));
+        log.now.0 += KEY_KEPT_MS + GRACE_MS;
+        assert_eq!(apply(&mut log, (1 << 60, 0), put("k", "a")), first);
+        assert_eq!(apply(&mut log, (7, 0), put("k", "b")), REUSED);
+        assert_eq!(log.state.revision(), 1);
+        log.now.0 += GROUP_MS + 1;
+        log.entry(&[]);
+        assert_eq!((log.state.clients().len(), log.state.clients().bytes()), (0, 0));
+        assert_eq!(log.state.clients().content(), 0);
+        assert!(matches!(apply(&mut log, (7, 0), put("k", "b")), Applied::Done(_)));
+    }
+
+    #[test]
+    fn an_ordinary_client_can_neither_read_nor_drop_nor_supply_the_reply() {
+        let mut log = ClientLog::new();
+        let first = apply(&mut log, (7, 0), put("k", "a"));
+        assert_eq!(apply(&mut log, (7, 7), Op::Settle), REUSED);
+        assert_eq!(apply(&mut log, (8, 8), put("k", "b")), REUSED);
+        assert_eq!(apply(&mut log, (7, 0), put("k", "a")), first);
+
+        let mut log = ClientLog::new();
+        apply(&mut log, (7, 7), put("other", "b"));
+        assert_eq!(apply(&mut log, (7, 0), put("k", "a")), REUSED);
+    }
+}

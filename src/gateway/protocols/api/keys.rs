@@ -1,0 +1,275 @@
+//! GET, PUT and DELETE of one key. A key's `ETag` is its version.
+
+use super::arguments::{Arguments, decimal};
+use super::call::{Call, Facts, Freshness, Progress, VERSION_WITH_TYPES, action_of, page_of};
+use super::json::Object;
+use super::response::{ApiError, Response};
+use super::txn::Expiry;
+use bytes::{Buf, Bytes};
+use synod_proto::kv::query::Entry;
+use synod_proto::kv::{
+    Action, ActionAnswer, Answer, Condition, Done, LeaseQuery, Op, Query, Range, RangeContent, Test, Ttl, Txn,
+};
+use synod_proto::wire::{Code, RequestOp};
+use synod_redis::layout::Kind;
+
+/// A key as responses show it.
+#[derive(Debug)]
+pub(super) struct Item {
+    pub(super) entry: Entry,
+    /// The Redis type of a collection, which has no value. `None`: it is a string.
+    collection: Option<&'static str>,
+}
+
+impl Item {
+    /// `is_tagged`: the entry is from a range with [`RangeContent::Tagged`].
+    pub(super) fn new(mut entry: Entry, is_tagged: bool) -> Item {
+        let value = &mut entry.value.value;
+        let collection = match value[..] {
+            [1, kind] if is_tagged => Some(Kind::from_tag(kind).map_or("unknown", Kind::name)),
+            _ => None,
+        };
+        value.advance(value.len().min(is_tagged.into()));
+        Item { entry, collection }
+    }
+
+    pub(super) fn write(&self, object: &mut Object<'_>, has_value: bool) {
+        let Entry { key, value, ttl_ms } = &self.entry;
+        object.bytes("key", key);
+        object.value("type", self.collection.unwrap_or("string"));
+        if has_value && self.collection.is_none() {
+            object.bytes("value", &value.value);
+        }
+        object.value("version", &value.version);
+        object.value("created", &value.created);
+        object.optional("ttl_ms", *ttl_ms);
+    }
+}
+
+/// The value of `If-Match` or `If-None-Match`.
+#[derive(Debug)]
+enum Tags {
+    Any,
+    Versions(Vec<u64>),
+}
+
+impl Tags {
+    /// Quotes are optional, because shells remove them. A proxy that compresses a response makes its tag weak.
+    fn parse(name: &str, header: Option<&str>) -> Result<Option<Tags>, ApiError> {
+        let version = |tag: &str| {
+            let tag = tag.trim();
+            let tag = tag.strip_prefix("W/").unwrap_or(tag);
+            let unquoted = tag.strip_prefix('"').and_then(|tag| tag.strip_suffix('"'));
+            decimal(unquoted.unwrap_or(tag).as_bytes()).filter(|version| *version <= 1 << 62)
+        };
+        let tags = header.map(|header| match header {
+            "*" => Some(Tags::Any),
+            _ => header
+                .split(',')
+                .map(version)
+                .collect::<Option<_>>()
+                .map(Tags::Versions),
+        });
+        let wrong = || ApiError::bad_request(format!("{name} must be * or an ETag of the key, such as \"17\""));
+        tags.map(|tags| tags.ok_or_else(wrong)).transpose()
+    }
+
+    fn of(arguments: &Arguments<'_>) -> Result<[Option<Tags>; 2], ApiError> {
+        Ok([
+            Tags::parse("If-Match", arguments.headers.if_match)?,
+            Tags::parse("If-None-Match", arguments.headers.if_none_match)?,
+        ])
+    }
+
+    fn contain(&self, version: u64) -> bool {
+        match self {
+            Tags::Any => true,
+            Tags::Versions(versions) => versions.contains(&version),
+        }
+    }
+}
+
+fn key_of(arguments: &Arguments<'_>) -> Result<Bytes, ApiError> {
+    match arguments.subject.is_empty() {
+        true => Err(ApiError::bad_request("the path names no key; GET /v1/keys lists keys")),
+        false => Ok(arguments.subject.clone()),
+    }
+}
+
+#[derive(Debug)]
+struct Get {
+    key: Bytes,
+    is_raw: bool,
+    freshness: Freshness,
+    if_match: Option<Tags>,
+    if_none_match: Option<Tags>,
+    has_leases: bool,
+    step: GetStep,
+}
+
+/// The read that is under way. Most keys need only the first.
+#[derive(Debug)]
+enum GetStep {
+    Value,
+    /// The key holds a collection.
+    Type,
+    /// The key has a TTL, which may be that of a lease. With the revision of its read.
+    Lease(Box<(Item, u64)>),
+}
+
+pub(super) fn get(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> {
+    let [if_match, if_none_match] = Tags::of(arguments)?;
+    Ok(Box::new(Get {
+        key: key_of(arguments)?,
+        is_raw: arguments.flag("raw")?,
+        freshness: Freshness::of(arguments.flag("stale")?),
+        if_match,
+        if_none_match,
+        has_leases: false,
+        step: GetStep::Value,
+    }))
+}
+
+impl Call for Get {
+    fn begin(&mut self, _: Bytes, facts: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
+        self.has_leases = facts.version >= VERSION_WITH_TYPES;
+        Ok(Progress::read(Query::Keys(vec![self.key.clone()]), self.freshness))
+    }
+
+    fn on_done(&mut self, done: Done) -> Result<Progress, ApiError> {
+        let entry = page_of(done.answer)?.entries.pop();
+        if let GetStep::Lease(found) = &self.step {
+            let lease = entry.map(|entry| entry.value.value);
+            return Ok(Progress::Respond(shown(&found.0, lease, found.1)));
+        }
+        let entry = entry.ok_or_else(|| ApiError::not_found().at(done.revision))?;
+        let item = Item::new(entry, matches!(self.step, GetStep::Type));
+        let version = item.entry.value.version;
+        if self.if_match.as_ref().is_some_and(|tags| !tags.contain(version)) {
+            return Err(ApiError::precondition_failed().at(done.revision));
+        }
+        let response = if self.if_none_match.as_ref().is_some_and(|tags| tags.contain(version)) {
+            Response::not_modified().with_version(version)
+        } else if self.is_raw {
+            Response::raw(item.entry.value.value).with_version(version)
+        } else if item.entry.ttl_ms.is_some() && self.has_leases {
+            self.step = GetStep::Lease(Box::new((item, done.revision)));
+            let query = LeaseQuery::OfKeys(vec![self.key.clone()]);
+            return Ok(Progress::read(query.into(), Freshness::AtLeast(done.slot)));
+        } else {
+            shown(&item, None, done.revision)
+        };
+        Ok(Progress::Respond(response))
+    }
+
+    fn on_refused(&mut self, code: Code, detail: String) -> Result<Progress, ApiError> {
+        if code != Code::WrongType || self.is_raw || !matches!(self.step, GetStep::Value) {
+            return Err(ApiError::of_code(code, detail));
+        }
+        self.step = GetStep::Type;
+        let range = Range {
+            content: RangeContent::Tagged,
+            ..Range::of_key(self.key.clone())
+        };
+        Ok(Progress::read(Query::Range(range), self.freshness))
+    }
+}
+
+fn shown(item: &Item, lease: Option<Bytes>, revision: u64) -> Response {
+    let response = Response::json(|object| {
+        item.write(object, true);
+        if let Some(lease) = lease {
+            object.bytes("lease", &lease);
+        }
+        object.value("revision", &revision);
+    });
+    response.with_version(item.entry.value.version)
+}
+
+/// A PUT or a DELETE.
+#[derive(Debug)]
+struct Write {
+    key: Bytes,
+    conditions: Vec<Condition>,
+    /// That of a PUT. `None`: it is a DELETE.
+    expiry: Option<Expiry>,
+}
+
+pub(super) fn put(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> {
+    let (ttl_ms, keeps_ttl) = (arguments.number("ttl_ms")?, arguments.flag("keep_ttl")?);
+    let expiry = Expiry::new(ttl_ms, keeps_ttl, arguments.bytes("lease")).map_err(ApiError::bad_request)?;
+    write(arguments, Some(expiry))
+}
+
+pub(super) fn delete(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> {
+    write(arguments, None)
+}
+
+fn write(arguments: &Arguments<'_>, expiry: Option<Expiry>) -> Result<Box<dyn Call>, ApiError> {
+    let (key, [if_match, if_none_match]) = (key_of(arguments)?, Tags::of(arguments)?);
+    let matches = match if_match {
+        None => None,
+        Some(Tags::Any) => Some(Test::Exists),
+        Some(Tags::Versions(versions)) if versions.len() == 1 => Some(Test::Version(versions[0])),
+        Some(Tags::Versions(_)) => return Err(ApiError::bad_request("a write takes one ETag in If-Match")),
+    };
+    let is_absent = match if_none_match {
+        None => None,
+        Some(Tags::Any) => Some(Test::Absent),
+        Some(Tags::Versions(_)) => return Err(ApiError::bad_request("a write takes only * in If-None-Match")),
+    };
+    let condition = |test| Condition { key: key.clone(), test };
+    let conditions = matches.into_iter().chain(is_absent).map(condition).collect();
+    Ok(Box::new(Write {
+        key,
+        conditions,
+        expiry,
+    }))
+}
+
+impl Call for Write {
+    fn begin(&mut self, value: Bytes, _: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
+        let (key, conditions) = (std::mem::take(&mut self.key), std::mem::take(&mut self.conditions));
+        let want_previous = false;
+        let op = match self.expiry.clone() {
+            None if conditions.is_empty() => Op::Del { key, want_previous },
+            Some(Expiry::Ttl(Ttl::Never)) if conditions.is_empty() => Op::Put {
+                key,
+                value,
+                if_absent: false,
+                want_previous,
+            },
+            expiry => {
+                let action = match expiry {
+                    Some(expiry) => expiry.put(key, value),
+                    None => Action::Del { key },
+                };
+                return Ok(Progress::txn(Txn {
+                    conditions,
+                    ..Txn::of(action)
+                }));
+            }
+        };
+        Ok(Progress::Ask(RequestOp::Write(op)))
+    }
+
+    fn on_done(&mut self, done: Done) -> Result<Progress, ApiError> {
+        let revision = done.revision;
+        let is_absent = match done.answer {
+            Answer::Written { .. } => false,
+            Answer::NotFound => true,
+            _ => action_of(done)? == ActionAnswer::Absent,
+        };
+        if is_absent {
+            return Err(ApiError::not_found().at(revision));
+        }
+        let version = self.expiry.is_some().then_some(revision);
+        let response = Response::json(|object| {
+            object.optional("version", version);
+            object.value("revision", &revision);
+        });
+        Ok(Progress::Respond(
+            version.into_iter().fold(response, Response::with_version),
+        ))
+    }
+}

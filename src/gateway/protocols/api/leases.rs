@@ -1,0 +1,178 @@
+//! Leases: grant, keep-alive, revoke, and the two reads.
+
+use super::arguments::Arguments;
+use super::call::{Call, Facts, Freshness, Progress, action_of, page_of};
+use super::idempotency::WriteName;
+use super::json::{self, Object, bytes_field};
+use super::list::limit_of;
+use super::response::{ApiError, Response};
+use bytes::Bytes;
+use serde::Deserialize;
+use synod_proto::kv::{Action, ActionAnswer, ActionError, Done, LeaseInfo, LeaseQuery, Range, Txn};
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct GrantBody {
+    ttl_ms: u64,
+    prefix: Option<String>,
+    prefix_base64: Option<String>,
+}
+
+/// A write with one action on a lease.
+#[derive(Debug)]
+struct Change {
+    /// `None`: a grant, until its body has arrived.
+    action: Option<Action>,
+}
+
+pub(super) fn grant(_: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> {
+    Ok(Box::new(Change { action: None }))
+}
+
+pub(super) fn keep_alive(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> {
+    let lease = id_of(arguments)?;
+    let action = Some(Action::KeepAlive { lease });
+    Ok(Box::new(Change { action }))
+}
+
+pub(super) fn revoke(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> {
+    let lease = id_of(arguments)?;
+    let action = Some(Action::Revoke { lease });
+    Ok(Box::new(Change { action }))
+}
+
+fn id_of(arguments: &Arguments<'_>) -> Result<Bytes, ApiError> {
+    match arguments.subject.is_empty() {
+        true => Err(ApiError::bad_request(
+            "the path names no lease; GET /v1/leases lists them",
+        )),
+        false => Ok(arguments.subject.clone()),
+    }
+}
+
+fn new_lease(body: &[u8], facts: &mut Facts<'_, '_>) -> Result<Action, ApiError> {
+    let body: GrantBody = json::read(body)?;
+    let prefix = bytes_field("prefix", body.prefix, body.prefix_base64).map_err(ApiError::bad_request)?;
+    // A repeat gets the first answer, which does not contain the id.
+    let bits = facts
+        .name
+        .map_or_else(|| facts.context.shared.random_id() as u64, WriteName::bits);
+    Ok(Action::Grant {
+        lease: [&prefix.unwrap_or_default(), format!("{bits:016x}").as_bytes()]
+            .concat()
+            .into(),
+        ttl_ms: body.ttl_ms,
+    })
+}
+
+impl Call for Change {
+    fn begin(&mut self, body: Bytes, facts: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
+        let action = self.action.take().map_or_else(|| new_lease(&body, facts), Ok)?;
+        self.action = Some(action.clone());
+        Ok(Progress::txn(Txn::of(action)))
+    }
+
+    fn on_done(&mut self, done: Done) -> Result<Progress, ApiError> {
+        let revision = done.revision;
+        let (lease, name, number) = match (&self.action, action_of(done)?) {
+            (Some(Action::Grant { lease, ttl_ms }), _) => (lease, "ttl_ms", *ttl_ms),
+            (Some(Action::KeepAlive { lease }), ActionAnswer::Number(ttl_ms)) => (lease, "ttl_ms", ttl_ms as u64),
+            (Some(Action::Revoke { lease }), ActionAnswer::Number(keys)) => (lease, "key_count", keys as u64),
+            _ => return Err(ApiError::unexpected()),
+        };
+        let response = Response::json(|object| {
+            object.bytes("id", lease);
+            object.value(name, &number);
+            object.value("revision", &revision);
+        });
+        Ok(Progress::Respond(match self.action {
+            Some(Action::Grant { .. }) => response.created(),
+            _ => response,
+        }))
+    }
+}
+
+fn write_lease(object: &mut Object<'_>, lease: &LeaseInfo) {
+    object.bytes("id", &lease.id);
+    object.value("ttl_ms", &lease.ttl_ms);
+    object.value("remaining_ms", &lease.remaining_ms);
+    object.value("key_count", &lease.keys);
+}
+
+fn write_end(object: &mut Object<'_>, next: Option<Bytes>, revision: u64) {
+    if let Some(next) = next {
+        object.bytes("next", &next);
+    }
+    object.value("revision", &revision);
+}
+
+/// One page of leases. The range asks for one more than the page takes, which shows where the next one begins.
+#[derive(Debug)]
+struct List(Range);
+
+pub(super) fn list(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> {
+    Ok(Box::new(List(Range {
+        limit: limit_of(arguments)? as u32 + 1,
+        ..arguments.range()
+    })))
+}
+
+impl Call for List {
+    fn begin(&mut self, _: Bytes, _: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
+        let query = LeaseQuery::Range(self.0.clone());
+        Ok(Progress::read(query.into(), Freshness::Linearizable))
+    }
+
+    fn on_done(&mut self, done: Done) -> Result<Progress, ApiError> {
+        let mut page = page_of(done.answer)?;
+        if page.entries.len() == self.0.limit as usize {
+            page.next = page.entries.pop().map(|entry| entry.key);
+        }
+        Ok(Progress::Respond(Response::json(|object| {
+            let leases = page.entries.iter().filter_map(LeaseInfo::of_entry);
+            object.array("leases", leases, |object, lease| write_lease(object, &lease));
+            write_end(object, page.next, done.revision);
+        })))
+    }
+}
+
+/// One lease with a page of its keys.
+#[derive(Debug)]
+struct Show {
+    id: Bytes,
+    start: Bytes,
+    /// The answer of the first read, and its revision.
+    found: Option<(LeaseInfo, u64)>,
+}
+
+pub(super) fn show(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> {
+    Ok(Box::new(Show {
+        id: id_of(arguments)?,
+        start: arguments.bytes("start").unwrap_or_default(),
+        found: None,
+    }))
+}
+
+impl Call for Show {
+    fn begin(&mut self, _: Bytes, _: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
+        let query = LeaseQuery::Range(Range::of_key(self.id.clone()));
+        Ok(Progress::read(query.into(), Freshness::Linearizable))
+    }
+
+    fn on_done(&mut self, done: Done) -> Result<Progress, ApiError> {
+        let page = page_of(done.answer)?;
+        let Some((lease, revision)) = &self.found else {
+            let lease = page.entries.first().and_then(LeaseInfo::of_entry);
+            let lease = lease.ok_or_else(|| ApiError::of_action(ActionError::NoLease).at(done.revision))?;
+            self.found = Some((lease, done.revision));
+            let (lease, start) = (self.id.clone(), self.start.clone());
+            let query = LeaseQuery::Keys { lease, start };
+            return Ok(Progress::read(query.into(), Freshness::AtLeast(done.slot)));
+        };
+        Ok(Progress::Respond(Response::json(|object| {
+            write_lease(object, lease);
+            object.array("keys", &page.entries, |object, entry| object.bytes("key", &entry.key));
+            write_end(object, page.next, *revision);
+        })))
+    }
+}

@@ -1,0 +1,221 @@
+//! One page of keys, optionally grouped by a delimiter like the files of a directory.
+//!
+//! A flat page is one read. Grouping and counting take several small ones, each in its own turn, and skip over every group.
+//! So their cost depends on the size of the response and not on the number of keys. Only the first read needs a quorum.
+
+use super::arguments::Arguments;
+use super::call::{Call, Facts, Freshness, Progress, VERSION_WITH_TYPES, page_of};
+use super::keys::Item;
+use super::response::{ApiError, Response};
+use bytes::Bytes;
+use synod_proto::kv::query::{PAGE_BYTES, PAGE_KEYS_MAX, end_of_prefix};
+use synod_proto::kv::{Done, Page, Query, Range, RangeContent};
+
+pub(super) const PARAMETERS: &[&str] = &[
+    "prefix",
+    "start",
+    "end",
+    "limit",
+    "keys_only",
+    "count_only",
+    "reverse",
+    "delimiter",
+    "stale",
+];
+const LIMIT_DEFAULT: u64 = 1000;
+/// Keys in one read of a grouped page. Those after the first of a group are read in vain.
+const GROUPED_READ_KEYS: usize = 32;
+/// Maximum number of reads for one page.
+const READS_MAX: usize = 256;
+/// A page ends after its reads have returned this many bytes.
+const READ_BYTES_MAX: usize = 8 << 20;
+
+#[derive(Debug)]
+struct List {
+    /// What is left to read.
+    range: Range,
+    prefix_bytes: usize,
+    delimiter: Option<Bytes>,
+    limit: usize,
+    has_values: bool,
+    freshness: Freshness,
+    items: Vec<Item>,
+    groups: Vec<Bytes>,
+    /// Keys so far, if they are only counted.
+    counted: u64,
+    /// Bytes in `items` and `groups`.
+    kept_bytes: usize,
+    reads: usize,
+    read_bytes: usize,
+    /// That of the first read. A watch after it misses no change of the page.
+    revision: Option<u64>,
+}
+
+/// The parameter `limit`.
+pub(super) fn limit_of(arguments: &Arguments<'_>) -> Result<usize, ApiError> {
+    match usize::try_from(arguments.number("limit")?.unwrap_or(LIMIT_DEFAULT)) {
+        Ok(limit @ 1..=PAGE_KEYS_MAX) => Ok(limit),
+        _ => Err(ApiError::bad_request(format!("limit must be 1 to {PAGE_KEYS_MAX}"))),
+    }
+}
+
+pub(super) fn list(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> {
+    let (reverse, is_counting) = (arguments.flag("reverse")?, arguments.flag("count_only")?);
+    let delimiter = arguments.bytes("delimiter").filter(|delimiter| !delimiter.is_empty());
+    if delimiter.is_some() && reverse {
+        return Err(ApiError::bad_request("delimiter cannot be combined with reverse"));
+    }
+    if is_counting && (delimiter.is_some() || reverse || arguments.bytes("limit").is_some()) {
+        let message = "count_only cannot be combined with delimiter, reverse or limit";
+        return Err(ApiError::bad_request(message));
+    }
+    let content = if is_counting {
+        RangeContent::Count
+    } else {
+        RangeContent::Tagged
+    };
+    Ok(Box::new(List {
+        range: Range {
+            content,
+            reverse,
+            ..arguments.range()
+        },
+        prefix_bytes: arguments.bytes("prefix").map_or(0, |prefix| prefix.len()),
+        delimiter,
+        limit: limit_of(arguments)?,
+        has_values: !arguments.flag("keys_only")?,
+        freshness: Freshness::of(arguments.flag("stale")?),
+        items: Vec::new(),
+        groups: Vec::new(),
+        counted: 0,
+        kept_bytes: 0,
+        reads: 0,
+        read_bytes: 0,
+        revision: None,
+    }))
+}
+
+impl Call for List {
+    fn begin(&mut self, _: Bytes, facts: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
+        // The leader may run an older build, and there are no collections.
+        if self.range.content == RangeContent::Tagged && facts.version < VERSION_WITH_TYPES {
+            self.range.content = if self.has_values {
+                RangeContent::Values
+            } else {
+                RangeContent::Keys
+            };
+        }
+        Ok(self.read())
+    }
+
+    fn on_done(&mut self, done: Done) -> Result<Progress, ApiError> {
+        let page = page_of(done.answer)?;
+        let revision = *self.revision.get_or_insert(done.revision);
+        self.freshness = Freshness::AtLeast(done.slot);
+        self.read_bytes += page.memory_bytes();
+        let next = self.take(page);
+        let is_full = self.len() == self.limit
+            || self.kept_bytes >= PAGE_BYTES
+            || self.reads == READS_MAX
+            || self.read_bytes >= READ_BYTES_MAX;
+        let is_flat = self.delimiter.is_none() && !self.is_counting();
+        match next {
+            Some(next) if !is_full && !is_flat => {
+                self.range.start = next;
+                Ok(self.read())
+            }
+            next => Ok(Progress::Respond(self.response(next, revision))),
+        }
+    }
+}
+
+impl List {
+    fn is_counting(&self) -> bool {
+        self.range.content == RangeContent::Count
+    }
+
+    fn len(&self) -> usize {
+        self.items.len() + self.groups.len()
+    }
+
+    /// Asks for one key more than it takes, which shows whether and where the range continues.
+    fn read(&mut self) -> Progress {
+        self.reads += 1;
+        self.range.limit = match self.delimiter {
+            _ if self.is_counting() => 0,
+            Some(_) => GROUPED_READ_KEYS + 1,
+            None => self.limit + 1,
+        } as u32;
+        Progress::read(Query::Range(self.range.clone()), self.freshness)
+    }
+
+    /// Adds what a read has returned. Returns where the range continues.
+    fn take(&mut self, mut page: Page) -> Option<Bytes> {
+        if self.is_counting() {
+            self.counted += page.count;
+            return page.next;
+        }
+        if page.entries.len() == self.range.limit as usize {
+            let beyond = page.entries.pop();
+            let first_outside = if self.range.reverse {
+                page.entries.last()
+            } else {
+                beyond.as_ref()
+            };
+            page.next = first_outside.map(|entry| entry.key.clone());
+        }
+        for entry in page.entries {
+            if self.is_in_last_group(&entry.key) {
+                continue;
+            }
+            if self.len() == self.limit {
+                return Some(entry.key);
+            }
+            if let Some(group) = self.group_of(&entry.key) {
+                self.kept_bytes += group.len();
+                self.groups.push(group);
+                continue;
+            }
+            let mut item = Item::new(entry, self.range.content == RangeContent::Tagged);
+            if !self.has_values {
+                item.entry.value.value = Bytes::new();
+            }
+            self.kept_bytes += item.entry.key.len() + item.entry.value.value.len();
+            self.items.push(item);
+        }
+        match (page.next?, self.groups.last()) {
+            (next, Some(group)) if next.starts_with(group) => {
+                Some(end_of_prefix(group)).filter(|end| !end.is_empty() && self.range.contains(end))
+            }
+            (next, _) => Some(next),
+        }
+    }
+
+    fn is_in_last_group(&self, key: &[u8]) -> bool {
+        self.groups.last().is_some_and(|group| key.starts_with(group))
+    }
+
+    /// The key up to the end of its first delimiter after the prefix.
+    fn group_of(&self, key: &Bytes) -> Option<Bytes> {
+        let delimiter = self.delimiter.as_ref()?;
+        let mut windows = key.get(self.prefix_bytes..)?.windows(delimiter.len());
+        let at = windows.position(|window| window == delimiter)?;
+        Some(key.slice(..self.prefix_bytes + at + delimiter.len()))
+    }
+
+    fn response(&self, next: Option<Bytes>, revision: u64) -> Response {
+        Response::json(|object| {
+            object.array("entries", &self.items, |object, item| {
+                item.write(object, self.has_values)
+            });
+            if self.delimiter.is_some() {
+                object.array("prefixes", &self.groups, |object, group| object.bytes("prefix", group));
+            }
+            object.value("count", &(self.counted + self.items.len() as u64));
+            if let Some(next) = next {
+                object.bytes("next", &next);
+            }
+            object.value("revision", &revision);
+        })
+    }
+}

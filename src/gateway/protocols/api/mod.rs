@@ -1,0 +1,450 @@
+//! The JSON API over HTTP. `docs/http.md` describes it for users, and `openapi.json` for tools.
+//!
+//! A connection carries one request after another, and each names its own user. A request becomes a [`Call`], whose
+//! operations run through the connection's local client. A watch keeps its connection until one of them ends.
+//!
+//! * `request`, `body`: from bytes to a request. `routes`, `arguments`: from a request to a call.
+//! * `keys`, `list`, `txn`, `leases`, `watch`: the calls. `idempotency`: writes that run once, however often they are sent.
+//! * `response`, `json`: the bytes of responses and errors.
+//!
+//! The [rules for browsers](super::http::request) apply. In addition, a foreign page can send only GET and a POST of a form
+//! without asking first. GET changes nothing, and every POST must be JSON (`api-post-is-json`). No value is served as HTML.
+
+mod arguments;
+mod body;
+mod call;
+mod idempotency;
+mod json;
+mod keys;
+mod leases;
+mod list;
+mod request;
+mod response;
+mod routes;
+mod txn;
+mod watch;
+
+pub(super) use request::is_for_api;
+pub(super) use response::{REFUSAL_WHEN_FULL, refusal_when_off};
+pub use routes::check_request;
+
+use super::http::request::Hosts;
+use super::http::{HttpSession, known_hosts};
+use crate::access::{Identity, Right};
+use crate::audit;
+use crate::budget::Pressure;
+use crate::client::{Client, Limits};
+use crate::context::{Context, Cost};
+use crate::host::Node;
+use crate::limits::{
+    ANSWER_BYTES_MAX, ANSWER_HEAD_BYTES, API_IDLE_TIMEOUT, CLIENT_ANSWERS_CROWDED_BYTES, HTTP_TIMEOUT,
+    SMALL_ANSWER_BYTES,
+};
+use crate::local_client::{ClusterView, LocalClient, Next, Task};
+use crate::port::Port;
+use crate::reply_size::answer_size;
+use crate::session::{Session, Step};
+use crate::shared::Shared;
+use body::Body;
+use bytes::{Buf, Bytes};
+use call::{Call, Facts, Progress};
+use idempotency::WriteName;
+use request::Head;
+use response::{ApiError, Delivery, Response};
+use std::time::Duration;
+use synod_paxos::time::Time;
+use synod_proto::kv::{Query, Range};
+use synod_proto::wire::message::ErrorCode;
+use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Served};
+use watch::Stream;
+
+/// The request id of a connection's watch. The local client counts from 1.
+const WATCH_ID: u64 = 1 << 52;
+
+/// One connection.
+#[derive(Debug)]
+pub(super) struct ApiSession {
+    /// It came through the debug port, which has checked its channel and takes one HTTP request on each connection.
+    is_on_debug_port: bool,
+    /// The host names of this node, from the first request on.
+    hosts: Option<Hosts>,
+    cluster: LocalClient,
+    client_id: u128,
+    phase: Phase,
+    /// How the response to the present request is sent.
+    delivery: Delivery,
+    /// The end of the wait for the next request, or for the first reply to a watch.
+    until: Time,
+}
+
+#[derive(Debug)]
+enum Phase {
+    /// The input holds no complete head.
+    Idle,
+    /// The input begins with an accepted head, and its body is incomplete.
+    Receiving(Received),
+    /// An operation of a call is under way.
+    Running(Running),
+    Watching(Stream),
+}
+
+/// A request whose head was accepted.
+#[derive(Debug)]
+struct Received {
+    call: Box<dyn Call>,
+    head_bytes: usize,
+    body: Body,
+    name: Option<idempotency::Draft>,
+}
+
+#[derive(Debug)]
+struct Running {
+    call: Box<dyn Call>,
+    /// From the request's `Idempotency-Key`.
+    name: Option<WriteName>,
+    is_write: bool,
+    /// Memory that each attempt reserves for its reply.
+    reply_bytes: usize,
+}
+
+impl Session for ApiSession {
+    fn on_input(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
+        match std::mem::replace(&mut self.phase, Phase::Idle) {
+            Phase::Idle => self.read_head(context, node),
+            Phase::Receiving(received) => self.read_body(context, node, received),
+            // Only a watch is read meanwhile, to notice when its client leaves.
+            phase @ (Phase::Running(_) | Phase::Watching(_)) => {
+                self.phase = phase;
+                context.client.buffers.discard_input();
+                Step::NeedsInput
+            }
+        }
+    }
+
+    fn needs_input(&self) -> bool {
+        true
+    }
+
+    fn must_pause(&self, client: &Client, pressure: Pressure) -> bool {
+        match (&self.phase, pressure) {
+            (Phase::Watching(_), _) => false,
+            (Phase::Running(_), _) | (_, Pressure::Full) => true,
+            (_, Pressure::High) => client.unsent_bytes() > CLIENT_ANSWERS_CROWDED_BYTES,
+            (_, Pressure::Low) => client.is_output_high(),
+        }
+    }
+
+    fn is_waiting(&self, _: &Client) -> bool {
+        matches!(self.phase, Phase::Running(_))
+    }
+
+    fn refusal(&self, code: ErrorCode, detail: &str) -> Bytes {
+        let error = match code {
+            // It would end up behind, or inside, a response that the client has not read.
+            ErrorCode::SlowReader => return Bytes::new(),
+            _ if matches!(self.phase, Phase::Running(_) | Phase::Watching(_)) => return Bytes::new(),
+            ErrorCode::TooSlow => ApiError::too_slow(),
+            _ => ApiError::bad_request(detail),
+        };
+        Response::from(error).last_bytes()
+    }
+
+    fn on_reply(&mut self, context: &mut Context<'_>, request: u64, reply: Reply) {
+        let next = self.cluster.on_reply(context.now, request, reply);
+        self.follow(context, next);
+    }
+
+    fn on_changes(&mut self, context: &mut Context<'_>, _: u64, reply: Reply, _: &[u64]) {
+        if let Phase::Watching(stream) = &mut self.phase {
+            stream.on_reply(context, reply.outcome);
+        }
+    }
+
+    fn deadline(&self) -> Option<Time> {
+        match &self.phase {
+            Phase::Idle => Some(self.until),
+            Phase::Receiving(_) => None, // the deadline of an unfinished request applies
+            Phase::Running(_) => self.cluster.deadline(),
+            Phase::Watching(stream) => (!stream.has_begun()).then_some(self.until),
+        }
+    }
+
+    fn on_deadline(&mut self, context: &mut Context<'_>, node: &Node<'_>) {
+        match &mut self.phase {
+            Phase::Running(running) => {
+                self.cluster.set_cluster(cluster_view(context, node, running.name));
+                let next = self.cluster.on_deadline(context.now);
+                self.follow(context, next);
+            }
+            Phase::Watching(stream) => stream.end(context, ApiError::of_code(Code::Busy, String::new())),
+            _ if context.client.buffers.input.is_empty() && context.client.buffers.is_flushed() => context.close(),
+            // A request or a response is on its way, with a deadline of its own.
+            Phase::Idle | Phase::Receiving(_) => self.until = context.now + HTTP_TIMEOUT,
+        }
+    }
+
+    fn on_close(&mut self, context: &mut Context<'_>) {
+        if let Some((id, request)) = self.cluster.close(context.shared.config.request_timeout) {
+            context.admit(id, request, Cost::SMALL);
+        }
+    }
+
+    fn limits(&self) -> Limits {
+        Limits {
+            typed_bytes: 0,
+            linger: HTTP_TIMEOUT,
+            counts_while_lingering: true,
+            ..Limits::TEXT
+        }
+    }
+}
+
+impl ApiSession {
+    pub(super) fn new(shared: &mut Shared, client: &mut Client, is_on_debug_port: bool, now: Time) -> ApiSession {
+        client.buffers.keep_input();
+        ApiSession {
+            is_on_debug_port,
+            hosts: None,
+            cluster: LocalClient::default(),
+            client_id: shared.random_id(),
+            phase: Phase::Idle,
+            delivery: Delivery::LAST,
+            until: now + API_IDLE_TIMEOUT,
+        }
+    }
+
+    fn read_head(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
+        if context.client.buffers.input.is_empty() {
+            return self.await_rest(context, 0);
+        }
+        let input = std::mem::take(&mut context.client.buffers.input);
+        let hosts = self.hosts.get_or_insert_with(|| known_hosts(context, node));
+        let accepted = match request::parse(&input, hosts) {
+            Ok(None) => Ok(None),
+            Ok(Some(head)) if head.is_probe() => {
+                context.client.buffers.input = input;
+                return Step::Become(Port::Http, Box::new(HttpSession::new(true, context.now)));
+            }
+            Ok(Some(head)) => self.accept(context, &head).map(Some),
+            Err(error) => {
+                self.delivery = Delivery::LAST;
+                Err((error, 0))
+            }
+        };
+        context.client.buffers.input = input;
+        match accepted {
+            Ok(None) => self.await_rest(context, 0),
+            Ok(Some(received)) => self.read_body(context, node, received),
+            Err((error, head_bytes)) => {
+                context.client.buffers.input.advance(head_bytes);
+                context.client.buffers.frame_taken();
+                self.respond(context, error.into());
+                Step::Taken
+            }
+        }
+    }
+
+    /// Decides about a request before its body is read, so that a stranger cannot make the node hold one.
+    ///
+    /// # Errors
+    /// The refusal, and the size of the head.
+    fn accept(&mut self, context: &mut Context<'_>, head: &Head<'_>) -> Result<Received, (ApiError, usize)> {
+        self.delivery = head.delivery;
+        self.delivery.is_last |= self.is_on_debug_port;
+        let accepted = self.authenticate(context, head).and_then(|()| {
+            let (call, body) = routes::resolve(head)?;
+            Ok(Received {
+                call,
+                head_bytes: head.bytes,
+                body,
+                name: idempotency::Draft::of(head)?,
+            })
+        });
+        match &accepted {
+            Ok(_) if head.expects_continue => context.client.buffers.output.push_copy(response::CONTINUE),
+            Ok(_) => {}
+            // Nothing marks the beginning of the next request.
+            Err(_) => self.delivery.is_last |= head.has_body(),
+        }
+        accepted.map_err(|error| (error, head.bytes))
+    }
+
+    /// Finds the user of a request. A proxy may send the requests of several users on one connection.
+    fn authenticate(&mut self, context: &mut Context<'_>, head: &Head<'_>) -> Result<(), ApiError> {
+        if !self.is_on_debug_port
+            && let Err(why) = context.check_channel()
+        {
+            self.delivery.is_last = true;
+            return Err(ApiError::needs_tls(&why));
+        }
+        if context.shared.users.is_none() {
+            return Ok(());
+        }
+        let identity = head.identity();
+        context.client.identity = identity.clone().unwrap_or_default();
+        context.client.identify_by_certificate();
+        let denied = match (identity, context.authorize(Right::User)) {
+            (Some(_), Ok(())) => return Ok(()),
+            (None, _) => "the bearer token is not a secret that `synod user add` has made".into(),
+            (Some(_), Err(_)) if context.client.identity == Identity::Nobody => {
+                "this needs a user: send the header Authorization: Bearer SECRET".into()
+            }
+            (Some(_), Err(denied)) => denied.0,
+        };
+        context.log_denial(&format!("HTTP: {denied}"));
+        self.delivery.is_last = true;
+        Err(ApiError::unauthorized(denied))
+    }
+
+    fn read_body(&mut self, context: &mut Context<'_>, node: &Node<'_>, mut received: Received) -> Step {
+        let buffers = &mut context.client.buffers;
+        match received.body.take(&mut buffers.input, received.head_bytes) {
+            Ok(Some(body)) => {
+                buffers.frame_taken();
+                self.begin(context, node, received, body);
+            }
+            Ok(None) => {
+                let missing = received.body.missing(buffers.input.len() - received.head_bytes);
+                self.phase = Phase::Receiving(received);
+                return self.await_rest(context, missing);
+            }
+            Err(error) => {
+                self.delivery.is_last = true;
+                self.respond(context, error.into());
+            }
+        }
+        Step::Taken
+    }
+
+    fn await_rest(&mut self, context: &mut Context<'_>, missing: usize) -> Step {
+        if context.client.has_input_ended && !context.client.buffers.input.trim_ascii().is_empty() {
+            self.delivery = Delivery::LAST;
+            self.respond(context, ApiError::bad_request("the request is incomplete").into());
+        }
+        context.client.buffers.settle(context.now, missing);
+        Step::NeedsInput
+    }
+
+    fn begin(&mut self, context: &mut Context<'_>, node: &Node<'_>, received: Received, body: Bytes) {
+        let Received { mut call, name, .. } = received;
+        let users = context.shared.users.as_ref();
+        let user = users.and_then(|users| users.user(&context.client.identity));
+        let name = name.map(|name| name.finish(user.map_or("", |user| &user.name), &body));
+        let cluster = cluster_view(context, node, name);
+        self.cluster.set_cluster(cluster);
+        let facts = &mut Facts {
+            version: node.machine.state().version(),
+            name,
+            context,
+        };
+        let progress = call.begin(body, facts);
+        let reply_bytes = match &progress {
+            Ok(Progress::Ask(op)) => reply_bytes(context, Some(node), op),
+            _ => 0,
+        };
+        let running = Running {
+            call,
+            name,
+            is_write: false,
+            reply_bytes,
+        };
+        self.advance(context, running, progress);
+    }
+
+    /// Does what a call asks for.
+    fn advance(&mut self, context: &mut Context<'_>, mut running: Running, progress: Result<Progress, ApiError>) {
+        match progress {
+            Ok(Progress::Ask(op)) => {
+                audit::deletion(context, &op);
+                running.is_write = op.has_effect();
+                let limit = running.name.map_or(Duration::MAX, |_| idempotency::TIMEOUT_MAX);
+                let timeout = context.shared.config.request_timeout.min(limit);
+                self.phase = Phase::Running(running);
+                let next = (self.cluster).begin(context.now, Task::Request(op), timeout, self.client_id);
+                self.follow(context, next);
+            }
+            Ok(Progress::Watch { range, after }) => self.watch(context, range, after),
+            // Escaping may have made it larger than the memory that was reserved. A write must get its answer.
+            Ok(Progress::Respond(response))
+                if !running.is_write
+                    && response.body_bytes() > SMALL_ANSWER_BYTES
+                    && context.shared.budget.pressure() == Pressure::Full =>
+            {
+                self.respond(context, ApiError::of_code(Code::Busy, String::new()).into());
+            }
+            Ok(Progress::Respond(response)) => self.respond(context, response),
+            Err(error) => self.respond(context, error.into()),
+        }
+    }
+
+    /// Does what the local client asks for.
+    fn follow(&mut self, context: &mut Context<'_>, next: Next) {
+        match (next, &self.phase) {
+            (Next::Ask(id, mut request), Phase::Running(running)) => {
+                if let Some(name) = running.name {
+                    name.apply(&mut request);
+                }
+                context.admit(id, request, Cost::reserving(running.reply_bytes));
+            }
+            (Next::End(outcome), Phase::Running(_)) => self.on_outcome(context, outcome),
+            _ => {}
+        }
+    }
+
+    fn on_outcome(&mut self, context: &mut Context<'_>, outcome: Outcome) {
+        let Phase::Running(mut running) = std::mem::replace(&mut self.phase, Phase::Idle) else {
+            return;
+        };
+        let progress = match outcome {
+            Outcome::Done(Served::Done(done) | Served::StaleDone { done, .. }) => running.call.on_done(done),
+            Outcome::Done(_) => Err(ApiError::unexpected()),
+            Outcome::NotDone { code, detail, .. } => running.call.on_refused(code, detail),
+            Outcome::Unknown { code } => Err(ApiError::of_code(code, String::new())),
+        };
+        if let Ok(Progress::Ask(op)) = &progress {
+            running.reply_bytes = reply_bytes(context, None, op);
+        }
+        self.advance(context, running, progress);
+    }
+
+    fn watch(&mut self, context: &mut Context<'_>, range: Range, after: u64) {
+        self.phase = Phase::Watching(Stream::new(&range, after, self.delivery));
+        self.until = context.now + context.shared.config.request_timeout;
+        let request = Request::without_session(RequestOp::Watch { range, after });
+        context.admit(WATCH_ID, request, Cost::SMALL);
+    }
+
+    fn respond(&mut self, context: &mut Context<'_>, response: Response) {
+        self.delivery.is_last |= context.shared.is_ending;
+        (self.phase, self.until) = (Phase::Idle, context.now + API_IDLE_TIMEOUT);
+        response.send(context, self.delivery);
+    }
+}
+
+/// What the local client is told about the cluster. A named write never uses a session of version 1, even if this node is
+/// behind: the leader decides whether the cluster supports it.
+fn cluster_view(context: &Context<'_>, node: &Node<'_>, name: Option<WriteName>) -> ClusterView {
+    let view = ClusterView::of(node.machine, context.now);
+    ClusterView {
+        version: name.map_or(view.version, |_| view.version.max(2)),
+        ..view
+    }
+}
+
+/// The memory to reserve for the reply to an operation. For one key that is its present size, unless there is plenty.
+fn reply_bytes(context: &Context<'_>, node: Option<&Node<'_>>, op: &RequestOp) -> usize {
+    let (RequestOp::Query(Query::Keys(keys))
+    | RequestOp::QueryStale {
+        query: Query::Keys(keys),
+        ..
+    }) = op
+    else {
+        return answer_size(op).bytes_max();
+    };
+    match (node, &keys[..]) {
+        (Some(node), [key]) if !context.shared.budget.has_plenty_for(ANSWER_BYTES_MAX) => {
+            ANSWER_HEAD_BYTES + key.len() + node.machine.state().value_bytes(key)
+        }
+        _ => ANSWER_BYTES_MAX,
+    }
+}

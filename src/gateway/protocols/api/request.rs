@@ -1,0 +1,173 @@
+//! The head of a request: its line, and the headers that the API knows.
+//!
+//! Not here: the body (`body`), and what paths and parameters mean (`routes`).
+
+use super::body::Framing;
+use super::response::{ApiError, Delivery};
+use crate::access::{Identity, SecretHash};
+use crate::protocols::http::request::{HEAD_BYTES_MAX, HEADERS_MAX, Hosts, foreign_site};
+use httparse::{Header, Request, Status};
+
+/// A complete head.
+#[derive(Debug)]
+pub(super) struct Head<'a> {
+    /// Its length, with the blank line.
+    pub(super) bytes: usize,
+    pub(super) method: &'a str,
+    /// Still percent-encoded, like the query.
+    pub(super) path: &'a str,
+    pub(super) query: &'a str,
+    pub(super) headers: Headers<'a>,
+    pub(super) framing: Framing,
+    pub(super) delivery: Delivery,
+    /// The client waits for `100 Continue` before it sends the body.
+    pub(super) expects_continue: bool,
+}
+
+/// The headers that the API reads. Each may occur once.
+#[derive(Debug, Default)]
+pub(super) struct Headers<'a> {
+    authorization: Option<&'a str>,
+    content_length: Option<&'a str>,
+    transfer_encoding: Option<&'a str>,
+    expect: Option<&'a str>,
+    fetch_site: Option<&'a str>,
+    wants_close: bool,
+    pub(super) content_type: Option<&'a str>,
+    pub(super) content_encoding: Option<&'a str>,
+    pub(super) if_match: Option<&'a str>,
+    pub(super) if_none_match: Option<&'a str>,
+    pub(super) idempotency_key: Option<&'a str>,
+    pub(super) last_event_id: Option<&'a str>,
+}
+
+/// Whether `input` begins with the request line for a path of the API.
+pub(in crate::protocols) fn is_for_api(input: &[u8]) -> bool {
+    let target = input.splitn(3, |byte| *byte == b' ').nth(1).unwrap_or_default();
+    matches!(target.strip_prefix(b"/v1"), Some([] | [b'/' | b'?', ..]))
+}
+
+/// The head that `input` begins with. `None`: it is incomplete.
+///
+/// # Errors
+/// The refusal, after which the connection must close.
+pub(super) fn parse<'a>(input: &'a [u8], hosts: &Hosts) -> Result<Option<Head<'a>>, ApiError> {
+    let visible = &input[..input.len().min(HEAD_BYTES_MAX)];
+    let mut all = [httparse::EMPTY_HEADER; HEADERS_MAX];
+    let mut request = Request::new(&mut all);
+    let bytes = match request.parse(visible) {
+        Ok(Status::Complete(bytes)) => bytes,
+        Ok(Status::Partial) if visible.len() < HEAD_BYTES_MAX => return Ok(None),
+        Ok(Status::Partial) | Err(httparse::Error::TooManyHeaders) => return Err(ApiError::head_too_large()),
+        Err(_) if crate::first_line::is_tls(input) => {
+            return Err(ApiError::bad_request("this node has no TLS: use http://"));
+        }
+        Err(error) => {
+            let message = format!("this is the HTTP API port, and this is not an HTTP/1.1 request: {error}");
+            return Err(ApiError::bad_request(message));
+        }
+    };
+    let target = request.path.unwrap_or_default();
+    let (path, query) = target.split_once('?').unwrap_or((target, ""));
+    if let Some((is_forbidden, words)) = foreign_site(&request, path, hosts) {
+        return Err(match is_forbidden {
+            true => ApiError::foreign_site(words),
+            false => ApiError::bad_request(words),
+        });
+    }
+    let headers = Headers::of(request.headers)?;
+    // A foreign page sends no Origin for an image or a script, and could learn from the status whether a key exists.
+    if headers
+        .fetch_site
+        .is_some_and(|site| !matches!(site, "same-origin" | "none"))
+    {
+        return Err(ApiError::foreign_site("web pages of other sites get nothing here"));
+    }
+    let (method, is_http_1_1) = (request.method.unwrap_or_default(), request.version == Some(1));
+    let expects_continue = headers.expect.is_some_and(|it| it.eq_ignore_ascii_case("100-continue"));
+    Ok(Some(Head {
+        bytes,
+        method,
+        path,
+        query,
+        framing: headers.framing()?,
+        delivery: Delivery {
+            is_head: method == "HEAD",
+            is_last: headers.wants_close || !is_http_1_1,
+            is_http_1_1,
+        },
+        expects_continue: expects_continue && is_http_1_1,
+        headers,
+    }))
+}
+
+impl<'a> Headers<'a> {
+    fn of(all: &[Header<'a>]) -> Result<Headers<'a>, ApiError> {
+        let mut headers = Headers::default();
+        for Header { name, value } in all {
+            let is = |known: &str| name.eq_ignore_ascii_case(known);
+            let place = match () {
+                () if is("authorization") => &mut headers.authorization,
+                () if is("content-length") => &mut headers.content_length,
+                () if is("content-type") => &mut headers.content_type,
+                () if is("content-encoding") => &mut headers.content_encoding,
+                () if is("transfer-encoding") => &mut headers.transfer_encoding,
+                () if is("expect") => &mut headers.expect,
+                () if is("sec-fetch-site") => &mut headers.fetch_site,
+                () if is("if-match") => &mut headers.if_match,
+                () if is("if-none-match") => &mut headers.if_none_match,
+                () if is("idempotency-key") => &mut headers.idempotency_key,
+                () if is("last-event-id") => &mut headers.last_event_id,
+                () if is("connection") => {
+                    let mut options = value.split(|byte| *byte == b',');
+                    headers.wants_close |= options.any(|option| option.trim_ascii().eq_ignore_ascii_case(b"close"));
+                    continue;
+                }
+                () => continue,
+            };
+            let Ok(value) = std::str::from_utf8(value) else {
+                return Err(ApiError::bad_request(format!("the header {name} is not UTF-8")));
+            };
+            if place.replace(value.trim_ascii()).is_some() {
+                return Err(ApiError::bad_request(format!("the header {name} is repeated")));
+            }
+        }
+        Ok(headers)
+    }
+
+    /// Accepts only forms that no proxy can read differently, because a disagreement would smuggle a request past it.
+    fn framing(&self) -> Result<Framing, ApiError> {
+        match (self.content_length, self.transfer_encoding) {
+            (None, None) => Ok(Framing::Length(0)),
+            (Some(length), None) => super::arguments::decimal(length.as_bytes())
+                .map(Framing::Length)
+                .ok_or_else(|| ApiError::bad_request("Content-Length is not a number")),
+            (None, Some(coding)) if coding.eq_ignore_ascii_case("chunked") => Ok(Framing::Chunked),
+            (None, Some(_)) => Err(ApiError::bad_request("the only supported Transfer-Encoding is chunked")),
+            (Some(_), Some(_)) => Err(ApiError::bad_request(
+                "the request has both Content-Length and Transfer-Encoding",
+            )),
+        }
+    }
+}
+
+impl Head<'_> {
+    pub(super) fn has_body(&self) -> bool {
+        self.framing != Framing::Length(0)
+    }
+
+    /// Whether it is a health check, which load balancers send to the port that they forward to.
+    pub(super) fn is_probe(&self) -> bool {
+        matches!(self.path, "/livez" | "/readyz")
+    }
+
+    /// Who the bearer token names. Other schemes, as of a login proxy, name nobody. `None`: the token is malformed.
+    pub(super) fn identity(&self) -> Option<Identity> {
+        let authorization = self.headers.authorization.unwrap_or_default();
+        let (scheme, token) = authorization.split_once(' ').unwrap_or((authorization, ""));
+        if !scheme.eq_ignore_ascii_case("bearer") {
+            return Some(Identity::Nobody);
+        }
+        Some(Identity::Secret(SecretHash::of(&token.trim().parse().ok()?)))
+    }
+}

@@ -1,0 +1,297 @@
+//! Responses and errors, and their bytes.
+//!
+//! `api-error-states-outcome`: every error says whether the request may have taken effect. Only status 504 means that it may.
+
+use super::json::Object;
+use crate::client::State;
+use crate::context::Context;
+use crate::limits::FRAME_TIMEOUT;
+use crate::protocols::http::request::{HEAD_BYTES_MAX, HEADERS_MAX};
+use bytes::Bytes;
+use std::io::Write;
+use synod_client::Cause;
+use synod_proto::kv::ActionError;
+use synod_proto::wire::Code;
+
+pub(super) const CONTINUE: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
+/// No browser may cache, sniff, run or embed a response.
+pub(super) const COMMON_HEADERS: &str = "Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\n\
+     Content-Security-Policy: default-src 'none'; frame-ancestors 'none'\r\nCross-Origin-Resource-Policy: same-origin\r\n";
+/// For a connection beyond `--max-connections`. Its end marks the end of the body.
+pub(in crate::protocols) const REFUSAL_WHEN_FULL: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nRetry-After: 1\r\n\
+    Content-Type: application/json\r\nConnection: close\r\n\r\n{\"error\":\"too_many_connections\",\
+    \"message\":\"this node has reached --max-connections\",\"outcome\":\"not_done\"}\n";
+const JSON: &str = "application/json";
+const UNKNOWN: &str = "504 Gateway Timeout";
+
+/// The response to every request of the API on a node without `--api-listen`.
+pub(in crate::protocols) fn refusal_when_off() -> Bytes {
+    let message = "the HTTP API is off: start the node with --api-listen HOST:PORT";
+    Response::from(ApiError::new("404 Not Found", "api_off", message)).last_bytes()
+}
+
+/// How the response to a request is sent.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Delivery {
+    /// Without its body.
+    pub(super) is_head: bool,
+    /// The connection closes after it.
+    pub(super) is_last: bool,
+    /// The client understands chunks.
+    pub(super) is_http_1_1: bool,
+}
+
+impl Delivery {
+    pub(super) const LAST: Delivery = Delivery {
+        is_head: false,
+        is_last: true,
+        is_http_1_1: false,
+    };
+}
+
+#[derive(Debug)]
+pub(super) struct Response {
+    status: &'static str,
+    /// `None`: it has no body, and announces none.
+    content_type: Option<&'static str>,
+    /// The version of the key, for `ETag`.
+    version: Option<u64>,
+    /// Further headers, each with its line end.
+    headers: String,
+    body: Bytes,
+}
+
+/// Why a request has failed.
+#[derive(Debug)]
+pub(super) struct ApiError {
+    status: &'static str,
+    code: &'static str,
+    message: String,
+    /// The store's revision, if its state is the reason.
+    revision: Option<u64>,
+    headers: String,
+}
+
+impl Response {
+    fn new(content_type: &'static str, body: Bytes) -> Response {
+        Response {
+            status: "200 OK",
+            content_type: Some(content_type),
+            version: None,
+            headers: String::new(),
+            body,
+        }
+    }
+
+    /// An object with the fields that `fill` writes.
+    pub(super) fn json(fill: impl FnOnce(&mut Object<'_>)) -> Response {
+        let mut body = Vec::with_capacity(256);
+        Object::write(&mut body, fill);
+        body.push(b'\n');
+        Response::new(JSON, body.into())
+    }
+
+    pub(super) fn document(json: &'static str) -> Response {
+        Response::new(JSON, json.into())
+    }
+
+    /// A value as it is. Browsers only offer to save this type.
+    pub(super) fn raw(value: Bytes) -> Response {
+        Response::new("application/octet-stream", value)
+    }
+
+    pub(super) fn not_modified() -> Response {
+        Response {
+            status: "304 Not Modified",
+            content_type: None,
+            ..Response::raw(Bytes::new())
+        }
+    }
+
+    pub(super) fn created(self) -> Response {
+        let status = "201 Created";
+        Response { status, ..self }
+    }
+
+    pub(super) fn with_version(self, version: u64) -> Response {
+        let version = Some(version);
+        Response { version, ..self }
+    }
+
+    pub(super) fn body_bytes(&self) -> usize {
+        self.body.len()
+    }
+
+    /// Queues the response, and ends the session if it is the last.
+    pub(super) fn send(self, context: &mut Context<'_>, delivery: Delivery) {
+        context.shared.monitor.metrics.http += 1;
+        context.write(&mut self.head(delivery));
+        if !delivery.is_head {
+            context.write_shared(self.body);
+        }
+        if delivery.is_last {
+            context.client.state = State::Ending;
+        }
+    }
+
+    /// The bytes of a response after which the connection closes.
+    pub(super) fn last_bytes(self) -> Bytes {
+        [&self.head(Delivery::LAST), &self.body[..]].concat().into()
+    }
+
+    fn head(&self, delivery: Delivery) -> Vec<u8> {
+        let mut head = Vec::with_capacity(384);
+        let close = if delivery.is_last { "Connection: close\r\n" } else { "" };
+        for part in ["HTTP/1.1 ", self.status, "\r\n", &self.headers, COMMON_HEADERS, close] {
+            head.extend_from_slice(part.as_bytes());
+        }
+        // Writing to memory cannot fail.
+        if let Some(version) = self.version {
+            let _ = write!(head, "ETag: \"{version}\"\r\n");
+        }
+        if let Some(content_type) = self.content_type {
+            let length = self.body.len();
+            let _ = write!(head, "Content-Type: {content_type}\r\nContent-Length: {length}\r\n");
+        }
+        head.extend_from_slice(b"\r\n");
+        head
+    }
+}
+
+impl From<ApiError> for Response {
+    fn from(error: ApiError) -> Response {
+        let body = Response::json(|object| error.write(object));
+        Response {
+            status: error.status,
+            headers: error.headers,
+            ..body
+        }
+    }
+}
+
+impl ApiError {
+    fn new(status: &'static str, code: &'static str, message: impl Into<String>) -> ApiError {
+        ApiError {
+            status,
+            code,
+            message: message.into(),
+            revision: None,
+            headers: String::new(),
+        }
+    }
+
+    fn with_header(self, name: &str, value: &str) -> ApiError {
+        let headers = format!("{name}: {value}\r\n");
+        ApiError { headers, ..self }
+    }
+
+    /// The state at this revision is the reason.
+    pub(super) fn at(self, revision: u64) -> ApiError {
+        let revision = Some(revision);
+        ApiError { revision, ..self }
+    }
+
+    pub(super) fn write(&self, object: &mut Object<'_>) {
+        object.value("error", self.code);
+        object.value("message", &self.message);
+        object.value("outcome", if self.status == UNKNOWN { "unknown" } else { "not_done" });
+        object.optional("revision", self.revision);
+    }
+
+    /// The error for an operation that was refused, or whose outcome is unknown.
+    pub(super) fn of_code(code: Code, detail: String) -> ApiError {
+        let message = match detail.is_empty() {
+            true => Cause::Code(code).words().into(),
+            false => detail,
+        };
+        let status = match code {
+            _ if code.is_unknown() => {
+                let advice = "the write may have run, or may still run; repeat it only under its Idempotency-Key";
+                return ApiError::new(UNKNOWN, code.name(), format!("{message}: {advice}"));
+            }
+            Code::BadRequest => "400 Bad Request",
+            Code::Forbidden => "403 Forbidden",
+            Code::WrongType => "409 Conflict",
+            Code::TooLarge => "413 Content Too Large",
+            Code::NumberReused => {
+                let message = "this Idempotency-Key was used for a different request";
+                return ApiError::new("422 Unprocessable Content", "idempotency_key_reused", message);
+            }
+            Code::NotSupported => "501 Not Implemented",
+            Code::NoSpace => "507 Insufficient Storage",
+            _ => return ApiError::new("503 Service Unavailable", code.name(), message).with_header("Retry-After", "1"),
+        };
+        ApiError::new(status, code.name(), message)
+    }
+
+    pub(super) fn of_action(error: ActionError) -> ApiError {
+        let status = match error {
+            ActionError::NoLease => "404 Not Found",
+            _ => "409 Conflict",
+        };
+        ApiError::new(status, error.name(), error.words())
+    }
+
+    /// An answer does not fit its operation. If that was a write, it may have run.
+    pub(super) fn unexpected() -> ApiError {
+        ApiError::new(UNKNOWN, "internal", "the cluster sent an answer of the wrong kind")
+    }
+
+    pub(super) fn bad_request(message: impl Into<String>) -> ApiError {
+        ApiError::of_code(Code::BadRequest, message.into())
+    }
+
+    pub(super) fn too_large(message: impl Into<String>) -> ApiError {
+        ApiError::of_code(Code::TooLarge, message.into())
+    }
+
+    pub(super) fn unauthorized(message: String) -> ApiError {
+        ApiError::new("401 Unauthorized", "unauthorized", message).with_header("WWW-Authenticate", "Bearer")
+    }
+
+    pub(super) fn needs_tls(why: &str) -> ApiError {
+        let message = format!("{why}; for curl: https://, --cacert, --cert and --key");
+        ApiError::new("403 Forbidden", "tls_required", message)
+    }
+
+    pub(super) fn foreign_site(message: &str) -> ApiError {
+        ApiError::new("403 Forbidden", "foreign_site", message)
+    }
+
+    pub(super) fn not_found() -> ApiError {
+        ApiError::new("404 Not Found", "not_found", "the key does not exist")
+    }
+
+    pub(super) fn no_route(message: String) -> ApiError {
+        ApiError::new("404 Not Found", "no_route", message)
+    }
+
+    pub(super) fn wrong_method(allowed: String) -> ApiError {
+        let message = format!("this path takes only {allowed}");
+        ApiError::new("405 Method Not Allowed", "wrong_method", message).with_header("Allow", &allowed)
+    }
+
+    pub(super) fn too_slow() -> ApiError {
+        let message = format!("the request did not arrive within {FRAME_TIMEOUT:?}");
+        ApiError::new("408 Request Timeout", "too_slow", message)
+    }
+
+    pub(super) fn compacted(message: &str) -> ApiError {
+        let message = format!("{message}: read the keys again, and watch after the revision of that read");
+        ApiError::new("410 Gone", "compacted", message)
+    }
+
+    pub(super) fn precondition_failed() -> ApiError {
+        let message = "the key does not meet the condition in If-Match or If-None-Match";
+        ApiError::new("412 Precondition Failed", "precondition_failed", message)
+    }
+
+    pub(super) fn unsupported_type(message: &str) -> ApiError {
+        ApiError::new("415 Unsupported Media Type", "unsupported_media_type", message)
+    }
+
+    pub(super) fn head_too_large() -> ApiError {
+        let message = format!("a request's head is limited to {HEAD_BYTES_MAX} bytes and {HEADERS_MAX} headers");
+        ApiError::new("431 Request Header Fields Too Large", "too_large", message)
+    }
+}

@@ -1,0 +1,202 @@
+//! The table of all requests. A test compares it with `openapi.json`.
+
+use super::arguments::{Arguments, shown};
+use super::body::Body;
+use super::call::{Call, Facts, Progress};
+use super::request::{self, Head};
+use super::response::{ApiError, Response};
+use super::{keys, leases, list, txn, watch};
+use crate::access::Grant;
+use crate::protocols::http::request::Hosts;
+use bytes::{Bytes, BytesMut};
+use synod_proto::kv::command::VALUE_BYTES_MAX;
+use synod_proto::kv::txn::TXN_BYTES_MAX;
+
+pub(super) const OPENAPI: &str = include_str!("openapi.json");
+/// Maximum bytes of a JSON body: the largest transaction, with room for base64 and field names.
+const JSON_BYTES_MAX: usize = 2 * TXN_BYTES_MAX;
+
+/// One method on one path.
+pub(super) struct Route {
+    pub(super) method: &'static str,
+    /// A last segment in braces stands for the rest of the path, with its slashes.
+    pub(super) path: &'static str,
+    pub(super) parameters: &'static [&'static str],
+    pub(super) content: Content,
+    /// Whether it takes `If-Match` and `If-None-Match`.
+    pub(super) is_conditional: bool,
+    new: NewCall,
+}
+
+type NewCall = fn(&Arguments<'_>) -> Result<Box<dyn Call>, ApiError>;
+
+/// What the body of a request holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Content {
+    Nothing,
+    Value,
+    Json,
+}
+
+/// The most frequent requests come first.
+pub(super) const ROUTES: [Route; 13] = [
+    Route::new("GET", "/v1/keys/{key}", &["raw", "stale"], keys::get).conditional(),
+    Route::new("PUT", "/v1/keys/{key}", &["ttl_ms", "keep_ttl", "lease"], keys::put)
+        .conditional()
+        .with(Content::Value),
+    Route::new("DELETE", "/v1/keys/{key}", &[], keys::delete).conditional(),
+    Route::new("GET", "/v1/keys", list::PARAMETERS, list::list),
+    Route::new("POST", "/v1/txn", &[], txn::txn).with(Content::Json),
+    Route::new(
+        "GET",
+        "/v1/watch",
+        &["key", "prefix", "after", "keys_only"],
+        watch::watch,
+    ),
+    Route::new("POST", "/v1/leases", &[], leases::grant).with(Content::Json),
+    Route::new("GET", "/v1/leases", &["prefix", "start", "limit"], leases::list),
+    Route::new("GET", "/v1/leases/{id}", &["start"], leases::show),
+    Route::new("PUT", "/v1/leases/{id}", &[], leases::keep_alive),
+    Route::new("DELETE", "/v1/leases/{id}", &[], leases::revoke),
+    Route::new("GET", "/v1", &[], |_| Ok(Box::new(About::Node))),
+    Route::new("GET", "/v1/openapi.json", &[], |_| Ok(Box::new(About::Api))),
+];
+
+impl Route {
+    const fn new(method: &'static str, path: &'static str, parameters: &'static [&'static str], new: NewCall) -> Route {
+        Route {
+            method,
+            path,
+            parameters,
+            content: Content::Nothing,
+            is_conditional: false,
+            new,
+        }
+    }
+
+    const fn with(self, content: Content) -> Route {
+        Route { content, ..self }
+    }
+
+    const fn conditional(self) -> Route {
+        Route {
+            is_conditional: true,
+            ..self
+        }
+    }
+
+    /// The key or id in `path`, if that is the path of this route.
+    pub(super) fn subject<'a>(&self, path: &'a str) -> Option<&'a str> {
+        match self.path.split_once('{') {
+            Some((fixed, _)) => path.strip_prefix(fixed),
+            None => (path == self.path).then_some(""),
+        }
+    }
+
+    fn check_headers(&self, head: &Head<'_>) -> Result<(), ApiError> {
+        let headers = &head.headers;
+        if !self.is_conditional && self.method != "GET" && headers.if_match.or(headers.if_none_match).is_some() {
+            let message = "If-Match and If-None-Match apply only to /v1/keys/KEY: use the conditions of a transaction";
+            return Err(ApiError::bad_request(message));
+        }
+        if headers
+            .content_encoding
+            .is_some_and(|coding| !coding.eq_ignore_ascii_case("identity"))
+        {
+            return Err(ApiError::unsupported_type("the body must not have a Content-Encoding"));
+        }
+        let media_type = || headers.content_type?.split(';').next().map(str::trim);
+        if self.content == Content::Json && !media_type().is_some_and(|it| it.eq_ignore_ascii_case("application/json"))
+        {
+            return Err(ApiError::unsupported_type(
+                "send the header Content-Type: application/json, as `curl --json` does",
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// The call that a request asks for, and its body.
+pub(super) fn resolve(head: &Head<'_>) -> Result<(Box<dyn Call>, Body), ApiError> {
+    let method = if head.method == "HEAD" { "GET" } else { head.method };
+    let mut routes = ROUTES.iter().filter(|route| route.method == method);
+    let Some((route, subject)) = routes.find_map(|route| Some((route, route.subject(head.path)?))) else {
+        return Err(no_route(head));
+    };
+    route.check_headers(head)?;
+    let bytes_max = match route.content {
+        Content::Nothing => 0,
+        Content::Value => VALUE_BYTES_MAX,
+        Content::Json => JSON_BYTES_MAX,
+    };
+    let arguments = Arguments::new((subject, head.query), &head.headers, route.parameters)?;
+    Ok(((route.new)(&arguments)?, Body::new(head.framing, bytes_max)?))
+}
+
+fn no_route(head: &Head<'_>) -> ApiError {
+    let on_path = ROUTES.iter().filter(|route| route.subject(head.path).is_some());
+    let methods: Vec<&str> = on_path.map(|route| route.method).collect();
+    if methods.is_empty() {
+        let path = shown(head.path);
+        return ApiError::no_route(format!(
+            "there is no {path}: keys are at /v1/keys/KEY, and /v1/openapi.json describes all paths"
+        ));
+    }
+    ApiError::wrong_method(methods.join(", "))
+}
+
+/// Parses the request that `input` begins with, and its JSON body, as a connection would. For fuzzers. Returns its length,
+/// or `None` if it is incomplete.
+///
+/// # Errors
+/// The bytes of the refusal.
+pub fn check_request(input: &[u8]) -> Result<Option<usize>, Bytes> {
+    let check = || {
+        let Some(head) = request::parse(input, &Hosts::new([]))? else {
+            return Ok(None);
+        };
+        let ((_, mut body), mut rest) = (resolve(&head)?, BytesMut::from(input));
+        head.identity();
+        let Some(body) = body.take(&mut rest, head.bytes)? else {
+            return Ok(None);
+        };
+        super::idempotency::Draft::of(&head)?;
+        if head.path == "/v1/txn" {
+            txn::parse(&body)?;
+        }
+        Ok(Some(input.len() - rest.len()))
+    };
+    check().map_err(|error: ApiError| Response::from(error).last_bytes())
+}
+
+/// The requests that a node answers by itself.
+#[derive(Debug)]
+enum About {
+    Node,
+    Api,
+}
+
+impl Call for About {
+    fn begin(&mut self, _: Bytes, facts: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
+        let (shared, identity) = (&facts.context.shared, &facts.context.client.identity);
+        let user = shared.users.as_ref().and_then(|users| users.user(identity));
+        Ok(Progress::Respond(match self {
+            About::Api => Response::document(OPENAPI),
+            About::Node => Response::json(|object| {
+                object.value("node", &shared.config.node.0);
+                object.value("cluster", &shared.config.cluster_name);
+                object.value("protocol", &facts.version);
+                object.value("user", &user.map(|user| &user.name));
+                let grants = user.map_or(&[Grant::Admin][..], |user| &user.grants);
+                object.array("readable", grants, |object, grant| {
+                    let prefix = match grant {
+                        Grant::Read(keys) | Grant::Write(keys) => &keys.start[..],
+                        Grant::Admin => b"",
+                    };
+                    object.bytes("prefix", prefix);
+                    object.value("write", &!matches!(grant, Grant::Read(_)));
+                });
+            }),
+        }))
+    }
+}

@@ -1,0 +1,237 @@
+//! Transactions in JSON.
+
+use super::arguments::Arguments;
+use super::call::{Call, Facts, Progress};
+use super::json::{self, Bounded, bytes_field};
+use super::response::{ApiError, Response};
+use crate::command::render::action_json;
+use bytes::Bytes;
+use serde::Deserialize;
+use synod_proto::kv::{Action, Answer, Comparison, Condition, Done, Test, Ttl, Txn};
+
+/// When a written key expires.
+#[derive(Clone, Debug)]
+pub(super) enum Expiry {
+    Ttl(Ttl),
+    Lease(Bytes),
+}
+
+impl Expiry {
+    pub(super) fn new(ttl_ms: Option<u64>, keeps_ttl: bool, lease: Option<Bytes>) -> Result<Expiry, String> {
+        match (ttl_ms, keeps_ttl, lease) {
+            (ttl_ms, false, None) => Ok(Expiry::Ttl(ttl_ms.map_or(Ttl::Never, Ttl::After))),
+            (None, true, None) => Ok(Expiry::Ttl(Ttl::Keep)),
+            (None, false, Some(lease)) => Ok(Expiry::Lease(lease)),
+            _ => Err("give only one of ttl_ms, keep_ttl and lease".into()),
+        }
+    }
+
+    pub(super) fn put(self, key: Bytes, value: Bytes) -> Action {
+        match self {
+            Expiry::Ttl(ttl) => Action::Put { key, value, ttl },
+            Expiry::Lease(lease) => Action::PutWithLease { key, value, lease },
+        }
+    }
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct TxnBody {
+    r#if: Bounded<ConditionBody>,
+    then: Bounded<ActionBody>,
+    r#else: Bounded<ActionBody>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields, expecting = "a condition, which is an object")]
+struct ConditionBody {
+    key: Option<String>,
+    key_base64: Option<String>,
+    exists: Option<bool>,
+    value: Option<String>,
+    value_base64: Option<String>,
+    version: Option<u64>,
+    number: Option<NumberTest>,
+    lease: Option<String>,
+    lease_base64: Option<String>,
+}
+
+/// An object with one operator.
+#[derive(Debug, Deserialize)]
+enum NumberTest {
+    #[serde(rename = "<")]
+    Less(i64),
+    #[serde(rename = "<=")]
+    LessOrEqual(i64),
+    #[serde(rename = "==", alias = "=")]
+    Equal(i64),
+    #[serde(rename = "!=")]
+    NotEqual(i64),
+    #[serde(rename = ">=")]
+    GreaterOrEqual(i64),
+    #[serde(rename = ">")]
+    Greater(i64),
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields, expecting = "an action, which is an object")]
+struct ActionBody {
+    op: Verb,
+    key: Option<String>,
+    key_base64: Option<String>,
+    value: Option<String>,
+    value_base64: Option<String>,
+    ttl_ms: Option<u64>,
+    keep_ttl: Option<bool>,
+    lease: Option<String>,
+    lease_base64: Option<String>,
+    by: Option<i64>,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Verb {
+    Get,
+    Put,
+    Delete,
+    Expire,
+    Incr,
+    Append,
+    Grant,
+    KeepAlive,
+    Revoke,
+}
+
+/// The transaction in the body of a request. Its sizes are checked like those of any other.
+pub(super) fn parse(body: &[u8]) -> Result<Txn, ApiError> {
+    let body: TxnBody = json::read(body)?;
+    Ok(Txn {
+        conditions: convert("if", body.r#if, ConditionBody::into_condition)?,
+        then: convert("then", body.then, ActionBody::into_action)?,
+        otherwise: convert("else", body.r#else, ActionBody::into_action)?,
+    })
+}
+
+fn convert<T, U>(name: &str, items: Bounded<T>, convert: fn(T) -> Result<U, String>) -> Result<Vec<U>, ApiError> {
+    let convert = |(index, item)| convert(item).map_err(|why| ApiError::bad_request(format!("{name}[{index}]: {why}")));
+    items.0.into_iter().enumerate().map(convert).collect()
+}
+
+impl ConditionBody {
+    fn into_condition(self) -> Result<Condition, String> {
+        let tests = [
+            self.exists
+                .map(|exists| if exists { Test::Exists } else { Test::Absent }),
+            bytes_field("value", self.value, self.value_base64)?.map(Test::Value),
+            self.version.map(Test::Version),
+            self.number.map(NumberTest::into_test),
+        ];
+        let mut tests = tests.into_iter().flatten();
+        let key = bytes_field("key", self.key, self.key_base64)?;
+        let lease = bytes_field("lease", self.lease, self.lease_base64)?;
+        match (key, lease, tests.next(), tests.next()) {
+            (.., Some(Test::Version(version)), _) if version > 1 << 62 => Err("no key has so high a version".into()),
+            (Some(key), None, Some(test), None) => Ok(Condition { key, test }),
+            (None, Some(key), None, None) => Ok(Condition { key, test: Test::Lease }),
+            _ => Err("a condition has a key and one of exists, value, version and number; or only a lease".into()),
+        }
+    }
+}
+
+impl NumberTest {
+    fn into_test(self) -> Test {
+        let (comparison, value) = match self {
+            NumberTest::Less(value) => (Comparison::Less, value),
+            NumberTest::LessOrEqual(value) => (Comparison::LessOrEqual, value),
+            NumberTest::Equal(value) => (Comparison::Equal, value),
+            NumberTest::NotEqual(value) => (Comparison::NotEqual, value),
+            NumberTest::GreaterOrEqual(value) => (Comparison::GreaterOrEqual, value),
+            NumberTest::Greater(value) => (Comparison::Greater, value),
+        };
+        Test::Number { comparison, value }
+    }
+}
+
+impl ActionBody {
+    /// Each verb takes the fields that it uses. Any that remain are an error.
+    fn into_action(mut self) -> Result<Action, String> {
+        let mut key = bytes_field("key", self.key, self.key_base64)?;
+        let mut value = bytes_field("value", self.value, self.value_base64)?;
+        let mut lease = bytes_field("lease", self.lease, self.lease_base64)?;
+        let action = match self.op {
+            Verb::Get => Action::Get {
+                key: required("key", &mut key)?,
+            },
+            Verb::Delete => Action::Del {
+                key: required("key", &mut key)?,
+            },
+            Verb::Put => Expiry::new(self.ttl_ms.take(), self.keep_ttl.take() == Some(true), lease.take())?
+                .put(required("key", &mut key)?, required("value", &mut value)?),
+            Verb::Expire => {
+                let key = required("key", &mut key)?;
+                match Expiry::new(self.ttl_ms.take(), false, lease.take())? {
+                    Expiry::Ttl(ttl) => Action::Expire { key, ttl },
+                    Expiry::Lease(lease) => Action::Attach { key, lease },
+                }
+            }
+            Verb::Incr => Action::Add {
+                key: required("key", &mut key)?,
+                by: self.by.take().unwrap_or(1),
+            },
+            Verb::Append => Action::Append {
+                key: required("key", &mut key)?,
+                suffix: required("value", &mut value)?,
+            },
+            Verb::Grant => Action::Grant {
+                lease: required("lease", &mut lease)?,
+                ttl_ms: required("ttl_ms", &mut self.ttl_ms)?,
+            },
+            Verb::KeepAlive => Action::KeepAlive {
+                lease: required("lease", &mut lease)?,
+            },
+            Verb::Revoke => Action::Revoke {
+                lease: required("lease", &mut lease)?,
+            },
+        };
+        let fields = [
+            ("key", key.is_some()),
+            ("value", value.is_some()),
+            ("lease", lease.is_some()),
+            ("ttl_ms", self.ttl_ms.is_some()),
+            ("keep_ttl", self.keep_ttl.is_some()),
+            ("by", self.by.is_some()),
+        ];
+        match fields.into_iter().find(|(_, remains)| *remains) {
+            Some((name, _)) => Err(format!("this op takes no {name}")),
+            None => Ok(action),
+        }
+    }
+}
+
+fn required<T>(name: &str, field: &mut Option<T>) -> Result<T, String> {
+    field.take().ok_or_else(|| format!("this op needs the field {name}"))
+}
+
+#[derive(Debug)]
+struct RunTxn;
+
+pub(super) fn txn(_: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> {
+    Ok(Box::new(RunTxn))
+}
+
+impl Call for RunTxn {
+    fn begin(&mut self, body: Bytes, _: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
+        parse(&body).map(Progress::txn)
+    }
+
+    fn on_done(&mut self, done: Done) -> Result<Progress, ApiError> {
+        let Answer::Txn(answer) = done.answer else {
+            return Err(ApiError::unexpected());
+        };
+        Ok(Progress::Respond(Response::json(|object| {
+            object.value("held", &answer.held);
+            object.value("answers", &answer.answers.iter().map(action_json).collect::<Vec<_>>());
+            object.value("revision", &done.revision);
+        })))
+    }
+}

@@ -1,0 +1,181 @@
+//! Watches as server-sent events.
+//!
+//! An event holds all changes of one revision, and its id is that revision. So a client that resumes after the last id
+//! that it has seen, at any node, neither misses nor repeats a change (`watch-without-gaps`).
+
+use super::arguments::{Arguments, decimal};
+use super::call::{Call, Facts, Freshness, Progress};
+use super::json::Object;
+use super::response::{ApiError, COMMON_HEADERS, Delivery, Response};
+use crate::context::Context;
+use bytes::Bytes;
+use synod_proto::kv::{Done, KeyChange, KeyChanges, Query, Range, RangeContent};
+use synod_proto::wire::{Outcome, Served};
+
+/// A watch before its stream: a linearizable read finds the present revision, which this node alone may not know.
+#[derive(Debug)]
+struct Start {
+    range: Range,
+    after: Option<u64>,
+}
+
+pub(super) fn watch(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> {
+    let mut range = match (arguments.bytes("key"), arguments.bytes("prefix")) {
+        (Some(key), None) if !key.is_empty() => Range::of_key(key),
+        (None, Some(prefix)) => Range::of_prefix(prefix),
+        _ => {
+            let message = "give either key or prefix; an empty prefix watches all keys";
+            return Err(ApiError::bad_request(message));
+        }
+    };
+    if arguments.flag("keys_only")? {
+        range.content = RangeContent::Keys;
+    }
+    let wrong = || ApiError::bad_request("Last-Event-ID must be the id of an event, which is a revision");
+    let last_id = arguments.headers.last_event_id.filter(|id| !id.is_empty());
+    let last_id = last_id.map(|id| decimal(id.as_bytes()).ok_or_else(wrong)).transpose()?;
+    let after = last_id.or(arguments.number("after")?);
+    Ok(Box::new(Start { range, after }))
+}
+
+impl Call for Start {
+    fn begin(&mut self, _: Bytes, _: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
+        let range = Range {
+            limit: 1,
+            content: RangeContent::Count,
+            ..self.range.clone()
+        };
+        Ok(Progress::read(Query::Range(range), Freshness::Linearizable))
+    }
+
+    fn on_done(&mut self, done: Done) -> Result<Progress, ApiError> {
+        let after = self.after.unwrap_or(done.revision);
+        if after > done.revision {
+            return Err(ApiError::compacted("this cluster has not reached that revision").at(done.revision));
+        }
+        let range = self.range.clone();
+        Ok(Progress::Watch { range, after })
+    }
+}
+
+/// The response to a watch.
+#[derive(Debug)]
+pub(super) struct Stream {
+    has_values: bool,
+    delivery: Delivery,
+    /// The id of the last event, or the revision at which the stream begins.
+    position: u64,
+    /// Whether the head is sent. It waits for the first reply, so that a refusal has a status of its own.
+    has_begun: bool,
+}
+
+impl Stream {
+    pub(super) fn new(range: &Range, after: u64, delivery: Delivery) -> Stream {
+        Stream {
+            has_values: range.content == RangeContent::Values,
+            delivery: Delivery {
+                is_last: true,
+                ..delivery
+            },
+            position: after,
+            has_begun: false,
+        }
+    }
+
+    pub(super) fn has_begun(&self) -> bool {
+        self.has_begun
+    }
+
+    pub(super) fn on_reply(&mut self, context: &mut Context<'_>, outcome: Outcome) {
+        let error = match outcome {
+            Outcome::Done(Served::Changes(changes)) => return self.report(context, &changes),
+            Outcome::Done(Served::Compacted { .. }) => {
+                ApiError::compacted("this node no longer has all changes after that revision")
+            }
+            Outcome::NotDone { code, detail, .. } => ApiError::of_code(code, detail),
+            Outcome::Done(_) | Outcome::Unknown { .. } => ApiError::unexpected(),
+        };
+        self.end(context, error);
+    }
+
+    /// Tells the client why the watch ends, and closes the connection.
+    pub(super) fn end(&mut self, context: &mut Context<'_>, error: ApiError) {
+        if !self.has_begun {
+            return Response::from(error).send(context, self.delivery);
+        }
+        let mut events = Vec::new();
+        push_event(&mut events, "end", None, |object| error.write(object));
+        self.send(context, events);
+        context.finish(if self.delivery.is_http_1_1 { "0\r\n\r\n" } else { "" });
+    }
+
+    fn report(&mut self, context: &mut Context<'_>, report: &KeyChanges) {
+        let mut events = Vec::new();
+        let is_first = !std::mem::replace(&mut self.has_begun, true);
+        if is_first {
+            self.send_head(context);
+            if self.delivery.is_head {
+                return context.finish("");
+            }
+            push_progress(&mut events, self.position);
+        }
+        for changes in report.changes.chunk_by(|a, b| a.revision == b.revision) {
+            self.position = changes[0].revision;
+            push_event(&mut events, "change", Some(self.position), |object| {
+                object.value("revision", &self.position);
+                object.array("changes", changes, |object, change| self.write_change(object, change));
+            });
+        }
+        // A quiet watch repeats its position, which also keeps proxies from closing it.
+        if report.changes.is_empty() && (!is_first || report.revision > self.position) {
+            self.position = self.position.max(report.revision);
+            push_progress(&mut events, self.position);
+        }
+        self.send(context, events);
+    }
+
+    fn write_change(&self, object: &mut Object<'_>, change: &KeyChange) {
+        object.value("change", if change.value.is_some() { "put" } else { "delete" });
+        object.bytes("key", &change.key);
+        if let Some(value) = change.value.as_ref().filter(|_| self.has_values) {
+            object.bytes("value", value);
+        }
+    }
+
+    /// Without chunks, many HTTP libraries would wait for a full buffer before they pass an event on.
+    fn send_head(&self, context: &mut Context<'_>) {
+        context.shared.monitor.metrics.http += 1;
+        let chunked = if self.delivery.is_http_1_1 {
+            "Transfer-Encoding: chunked\r\n"
+        } else {
+            ""
+        };
+        let head = format!(
+            "HTTP/1.1 200 OK\r\n{COMMON_HEADERS}Content-Type: text/event-stream\r\n{chunked}X-Accel-Buffering: no\r\n\
+             Connection: close\r\n\r\n"
+        );
+        context.write(&mut head.into_bytes());
+    }
+
+    fn send(&self, context: &mut Context<'_>, mut events: Vec<u8>) {
+        if self.delivery.is_http_1_1 {
+            context.write(&mut format!("{:x}\r\n", events.len()).into_bytes());
+            events.extend_from_slice(b"\r\n");
+        }
+        context.write(&mut events);
+    }
+}
+
+fn push_progress(out: &mut Vec<u8>, revision: u64) {
+    push_event(out, "progress", Some(revision), |object| {
+        object.value("revision", &revision)
+    });
+}
+
+/// JSON has no line break, so no key or value can end the event or add a field.
+fn push_event(out: &mut Vec<u8>, name: &str, id: Option<u64>, fill: impl FnOnce(&mut Object<'_>)) {
+    let id = id.map(|id| format!("id: {id}\n")).unwrap_or_default();
+    out.extend_from_slice(format!("event: {name}\n{id}data: ").as_bytes());
+    Object::write(out, fill);
+    out.extend_from_slice(b"\n\n");
+}
