@@ -78,6 +78,7 @@ pub fn shrink_by(
         summary: transcript.summary(),
         left: budget,
         runs: 1,
+        reported: String::new(),
         runner,
         progress,
     };
@@ -109,6 +110,8 @@ struct Search<'a, 'b> {
     summary: RunSummary,
     left: Budget,
     runs: u32,
+    /// The last size that `progress` received.
+    reported: String,
     runner: &'a mut Runner<'b>,
     progress: &'a mut dyn FnMut(&str),
 }
@@ -168,9 +171,13 @@ impl Search<'_, '_> {
         fails
     }
 
+    /// Reports the size of the best run if it has changed.
     fn report(&mut self) {
-        let line = format!("run {}: {}", self.runs, Size(&self.best, &self.summary));
-        (self.progress)(&line);
+        let size = Size(&self.best, &self.summary).to_string();
+        if size != self.reported {
+            (self.progress)(&format!("run {}: {size}", self.runs));
+            self.reported = size;
+        }
     }
 
     /// Names the faults and operations that happened explicitly, so that they can be left out one by one.
@@ -189,78 +196,32 @@ impl Search<'_, '_> {
     }
 
     fn fewer_nodes(&mut self) {
-        for nodes in self.left.nodes_min..self.best.size() {
-            let candidate = Options {
-                nodes: Some(nodes),
-                ..self.best.clone()
-            };
-            if self.takes(&candidate, MANY) {
-                return self.report();
-            }
-        }
+        let sizes = self.left.nodes_min..self.best.size();
+        self.lowest(sizes, |options, nodes| options.nodes = Some(nodes));
     }
 
     fn fewer_clients(&mut self) {
-        for redis_clients in 0..=2 {
-            let candidate = Options {
-                redis_clients: Some(redis_clients),
-                ..self.best.clone()
-            };
-            if candidate == self.best {
-                break;
-            }
-            if self.takes(&candidate, MANY) {
-                self.report();
-                break;
-            }
-        }
+        self.lowest(0..=2, |options, count| options.redis_clients = Some(count));
         let names = self.summary.ops.iter().map(|id| id.client as usize);
         let last = names.filter(|name| *name < redis_clients::FIRST_NAME).max();
         let clients = last.map_or(1, |last| last + 1);
-        for clients in 1..=clients {
-            let candidate = Options {
-                clients: Some(clients),
-                ..self.best.clone()
-            };
-            if self.takes(&candidate, MANY) {
-                self.report();
-                break;
-            }
+        self.lowest(1..=clients, |options, count| options.clients = Some(count));
+        self.lowest([1], |options, count| options.lanes = Some(count));
+        self.lowest([0], |options, count| options.lockers = Some(count));
+        if self.best.changes_members() {
+            self.lowest([false], |options, is_on| options.members = Some(is_on));
         }
-        let candidate = Options {
-            lanes: Some(1),
-            ..self.best.clone()
-        };
-        if self.takes(&candidate, MANY) {
-            self.report();
-        }
-        let candidate = Options {
-            lockers: Some(0),
-            ..self.best.clone()
-        };
-        if self.takes(&candidate, MANY) {
-            self.report();
-        }
-        let candidate = Options {
-            members: Some(false),
-            ..self.best.clone()
-        };
-        if self.best.changes_members() && self.takes(&candidate, MANY) {
-            self.report();
-        }
-        let candidate = Options {
-            users: Some(false),
-            ..self.best.clone()
-        };
-        if self.takes(&candidate, MANY) {
-            self.report();
-        }
-        for watchers in 0..=1 {
-            let candidate = Options {
-                watchers: Some(watchers),
-                ..self.best.clone()
-            };
-            if self.takes(&candidate, MANY) {
+        self.lowest([false], |options, is_on| options.users = Some(is_on));
+        self.lowest(0..=1, |options, count| options.watchers = Some(count));
+    }
+
+    /// Takes the first of the ascending `values` with which the run still fails. It never passes the current value, or
+    /// the search would alternate between two values until its budget is spent.
+    fn lowest<T>(&mut self, values: impl IntoIterator<Item = T>, set: impl Fn(&mut Options, T)) {
+        for value in values {
+            let mut candidate = self.best.clone();
+            set(&mut candidate, value);
+            if candidate == self.best || self.takes(&candidate, MANY) {
                 return self.report();
             }
         }

@@ -31,6 +31,18 @@ fn a_run_with_another_failure_is_not_kept() {
 }
 
 #[test]
+fn the_search_ends_when_nothing_more_can_be_left_out() {
+    let mut judge = |_: &Options, _: &Transcript| {
+        let (rule, text) = ("always", String::new());
+        Err(Violation { rule, text })
+    };
+    let mut lines = 0;
+    let smallest = shrink_by(&short(1), BUDGET, &mut |_| lines += 1, &mut judge).expect("it fails");
+    assert!(smallest.runs < 20 && lines < 5, "{} runs, {lines} lines", smallest.runs);
+    assert_eq!(smallest.options.watchers, Some(0));
+}
+
+#[test]
 fn a_run_that_succeeds_cannot_be_reduced() {
     assert!(shrink(&short(1), BUDGET, &mut |_| ()).is_none());
 }
