@@ -105,7 +105,11 @@ fn the_commands_of_the_tour_work_in_order() {
         assert!(output.status.success(), "{script}\n{shown}");
         if script.contains("fault crash") {
             // The reader enters the command that the first terminal shows.
-            let command = wait_for(&log, |line| Some(line.split_once("to start it again: ")?.1.to_string()));
+            let command = wait_for(&log, |line| {
+                let is_of_start = line.contains(" read back from ") || line.contains(" has format ");
+                assert!(!is_of_start, "a start that succeeds shows no routine lines: {line}");
+                Some(line.split_once("to start it again: ")?.1.to_string())
+            });
             let node = Command::new("bash")
                 .args(["-c", &format!("exec {command}")])
                 .stderr(Stdio::null())

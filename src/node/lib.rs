@@ -50,6 +50,7 @@ pub mod certs;
 pub mod cluster_list;
 mod connection;
 pub mod console;
+mod election_log;
 pub mod environment;
 pub mod file_replace;
 mod file_watch;

@@ -184,7 +184,14 @@ impl<Fs: Files> Storage<Fs> {
             Err(failure) if failure.is_no_space() => return Ok(()),
             Err(failure) => return Err(failure.into()),
         }
-        log::info!(
+        // A new cluster gets here moments after it is founded, and no older build has ever used its directories.
+        let is_first_start = self.identity.starts.len() == 1;
+        log::log!(
+            if is_first_start {
+                log::Level::Debug
+            } else {
+                log::Level::Info
+            },
             "{} has format {format}: builds without version {version} of the protocol cannot open it any more",
             self.files.directory()
         );

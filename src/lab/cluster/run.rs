@@ -15,6 +15,8 @@ use synod_proto::units;
 pub const LEADER_TIMEOUT: Duration = Duration::from_secs(20);
 /// Longest wait for log lines before the next check for Ctrl-C.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Maximum number of log lines that are held back while the cluster starts.
+const HELD_LINES_MAX: usize = 10_000;
 
 /// Run a local cluster until Ctrl-C
 #[derive(Args, Clone, Debug)]
@@ -154,10 +156,22 @@ fn run_until_interrupted(args: &ClusterArgs) -> Result<u8, ClusterError> {
     let mut cluster = LocalCluster::start(options)?;
     let mut log = LogPrinter::default();
     let is_interrupted = || interrupts.count() > 0;
-    match cluster.wait_for_leader_unless(LEADER_TIMEOUT, is_interrupted, |id, line| log.print(id, line)) {
+    // The routine lines of a start would push the addresses off the screen. They are shown only if the start fails.
+    let is_verbose = std::env::var_os("RUST_LOG").is_some();
+    let mut held = Vec::new();
+    let started = cluster.wait_for_leader_unless(LEADER_TIMEOUT, is_interrupted, |id, line| {
+        match is_routine(line) && !is_verbose && held.len() < HELD_LINES_MAX {
+            true => held.push((id, line.to_string())),
+            false => log.print(id, line),
+        }
+    });
+    match started {
         Ok(leader) => console::print(welcome(&cluster, leader, users.as_ref()).as_bytes()).map_err(ClusterError::Io)?,
         Err(ClusterError::Interrupted) => {}
-        Err(error) => return Err(error),
+        Err(error) => {
+            held.iter().for_each(|(id, line)| log.print(*id, line));
+            return Err(error);
+        }
     }
     while interrupts.count() == 0 {
         for (id, status) in cluster
@@ -176,14 +190,19 @@ fn run_until_interrupted(args: &ClusterArgs) -> Result<u8, ClusterError> {
         }
     }
     console::print_note(format_args!(
-        "\nstopping {} nodes (Ctrl-C again kills them)",
-        args.nodes
+        "\nstopping {} (Ctrl-C again kills at once)",
+        console::counted(args.nodes.into(), "node")
     ));
     let is_killed = || interrupts.count() > 1;
     cluster
         .stop(is_killed, |id, line| log.print(id, line))
         .map_err(ClusterError::Io)?;
     Ok(0)
+}
+
+/// Whether a log line is at the level INFO.
+fn is_routine(line: &str) -> bool {
+    line.split_once(']').is_some_and(|(head, _)| head.contains("INFO "))
 }
 
 /// Runs `--torture`, and returns the exit code.

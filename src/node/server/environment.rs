@@ -14,7 +14,7 @@ use synod_engine::connections::Role;
 use synod_engine::env::{Environment, StorageStatus, Synced};
 use synod_engine::event::{Event, FrameSummary, Place};
 use synod_engine::input::TurnInput;
-use synod_engine::machine::{Machine, RequestId};
+use synod_engine::machine::{Machine, Note, RequestId};
 use synod_gateway::buffers::{Flush, Output};
 use synod_gateway::faults::Delivery;
 use synod_paxos::time::{Boottime, Time};
@@ -197,6 +197,7 @@ impl Environment<File> for Server {
     fn event(&mut self, at: Time, what: Event) {
         match &what {
             Event::Note(note) if note.is_alarm() => log::error!("{note}"),
+            Event::Note(Note::Paxos(note)) if !self.election_log.admits(at, note) => log::debug!("{note}"),
             Event::Note(note) => log::info!("{note}"),
             Event::Synced { records, took, .. } => self.gateway.monitor().metrics.synced(*records, *took),
             _ => {}

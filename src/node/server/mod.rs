@@ -25,6 +25,7 @@ mod tests;
 mod tls;
 
 use super::certificates::Certificates;
+use super::election_log::ElectionLog;
 use super::limits::{
     BUSY_POLL_TIME, EVENTS_PER_POLL, POLLS_PER_GATHER, POSTPONED_CLIENTS_MIN, READ_CHUNK_BYTES, TURN_CLOSES_MAX,
     TURN_INPUTS_MAX, TURN_READ_BYTES,
@@ -114,6 +115,7 @@ pub struct Server {
     tls: Tls,
     /// Frames that an injected fault delays.
     delayed: Delayed,
+    election_log: ElectionLog,
     /// The last ACCEPT, encoded once for all peers.
     encoded: Option<(Frame, [Bytes; 2])>,
     /// `None`: authorization is off.
@@ -198,6 +200,7 @@ impl Server {
             inputs: Vec::new(),
             tls: Tls::new(certificates, config.security()),
             delayed: Delayed::default(),
+            election_log: ElectionLog::default(),
             encoded: None,
             users: users_file,
             must_take_users: false,
@@ -292,6 +295,9 @@ impl Server {
         self.keep_certificates(now);
         self.dial_all(now);
         self.release_delayed(now);
+        if let Some(summary) = self.election_log.summary(now) {
+            log::info!("{summary}");
+        }
         self.carry_out_actions();
         Ok(())
     }
@@ -432,6 +438,7 @@ impl Server {
             self.connections.dials_at(),
             self.listeners.resumes_at(),
             self.delayed.next(),
+            self.election_log.due_at(),
             self.tls.due_at(),
             self.users.as_ref().map(UsersFile::due_at),
         ];
