@@ -5,7 +5,7 @@
 
 use super::data_file::{self, DataFile};
 use super::{Global, Output, exit};
-use crate::console::{print_error, report};
+use crate::console::{counted, print_error, report};
 use crate::kv::item::Summary;
 use crate::kv::{REVISION_GAP, TIMELINE_VERSION};
 use crate::storage::identity::IDENTITY_NAME;
@@ -204,7 +204,10 @@ pub(super) fn as_words(summary: &Summary) -> String {
         bytes,
         ..
     } = summary;
-    format!("slot {slot}, revision {revision}, {keys} keys, {bytes} bytes")
+    format!(
+        "slot {slot}, revision {revision}, {}, {bytes} bytes",
+        counted(*keys, "key")
+    )
 }
 
 fn words(output: Output, header: &Header, directories: &[PathBuf]) -> String {

@@ -4,7 +4,7 @@
 //! fails is shrunk, and the smallest failing run is printed as a transcript, with the command that replays it.
 
 use super::exit;
-use crate::console::print_error;
+use crate::console::{counted, print_error};
 use crate::rules::{Rules, UnknownRule};
 use crate::sim::narrate::RULES;
 use crate::sim::options::{OpId, Options, parse_list};
@@ -298,7 +298,8 @@ fn one_line(report: &Report) -> String {
         ..
     } = report;
     format!(
-        "{nodes} nodes, {:.1} s simulated, {} events, {} slots, operations: {} done, {} not done, {} unknown",
+        "{}, {:.1} s simulated, {} events, {} slots, operations: {} done, {} not done, {} unknown",
+        counted(*nodes as u64, "node"),
         simulated.as_secs_f64(),
         counts.events,
         counts.slots,

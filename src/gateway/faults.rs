@@ -20,7 +20,7 @@ use std::time::Duration;
 use synod_engine::machine::Input;
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
-use synod_proto::units::format_duration;
+use synod_proto::units::{format_duration, format_time_left};
 
 /// Most manual faults at the same time.
 pub const FAULTS_MAX: usize = 64;
@@ -222,7 +222,7 @@ impl Faults {
 
     /// The active faults with their remaining times, for `status`.
     pub fn names(&self, now: Time) -> Vec<String> {
-        let left = |until: Time| format_duration(Duration::from_millis(millis(until.since(now)).max(1)));
+        let left = |until: Time| format_time_left(millis(until.since(now)).max(1));
         let manual = self.active.iter().filter(|fault| fault.until > now);
         let mut names: Vec<String> = manual
             .map(|fault| format!("{}, {} left", name(&fault.command), left(fault.until)))

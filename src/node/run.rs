@@ -224,8 +224,8 @@ fn open_directory(config: &Config, seed: u64) -> Result<Turn<Disk>, StartError> 
         slot => format!("the snapshot of slot {slot}"),
     };
     log::info!(
-        "{} keys up to slot {} read back from {} in {} ms: {snapshot} and {records} records",
-        machine.state().keys(),
+        "{} up to slot {} read back from {} in {} ms: {snapshot} and {records} records",
+        crate::console::counted(machine.state().keys() as u64, "key"),
         machine.state().applied(),
         config.data_dir.display(),
         began.elapsed().as_millis()

@@ -83,9 +83,9 @@ impl UsersFile {
                     return None;
                 }
                 log::info!(
-                    "users file {}: {} users are in force",
+                    "users file {}: {} in force",
                     self.path.display(),
-                    users.iter().count()
+                    crate::console::counted(users.iter().count() as u64, "user")
                 );
                 Some(users)
             }

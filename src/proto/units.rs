@@ -117,6 +117,11 @@ pub fn format_duration(duration: Duration) -> String {
     humantime::format_duration(duration).to_string().replace(' ', "")
 }
 
+/// Formats a remaining time like [`format_duration`]: in milliseconds, and from one minute on in whole seconds.
+pub fn format_time_left(ms: u64) -> String {
+    format_duration(Duration::from_millis(if ms < 60_000 { ms } else { ms - ms % 1_000 }))
+}
+
 /// Formats a duration for people, with at least two digits: `850 µs`, `1.2 ms`, `40 s`.
 pub fn round_duration(duration: Duration) -> String {
     let seconds = duration.as_secs_f64();
@@ -191,6 +196,7 @@ mod tests {
             );
         }
         assert_eq!(format_duration(Duration::from_millis(90_500)), "1m30s500ms");
+        assert_eq!([29_500, 599_989].map(format_time_left), ["29s500ms", "9m59s"]);
     }
 
     #[test]

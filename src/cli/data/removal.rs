@@ -53,7 +53,7 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
         Ok(Ok(())) => {
             let output = match global.output {
                 Output::Json => super::line(&json!({ "outcome": "done", "answer": "removed", "count": removed })),
-                Output::Text => format!("removed {removed} keys\n").into_bytes(),
+                Output::Text => format!("removed {}\n", counted(removed, "key")).into_bytes(),
             };
             report(&output);
             if removed == 0 && prefix.contains(&b'*') {
@@ -77,7 +77,8 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
     };
     if code != exit::DONE && removed > 0 {
         print_error(&format!(
-            "{removed} keys were already removed; repeat the command to remove the rest"
+            "{} removed so far; repeat the command to remove the rest",
+            counted(removed, "key")
         ));
     }
     Ok(code)

@@ -4,10 +4,9 @@ use crate::command::{LeaseReply, Reply, Shape, render};
 use crate::console::{counted, print_error};
 use crate::kv::query::Entry;
 use crate::kv::{ActionAnswer, Answer, KeyChange, LeaseInfo, Previous, TxnAnswer, Versioned};
-use crate::units::format_duration;
+use crate::units::format_time_left;
 use crate::wire::Served;
 use std::io::{self, IsTerminal};
-use std::time::Duration;
 
 /// The reply for standard output. Everything else goes to standard error.
 pub(super) fn reply(reply: &Reply, is_raw: bool) -> Vec<u8> {
@@ -45,7 +44,7 @@ pub(super) fn reply(reply: &Reply, is_raw: bool) -> Vec<u8> {
 }
 
 fn time(ms: u64) -> String {
-    format_duration(Duration::from_millis(ms)).to_string()
+    format_time_left(ms)
 }
 
 fn lease_reply(reply: &LeaseReply) -> Vec<u8> {
