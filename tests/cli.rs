@@ -696,19 +696,29 @@ fn a_closed_output_pipe_does_not_change_the_exit_code() {
 #[test]
 fn a_lesson_prints_its_rule_run_and_diagram_without_a_cluster() {
     let listed = text(&synod("127.0.0.1:1", &["lesson"]).stdout);
+    let rows = listed.lines().filter(|line| line.starts_with("  "));
+    assert_eq!(rows.count(), LESSONS.len(), "{listed}");
     assert!(
-        listed.contains("\npre-vote ") && listed.lines().count() == LESSONS.len(),
+        listed.contains("Begin with: synod lesson majority\n\nQuorums\n  majority "),
         "{listed}"
     );
-    let lesson = synod("127.0.0.1:1", &["lesson", "sync-before-own-vote"]);
+    let short = synod("127.0.0.1:1", &["lesson", "majority"]);
+    let (told, progress) = (text(&short.stdout), text(&short.stderr));
+    assert!(
+        told.lines().count() < 25 && progress.lines().count() < 10,
+        "{progress}{told}"
+    );
+    assert!(told.contains(" counts its own vote as a quorum."), "{told}");
+    let lesson = synod("127.0.0.1:1", &["lesson", "majority", "--whole"]);
     let told = text(&lesson.stdout);
     assert_eq!(code(&lesson), 0, "{told}");
     for words in [
-        "the rule:  A leader counts its own vote only after it is synced, like any other vote.",
+        "the rule:  A quorum is at least a majority, so any two quorums share a node.",
+        "starts with an empty disk",
         "VIOLATION chosen-needs-quorum: ",
         "with the rule kept, the same seed holds",
         "to run it again: synod sim --seed ",
-        "--break sync-before-own-vote ",
+        "--break majority ",
         "```mermaid\nsequenceDiagram",
     ] {
         assert!(told.contains(words), "{words}: {told}");

@@ -221,6 +221,13 @@ fn every_lesson_has_a_smallest_run_and_a_diagram() {
             let name = lesson.name;
             let smallest = lesson.run(&mut |line| eprintln!("{name}: {line}"));
             let smallest = smallest.unwrap_or_else(|| panic!("{name}: no check notices"));
+            let story = lesson.story(&smallest, true, false);
+            // A question mark would stand for a name that no step has given a value.
+            let mut notes = story.lines().filter(|line| line.trim_start().starts_with('^'));
+            assert!(
+                story.lines().count() < 30 && !notes.any(|note| note.contains('?')),
+                "{story}"
+            );
             let page = page(&[(lesson, smallest)]);
             assert!(page.contains("```mermaid\nsequenceDiagram"), "{name}: {page}");
         }

@@ -3,7 +3,7 @@
 
 use super::exit;
 use crate::console::{print, print_error};
-use crate::sim::lessons::{LESSONS, Lesson, page};
+use crate::sim::lessons::{LESSONS, Lesson, list, page};
 use crate::sim::shrink::SmallestRun;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
@@ -16,7 +16,7 @@ pub struct LessonArgs {
     /// Name of the rule to break
     #[arg(value_parser = PossibleValuesParser::new(LESSONS.iter().map(|lesson| lesson.name)), hide_possible_values = true)]
     pub name: Option<String>,
-    /// Show the full transcript
+    /// Show every line of the run, and a Mermaid diagram of its steps
     #[arg(long, requires = "name")]
     pub whole: bool,
     /// Run all lessons and print them as one Markdown page
@@ -35,16 +35,8 @@ pub fn run(args: &LessonArgs) -> io::Result<u8> {
     match args.name.as_deref().and_then(Lesson::named) {
         Some(lesson) => show(lesson, args.whole),
         None if args.page => print_page(),
-        None => list(),
+        None => print(list().as_bytes()).map(|()| exit::DONE),
     }
-}
-
-fn list() -> io::Result<u8> {
-    let lines = LESSONS
-        .iter()
-        .map(|lesson| format!("{:<26}{}\n", lesson.name, lesson.rule));
-    print(lines.collect::<String>().as_bytes())?;
-    Ok(exit::DONE)
 }
 
 fn show(lesson: &Lesson, is_whole: bool) -> io::Result<u8> {
@@ -78,7 +70,7 @@ fn smallest(lesson: &Lesson) -> Option<SmallestRun> {
     progress("breaking the rule, and looking for a seed that shows it");
     let found = lesson.run(&mut progress);
     if found.is_none() {
-        print_error(&format!("{name}: no check noticed within {} seeds", lesson.seeds));
+        print_error(&format!("{name}: none of {} seeds shows it", lesson.seeds));
     }
     found
 }

@@ -524,7 +524,8 @@ impl Checks {
         match &disk.chosen {
             Some((_, chosen)) if chosen.crc == entry.crc && chosen.body == entry.body => Ok(()),
             Some((earlier, chosen)) => {
-                let text = format!("slot {slot}: {chosen} is chosen at {earlier}, and {entry} at {ballot}");
+                let (chosen, entry) = (narrate::entry(chosen), narrate::entry(entry));
+                let text = format!("slot {slot}: [{chosen}] is chosen at {earlier}, and [{entry}] at {ballot}");
                 fail("one-chosen-entry-per-slot", text)
             }
             None => self.choose(slot, ballot, entry),
@@ -602,7 +603,7 @@ impl Checks {
         let knows = self.disk_mut(node).promised;
         if knows < before.told {
             let text = format!(
-                "{node} has told that it promised {}, and after its restart it knows {knows}",
+                "{node} sent a promise for {}, but after its restart it knows only {knows}",
                 before.told
             );
             self.report("promise-survives-restart", text)?;

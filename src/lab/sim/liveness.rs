@@ -195,7 +195,7 @@ impl World {
         Err(Violation {
             rule: "liveness",
             text: format!(
-                "client {client}.{lane} is told {end:?}, {} after faults stopped",
+                "client {client}.{lane} is told \"{end}\", {} after faults stopped",
                 self.since_faults_ended()
             ),
         })
@@ -203,7 +203,7 @@ impl World {
 
     fn since_faults_ended(&self) -> String {
         let since = self.liveness_phase.as_ref().map_or(Time::ZERO, |phase| phase.begun);
-        format!("{:?}", self.now.since(since))
+        format!("{:.1?}", self.now.since(since))
     }
 
     /// Whether all requests are served and all nodes of the majority have applied the same log.

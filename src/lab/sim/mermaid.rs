@@ -30,6 +30,12 @@ impl SmallestRun {
 pub(super) fn diagram(lines: &[Line], why: &str) -> String {
     let matter: Vec<&Line> = lines.iter().filter(|line| matters(&line.scene)).collect();
     let shown = &matter[matter.len().saturating_sub(SCENES_MAX)..];
+    let left_out = matter.len() - shown.len();
+    draw(shown, why, left_out)
+}
+
+/// A diagram of all these lines, which come after `left_out` others.
+pub(super) fn draw(shown: &[&Line], why: &str, left_out: usize) -> String {
     let ends: BTreeSet<Host> = shown.iter().flat_map(|line| ends_of(&line.scene)).collect();
     let mut out = Diagram::default();
     // Clients are on the left of the nodes.
@@ -43,8 +49,7 @@ pub(super) fn diagram(lines: &[Line], why: &str) -> String {
         (Some(only), _) => only.to_string(),
         _ => return out.finish(),
     };
-    if shown.len() < matter.len() {
-        let left_out = matter.len() - shown.len();
+    if left_out > 0 {
         out.note(&across, &[format!("{left_out} earlier lines are left out")]);
     }
     for line in shown {

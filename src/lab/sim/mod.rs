@@ -74,10 +74,11 @@ pub mod world;
 
 pub use crate::redis::CLIENTS_MAX as REDIS_CLIENTS_MAX;
 pub use faults::{Fault, FaultSet};
+pub use network::Host;
 pub use options::Options;
 pub use report::{Report, Violation};
 pub use scenario::Scenario;
-pub use transcript::Transcript;
+pub use transcript::{Line, LineKind, Transcript, Transit};
 
 use std::any::Any;
 use std::panic::{self, AssertUnwindSafe};
@@ -105,7 +106,7 @@ pub fn attempt(options: &Options, transcript: &Transcript) -> Result<Report, Vio
             text: text_of(panicked.as_ref()),
         };
         let at = transcript.summary().until;
-        transcript.push(at, || transcript::LineKind::Violation {
+        transcript.push(at, || LineKind::Violation {
             text: violation.to_string(),
         });
         Err(violation)

@@ -6,6 +6,7 @@ use super::network::Host;
 use std::fmt;
 use synod_client::End as OperationEnd;
 use synod_engine::machine::Note;
+use synod_node::console::counted;
 use synod_paxos::message::{AcceptedEntry, Promise};
 use synod_paxos::{self as paxos, Ballot, Entry, EntryKind, Message, Slot};
 use synod_proto::kv::{Action, Answer, Command, Done, EntryContent, Expect, Op, Previous, Query, Txn, Versioned};
@@ -347,7 +348,10 @@ pub(super) fn note(note: &Note) -> (String, bool) {
         paxos::Note::StartsPhase1 { ballot, .. } => format!("is a candidate with ballot {ballot}"),
         paxos::Note::Leads { ballot, recovered, .. } => match recovered {
             0 => format!("leads with ballot {ballot}"),
-            some => format!("leads with ballot {ballot}, and proposes {some} entries of others again"),
+            some => format!(
+                "leads with ballot {ballot}, and proposes {} again",
+                counted(*some, "earlier slot")
+            ),
         },
         paxos::Note::Follows { ballot } => format!("follows {} with ballot {ballot}", ballot.node),
         paxos::Note::StepsDown { ballot, reason } => format!("steps down from ballot {ballot}: {reason}"),

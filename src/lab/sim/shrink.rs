@@ -380,13 +380,17 @@ impl fmt::Display for Size<'_> {
 }
 
 impl SmallestRun {
+    /// Its size as text.
+    pub fn size(&self) -> String {
+        Size(&self.options, &self.transcript.summary()).to_string()
+    }
+
     /// The smallest run as text: its events, one per line, and the reason for the broken rule.
     pub fn story(&self) -> String {
-        let summary = self.transcript.summary();
         let lines: Vec<String> = self.transcript.lines().iter().map(ToString::to_string).collect();
         format!(
             "{}\n{}\nwhy it is wrong: {}",
-            Size(&self.options, &summary),
+            self.size(),
             lines.join("\n"),
             narrate::why(self.violation.rule)
         )

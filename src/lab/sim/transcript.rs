@@ -50,12 +50,15 @@ pub struct RunSummary {
 /// One line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line {
+    /// The simulated time.
     pub at: Time,
+    /// What happened.
     pub scene: LineKind,
 }
 
 /// What a line shows.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the names of the fields say it")]
 pub enum LineKind {
     /// A message that arrives or is lost.
     Message {

@@ -173,7 +173,7 @@ impl UsersVersion {
         }
         Err(Violation {
             rule: "permit-by-present-file",
-            text: format!("client {client} has {permission:?}, and is sent what has changed"),
+            text: format!("client {client} may not read ({permission:?}), but is sent changes"),
         })
     }
 }

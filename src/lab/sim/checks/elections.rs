@@ -13,6 +13,7 @@
 
 use super::CheckResult;
 use super::configurations::Configurations;
+use crate::sim::narrate;
 use crate::sim::report::Violation;
 use std::collections::BTreeMap;
 use std::ops::Bound::Excluded;
@@ -166,8 +167,9 @@ impl Elections {
             _ => format!("at most {} of its quorum have promised", shown.len()),
         };
         let text = format!(
-            "{} proposes {entry} for slot {slot} at {ballot}, and {why}",
-            ballot.node
+            "{} proposes [{}] for slot {slot} at {ballot}, but {why}",
+            ballot.node,
+            narrate::entry(entry)
         );
         let rule = "highest-ballot-wins";
         Err(Violation { rule, text })
@@ -219,7 +221,7 @@ impl Elections {
         Err(Violation {
             rule: "pre-vote",
             text: format!(
-                "{} leads at {ballot}, followed by {followers}, and is deposed by {highest}; no quorum had let {} stand up",
+                "{} leads at {ballot} with a majority, and is deposed by {highest}, although {} has won no pre-vote",
                 ballot.node, highest.node
             ),
         })
@@ -237,7 +239,7 @@ impl Elections {
         }
         Err(Violation {
             rule: "backoff",
-            text: format!("{node} has lost {tries} elections in a row, within {took:?}"),
+            text: format!("{node} has lost {tries} elections in a row, within {took:.1?}"),
         })
     }
 }

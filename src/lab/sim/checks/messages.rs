@@ -1,6 +1,7 @@
 //! Checks of messages and notes: each claim must be proven by the sender's disk.
 
 use super::{CheckResult, Checks, fail};
+use crate::sim::narrate;
 use synod_engine::machine::Note;
 use synod_paxos::message::RecoverAnswer;
 use synod_paxos::time::Time;
@@ -104,7 +105,8 @@ impl Checks {
             Message::ReadPositionAnswer { ask, chosen_upto, .. } => {
                 let least = self.asked_positions.least(ask);
                 if *chosen_upto < least {
-                    let text = format!("{node} says {message}, {least} was acknowledged before the request was sent");
+                    let text =
+                        format!("{node} says {message}, but slot {least} was acknowledged before the request was sent");
                     self.report("reads-see-done-writes", text)?;
                 }
                 self.check_watermark(node, message, *chosen_upto)
@@ -128,8 +130,8 @@ impl Checks {
             return Ok(());
         }
         let text = format!(
-            "{node} says {message}, and all is chosen only up to {}",
-            self.chosen_upto
+            "{node} considers slot {} chosen, but no majority accepted it; it sends {message}",
+            self.chosen_upto.next()
         );
         fail("chosen-needs-quorum", text)
     }
@@ -138,12 +140,15 @@ impl Checks {
         match self.chosen(slot) {
             Some((_, chosen)) if chosen.crc == entry.crc && chosen.body == entry.body => Ok(()),
             Some((ballot, chosen)) => {
-                let text = format!("{node} takes {entry} as chosen for slot {slot}, at {ballot} it was {chosen}");
+                let (entry, chosen) = (narrate::entry(entry), narrate::entry(chosen));
+                let text = format!(
+                    "{node} considers slot {slot} chosen with [{entry}], but [{chosen}] was chosen at {ballot}"
+                );
                 fail("chosen-needs-quorum", text)
             }
             None => fail(
                 "chosen-needs-quorum",
-                format!("{node} takes {entry} as chosen for slot {slot}, nothing is"),
+                format!("{node} considers slot {slot} chosen, but no majority accepted it"),
             ),
         }
     }

@@ -120,7 +120,8 @@ impl Checks {
         };
         let expected = self.digests[place];
         if digests != expected {
-            let text = format!("{node} applied up to {applied} with digests {digests:x?}, the log makes {expected:x?}");
+            let text =
+                format!("{node} has applied slot {applied}, and its digests are {digests:x?} instead of {expected:x?}");
             return fail("same-log-same-state", text);
         }
         Ok(())

@@ -148,7 +148,9 @@ impl Checks {
                 },
                 Some(ExpectedReply::Write(writer, number)),
             ) if self.is_done(*writer, *number) => {
-                let text = format!("{node} says that write {number} has not run and never will, and it has run");
+                let slot = self.done[&name_of(*writer, *number)].slot;
+                let text =
+                    format!("{node} says that write {number} has not run and never will, but it ran in slot {slot}");
                 return fail("never-deny-proposed-write", text);
             }
             _ => return Ok(()),
@@ -157,7 +159,7 @@ impl Checks {
             Some(ExpectedReply::Write(writer, number)) => self.check_write(node, *writer, *number, done)?,
             Some(ExpectedReply::Read { acknowledged, .. }) if done.slot < *acknowledged => {
                 let text = format!(
-                    "{node} answers a read up to slot {}, {acknowledged} was acknowledged before it arrived",
+                    "{node} answers a read up to slot {}, but slot {acknowledged} was acknowledged before it arrived",
                     done.slot
                 );
                 return fail("reads-see-done-writes", text);
@@ -206,7 +208,7 @@ impl Checks {
         });
         if !is_there {
             let text = format!(
-                "{node} says that write {number} is done in slot {}: it is not there",
+                "{node} says that write {number} is done in slot {}, but it is not chosen there",
                 done.slot
             );
             return fail("done-after-apply", text);
@@ -214,6 +216,11 @@ impl Checks {
         self.apply_upto(node, done.slot)?;
         match self.done.get(&name_of(writer, number)) {
             Some(first) if first == done => Ok(()),
+            Some(first) if first.slot != done.slot => {
+                let (slot, first) = (done.slot, first.slot);
+                let text = format!("{node} runs write {number} in slot {slot}, but it already ran in slot {first}");
+                fail("run-writes-once", text)
+            }
             first => {
                 let text = format!("{node} answers write {number} with {done:?}, by the log it is {first:?}");
                 fail("run-writes-once", text)

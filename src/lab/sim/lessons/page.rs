@@ -2,10 +2,12 @@
 
 use super::{LESSONS, Lesson};
 use crate::sim::shrink::SmallestRun;
+use crate::sim::{Line, mermaid, narrate};
 use std::fmt::Write;
+use synod_node::console::counted;
 
-/// Largest number of lines of a story. Earlier lines are left out.
-const LINES_MAX: usize = 120;
+/// Indents a note to the text of its line.
+const NOTE_INDENT: usize = 19;
 
 const HEAD: &str = "\
 # Lessons: rules broken on purpose
@@ -13,11 +15,24 @@ const HEAD: &str = "\
 Each lesson breaks one rule of the protocol in the code that a node runs. The simulator runs small clusters until its
 checker reports a violation, and reduces that run as far as it can. With the rule kept, the same seed succeeds.
 
-A diagram shows the end of the smallest run: arrows are messages, crosses are lost messages, boxes are events at a node.
+A diagram shows the decisive steps of the smallest run: arrows are messages, and boxes are events at a node.
 For comparison, `docs/paxos.md` has such a diagram of a real cluster for each phase of the protocol, and
 `synod trace --mermaid` draws your own. To find the code of a rule, search for its name with underscores, such as
 `rules.confirm_reads`.
 ";
+
+/// The lessons by topic, in teaching order.
+pub fn list() -> String {
+    let mut list = String::from("Each lesson breaks one rule, and shows the steps that lead to the damage.\n");
+    put(&mut list, format_args!("Begin with: synod lesson {}", LESSONS[0].name));
+    for topic in LESSONS.chunk_by(|one, next| one.topic == next.topic) {
+        put(&mut list, format_args!("\n{}", topic[0].topic));
+        for lesson in topic {
+            put(&mut list, format_args!("  {:<26}{}", lesson.name, lesson.rule));
+        }
+    }
+    list
+}
 
 /// The page of all lessons, each with its smallest run.
 pub fn page(told: &[(&Lesson, SmallestRun)]) -> String {
@@ -29,15 +44,15 @@ pub fn page(told: &[(&Lesson, SmallestRun)]) -> String {
     for (lesson, smallest) in told {
         page.push('\n');
         page.push_str(&lesson.text());
+        let (lines, name) = (smallest.transcript.lines(), lesson.name);
+        page.push('\n');
+        for (number, mark) in (1..).zip(lesson.marks(&lines)) {
+            put(&mut page, format_args!("{number}. {}", mark.note));
+        }
+        let diagram = lesson.diagram(&lines);
         put(
             &mut page,
-            format_args!(
-                "\nThe checker reports *{}*: {}.\n\n    make lesson-{}\n\n```mermaid\n{}```",
-                smallest.violation.rule,
-                smallest.violation.text,
-                lesson.name,
-                smallest.mermaid()
-            ),
+            format_args!("\n    make lesson-{name}\n\n```mermaid\n{diagram}```"),
         );
     }
     page
@@ -56,45 +71,63 @@ impl Lesson {
         format!("## {name}\n\n**The rule.** {rule}\n\n**Broken.** {broken}\n\n**Look for.** {look}\n")
     }
 
-    /// The lesson for a terminal. `holds`: the seed succeeds with the rule kept. `is_whole`: no line is left out.
+    /// The steps of the lesson as a Mermaid diagram.
+    fn diagram(&self, lines: &[Line]) -> String {
+        let steps: Vec<&Line> = self.marks(lines).iter().map(|mark| &lines[mark.line]).collect();
+        mermaid::draw(&steps, narrate::why(self.shows), 0)
+    }
+
+    /// The lesson for a terminal. `holds`: the seed succeeds with the rule kept. `is_whole`: with all lines of the run
+    /// and a diagram, instead of only the steps.
     pub fn story(&self, smallest: &SmallestRun, holds: bool, is_whole: bool) -> String {
+        let (lines, name) = (smallest.transcript.lines(), self.name);
         let mut told = format!(
-            "lesson {}\n\nthe rule:  {}\nbroken:    {}\nlook for:  {}\n\nthe smallest run that fails: ",
-            self.name, self.rule, self.broken, self.look
+            "lesson {name}\n\nthe rule:  {}\nbroken:    {}\nlook for:  {}\n\nthe smallest run that fails: {}\n",
+            self.rule,
+            self.broken,
+            self.look,
+            smallest.size()
         );
-        let story = smallest.story();
-        let lines: Vec<&str> = story.lines().collect();
-        let shown = if is_whole {
-            lines.len()
-        } else {
-            LINES_MAX.min(lines.len())
-        };
-        let (size, lines) = lines.split_first().unwrap_or((&"", &[]));
-        put(&mut told, format_args!("{size}"));
-        let left_out = (lines.len() + 1).saturating_sub(shown);
-        if left_out > 0 {
+        let marks = self.marks(&lines);
+        if !is_whole {
+            let (steps, all) = (marks.len(), counted(lines.len() as u64, "line"));
             put(
                 &mut told,
-                format_args!("  ({left_out} earlier lines are left out; --whole shows them)"),
+                format_args!("its {steps} decisive steps (--whole shows all {all}, and a diagram):"),
             );
         }
-        lines[left_out..]
-            .iter()
-            .for_each(|line| put(&mut told, format_args!("{line}")));
+        told.push('\n');
+        let mut marks = (1..).zip(marks).peekable();
+        for (place, line) in lines.iter().enumerate() {
+            match marks.next_if(|(_, mark)| mark.line == place) {
+                Some((number, mark)) => put(
+                    &mut told,
+                    format_args!("{number}.{line}\n{:NOTE_INDENT$}^ {}", "", mark.note),
+                ),
+                None if is_whole => put(&mut told, format_args!("  {line}")),
+                None => {}
+            }
+        }
+        let kept = if holds {
+            "holds"
+        } else {
+            "FAILS, too, which is a defect"
+        };
         put(
             &mut told,
-            format_args!(
-                "\nwith the rule kept, the same seed {}\nto run it again: {}\n\nthe end of the run as a diagram, for pages that \
-                 support Mermaid (`synod trace --mermaid` draws a real cluster like this):\n\n```mermaid\n{}```",
-                if holds {
-                    "holds"
-                } else {
-                    "FAILS, too, which is a defect"
-                },
-                smallest.options.command(),
-                smallest.mermaid()
-            ),
+            format_args!("\nwhy it is wrong: {}", narrate::why(self.shows)),
         );
+        put(&mut told, format_args!("with the rule kept, the same seed {kept}"));
+        put(
+            &mut told,
+            format_args!("to run it again: {}", smallest.options.command()),
+        );
+        if is_whole {
+            put(&mut told, format_args!("\n```mermaid\n{}```", self.diagram(&lines)));
+        }
+        if let Some(next) = LESSONS.iter().skip_while(|lesson| lesson.name != name).nth(1) {
+            put(&mut told, format_args!("\nnext: synod lesson {}", next.name));
+        }
         told
     }
 }
