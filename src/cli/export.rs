@@ -28,12 +28,14 @@ use bytes::Bytes;
 use clap::Args;
 use collections::{Listed, Reader};
 use serde_json::{Map, Value};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::io;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
+use synod_engine::kv::Lifetime;
+use synod_paxos::LogTime;
 
 /// Print keys and values as JSON Lines: one consistent snapshot of a cluster, or a backup
 #[derive(Args, Debug)]
@@ -241,6 +243,7 @@ fn from_backup(path: &Path, prefix: &[u8], mut wanted: BTreeSet<Vec<u8>>) -> io:
     print_with(|out| {
         let changed = |what: String| io::Error::other(format!("the backup cannot be read a second time: {what}"));
         let mut collection = None::<Lines>;
+        let mut leases = BTreeMap::<_, LogTime>::new();
         while let Some(block) = reader
             .next_block()
             .map_err(|error| changed(error.finding().to_string()))?
@@ -248,7 +251,11 @@ fn from_backup(path: &Path, prefix: &[u8], mut wanted: BTreeSet<Vec<u8>>) -> io:
             let mut lines = Vec::new();
             let read = block.for_each(|item| {
                 let mut select = |key: &[u8], expiry: Option<Expiry>| {
-                    let ttl_ms = expiry.map(|expiry| expiry.time().0.saturating_sub(header.summary.log_time.0));
+                    let deadline = expiry.and_then(|expiry| match expiry.lifetime() {
+                        Lifetime::Until(time) => Some(time),
+                        Lifetime::Leased(number) => leases.get(&number).copied(),
+                    });
+                    let ttl_ms = deadline.map(|deadline| deadline.0.saturating_sub(header.summary.log_time.0));
                     let is_wanted = ttl_ms != Some(0) && key.starts_with(prefix) && (wants_all || wanted.remove(key));
                     keys += u64::from(is_wanted);
                     is_wanted.then_some(ttl_ms)
@@ -258,6 +265,7 @@ fn from_backup(path: &Path, prefix: &[u8], mut wanted: BTreeSet<Vec<u8>>) -> io:
                 }
                 match (item, &mut collection) {
                     (Item::Element { subkey, value }, Some(collection)) => collection.push(&subkey, &value, &mut lines),
+                    (Item::Lease { head, .. }, _) => drop(leases.insert(head.number, head.deadline)),
                     (Item::Key { key, value, expiry }, _) => {
                         lines.extend(
                             select(&key, expiry)

@@ -75,7 +75,7 @@ pub trait Environment<File> {
     fn has_room(&mut self, connection: u64) -> bool;
 
     /// Queues one of the replies to a watch. If the connection is closed, the reply is dropped.
-    fn reply_to_watch(&mut self, id: RequestId, reply: Reply, expired: &[u64]);
+    fn reply_to_watch(&mut self, id: RequestId, reply: Reply);
 
     /// Queues the offer or a chunk of a snapshot for a client. If the connection is closed, it is dropped.
     fn hand(&mut self, connection: u64, transfer: Transfer);

@@ -6,8 +6,8 @@
 //! Not here: the meaning of a program's bytes (`synod-redis`), the view of a real node ([`crate::kv::Overlay`]), and
 //! when programs run (`machine::clients`).
 
-use crate::kv::Tree;
 use crate::kv::effect::{EFFECTS_BYTES_MAX, Effect, EffectError};
+use crate::kv::{LeaseNumber, Tree};
 use bytes::Bytes;
 use std::fmt;
 use std::ops::{Bound, ControlFlow};
@@ -83,6 +83,8 @@ pub struct Found<'a> {
     pub value: Value<'a>,
     /// When it expires; `None`: never. In a read-only program, this may be slightly before [`View::now`].
     pub deadline: Option<LogTime>,
+    /// The lease whose deadline that is. Effects keep it only with `Deadline::Keep`, or by leaving the deadline alone.
+    pub lease: Option<LeaseNumber>,
 }
 
 /// The value of a key.

@@ -448,7 +448,7 @@ impl<F: Files> Turn<F> {
                     self.answered += 1;
                     env.reply(id, reply);
                 }
-                Effect::WatchReply { id, reply, expired } => env.reply_to_watch(id, reply, &expired),
+                Effect::WatchReply { id, reply } => env.reply_to_watch(id, reply),
                 Effect::ReadChosen {
                     to,
                     first,

@@ -120,7 +120,7 @@ impl Driver<'_> {
             if answer.is_watch {
                 let (id, now) = (self.context.request_id(answer.request), self.context.now);
                 self.context.shared.monitor.reply(now, id, &reply);
-                self.session.on_changes(&mut self.context, answer.request, reply, &[]);
+                self.session.on_changes(&mut self.context, answer.request, reply);
             } else {
                 self.reply(answer.request, reply);
             }

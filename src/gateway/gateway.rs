@@ -439,12 +439,10 @@ impl Gateway {
         has_room
     }
 
-    /// Delivers one of the replies to a watch. `expired`: the revisions at which a key expired.
-    pub fn reply_to_watch(&mut self, id: RequestId, reply: Reply, expired: &[u64], now: Time) {
+    /// Delivers one of the replies to a watch.
+    pub fn reply_to_watch(&mut self, id: RequestId, reply: Reply, now: Time) {
         self.step(id.connection, now, |driver| {
-            driver
-                .session
-                .on_changes(&mut driver.context, id.request, reply, expired);
+            driver.session.on_changes(&mut driver.context, id.request, reply);
         });
     }
 

@@ -39,8 +39,8 @@ pub(crate) trait Session: Debug + Send {
     /// Handles the reply to a request that the session has admitted.
     fn on_reply(&mut self, _: &mut Context<'_>, _request: u64, _: Reply) {}
 
-    /// Handles one of the replies to a watch. `expired`: the revisions at which a key expired.
-    fn on_changes(&mut self, _: &mut Context<'_>, _request: u64, _: Reply, _expired: &[u64]) {}
+    /// Handles one of the replies to a watch.
+    fn on_changes(&mut self, _: &mut Context<'_>, _request: u64, _: Reply) {}
 
     /// Handles the answers to [`Context::ask_nodes`].
     fn on_answers(&mut self, _: &mut Context<'_>, _: &Node<'_>, _: BTreeMap<NodeId, Answer>) {}

@@ -133,6 +133,7 @@ impl Shared {
             protocol_version: machine.state().version(),
             client_records: machine.state().clients().len(),
             expiring_keys: machine.state().expiring_keys(),
+            leases: machine.state().leases(),
             expired_keys: machine.expired_keys(),
             users_file: node.host.security().users_hash.unwrap_or(0),
         }

@@ -99,7 +99,7 @@ impl Environment<SimFile> for Sockets {
         true
     }
 
-    fn reply_to_watch(&mut self, id: RequestId, reply: Reply, _expired: &[u64]) {
+    fn reply_to_watch(&mut self, id: RequestId, reply: Reply) {
         self.replies.push((id, reply));
     }
 

@@ -6,7 +6,8 @@
 use super::collection::Collection;
 use super::command::{Refusal, VALUE_BYTES_MAX, Versioned};
 use super::decimal;
-use super::expiry::Expiry;
+use super::expiry::{Expiry, LeaseNumber, Lifetime};
+use super::lease_actions::LeaseDrafts;
 use super::store::Store;
 use super::stored::Stored;
 use super::txn::{ANSWER_BYTES_MAX, Action, ActionAnswer, ActionError, Condition, Test, Ttl, Txn, TxnAnswer};
@@ -32,8 +33,13 @@ pub(super) struct Clock {
     pub unix_ms: u64,
 }
 
-/// The changes of a transaction: the new value of each key, or `None` if it is removed.
-pub(super) type Changes<'a> = BTreeMap<&'a [u8], Option<NewValue<'a>>>;
+/// The changes of a transaction.
+#[derive(Debug, Default)]
+pub(super) struct Changes<'a> {
+    /// The new value of each key, or `None` if it is removed. Only a revoke brings keys that no action names.
+    pub(super) keys: BTreeMap<Cow<'a, [u8]>, Option<NewValue<'a>>>,
+    pub(super) leases: LeaseDrafts<'a>,
+}
 
 /// A value that a transaction sets.
 #[derive(Debug)]
@@ -79,7 +85,7 @@ impl Store {
         let mut run = Run {
             store: self,
             clock,
-            changes: Changes::new(),
+            changes: Changes::default(),
             index: 0,
             bytes_left: ANSWER_BYTES_MAX - actions.len() * ANSWER_HEAD_BYTES,
         };
@@ -112,7 +118,7 @@ impl Store {
                 let text = self.get_string(key)?.map_or(&b"0"[..], Stored::value);
                 whole_number(text).is_some_and(|number| comparison.holds(number, *value))
             }
-            Test::Lease => false,
+            Test::Lease => self.leases().find(key).is_some(),
         })
     }
 }
@@ -121,6 +127,7 @@ impl<'a> Run<'_, 'a> {
     fn reads_collection<B: AsRef<[u8]>>(&self, action: &Action<B>) -> bool {
         let is_blind = matches!(action, Action::Put { .. } | Action::Del { .. } | Action::Expire { .. });
         !is_blind
+            && action.lease().is_none()
             && self
                 .current(action.key().as_ref())
                 .is_some_and(|current| current.collection.is_some())
@@ -157,12 +164,58 @@ impl<'a> Run<'_, 'a> {
                 self.rewrite(key, value)
             }
             Action::SetRange { offset, part, .. } => self.set_range(key, *offset as usize, part.as_ref()),
-            Action::Grant { .. }
-            | Action::KeepAlive { .. }
-            | Action::Revoke { .. }
-            | Action::PutWithLease { .. }
-            | Action::Attach { .. } => Err(ActionError::NoLease),
+            Action::Grant { ttl_ms, .. } => {
+                let granted = self
+                    .changes
+                    .leases
+                    .grant(self.store.leases(), key, *ttl_ms, self.clock.log_time);
+                granted.map(|()| ActionAnswer::Done)
+            }
+            Action::KeepAlive { .. } => {
+                let ttl_ms = self
+                    .changes
+                    .leases
+                    .keep_alive(self.store.leases(), key, self.clock.log_time)?;
+                Ok(ActionAnswer::Number(ttl_ms.cast_signed()))
+            }
+            Action::Revoke { .. } => self.revoke(key),
+            Action::PutWithLease { value, lease, .. } => {
+                let expiry = self.attach(key, lease.as_ref())?;
+                self.set(key, Cow::Borrowed(value.as_ref()), None, Some(expiry));
+                Ok(ActionAnswer::Done)
+            }
+            Action::Attach { .. } if self.current(key).is_none() => Ok(ActionAnswer::Absent),
+            Action::Attach { lease, .. } => {
+                let expiry = self.attach(key, lease.as_ref())?;
+                self.set_expiry(key, Some(expiry));
+                Ok(ActionAnswer::Done)
+            }
         }
+    }
+
+    /// The expiry of `key` in a lease that has space for it.
+    fn attach(&mut self, key: &'a [u8], lease: &'a [u8]) -> Result<Expiry, ActionError> {
+        let before = self.lease_of(key);
+        let lifetime = self.changes.leases.attach(self.store.leases(), lease, key, before)?;
+        Ok(Expiry::of(lifetime, self.index))
+    }
+
+    fn revoke(&mut self, lease: &'a [u8]) -> Result<ActionAnswer, ActionError> {
+        let leases = self.store.leases();
+        let (number, attached) = self.changes.leases.revoke(leases, lease)?;
+        let stored = leases.keys(number, b"").map(|key| Cow::Owned(key.to_vec()));
+        let mut removed = 0;
+        for key in stored.chain(attached.into_iter().map(Cow::Borrowed)) {
+            if self.lease_of(&key) == Some(number) {
+                self.changes.keys.insert(key, None);
+                removed += 1;
+            }
+        }
+        Ok(ActionAnswer::Number(removed))
+    }
+
+    fn lease_of(&self, key: &[u8]) -> Option<LeaseNumber> {
+        self.current(key)?.expiry?.lifetime().lease()
     }
 
     fn get(&mut self, key: &[u8]) -> Result<ActionAnswer, ActionError> {
@@ -170,7 +223,8 @@ impl<'a> Run<'_, 'a> {
             return Ok(ActionAnswer::Absent);
         };
         let now = self.clock.log_time.0;
-        let ttl_ms = current.expiry.map(|expiry| expiry.time().0.saturating_sub(now));
+        let deadline = |expiry: Expiry| self.changes.leases.deadline(self.store.leases(), expiry.lifetime());
+        let ttl_ms = current.expiry.map(|expiry| deadline(expiry).0.saturating_sub(now));
         let left = self.bytes_left.checked_sub(current.value.len());
         let bytes_left = left.ok_or(ActionError::TooLarge)?;
         let value = self.versioned(key).ok_or(ActionError::TooLarge)?;
@@ -181,7 +235,7 @@ impl<'a> Run<'_, 'a> {
     /// The value of `key` with its revisions.
     fn versioned(&self, key: &[u8]) -> Option<Versioned> {
         let stored = self.store.get(key);
-        let Some(changed) = self.changes.get(key) else {
+        let Some(changed) = self.changes.keys.get(key) else {
             return stored.map(Stored::to_versioned);
         };
         let changed = changed.as_ref()?;
@@ -195,17 +249,22 @@ impl<'a> Run<'_, 'a> {
     }
 
     fn expire(&mut self, key: &'a [u8], ttl: Ttl) -> ActionAnswer {
-        let Some(current) = self.current(key) else {
+        if self.current(key).is_none() {
             return ActionAnswer::Absent;
-        };
+        }
         match self.expiry(key, ttl) {
-            Ok(expiry) => {
-                let (value, collection) = (current.value.to_vec(), current.collection.cloned());
-                self.set(key, Cow::Owned(value), collection, expiry);
-            }
+            Ok(expiry) => self.set_expiry(key, expiry),
             Err(Past) => self.remove(key),
         }
         ActionAnswer::Done
+    }
+
+    /// Changes only the expiry and the version of a key.
+    fn set_expiry(&mut self, key: &'a [u8], expiry: Option<Expiry>) {
+        if let Some(current) = self.current(key) {
+            let (value, collection) = (current.value.to_vec(), current.collection.cloned());
+            self.set(key, Cow::Owned(value), collection, expiry);
+        }
     }
 
     fn add(&mut self, key: &'a [u8], by: i64) -> Result<ActionAnswer, ActionError> {
@@ -242,7 +301,7 @@ impl<'a> Run<'_, 'a> {
 
     /// The key as the actions so far have left it.
     fn current(&self, key: &[u8]) -> Option<Current<'_>> {
-        match self.changes.get(key) {
+        match self.changes.keys.get(key) {
             Some(changed) => changed.as_ref().map(|new| Current {
                 value: &new.value,
                 collection: new.collection.as_ref(),
@@ -269,7 +328,7 @@ impl<'a> Run<'_, 'a> {
                 is_new,
             })
         };
-        match self.changes.entry(key) {
+        match self.changes.keys.entry(Cow::Borrowed(key)) {
             Entry::Vacant(unchanged) => {
                 unchanged.insert(new(false));
             }
@@ -281,20 +340,20 @@ impl<'a> Run<'_, 'a> {
     }
 
     fn remove(&mut self, key: &'a [u8]) {
-        self.changes.insert(key, None);
+        self.changes.keys.insert(Cow::Borrowed(key), None);
     }
 
     /// When a key expires that this action changes.
     fn expiry(&self, key: &[u8], ttl: Ttl) -> Result<Option<Expiry>, Past> {
         let kept = matches!(ttl, Ttl::Keep).then(|| self.kept(key)).flatten();
-        let deadline = self.clock.deadline(ttl, kept.map(Expiry::time))?;
-        Ok(deadline.map(|time| Expiry::new(time, self.index)))
+        let lifetime = self.clock.lifetime(ttl, kept.map(Expiry::lifetime))?;
+        Ok(lifetime.map(|lifetime| Expiry::of(lifetime, self.index)))
     }
 
     /// The present expiry of the key, with the number of this action (`expire-in-order`).
     fn kept(&self, key: &[u8]) -> Option<Expiry> {
         let before = self.current(key)?.expiry?;
-        Some(Expiry::new(before.time(), self.index))
+        Some(Expiry::of(before.lifetime(), self.index))
     }
 }
 
@@ -303,8 +362,8 @@ pub(super) struct Past;
 
 impl Clock {
     /// When a key with this TTL expires. `kept`: when it did so far.
-    pub(super) fn deadline(self, ttl: Ttl, kept: Option<LogTime>) -> Result<Option<LogTime>, Past> {
-        let after = |ms: u64| Some(LogTime(self.log_time.0.saturating_add(ms)));
+    pub(super) fn lifetime(self, ttl: Ttl, kept: Option<Lifetime>) -> Result<Option<Lifetime>, Past> {
+        let after = |ms: u64| Some(Lifetime::Until(LogTime(self.log_time.0.saturating_add(ms))));
         match ttl {
             Ttl::Never => Ok(None),
             Ttl::Keep => Ok(kept),
@@ -575,7 +634,7 @@ mod tests {
             log.now.0 += 100;
             log.write(op.clone());
             let stored = log.state.store().get(b"k").expect("it is there");
-            assert_eq!(stored.ttl_ms(log.now), ttl_ms, "{op:?}");
+            assert_eq!(log.state.ttl_ms(stored, log.now), ttl_ms, "{op:?}");
             assert_eq!((stored.created(), stored.version()), (1, 2), "{op:?}");
             assert_eq!(log.state.expiring_keys(), usize::from(ttl_ms.is_some()), "{op:?}");
         }

@@ -12,8 +12,8 @@
 use super::command::{
     Answer, Applied, Command, Done, Expect, Op, Previous, Refusal, SessionRef, Stamp, ValueRef, Versioned, Writer,
 };
-use super::expiry::Expiry;
-use super::item::{ClientHead, CollectionHead, ItemRef, SessionHead, Summary};
+use super::expiry::{Expiry, LeaseNumber};
+use super::item::{ClientHead, CollectionHead, ItemRef, LeaseHead, SessionHead, Summary};
 use super::timeline::TIMELINE_VERSION;
 use super::txn::{Action, ActionAnswer, Condition, Test, Ttl, Txn, TxnAnswer};
 use synod_paxos::ids::LogTime;
@@ -86,6 +86,12 @@ impl Digest {
     pub(crate) fn key_expired(&mut self, key: &[u8]) {
         self.word(u64::MAX - 2);
         self.bytes(key);
+    }
+
+    /// Adds the expiry of a lease.
+    pub(crate) fn lease_expired(&mut self, number: LeaseNumber) {
+        self.word(u64::MAX - 7);
+        self.word(number.0);
     }
 
     /// Adds a change of the version in force.
@@ -394,6 +400,16 @@ pub(super) fn of_collection(key: &[u8], head: &CollectionHead, sum: u64) -> u64 
     (digest.value() | 1).wrapping_mul(sum.wrapping_add(1))
 }
 
+/// The part of a lease without its keys.
+pub(super) fn of_lease(id: &[u8], head: &LeaseHead) -> u64 {
+    let mut digest = Digest::default();
+    for word in [u64::MAX - 7, head.number.0, head.ttl_ms, head.deadline.0] {
+        digest.word(word);
+    }
+    digest.bytes(id);
+    digest.value()
+}
+
 /// The digest of an element, whichever collection has it.
 pub(super) fn of_element(subkey: &[u8], value: &[u8]) -> u64 {
     let mut digest = Digest::default();
@@ -402,7 +418,7 @@ pub(super) fn of_element(subkey: &[u8], value: &[u8]) -> u64 {
     digest.value()
 }
 
-/// Computes the parts of the keys and elements of a snapshot, in its order.
+/// Computes the parts of the leases, keys and elements of a snapshot, in its order.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct DataParts {
     /// The part of the last collection without its elements.
@@ -410,9 +426,10 @@ pub(super) struct DataParts {
 }
 
 impl DataParts {
-    /// The part of the next item; 0 if it is neither a key nor an element.
+    /// The part of the next item; 0 if it is of another kind.
     pub(super) fn next(&mut self, item: ItemRef<'_>) -> u64 {
         match item {
+            ItemRef::Lease { id, head } => of_lease(id, &head),
             ItemRef::Key { key, value, expiry } => of_key(key, value, expiry),
             ItemRef::Collection { key, head } => {
                 self.factor = of_collection(key, &head, 0);

@@ -7,6 +7,8 @@
 
 use super::collection::Collection;
 use super::effect::{Deadline, Effect};
+use super::expiry::Lifetime;
+use super::leases::Leases;
 use super::stored::Stored;
 use crate::program::{Found, Value};
 use bytes::{Bytes, BytesMut};
@@ -16,7 +18,7 @@ use synod_paxos::LogTime;
 #[derive(Clone, Debug)]
 pub(super) struct Draft {
     pub(super) content: Content,
-    pub(super) deadline: Option<LogTime>,
+    pub(super) lifetime: Option<Lifetime>,
 }
 
 #[derive(Clone, Debug)]
@@ -44,13 +46,13 @@ pub(super) trait Drafts {
 pub(super) fn apply(effect: Effect<'_>, keys: &mut dyn Drafts) {
     let Some(key) = effect.changed_key() else { return };
     let found = keys.find(key);
-    let kept = found.and_then(|found| found.deadline);
+    let kept = found.and_then(|found| found.lifetime());
     let resolve = |deadline| match deadline {
         Deadline::Never => None,
-        Deadline::At(time) => Some(time),
+        Deadline::At(time) => Some(Lifetime::Until(time)),
         Deadline::Keep => kept,
     };
-    let new = |content, deadline| Some(Draft { content, deadline });
+    let new = |content, lifetime| Some(Draft { content, lifetime });
     match (effect, found.map(|found| found.value)) {
         (Effect::Put { value, deadline, .. }, _) => {
             let value = Bytes::copy_from_slice(value);
@@ -66,13 +68,16 @@ pub(super) fn apply(effect: Effect<'_>, keys: &mut dyn Drafts) {
         }
         (Effect::SetDeadline { deadline, .. }, Some(_)) => {
             if let Some(draft) = keys.edit(key) {
-                draft.deadline = resolve(deadline);
+                draft.lifetime = resolve(deadline);
             }
         }
         (Effect::Remove { .. }, Some(_)) => keys.set(key, None),
         (Effect::Copy { from, .. }, _) => {
-            if let Some(copy) = keys.find(from).and_then(|_| keys.copy(from)) {
-                keys.set(key, Some(copy));
+            // The copy gets the present deadline of a lease, but does not join it: that takes a right to the lease.
+            if let Some(deadline) = keys.find(from).map(|found| found.deadline)
+                && let Some(copy) = keys.copy(from)
+            {
+                keys.set(key, new(copy.content, deadline.map(Lifetime::Until)));
             }
         }
         (Effect::Create { kind, .. }, _) => keys.set(key, new(Content::Collection(Collection::new(kind)), None)),
@@ -119,18 +124,16 @@ impl Draft {
                 Some(collection) => Content::Collection(collection.clone()),
                 None => Content::String(stored.to_versioned().value),
             },
-            deadline: stored.found().deadline,
+            lifetime: stored.lifetime(),
         }
     }
 
-    pub(super) fn found(&self) -> Found<'_> {
-        Found {
-            value: match &self.content {
-                Content::String(value) => Value::String(value),
-                Content::Collection(collection) => collection.into(),
-            },
-            deadline: self.deadline,
-        }
+    pub(super) fn found(&self, leases: &Leases) -> Found<'_> {
+        let value = match &self.content {
+            Content::String(value) => Value::String(value),
+            Content::Collection(collection) => collection.into(),
+        };
+        Found::new(value, self.lifetime, leases)
     }
 }
 
@@ -143,7 +146,19 @@ impl<'a> From<&'a Collection> for Value<'a> {
     }
 }
 
-impl Found<'_> {
+impl<'a> Found<'a> {
+    pub(super) fn new(value: Value<'a>, lifetime: Option<Lifetime>, leases: &Leases) -> Found<'a> {
+        Found {
+            value,
+            deadline: lifetime.map(|lifetime| leases.deadline(lifetime)),
+            lease: lifetime.and_then(Lifetime::lease),
+        }
+    }
+
+    fn lifetime(&self) -> Option<Lifetime> {
+        self.lease.map(Lifetime::Leased).or(self.deadline.map(Lifetime::Until))
+    }
+
     /// Whether its deadline has passed at `now`.
     pub(super) fn is_due(&self, now: LogTime) -> bool {
         self.deadline.is_some_and(|deadline| deadline <= now)

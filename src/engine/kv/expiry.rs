@@ -10,10 +10,50 @@ use synod_paxos::ids::LogTime;
 /// Bits for the number of an action within its transaction.
 const INDEX_BITS: u32 = 11;
 
-const _: () = assert!(super::txn::ACTIONS_MAX < 1 << INDEX_BITS);
+/// In place of such a number, in the expiry of a key that has a lease.
+const LEASED: u64 = (1 << INDEX_BITS) - 1;
+
+const _: () = assert!((super::txn::ACTIONS_MAX as u64) < LEASED);
+
+/// Identifies a lease within the state. A later grant has a higher number than all present leases.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LeaseNumber(pub u64);
+
+/// How long a key lasts that expires.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lifetime {
+    /// Until this log time.
+    Until(LogTime),
+    /// As long as this lease.
+    Leased(LeaseNumber),
+}
+
+impl LeaseNumber {
+    pub(super) fn next(self) -> LeaseNumber {
+        LeaseNumber(self.0 + 1)
+    }
+}
+
+impl Lifetime {
+    /// The key's own deadline, unless it has a lease.
+    pub fn own_deadline(self) -> Option<LogTime> {
+        match self {
+            Lifetime::Until(time) => Some(time),
+            Lifetime::Leased(_) => None,
+        }
+    }
+
+    /// The key's lease, if it has one.
+    pub fn lease(self) -> Option<LeaseNumber> {
+        match self {
+            Lifetime::Until(_) => None,
+            Lifetime::Leased(number) => Some(number),
+        }
+    }
+}
 
 /// When a key expires: a log time, and the number of the action that changed the key. A transaction gives many keys the
-/// same time and version; the number distinguishes them.
+/// same time and version; the number distinguishes them. A key with a lease has that lease's number instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Expiry(u64);
 
@@ -22,6 +62,14 @@ impl Expiry {
     pub fn new(time: LogTime, index: usize) -> Expiry {
         let latest = u64::MAX >> INDEX_BITS;
         Expiry(time.0.min(latest) << INDEX_BITS | index as u64)
+    }
+
+    /// As [`Expiry::new`], for any lifetime.
+    pub fn of(lifetime: Lifetime, index: usize) -> Expiry {
+        match lifetime {
+            Lifetime::Until(time) => Expiry::new(time, index),
+            Lifetime::Leased(number) => Expiry(number.0 << INDEX_BITS | LEASED),
+        }
     }
 
     /// The expiry with this encoded value.
@@ -34,8 +82,19 @@ impl Expiry {
         self.0
     }
 
-    /// The log time.
-    pub fn time(self) -> LogTime {
+    /// The deadline or the lease.
+    pub fn lifetime(self) -> Lifetime {
+        match self.is_leased() {
+            true => Lifetime::Leased(LeaseNumber(self.0 >> INDEX_BITS)),
+            false => Lifetime::Until(self.time()),
+        }
+    }
+
+    pub(super) fn is_leased(self) -> bool {
+        self.0 & LEASED == LEASED
+    }
+
+    fn time(self) -> LogTime {
         LogTime(self.0 >> INDEX_BITS)
     }
 }
@@ -54,7 +113,7 @@ const _: () = assert!(size_of::<Due>() == 20, "each key with a time to live take
 /// Most keys in a chunk. Inserting moves half of them on average.
 const CHUNK_KEYS: usize = 128;
 
-/// The places of all keys that expire, the first one to expire first.
+/// The places of all keys that have a deadline of their own, the first one to expire first.
 ///
 /// They are in sorted chunks. Most keys expire after all that are there already, and then chunks are full, whereas the
 /// nodes of a `BTreeMap` would be half empty. With a million keys, this counts.
@@ -80,8 +139,11 @@ impl Expiries {
         self.len == 0
     }
 
-    /// Notes the place of a key, or its new place.
+    /// Notes the place of a key, or its new place. A key with a lease is left out.
     pub(super) fn set(&mut self, expiry: Expiry, version: u64, place: Place) {
+        if expiry.is_leased() {
+            return;
+        }
         let order = (expiry, version);
         let due = Due { expiry, version, place };
         if self.chunks.range(..=order).next_back().is_none() {
@@ -114,6 +176,9 @@ impl Expiries {
     }
 
     pub(super) fn remove(&mut self, expiry: Expiry, version: u64) {
+        if expiry.is_leased() {
+            return;
+        }
         let order = (expiry, version);
         let chunk = self.chunks.range_mut(..=order).next_back();
         let found = chunk.and_then(|(bound, chunk)| {

@@ -1,11 +1,11 @@
-//! The items of a snapshot: configurations, sessions, clients, their kept replies, keys and elements; and the
-//! summary of a snapshot.
+//! The items of a snapshot: configurations, sessions, clients, their kept replies, leases, keys and elements; and
+//! the summary of a snapshot.
 //!
 //! Not here: how a state is cut into items ([`super::state`]) and loaded from them ([`super::snapshot`]).
 
 use super::collection::Collection;
 use super::command::{Done, SessionRef, ValueRef, Versioned};
-use super::expiry::Expiry;
+use super::expiry::{Expiry, LeaseNumber};
 use super::timeline::Timeline;
 use std::fmt;
 use std::sync::Arc;
@@ -97,6 +97,17 @@ pub struct SessionHead {
     pub replies: usize,
 }
 
+/// A lease without its id and its keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LeaseHead {
+    /// The number that its keys have in their [`Expiry`].
+    pub number: LeaseNumber,
+    /// The TTL that a keep-alive starts again, in milliseconds.
+    pub ttl_ms: u64,
+    /// When it expires.
+    pub deadline: LogTime,
+}
+
 /// A collection without its key and its elements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CollectionHead {
@@ -142,6 +153,13 @@ pub enum ItemRef<'a> {
         /// The reply.
         done: &'a Done,
     },
+    /// A lease, in the order of the numbers.
+    Lease {
+        /// Its id.
+        id: &'a [u8],
+        /// Its number and times.
+        head: LeaseHead,
+    },
     /// A key with its value.
     Key {
         /// The key.
@@ -185,6 +203,13 @@ pub enum Item {
         /// The reply.
         done: Done,
     },
+    /// See [`ItemRef::Lease`].
+    Lease {
+        /// Its id.
+        id: Box<[u8]>,
+        /// Its number and times.
+        head: LeaseHead,
+    },
     /// See [`ItemRef::Key`].
     Key {
         /// The key.
@@ -220,9 +245,12 @@ pub struct Mismatch {
 }
 
 impl Item {
-    /// Whether it is a part of the map, which a restore keeps.
+    /// Whether it is a lease or a part of the map, which a restore keeps.
     pub fn is_data(&self) -> bool {
-        matches!(self, Item::Key { .. } | Item::Collection { .. } | Item::Element { .. })
+        matches!(
+            self,
+            Item::Lease { .. } | Item::Key { .. } | Item::Collection { .. } | Item::Element { .. }
+        )
     }
 
     /// Borrows the item.
@@ -240,6 +268,7 @@ impl Item {
                 valid_until: *valid_until,
                 done,
             },
+            Item::Lease { id, head } => ItemRef::Lease { id, head: *head },
             Item::Collection { key, head } => ItemRef::Collection { key, head: *head },
             Item::Element { subkey, value } => ItemRef::Element { subkey, value },
             Item::Key { key, value, expiry } => ItemRef::Key {
@@ -267,6 +296,7 @@ impl ItemRef<'_> {
                 valid_until,
                 done: done.clone(),
             },
+            ItemRef::Lease { id, head } => Item::Lease { id: id.into(), head },
             ItemRef::Collection { key, head } => Item::Collection { key: key.into(), head },
             ItemRef::Element { subkey, value } => Item::Element {
                 subkey: subkey.into(),

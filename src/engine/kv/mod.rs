@@ -8,6 +8,7 @@
 //! * `store`: the map with its revisions. `expiry`: when keys expire. `changes`: the last changes. `pages`: the
 //!   answers to queries.
 //! * `actions`: what transactions do to the map. `decimal`: sums of decimal numbers.
+//! * `leases`: one deadline for many keys. `lease_actions`: what transactions do to them.
 //! * `draft`: what effects do to a key. `staged`: how they enter the map. `notices`: their messages and events.
 //!   `collection`: a value with elements.
 //! * `overlay`: the effects of a leader's open entries. `run`: the view of a program.
@@ -32,6 +33,8 @@ mod draft;
 mod expiry;
 pub mod item;
 mod key;
+mod lease_actions;
+mod leases;
 mod map;
 mod notices;
 mod overlay;
@@ -50,6 +53,8 @@ mod tree;
 mod usage;
 
 #[cfg(test)]
+mod lease_tests;
+#[cfg(test)]
 mod model_tests;
 #[cfg(test)]
 mod program_tests;
@@ -60,7 +65,7 @@ mod tests;
 
 pub use changes::Recorded;
 pub use collection::Collection;
-pub use expiry::Expiry;
+pub use expiry::{Expiry, LeaseNumber, Lifetime};
 pub use notices::{Notice, What};
 pub use overlay::Overlay;
 pub(crate) use pages::Filled;

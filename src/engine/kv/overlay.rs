@@ -20,6 +20,8 @@ pub struct Overlay {
     pub(super) keys: BTreeMap<Key, Pending>,
     /// Keys that an open native write may change, each with the last slot that has one.
     marks: BTreeMap<Key, Slot>,
+    /// The last slot with a native write that may renew or revoke a lease. It marks every key that has a lease.
+    lease_mark: Option<Slot>,
     /// The keys of both maps, with each slot that put them there. Each list is ascending.
     changed: VecDeque<(Slot, Key)>,
     marked: VecDeque<(Slot, Key)>,
@@ -37,7 +39,7 @@ pub(super) struct Pending {
 impl Overlay {
     /// Whether nothing is expected.
     pub fn is_empty(&self) -> bool {
-        self.keys.is_empty() && self.marks.is_empty()
+        self.keys.is_empty() && self.marks.is_empty() && self.lease_mark.is_none()
     }
 
     /// `programs-wait-for-native-writes`: marks the keys that `op`, which is proposed in `slot`, may change.
@@ -45,11 +47,24 @@ impl Overlay {
         match op {
             Op::Put { key, .. } | Op::Del { key, .. } | Op::Cas { key, .. } => self.mark_key(slot, key.as_ref()),
             Op::Load(load) => self.mark_key(slot, load.key.as_ref()),
-            Op::Txn(txn) => {
-                let writes = txn.actions().filter(|action| !matches!(action, Action::Get { .. }));
-                writes.for_each(|action| self.mark_key(slot, action.key().as_ref()));
-            }
+            Op::Txn(txn) => txn.actions().for_each(|action| self.mark_action(slot, action)),
             Op::Open | Op::Close | Op::Settle | Op::Program(_) | Op::Effects(_) => {}
+        }
+    }
+
+    fn mark_action(&mut self, slot: Slot, action: &Action<impl AsRef<[u8]>>) {
+        match action {
+            Action::Get { .. } | Action::Grant { .. } => {}
+            Action::KeepAlive { .. } | Action::Revoke { .. } => self.lease_mark = Some(slot),
+            Action::Put { key, .. }
+            | Action::Del { key }
+            | Action::Expire { key, .. }
+            | Action::Add { key, .. }
+            | Action::AddDecimal { key, .. }
+            | Action::Append { key, .. }
+            | Action::SetRange { key, .. }
+            | Action::PutWithLease { key, .. }
+            | Action::Attach { key, .. } => self.mark_key(slot, key.as_ref()),
         }
     }
 
@@ -63,6 +78,11 @@ impl Overlay {
     /// The last open slot with a native write that may change `key`.
     pub(super) fn mark_of(&self, key: &[u8]) -> Option<Slot> {
         self.marks.get(key).copied()
+    }
+
+    /// The last open slot with a native write that may change the keys that have a lease.
+    pub(super) fn lease_mark(&self) -> Option<Slot> {
+        self.lease_mark
     }
 
     /// The first marked key within the bounds, and its slot.
@@ -83,6 +103,7 @@ impl Overlay {
 
     /// Forgets what the state shows by itself, now that it has applied `applied`.
     pub fn on_applied(&mut self, applied: Slot) {
+        self.lease_mark.take_if(|slot| *slot <= applied);
         while let Some(key) = pop_applied(&mut self.changed, applied) {
             if self.keys.get(&key).is_some_and(|pending| pending.slot <= applied) {
                 self.keys.remove(&key);

@@ -2,7 +2,7 @@
 
 use super::changes::Recorded;
 use super::command::Versioned;
-use super::expiry::Expiry;
+use super::lease::{LeaseInfo, LeaseQuery};
 use super::query::{ENTRY_HEAD_BYTES, Entry, PAGE_BYTES, PAGE_KEYS_MAX, Page, Query, Range, RangeContent};
 use super::state::State;
 use super::stored::Stored;
@@ -58,15 +58,16 @@ impl Filling {
         self.page.removed.push(Bytes::copy_from_slice(key));
     }
 
-    fn count(&mut self, stored: &Stored) {
+    /// Counts a key or lease with this deadline. Returns its remaining TTL at `now`.
+    fn count(&mut self, deadline: Option<LogTime>, now: LogTime) -> Option<u64> {
         self.page.count += 1;
-        if let Some(expiry) = stored.expiry().map(Expiry::time) {
-            self.first_expiry = Some(self.first_expiry.map_or(expiry, |first| first.min(expiry)));
-        }
+        let deadline = deadline?;
+        self.first_expiry = Some(self.first_expiry.map_or(deadline, |first| first.min(deadline)));
+        Some(deadline.0.saturating_sub(now.0))
     }
 
-    fn push(&mut self, key: &[u8], stored: &Stored, content: RangeContent, now: LogTime) {
-        self.count(stored);
+    fn push(&mut self, state: &State, (key, stored): (&[u8], &Stored), content: RangeContent, now: LogTime) {
+        let ttl_ms = self.count(state.deadline(stored), now);
         if content == RangeContent::Count {
             return;
         }
@@ -90,8 +91,37 @@ impl Filling {
         self.push_entry(Entry {
             key: Bytes::copy_from_slice(key),
             value,
-            ttl_ms: stored.ttl_ms(now),
+            ttl_ms,
         });
+    }
+
+    /// Passes the `entries` of `range` to `add` in its direction, until its limit is reached or the page is full.
+    fn walk<'e, T>(
+        &mut self,
+        range: &Range,
+        mut entries: impl DoubleEndedIterator<Item = (&'e [u8], T)>,
+        mut add: impl FnMut(&mut Filling, &[u8], T),
+    ) {
+        let limit = match range.limit {
+            0 => u64::MAX,
+            limit => limit.into(),
+        };
+        let mut last = None;
+        while self.page.count < limit {
+            let next = if range.reverse {
+                entries.next_back()
+            } else {
+                entries.next()
+            };
+            let Some((key, entry)) = next else { break };
+            if self.is_full() {
+                // The next page begins here. Going back, it ends before the last key of this one.
+                self.page.next = if range.reverse { last } else { Some(key) }.map(Bytes::copy_from_slice);
+                break;
+            }
+            add(self, key, entry);
+            last = Some(key);
+        }
     }
 
     fn value_of(&mut self, key: &[u8], stored: &Stored) -> Versioned {
@@ -121,7 +151,9 @@ impl State {
             Query::Keys(keys) => self.query_keys(keys, now, &mut filling),
             Query::Range(range) => self.query_range(range, now, &mut filling),
             Query::Changes { range, after } => self.query_changes(range, *after, now, &mut filling),
-            Query::Leases(_) => {}
+            Query::Leases(LeaseQuery::Range(range)) => self.query_leases(range, now, &mut filling),
+            Query::Leases(LeaseQuery::Keys { lease, start }) => self.query_lease_keys(lease, start, now, &mut filling),
+            Query::Leases(LeaseQuery::OfKeys(keys)) => self.query_leases_of(keys, now, &mut filling),
         }
         Filled {
             page: filling.page,
@@ -148,7 +180,7 @@ impl State {
                 break;
             }
             match self.store().get(key) {
-                Some(stored) => filling.push(key, stored, range.content, now),
+                Some(stored) => filling.push(self, (key, stored), range.content, now),
                 None => filling.push_removed(key),
             }
         }
@@ -163,58 +195,91 @@ impl State {
                 break;
             }
             if let Some(stored) = self.visible(key) {
-                filling.count(stored);
+                let ttl_ms = filling.count(self.deadline(stored), now);
                 let value = filling.value_of(key, stored);
                 filling.push_entry(Entry {
                     key: key.clone(),
                     value,
-                    ttl_ms: stored.ttl_ms(now),
+                    ttl_ms,
                 });
             }
         }
     }
 
     fn query_range(&self, range: &Range, now: LogTime, filling: &mut Filling) {
-        let is_empty = !range.end.is_empty() && range.start >= range.end;
-        if is_empty {
-            return;
-        }
-        let start = Bound::Included(&*range.start);
-        let end = match &*range.end {
-            [] => Bound::Unbounded,
-            end => Bound::Excluded(end),
-        };
-        let mut entries = self.store().range((start, end));
-        let limit = match range.limit {
-            0 => u64::MAX,
-            limit => limit.into(),
-        };
-        let mut last: Option<Bytes> = None;
-        while filling.page.count < limit {
-            let next = if range.reverse {
-                entries.next_back()
-            } else {
-                entries.next()
-            };
-            let Some((key, stored)) = next else { break };
-            if filling.is_full() {
-                // The next page begins here. Going back, it ends before the last key of this one.
-                filling.page.next = if range.reverse {
-                    last
-                } else {
-                    Some(Bytes::copy_from_slice(key))
-                };
-                break;
-            }
+        let Some(bounds) = bounds_of(range) else { return };
+        filling.walk(range, self.store().range(bounds), |filling, key, stored| {
             match self.hides(stored) {
                 true => filling.skipped += 1,
-                false => filling.push(key, stored, range.content, now),
+                false => filling.push(self, (key, stored), range.content, now),
             }
-            if range.reverse && filling.is_full() {
-                last = Some(Bytes::copy_from_slice(key));
+        });
+    }
+
+    fn query_leases(&self, range: &Range, now: LogTime, filling: &mut Filling) {
+        let Some(bounds) = bounds_of(range) else { return };
+        let leases = self.store().leases().range(bounds).map(|lease| (&*lease.id, lease));
+        filling.walk(range, leases, |filling, id, lease| {
+            if lease.head.deadline <= self.log_time() {
+                filling.skipped += 1;
+            } else if let Some(remaining_ms) = filling.count(Some(lease.head.deadline), now)
+                && range.content != RangeContent::Count
+            {
+                let (id, keys) = (Bytes::copy_from_slice(id), lease.size.keys as u64);
+                filling.push_entry(LeaseInfo::new(id, lease.head.ttl_ms, remaining_ms, keys).into_entry());
+            }
+        });
+    }
+
+    fn query_lease_keys(&self, id: &[u8], start: &[u8], now: LogTime, filling: &mut Filling) {
+        let leases = self.store().leases();
+        let Some(lease) = leases.find(id).filter(|lease| lease.head.deadline > self.log_time()) else {
+            return;
+        };
+        for key in leases.keys(lease.head.number, start) {
+            if filling.is_full() {
+                filling.page.next = Some(Bytes::copy_from_slice(key));
+                break;
+            }
+            let stored = self.store().get(key).expect("a removed key leaves its lease");
+            filling.push(self, (key, stored), RangeContent::Keys, now);
+        }
+    }
+
+    fn query_leases_of(&self, keys: &[Bytes], now: LogTime, filling: &mut Filling) {
+        for key in keys {
+            if filling.is_full() {
+                filling.page.next = Some(key.clone());
+                break;
+            }
+            if let Some(stored) = self.visible(key)
+                && let Some(lease) = stored
+                    .lifetime()
+                    .and_then(|lifetime| self.store().leases().get(lifetime.lease()?))
+            {
+                let ttl_ms = filling.count(Some(lease.head.deadline), now);
+                let value = Versioned {
+                    value: Bytes::copy_from_slice(&lease.id),
+                    created: stored.created(),
+                    version: stored.version(),
+                };
+                let key = key.clone();
+                filling.push_entry(Entry { key, value, ttl_ms });
             }
         }
     }
+}
+
+type Bounds<'r> = (Bound<&'r [u8]>, Bound<&'r [u8]>);
+
+/// `None`: the range is empty.
+fn bounds_of(range: &Range) -> Option<Bounds<'_>> {
+    let end = match &*range.end {
+        [] => Bound::Unbounded,
+        end if end <= &*range.start => return None,
+        end => Bound::Excluded(end),
+    };
+    Some((Bound::Included(&range.start), end))
 }
 
 #[cfg(test)]

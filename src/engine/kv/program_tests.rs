@@ -372,7 +372,7 @@ fn a_removed_collection_leaves_the_quota_at_once_and_memory_over_turns() {
     log.run(|_| {});
     let empty = log.state.usage();
     log.run(|view| fill(view, b"k", 0..2_000));
-    let usage = key_usage(b"k", log.state.visible(b"k").unwrap().found().value);
+    let usage = key_usage(b"k", log.state.store().found(log.state.visible(b"k").unwrap()).value);
     assert_eq!(log.state.usage(), empty + usage);
     log.run(|view| view.emit(Effect::Copy { from: b"k", to: b"l" }).unwrap());
     assert_eq!(log.state.usage(), empty + 2 * usage);
@@ -415,7 +415,7 @@ fn native_writes_replace_and_expire_a_collection_but_never_read_it() {
         ttl: Ttl::After(50),
     }]));
     let stored = log.state.visible(b"k").unwrap();
-    assert_eq!((stored.ttl_ms(log.now), stored.size()), (Some(50), (27, 3)));
+    assert_eq!((log.state.ttl_ms(stored, log.now), stored.size()), (Some(50), (27, 3)));
     log.write(txn(&[remove, add]));
     assert_eq!((log.state.get(b"k").unwrap().value, log.state.bytes()), ("1".into(), 2));
 }
@@ -439,7 +439,7 @@ fn a_load_replaces_its_key_and_continues_only_its_own_collection() {
     log.write(load(1, true, "b"));
     assert_eq!(log.write(load(2, false, "c")).answer, Answer::NotFound);
     assert_eq!(log.write(load(1, false, "d")).revision, log.state.revision());
-    let found = log.state.visible(b"k").unwrap().found();
+    let found = log.state.store().found(log.state.visible(b"k").unwrap());
     let elements = &Tree::from_iter([("b", "v"), ("d", "v")]);
     assert_eq!(found.value, Value::Collection { kind: 1, elements });
     assert_eq!(found.deadline, Some(LogTime(log.now.0 + 70)));

@@ -9,7 +9,6 @@ use super::effect::{EFFECTS_BYTES_MAX, Effect, Effects};
 use super::key::Key;
 use super::overlay::{Overlay, Pending};
 use super::state::State;
-use super::stored::Stored;
 use super::usage::key_usage;
 use crate::program::{BYTES_PER_STEP, Found, Stop, UNIT_STEPS, Value, View, Visitor};
 use bytes::Bytes;
@@ -194,7 +193,9 @@ impl<'a> Run<'a> {
     /// Charges for an access to `key`, and checks that no open native write may change it.
     fn touch(&mut self, key: &[u8], steps: u64) -> Result<(), Stop> {
         self.meter.spend(steps + steps_for(key.len()))?;
-        match self.keys.overlay.mark_of(key) {
+        let is_leased = |_: &Slot| self.keys.stored(key).is_some_and(|found| found.lease.is_some());
+        let overlay = &self.keys.overlay;
+        match overlay.mark_of(key).max(overlay.lease_mark().filter(is_leased)) {
             Some(slot) => Err(self.meter.wait_for(slot)),
             None => Ok(()),
         }
@@ -232,8 +233,8 @@ impl<'a> Run<'a> {
         let Keys { state, overlay, .. } = &self.keys;
         let usage = |key: &[u8], pending: Option<&Pending>| {
             let found = match pending {
-                Some(pending) => pending.draft.as_ref().map(Draft::found),
-                None => state.store().get(key).map(Stored::found),
+                Some(pending) => pending.draft.as_ref().map(|draft| draft.found(state.store().leases())),
+                None => state.store().get(key).map(|stored| state.store().found(stored)),
             };
             let found = found.filter(|found| !found.is_due(self.keys.absent_by));
             found.map_or(0, |found| key_usage(key, found.value))
@@ -286,15 +287,16 @@ impl View for Run<'_> {
         }
         let (keys, meter) = (&self.keys, &mut self.meter);
         let mark = keys.overlay.first_mark(bounds);
-        let mut stored = keys.state.store().range(bounds).peekable();
+        let store = keys.state.store();
+        let mut stored = store.range(bounds).peekable();
         let mut pending = keys.overlay.keys.range::<[u8], _>(bounds).peekable();
         loop {
             let is_first = |(key, _): &(&Key, _)| stored.peek().is_none_or(|(other, _)| ***key <= **other);
             let (key, found) = if let Some((key, pending)) = pending.next_if(is_first) {
                 stored.next_if(|(other, _)| **other == **key);
-                (&**key, pending.draft.as_ref().map(Draft::found))
+                (&**key, pending.draft.as_ref().map(|draft| draft.found(store.leases())))
             } else if let Some((key, stored)) = stored.next() {
-                (key, Some(stored.found()))
+                (key, Some(store.found(stored)))
             } else {
                 break;
             };
@@ -302,6 +304,11 @@ impl View for Run<'_> {
                 break;
             }
             meter.spend(SCANNED_KEY_COST)?;
+            if let Some(slot) = keys.overlay.lease_mark()
+                && found.is_some_and(|found| found.lease.is_some())
+            {
+                return Err(meter.wait_for(slot));
+            }
             if let Some(found) = found.filter(|found| !found.is_due(keys.absent_by)) {
                 meter.check_deadline(found)?;
                 if visit(key, found).is_break() {
@@ -326,8 +333,10 @@ impl View for Run<'_> {
                 return Ok(true);
             }
             match state.store().get(key) {
-                Some(stored) if stored.version() > *revision || stored.is_due(self.keys.absent_by) => return Ok(true),
-                Some(stored) => self.meter.check_deadline(stored.found())?,
+                Some(stored) if stored.version() > *revision || state.store().is_due(stored, self.keys.absent_by) => {
+                    return Ok(true);
+                }
+                Some(stored) => self.meter.check_deadline(state.store().found(stored))?,
                 None => {
                     let oldest = absent.entry(&**key).or_insert(*revision);
                     *oldest = *revision.min(oldest);
@@ -420,13 +429,20 @@ impl View for Run<'_> {
     }
 }
 
+impl Keys<'_> {
+    /// The key, even if it is due.
+    fn stored(&self, key: &[u8]) -> Option<Found<'_>> {
+        let store = self.state.store();
+        match self.overlay.keys.get(key) {
+            Some(pending) => pending.draft.as_ref().map(|draft| draft.found(store.leases())),
+            None => store.get(key).map(|stored| store.found(stored)),
+        }
+    }
+}
+
 impl Drafts for Keys<'_> {
     fn find(&self, key: &[u8]) -> Option<Found<'_>> {
-        let found = match self.overlay.keys.get(key) {
-            Some(pending) => pending.draft.as_ref().map(Draft::found),
-            None => self.state.store().get(key).map(Stored::found),
-        };
-        found.filter(|found| !found.is_due(self.absent_by))
+        self.stored(key).filter(|found| !found.is_due(self.absent_by))
     }
 
     fn copy(&self, key: &[u8]) -> Option<Draft> {

@@ -1,7 +1,7 @@
 //! A snapshot of the state as of one slot, taken in slices while later slots are applied.
 //!
 //! [`State::begin_snapshot`] fixes the slot. [`State::next_of_snapshot`] gives the items: configurations, sessions by id,
-//! each with its replies, then clients in the same way, then keys, each collection with its elements.
+//! each with its replies, then clients in the same way, then leases, then keys, each collection with its elements.
 //! `super::store` and [`super::session`] keep what changes before it was given (copy on write).
 //! [`Loader`] builds a state from the items. Invariants:
 //! * `snapshot-is-one-slot`: The items are the state as of the slot in the summary, whatever is applied meanwhile.
@@ -14,8 +14,8 @@ use super::clients::Clients;
 use super::collection::Collection;
 use super::command::{Done, ValueRef};
 use super::digest::{self, DataParts, content_of};
-use super::expiry::Expiry;
-use super::item::{ClientHead, CollectionHead, Item, Mismatch, SessionHead, Summary};
+use super::expiry::{Expiry, LeaseNumber};
+use super::item::{ClientHead, CollectionHead, Item, LeaseHead, Mismatch, SessionHead, Summary};
 use super::key::Key;
 use super::session::Sessions;
 use super::state::State;
@@ -87,6 +87,8 @@ pub struct Checker {
     /// The last session or client, the number of its replies that are missing, and the number of its last reply.
     open: Option<(Owner, usize, Option<u64>)>,
     last_key: Option<Box<[u8]>>,
+    /// The numbers of the leases, ascending.
+    leases: Vec<LeaseNumber>,
     parts: DataParts,
     /// The number of missing elements of the last collection, and its last subkey.
     elements: (u64, Option<Box<[u8]>>),
@@ -142,12 +144,13 @@ impl Loader {
                 valid_until,
                 done,
             } => self.add_reply(number, valid_until, done),
+            Item::Lease { id, head } => self.add_lease(&id, head),
             Item::Key { key, value, expiry } => self.add_key(&key, value.view(), None, expiry),
         }
     }
 
     fn add_configuration(&mut self, configuration: Arc<Configuration>) -> Result<(), LoadError> {
-        let is_first = self.open.is_none() && self.last_key().is_none();
+        let is_first = self.open.is_none() && !self.has_data();
         let is_loaded = is_first && self.configurations.load(self.summary.slot, configuration);
         if is_loaded { Ok(()) } else { Err(LoadError::Order) }
     }
@@ -168,8 +171,7 @@ impl Loader {
     fn open(&mut self, owner: Owner, replies: usize) -> Result<(), LoadError> {
         let last = self.open.map(|(last, _)| last);
         self.close_replies()?;
-        let has_keys = self.last_key().is_some();
-        if has_keys || last.is_some_and(|last| owner <= last) {
+        if self.has_data() || last.is_some_and(|last| owner <= last) {
             return Err(LoadError::Order);
         }
         self.open = Some((owner, replies));
@@ -187,6 +189,16 @@ impl Loader {
             _ => false,
         };
         if is_loaded { Ok(()) } else { Err(LoadError::Order) }
+    }
+
+    fn add_lease(&mut self, id: &[u8], head: LeaseHead) -> Result<(), LoadError> {
+        self.close_replies()?;
+        let is_loaded = self.last_key().is_none() && self.store.load_lease(id, head);
+        if is_loaded { Ok(()) } else { Err(LoadError::Order) }
+    }
+
+    fn has_data(&self) -> bool {
+        self.last_key().is_some() || self.store.leases().len() > 0
     }
 
     fn add_element(&mut self, subkey: &[u8], value: &[u8]) -> Result<(), LoadError> {
@@ -224,7 +236,9 @@ impl Loader {
         self.close_replies()?;
         let is_behind = self.last_key().is_none_or(|last| last < key);
         let is_sane = value.created <= value.version && value.version <= self.summary.revision;
-        if !is_behind || !is_sane {
+        let lease = expiry.and_then(|expiry| expiry.lifetime().lease());
+        let lacks_lease = lease.is_some_and(|number| self.store.leases().get(number).is_none());
+        if !is_behind || !is_sane || lacks_lease {
             return Err(LoadError::Order);
         }
         self.keys.push((key.into(), stored(key, value, collection, expiry)));
@@ -305,6 +319,7 @@ impl Checker {
             bytes: 0,
             open: None,
             last_key: None,
+            leases: Vec::new(),
             parts: DataParts::default(),
             elements: (0, None),
         }
@@ -321,11 +336,11 @@ impl Checker {
             _ if self.elements.0 > 0 => false,
             Item::Collection { key, head } => {
                 self.elements = (head.elements, None);
-                self.add_key(key, 0, (head.created, head.version))
+                self.add_key(key, 0, (head.created, head.version)) && self.has_lease_of(head.expiry)
             }
             Item::Configuration(configuration) => {
                 self.sum = self.sum.wrapping_add(digest::of_configuration(configuration));
-                let is_first = self.open.is_none() && self.last_key.is_none();
+                let is_first = self.open.is_none() && self.last_key.is_none() && self.leases.is_empty();
                 is_first && self.configurations.load(self.summary.slot, Arc::clone(configuration))
             }
             Item::Session(head) => {
@@ -341,7 +356,10 @@ impl Checker {
                 valid_until,
                 done,
             } => self.add_reply(*number, *valid_until, done),
-            Item::Key { key, value, .. } => self.add_key(key, value.value.len(), (value.created, value.version)),
+            Item::Lease { head, .. } => self.add_lease(head.number),
+            Item::Key { key, value, expiry } => {
+                self.add_key(key, value.value.len(), (value.created, value.version)) && self.has_lease_of(*expiry)
+            }
         };
         if is_in_place { Ok(()) } else { Err(LoadError::Order) }
     }
@@ -350,7 +368,18 @@ impl Checker {
         let is_behind = self.open.is_none_or(|(last, left, _)| left == 0 && last < owner);
         self.open = Some((owner, replies, None));
         self.sum = self.sum.wrapping_add(digest);
-        is_behind && self.last_key.is_none()
+        is_behind && self.last_key.is_none() && self.leases.is_empty()
+    }
+
+    fn add_lease(&mut self, number: LeaseNumber) -> bool {
+        let is_behind = self.leases.last().is_none_or(|last| *last < number);
+        self.leases.push(number);
+        is_behind && self.last_key.is_none() && self.open.is_none_or(|(_, left, _)| left == 0)
+    }
+
+    fn has_lease_of(&self, expiry: Option<Expiry>) -> bool {
+        let lease = expiry.and_then(|expiry| expiry.lifetime().lease());
+        lease.is_none_or(|number| self.leases.binary_search(&number).is_ok())
     }
 
     fn add_reply(&mut self, number: u64, valid_until: Option<LogTime>, done: &Done) -> bool {

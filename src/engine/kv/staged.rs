@@ -13,7 +13,7 @@ use super::command::{Answer, Previous, Versioned};
 use super::draft::{self, Content, Draft, Drafts};
 use super::effect::Effects;
 use super::elements::Load;
-use super::expiry::Expiry;
+use super::expiry::{Expiry, Lifetime};
 use super::key::Key;
 use super::store::Store;
 use super::stored::Stored;
@@ -39,7 +39,7 @@ struct Staging {
 }
 
 impl Store {
-    /// Applies `effects` at log time `now`. Returns the latest deadline of the keys that they changed.
+    /// Applies `effects` at log time `now`. Returns the latest own deadline of the keys that they changed.
     pub(super) fn apply_effects(&mut self, effects: &Effects<impl AsRef<[u8]>>, now: LogTime) -> Option<LogTime> {
         let mut staged = Staged {
             store: self,
@@ -57,9 +57,9 @@ impl Store {
             if index == ACTIONS_MAX || bytes + size > REVISION_BYTES_MAX {
                 (index, bytes) = (0, 0);
             }
-            let changed = draft.map(|Draft { content, deadline }| {
-                latest = latest.max(deadline);
-                (content, deadline.map(|time| Expiry::new(time, index)))
+            let changed = draft.map(|Draft { content, lifetime }| {
+                latest = latest.max(lifetime.and_then(Lifetime::own_deadline));
+                (content, lifetime.map(|lifetime| Expiry::of(lifetime, index)))
             });
             self.commit_draft(&key, changed, was_removed, index == 0);
             self.note_program();
@@ -92,8 +92,8 @@ impl Store {
     /// Applies a load that [`Store::decide_load`] has accepted.
     pub(super) fn commit_load(&mut self, load: &Load<impl AsRef<[u8]>>, clock: Clock) {
         let key = load.key.as_ref();
-        let kept = self.get(key).and_then(|stored| stored.found().deadline);
-        let Ok(deadline) = clock.deadline(load.ttl, kept) else {
+        let kept = self.get(key).and_then(Stored::lifetime);
+        let Ok(lifetime) = clock.lifetime(load.ttl, kept) else {
             return self.commit_draft(key, None, false, true);
         };
         let mut collection = match (!load.is_first)
@@ -107,7 +107,7 @@ impl Store {
         for (subkey, value) in &load.elements {
             collection.insert(subkey.as_ref(), value.as_ref());
         }
-        let expiry = deadline.map(|time| Expiry::new(time, 0));
+        let expiry = lifetime.map(|lifetime| Expiry::of(lifetime, 0));
         self.commit_draft(key, Some((Content::Collection(collection), expiry)), false, true);
     }
 }
@@ -115,8 +115,8 @@ impl Store {
 impl Drafts for Staged<'_> {
     fn find(&self, key: &[u8]) -> Option<Found<'_>> {
         let found = match self.keys.get(key) {
-            Some(staging) => staging.draft.as_ref().map(Draft::found),
-            None => self.store.get(key).map(Stored::found),
+            Some(staging) => staging.draft.as_ref().map(|draft| draft.found(self.store.leases())),
+            None => self.store.get(key).map(|stored| self.store.found(stored)),
         };
         found.filter(|found| !found.is_due(self.now))
     }

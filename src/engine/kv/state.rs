@@ -6,9 +6,9 @@
 //! * `answers-fit-slot`: An answer shows the effect of every command in the log up to its slot, in order, and of nothing
 //!   else.
 //! * `log-time-never-falls`: Log time is the highest stamp so far. The stamp of an entry may be below it.
-//! * `expire-by-log-time`: Sessions, clients and keys expire by log time, which is the same on every node.
-//! * `due-keys-are-absent`: From version 3 on, no read or command sees a key that is due at the state's log time, although
-//!   one entry removes only a limited number of them.
+//! * `expire-by-log-time`: Sessions, clients, leases and keys expire by log time, which is the same on every node.
+//! * `due-keys-are-absent`: From version 3 on, no read or command sees a key or lease that is due at the state's log time,
+//!   although one entry removes only a limited number of them.
 //!
 //! An entry is applied in this order: log time advances, idle sessions, unneeded clients and due keys are removed, the
 //! commands run. For each write, the store decides the answer, the session or client reserves space for it, and only
@@ -253,28 +253,29 @@ impl State {
             self.digest.client_gone(client);
         }
         let (mut keys, mut bytes) = (0, 0);
-        let digest = &mut self.digest;
         while keys < EXPIRED_KEYS_MAX
             && bytes < EXPIRED_BYTES_MAX
-            && let Some(expired) = self.store.expire_next(now, |key| digest.key_expired(key))
+            && let Some(expired) = self.store.expire_next(now, &mut self.digest)
         {
-            (keys, bytes) = (keys + 1, bytes + expired);
+            (keys, bytes) = (keys + expired.keys.max(1), bytes + expired.bytes);
+            self.expired_keys += expired.keys;
         }
-        self.expired_keys += keys;
     }
 
-    /// `due-keys-are-absent`: removes the due keys that `op` names, ahead of their turn.
+    /// `due-keys-are-absent`: removes the due keys and leases that `op` names, ahead of their turn.
     fn expire_keys_of<B: AsRef<[u8]>>(&mut self, op: &Op<B>) {
         let effects = match op {
             Op::Effects(effects) => Some(effects.iter().filter_map(|effect| effect.changed_key())),
             _ => None,
         };
         for key in op.keys().map(AsRef::as_ref).chain(effects.into_iter().flatten()) {
-            if self.store.get(key).is_some_and(|stored| stored.is_due(self.log_time)) {
-                self.digest.key_expired(key);
-                self.store.expire(key);
-                self.expired_keys += 1;
-            }
+            let expired = self.store.expire_key(key, self.log_time, &mut self.digest);
+            self.expired_keys += expired.map_or(0, |expired| expired.keys);
+        }
+        let Op::Txn(txn) = op else { return };
+        for id in txn.leases() {
+            let expired = self.store.expire_lease(id.as_ref(), self.log_time, &mut self.digest);
+            self.expired_keys += expired.map_or(0, |expired| expired.keys);
         }
     }
 
@@ -305,7 +306,17 @@ impl State {
 
     /// Whether a key that is still stored counts as absent (`due-keys-are-absent`).
     pub(super) fn hides(&self, stored: &Stored) -> bool {
-        stored.is_due(self.log_time) && self.has_timeline()
+        self.store.is_due(stored, self.log_time) && self.has_timeline()
+    }
+
+    /// When a key of this state expires, by itself or with its lease; `None`: never.
+    pub fn deadline(&self, stored: &Stored) -> Option<LogTime> {
+        self.store.deadline(stored)
+    }
+
+    /// The remaining TTL of a key of this state at `now`, in milliseconds; `None`: it does not expire.
+    pub fn ttl_ms(&self, stored: &Stored, now: LogTime) -> Option<u64> {
+        self.deadline(stored).map(|deadline| deadline.0.saturating_sub(now.0))
     }
 
     /// The entry of `key`, unless it counts as absent.
@@ -316,7 +327,7 @@ impl State {
     /// Whether `key` is present, and will be absent once log time reaches `clock`.
     pub(crate) fn is_due_by(&self, key: &[u8], clock: LogTime) -> bool {
         self.next_expiry().is_some_and(|expiry| expiry <= clock)
-            && self.visible(key).is_some_and(|stored| stored.is_due(clock))
+            && self.visible(key).is_some_and(|stored| self.store.is_due(stored, clock))
     }
 
     fn prefetch<B: AsRef<[u8]>>(&self, commands: &[Command<B>]) {
@@ -421,10 +432,20 @@ impl State {
 
     /// Whether anything can expire. Only then must log time advance while nothing is written.
     pub(crate) fn needs_time(&self) -> bool {
-        !self.sessions.is_empty() || !self.clients.is_empty() || self.store.expiring_keys() > 0
+        !self.sessions.is_empty() || !self.clients.is_empty() || self.has_ttls()
     }
 
-    /// When the next key expires.
+    /// Whether any key or lease will expire.
+    pub(crate) fn has_ttls(&self) -> bool {
+        self.store.expiring_keys() > 0 || self.leases() > 0
+    }
+
+    /// Number of leases.
+    pub fn leases(&self) -> usize {
+        self.store.leases().len()
+    }
+
+    /// When the next key or lease expires.
     pub fn next_expiry(&self) -> Option<LogTime> {
         self.store.first_expiry()
     }
@@ -436,7 +457,7 @@ impl State {
 
     /// Whether nothing was ever written.
     pub(crate) fn is_untouched(&self) -> bool {
-        self.store.revision() == 0 && self.sessions.is_empty() && self.clients.is_empty()
+        self.store.revision() == 0 && self.leases() == 0 && self.sessions.is_empty() && self.clients.is_empty()
     }
 
     /// Number of keys that expire.
@@ -532,9 +553,9 @@ impl State {
         summary
     }
 
-    /// Passes the next items to `give`: configurations, sessions and clients by id, then keys in order. Stops when the
-    /// sizes that `give` returns reach `bytes_max`, which must be above 0. Returns whether there are more. The snapshot
-    /// ends after the last item.
+    /// Passes the next items to `give`: configurations, sessions and clients by id, leases, then keys in order. Stops
+    /// when the sizes that `give` returns reach `bytes_max`, which must be above 0. Returns whether there are more. The
+    /// snapshot ends after the last item.
     ///
     /// # Errors
     /// [`Mismatch`] after the last item, if the items do not match the digest of the state. Then the memory of this
@@ -748,7 +769,7 @@ impl State {
         let revision = match &effect {
             Effect::Load(_) => self.store.revision() + 1,
             Effect::One(change) => self.store.revision_after(*change),
-            Effect::Many(changes) => self.store.revision() + u64::from(!changes.is_empty()),
+            Effect::Many(changes) => self.store.revision() + u64::from(!changes.keys.is_empty()),
         };
         let done = Done {
             slot: at.slot,
@@ -763,8 +784,12 @@ impl State {
             Effect::One(change) => self.store.commit(change),
             Effect::Many(changes) => {
                 if has_timeline && matches!(&command.op, Op::Txn(txn) if !txn.conditions.is_empty()) {
-                    let expiries = changes.values().flatten().filter_map(|new| new.expiry);
-                    expiries.for_each(|expiry| self.timeline.guard(expiry.time()));
+                    let expiries = changes.keys.values().flatten().filter_map(|new| new.expiry);
+                    let deadlines = expiries.filter_map(|expiry| expiry.lifetime().own_deadline());
+                    deadlines.for_each(|deadline| self.timeline.guard(deadline));
+                }
+                for (_, lease) in changes.leases.remaining() {
+                    self.timeline.guard(lease.deadline);
                 }
                 self.store.commit_all(&changes);
             }

@@ -1,7 +1,7 @@
 //! The ordered map with its revisions. Invariants:
 //! * `revision-counts-changes`: The revision rises by one with each command that changed a key and with each key that
-//!   expired, and never otherwise. A transaction counts if an action has set or removed a key, also if a later one undid
-//!   it. A program may take several revisions ([`super::staged`]).
+//!   expired, or lease that expired with keys, and never otherwise. A transaction counts if an action has set or
+//!   removed a key, also if a later one undid it. A program may take several revisions ([`super::staged`]).
 //! * `version-never-repeats`: `created <= version <= revision` for every key. Every command that changes a key takes a
 //!   new revision, so no two of them leave the same version, also after a deletion.
 //!
@@ -18,14 +18,16 @@ use super::changes::{Changes as RecentChanges, Recorded};
 use super::collection::Collection;
 use super::command::{Answer, Command, Expect, Op, Previous, Refusal, ValueRef};
 use super::cut::MapCut;
-use super::digest;
+use super::digest::{self, Digest};
 use super::draft::{Content, Draft};
-use super::expiry::{Expiries, Expiry};
-use super::item::{CollectionHead, ItemRef};
+use super::expiry::{Expiries, Expiry, LeaseNumber};
+use super::item::{CollectionHead, ItemRef, LeaseHead};
 use super::key::Key;
+use super::leases::Leases;
 use super::map::{OrderedMap, Place};
 use super::stored::Stored;
 use super::tree::Garbage;
+use crate::program::Found;
 use bytes::Bytes;
 use std::ops::Bound;
 use synod_paxos::ids::LogTime;
@@ -35,6 +37,7 @@ use synod_paxos::ids::LogTime;
 pub(super) struct Store {
     map: OrderedMap<Key, Stored>,
     expiries: Expiries,
+    leases: Leases,
     /// Not part of the replicated state.
     recent: RecentChanges,
     revision: u64,
@@ -53,6 +56,14 @@ struct Totals {
     elements: u64,
     /// The sum of their digests.
     content: u64,
+}
+
+/// What the expiry of a key or lease has removed.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Expired {
+    pub(super) keys: u64,
+    /// Bytes of their strings.
+    pub(super) bytes: usize,
 }
 
 /// The change that a decided command will make. Borrows from the command.
@@ -118,24 +129,46 @@ impl Store {
         self.recent.share(entry);
     }
 
-    /// Number of keys that expire.
+    pub(super) fn leases(&self) -> &Leases {
+        &self.leases
+    }
+
+    /// When a key of this store expires; `None`: never.
+    pub(super) fn deadline(&self, stored: &Stored) -> Option<LogTime> {
+        stored.lifetime().map(|lifetime| self.leases.deadline(lifetime))
+    }
+
+    /// Whether the TTL of a key of this store has passed at `now`.
+    pub(super) fn is_due(&self, stored: &Stored, now: LogTime) -> bool {
+        self.deadline(stored).is_some_and(|deadline| deadline <= now)
+    }
+
+    /// A key of this store as a program sees it.
+    pub(super) fn found<'s>(&self, stored: &'s Stored) -> Found<'s> {
+        Found::new(stored.content(), stored.lifetime(), &self.leases)
+    }
+
+    /// Number of keys that expire, by themselves or with a lease.
     pub(super) fn expiring_keys(&self) -> usize {
-        self.expiries.len()
+        self.expiries.len() + self.leases.attached_keys()
     }
 
-    /// When the first key expires.
+    /// When the first key or lease expires.
     pub(crate) fn first_expiry(&self) -> Option<LogTime> {
-        self.expiries.first_time()
+        match (self.expiries.first_time(), self.leases.first()) {
+            (Some(key), Some((lease, _))) => Some(key.min(lease)),
+            (key, lease) => key.or(lease.map(|(deadline, _)| deadline)),
+        }
     }
 
-    /// When the last key expires.
+    /// When the last key without a lease expires.
     pub(super) fn last_expiry(&self) -> Option<LogTime> {
         self.expiries.last_time()
     }
 
     /// The number of keys that are due at `now`, or `limit` if there are more.
     pub(super) fn count_due(&self, now: LogTime, limit: usize) -> usize {
-        self.expiries.count_due(now, limit)
+        (self.expiries.count_due(now, limit) + self.leases.count_due(now, limit)).min(limit)
     }
 
     /// The revision of the last change.
@@ -163,9 +196,9 @@ impl Store {
         self.totals.elements
     }
 
-    /// The digest of the map, whatever its history.
+    /// The digest of the map and the leases, whatever its history.
     pub(super) fn content(&self) -> u64 {
-        self.totals.content
+        self.totals.content.wrapping_add(self.leases.content())
     }
 
     /// Loses one revision, like a memory error (fault injection).
@@ -271,14 +304,18 @@ impl Store {
 
     /// Makes the changes of a transaction, with one revision for all of them.
     pub(super) fn commit_all(&mut self, changes: &Changes<'_>) {
-        self.revision += u64::from(!changes.is_empty());
-        for (key, change) in changes {
+        self.revision += u64::from(!changes.keys.is_empty());
+        for (id, head) in changes.leases.remaining() {
+            self.leases.set(id, head);
+        }
+        for (key, change) in &changes.keys {
             match change {
                 Some(new) => self.set(key, &new.value, new.collection.clone(), new.expiry, new.is_new),
                 // A transaction may create a key and remove it.
                 None => drop(self.remove(key)),
             }
         }
+        changes.leases.revoked().for_each(|number| self.leases.remove(number));
     }
 
     /// A draft of `key`, which must be followed by [`Store::commit_draft`]. A collection is moved out of the map, so that
@@ -291,8 +328,8 @@ impl Store {
         self.totals.subtract(key, stored);
         let content = Content::Collection(stored.take_collection()?);
         self.totals.add(key, stored);
-        let deadline = stored.expiry().map(Expiry::time);
-        Some(Draft { content, deadline })
+        let lifetime = stored.lifetime();
+        Some(Draft { content, lifetime })
     }
 
     /// Makes one change of a program or a load. `None` removes the key. `is_new`: as in [`Store::set`].
@@ -332,21 +369,53 @@ impl Store {
         !self.garbage.is_empty()
     }
 
-    /// Removes the first key that has expired at `now`. It is passed to `note` before. Returns the size of its value.
-    pub(super) fn expire_next(&mut self, now: LogTime, note: impl FnOnce(&[u8])) -> Option<usize> {
-        let place = self.expiries.due(now)?;
-        let (key, stored) = self.map.at(place);
-        let (key, bytes) = (key.clone(), stored.value().len());
-        note(&key);
-        self.expire(&key);
-        Some(bytes)
+    /// Removes the first key or lease that is due at `now`, and adds that to `digest`. A key goes before a lease with the
+    /// same deadline.
+    pub(super) fn expire_next(&mut self, now: LogTime, digest: &mut Digest) -> Option<Expired> {
+        let lease = self.leases.first().filter(|(deadline, _)| *deadline <= now);
+        match self.expiries.due(lease.map_or(now, |(deadline, _)| deadline)) {
+            Some(place) => {
+                let key = self.map.at(place).0.clone();
+                self.expire_key(&key, now, digest)
+            }
+            None => lease.map(|(_, number)| self.end_lease(number, digest)),
+        }
     }
 
-    /// Removes a key whose TTL has passed, with a revision of its own.
-    pub(super) fn expire(&mut self, key: &[u8]) {
+    /// As [`Store::expire_next`], for this key, or for its lease with all keys.
+    pub(super) fn expire_key(&mut self, key: &[u8], now: LogTime, digest: &mut Digest) -> Option<Expired> {
+        let stored = self.get(key).filter(|stored| self.is_due(stored, now))?;
+        if let Some(number) = stored.lifetime().and_then(|lifetime| lifetime.lease()) {
+            return Some(self.end_lease(number, digest));
+        }
+        let bytes = stored.value().len();
+        digest.key_expired(key);
         self.revision += 1;
         self.remove(key);
         self.recent.note_expiry();
+        Some(Expired { keys: 1, bytes })
+    }
+
+    /// As [`Store::expire_next`], for the lease with this id.
+    pub(super) fn expire_lease(&mut self, id: &[u8], now: LogTime, digest: &mut Digest) -> Option<Expired> {
+        let head = self.leases.find(id).map(|lease| lease.head)?;
+        (head.deadline <= now).then(|| self.end_lease(head.number, digest))
+    }
+
+    /// `lease-ends-whole`.
+    fn end_lease(&mut self, number: LeaseNumber, digest: &mut Digest) -> Expired {
+        digest.lease_expired(number);
+        let keys: Vec<Key> = self.leases.keys(number, b"").cloned().collect();
+        self.revision += u64::from(!keys.is_empty());
+        let mut bytes = 0;
+        for key in &keys {
+            bytes += self.get(key).map_or(0, |stored| stored.value().len());
+            self.remove(key);
+            self.recent.note_expiry();
+        }
+        self.leases.remove(number);
+        let keys = keys.len() as u64;
+        Expired { keys, bytes }
     }
 
     /// Returns false if the key is absent.
@@ -359,6 +428,9 @@ impl Store {
         if !self.expiries.is_empty() {
             self.unlist(&old);
             self.note_moved(place);
+        }
+        if let Some(expiry) = old.expiry().filter(|expiry| expiry.is_leased()) {
+            self.leases.reattach(&key.into(), Some(expiry), None);
         }
         self.release(key, old);
         true
@@ -406,10 +478,15 @@ impl Store {
             let place = self.map.insert(key, stored);
             if let Some(expiry) = expiry {
                 self.expiries.set(expiry, version, place);
+                self.leases.reattach(self.map.at(place).0, None, Some(expiry));
             }
             return;
         };
         self.recent.push(version, self.map.at(place).0.clone(), Some(value));
+        if self.leases.len() > 0 {
+            let (key, present) = self.map.at(place);
+            self.leases.reattach(key, present.expiry(), expiry);
+        }
         let present = self.map.at_mut(place);
         if !is_new {
             new.created = present.created();
@@ -430,14 +507,18 @@ impl Store {
         self.release(key, old);
     }
 
-    /// Begins a snapshot of the present map. Ends an earlier one.
+    /// Begins a snapshot of the present leases and keys. Ends an earlier one.
     pub(super) fn begin_cut(&mut self) {
         self.end_cut();
         self.cut = Some(MapCut::new(self.revision));
+        self.leases.begin_cut();
     }
 
-    /// See [`MapCut::next`]. The snapshot ends after its last item.
+    /// The leases, and then the keys as by [`MapCut::next`]. The snapshot ends after its last item.
     pub(super) fn next_of_cut(&mut self, bytes_max: usize, give: &mut dyn FnMut(ItemRef<'_>) -> usize) -> bool {
+        if self.leases.next_of_cut(bytes_max, give) {
+            return true;
+        }
         let Some(cut) = &mut self.cut else { return false };
         let has_more = cut.next(&self.map, &mut self.garbage, bytes_max, give);
         if !has_more {
@@ -448,19 +529,30 @@ impl Store {
 
     /// Ends a snapshot early.
     pub(super) fn end_cut(&mut self) {
+        self.leases.end_cut();
         if let Some(cut) = self.cut.take() {
             cut.retire(&mut self.garbage);
         }
     }
 
-    /// Loads keys from a snapshot.
+    /// Loads a lease from a snapshot. Returns false if it cannot follow the earlier ones.
+    pub(super) fn load_lease(&mut self, id: &[u8], head: LeaseHead) -> bool {
+        let is_new = head.number >= self.leases.next_number() && self.leases.find(id).is_none();
+        if is_new {
+            self.leases.set(id, head);
+        }
+        is_new
+    }
+
+    /// Loads keys from a snapshot, after their leases.
     pub(super) fn load(&mut self, keys: impl Iterator<Item = (Key, Stored)>) {
-        let (totals, expiries) = (&mut self.totals, &mut self.expiries);
+        let (totals, expiries, leases) = (&mut self.totals, &mut self.expiries, &mut self.leases);
         let first = self.map.len();
         self.map.extend(keys.enumerate().map(|(at, (key, value))| {
             totals.add(&key, &value);
             if let Some(expiry) = value.expiry() {
                 expiries.set(expiry, value.version(), (first + at) as Place);
+                leases.reattach(&key, None, Some(expiry));
             }
             (key, value)
         }));
@@ -489,7 +581,10 @@ impl Store {
             return true;
         }
         let mut free = |stored: Stored| stored.into_collection().into_iter().for_each(|old| old.retire(garbage));
-        self.expiries.discard(keys) || self.map.discard(keys, &mut free) || self.has_garbage()
+        self.expiries.discard(keys)
+            || self.leases.discard(keys)
+            || self.map.discard(keys, &mut free)
+            || self.has_garbage()
     }
 }
 

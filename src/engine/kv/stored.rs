@@ -11,12 +11,11 @@
 
 use super::collection::Collection;
 use super::command::{ValueRef, Versioned};
-use super::expiry::Expiry;
+use super::expiry::{Expiry, Lifetime};
 use super::item::{CollectionHead, ItemRef};
-use crate::program::{Found, Value};
+use crate::program::Value;
 use bytes::Bytes;
 use std::fmt;
-use synod_paxos::ids::LogTime;
 
 /// Longest value that a read copies. The frame of the answer copies it again, and sharing it would cost as much.
 const SMALL_BYTES_MAX: usize = 1024;
@@ -110,14 +109,10 @@ impl Stored {
         }
     }
 
-    /// The key as a program sees it.
-    pub fn found(&self) -> Found<'_> {
-        Found {
-            value: self
-                .collection()
-                .map_or_else(|| Value::String(self.value()), Value::from),
-            deadline: self.expiry().map(Expiry::time),
-        }
+    /// The value as a program sees it.
+    pub fn content(&self) -> Value<'_> {
+        self.collection()
+            .map_or_else(|| Value::String(self.value()), Value::from)
     }
 
     /// The key's item in a snapshot. The elements of a collection must follow it.
@@ -171,14 +166,9 @@ impl Stored {
         }))
     }
 
-    /// Remaining time to live at log time `now`, in milliseconds; `None`: the key does not expire.
-    pub fn ttl_ms(&self, now: LogTime) -> Option<u64> {
-        self.expiry().map(|expiry| expiry.time().0.saturating_sub(now.0))
-    }
-
-    /// Whether the key's TTL has passed at `now`.
-    pub fn is_due(&self, now: LogTime) -> bool {
-        self.expiry().is_some_and(|expiry| expiry.time() <= now)
+    /// The key's deadline or lease; `None`: it does not expire.
+    pub fn lifetime(&self) -> Option<Lifetime> {
+        self.expiry().map(Expiry::lifetime)
     }
 
     /// See [`ValueRef::version`].
@@ -262,6 +252,7 @@ impl fmt::Debug for Stored {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use synod_paxos::LogTime;
 
     fn of(value: &[u8], revision: u64) -> ValueRef<'_> {
         ValueRef {
@@ -280,7 +271,7 @@ mod tests {
             let stored = Stored::new(of(&bytes, 1), expiry, 99);
             assert_eq!((stored.view(), stored.digest()), (of(&bytes, 1), 99));
             assert_eq!(stored.expiry(), expiry);
-            assert_eq!(stored.ttl_ms(LogTime(4_000)), expiry.map(|_| 1_000));
+            assert_eq!(stored.lifetime(), expiry.map(|_| Lifetime::Until(LogTime(5_000))));
             let read = stored.to_versioned();
             assert_eq!(read.view(), of(&bytes, 1));
             let is_shared = length > 0 && read.value.as_ptr() == stored.value().as_ptr();

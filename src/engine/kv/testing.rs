@@ -8,6 +8,7 @@ use bytes::Bytes;
 use synod_paxos::ids::LogTime;
 
 /// A state of version 2, written by one client.
+#[derive(Clone)]
 pub struct ClientLog {
     pub state: State,
     pub now: LogTime,
@@ -64,6 +65,7 @@ impl ClientLog {
 }
 
 /// A state of version 3 that programs change, one entry each. It dereferences to its [`ClientLog`].
+#[derive(Clone)]
 pub struct Programs(ClientLog);
 
 impl Default for Programs {

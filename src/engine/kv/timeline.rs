@@ -29,7 +29,7 @@ pub struct Timeline {
     pub ballot: Ballot,
     /// The latest possible Unix time of the last stamped entry, in milliseconds; 0: none is known.
     pub unix_ms: u64,
-    /// The last expiry that a conditional write has set. Until then a lock may be held.
+    /// The last expiry of a lease, or that a conditional write has set. Until then a lock may be held.
     pub guarded_until: LogTime,
     /// The state comes from a backup, and its revision is not raised yet.
     pub is_restored: bool,
@@ -68,7 +68,7 @@ impl Timeline {
         std::mem::take(&mut self.is_restored)
     }
 
-    /// A conditional write has set this expiry.
+    /// A lease has this expiry, or a conditional write has set it.
     pub(super) fn guard(&mut self, expiry: LogTime) {
         self.guarded_until = self.guarded_until.max(expiry);
     }

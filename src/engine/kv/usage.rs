@@ -19,17 +19,28 @@ const COLLECTION_OVERHEAD_BYTES: u64 = 192;
 const ELEMENT_OVERHEAD_BYTES: u64 = Tree::ELEMENT_OVERHEAD_BYTES;
 /// Memory of a lease beside its id.
 const LEASE_OVERHEAD_BYTES: u64 = 160;
-/// Memory of a key's place in its lease, beside a second copy of its name.
-const ATTACHMENT_OVERHEAD_BYTES: u64 = 48;
+/// Memory of a key's place in its lease.
+const ATTACHMENT_OVERHEAD_BYTES: u64 = 56;
 /// Longest result of an addition, in text.
 const NUMBER_BYTES_MAX: usize = 40;
 
 impl State {
-    /// Bytes of keys, values and kept replies, and an overhead for each key and element.
+    /// Bytes of keys, values, lease ids and kept replies, and an overhead for each key, element and lease.
     pub fn usage(&self) -> u64 {
         let elements = ELEMENT_OVERHEAD_BYTES * self.store().elements();
         let collections = COLLECTION_OVERHEAD_BYTES * self.store().collections();
-        self.bytes() + KEY_OVERHEAD_BYTES * self.keys() as u64 + elements + collections + self.kept_reply_bytes()
+        self.bytes()
+            + KEY_OVERHEAD_BYTES * self.keys() as u64
+            + elements
+            + collections
+            + self.lease_usage()
+            + self.kept_reply_bytes()
+    }
+
+    fn lease_usage(&self) -> u64 {
+        let leases = self.store().leases();
+        let attachments = ATTACHMENT_OVERHEAD_BYTES * leases.attached_keys() as u64;
+        leases.id_bytes() + LEASE_OVERHEAD_BYTES * leases.len() as u64 + attachments
     }
 
     /// The most that `op` adds to [`State::usage`], whichever writes run before it. The exception is a value that its
@@ -64,8 +75,8 @@ impl State {
             Action::Get { key } => self.value_bytes(key) as u64,
             Action::Del { .. } | Action::Expire { .. } | Action::KeepAlive { .. } | Action::Revoke { .. } => 0,
             Action::Grant { lease, .. } => lease.len() as u64 + LEASE_OVERHEAD_BYTES,
-            Action::PutWithLease { key, value, .. } => new_key(key, value.len()) + attachment(key),
-            Action::Attach { key, .. } => attachment(key),
+            Action::PutWithLease { key, value, .. } => new_key(key, value.len()) + ATTACHMENT_OVERHEAD_BYTES,
+            Action::Attach { .. } => ATTACHMENT_OVERHEAD_BYTES,
             Action::Put { key, value, .. } | Action::Append { key, suffix: value } => new_key(key, value.len()),
             Action::Add { key, .. } => new_key(key, NUMBER_BYTES_MAX),
             Action::AddDecimal { key, .. } => new_key(key, 2 * NUMBER_BYTES_MAX), // the reply repeats the sum
@@ -86,10 +97,6 @@ pub fn key_usage(key: &[u8], value: Value<'_>) -> u64 {
             new_key(key, 0) + elements.bytes() + overhead
         }
     }
-}
-
-fn attachment(key: &[u8]) -> u64 {
-    key.len() as u64 + ATTACHMENT_OVERHEAD_BYTES
 }
 
 fn new_key(key: &[u8], value_bytes: usize) -> u64 {

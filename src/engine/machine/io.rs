@@ -166,8 +166,6 @@ pub enum Effect {
         id: RequestId,
         /// The changes, or why the watch has ended.
         reply: Reply,
-        /// The revisions among the changes at which a key has expired. The wire format of changes does not have them.
-        expired: Vec<u64>,
     },
     /// Read chosen entries from the log for a peer that catches up. Answered by at most one [`Input::ChosenRead`].
     ReadChosen {

@@ -535,8 +535,7 @@ impl Machine {
                 if let Err(outcome) = begun {
                     let leader = agreement.leader_hint();
                     let reply = Reply { outcome, leader };
-                    let expired = Vec::new();
-                    effects.push(Effect::WatchReply { id, reply, expired });
+                    effects.push(Effect::WatchReply { id, reply });
                 }
             }
             (Requester::Client(RequestId { connection, .. }), RequestOp::Unwatch { request_id: request }) => {

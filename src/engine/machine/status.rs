@@ -51,6 +51,8 @@ pub struct Status {
     pub keys: usize,
     /// Number of keys that expire.
     pub expiring_keys: usize,
+    /// Number of leases.
+    pub leases: usize,
     /// Number of open sessions.
     pub sessions: usize,
     /// Number of clients of version 2 whose last writes are remembered.
@@ -99,7 +101,7 @@ pub struct Status {
     /// Reads that wait.
     pub waiting_reads: usize,
     /// Length of the leases, and those that this node grants and holds.
-    pub leases: LeaseView,
+    pub read_leases: LeaseView,
     /// Reads that a lease confirmed since the start.
     pub lease_reads: u64,
     /// Read index requests since the start.
@@ -149,6 +151,7 @@ impl Machine {
             quota: self.quota(),
             keys: self.state.keys(),
             expiring_keys: self.state.expiring_keys(),
+            leases: self.state.leases(),
             sessions: self.state.sessions(),
             client_records: self.state.clients().len(),
             version: self.state.version(),
@@ -175,7 +178,7 @@ impl Machine {
             queued_writes: waiting.writes,
             queued_bytes: waiting.write_bytes,
             waiting_reads: waiting.reads,
-            leases: self.leases(),
+            read_leases: self.leases(),
             lease_reads: self.lease_reads(),
             positions: self.positions(),
             relays: waiting.relays,

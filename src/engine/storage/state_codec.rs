@@ -1,17 +1,17 @@
 //! Layout of the replicated state in a snapshot: a sequence of items, in the blocks of the file.
 //!
-//! `kind u8`, then by kind: a configuration, a session or client, a reply kept for the preceding one, a key with its
-//! value, a collection, or an element of the preceding one. The order is that of [`crate::kv::snapshot`]. Format 1 of
-//! snapshots has no clients and no keys that expire, and only format 3 has collections.
+//! `kind u8`, then by kind: a configuration, a session or client, a reply kept for the preceding one, a lease, a key
+//! with its value, a collection, or an element of the preceding one. The order is that of [`crate::kv::snapshot`].
+//! Format 1 of snapshots has no clients and no keys that expire, and only format 3 has collections and leases.
 //!
 //! Not here: blocks, header and trailer of the file ([`crate::storage::snapshot`]).
 
 use crate::kv::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::kv::effect::ELEMENT_BYTES_MAX;
-use crate::kv::item::{ClientHead, CollectionHead, Item, ItemRef, Position, SessionHead};
+use crate::kv::item::{ClientHead, CollectionHead, Item, ItemRef, LeaseHead, Position, SessionHead};
 use crate::kv::session::IN_FLIGHT_MAX;
 use crate::kv::txn::ANSWER_BYTES_MAX;
-use crate::kv::{Done, Expiry, SessionRef};
+use crate::kv::{Done, Expiry, LeaseNumber, SessionRef};
 use synod_paxos::{Configuration, LogTime, Slot};
 use synod_proto::wire::answer::{put_answer, put_versioned, take_answer, take_versioned};
 use synod_proto::wire::body::BODY_BYTES_MAX;
@@ -26,6 +26,7 @@ const KIND_EXPIRING_KEY: u8 = 6;
 const KIND_CONFIGURATION: u8 = 7;
 const KIND_COLLECTION: u8 = 8;
 const KIND_ELEMENT: u8 = 9;
+const KIND_LEASE: u8 = 10;
 
 /// Upper bound on the bytes of an item: the reply to a transaction, and its other fields.
 pub(crate) const ITEM_BYTES_MAX: usize = ANSWER_BYTES_MAX + 128;
@@ -79,6 +80,14 @@ pub fn put_item(item: ItemRef<'_>, bytes: &mut Vec<u8>) -> usize {
             done.slot.put(&mut out);
             out.u64(done.revision);
             put_answer(&done.answer, &mut out);
+        }
+        ItemRef::Lease { id, head } => {
+            out.u8(KIND_LEASE);
+            out.length16(id.len());
+            out.slice(id);
+            out.u64(head.number.0);
+            out.u64(head.ttl_ms);
+            out.u64(head.deadline.0);
         }
         ItemRef::Collection { key, head } => put_collection(key, &head, &mut out),
         ItemRef::Element { subkey, value } => {
@@ -140,6 +149,14 @@ pub fn take_item(from: &mut Reader<'_>) -> Result<Item, DecodeError> {
         KIND_CLIENT_REPLY => take_reply(from, true),
         KIND_KEY => take_key(from, false),
         KIND_EXPIRING_KEY => take_key(from, true),
+        KIND_LEASE => Ok(Item::Lease {
+            id: take_name(from)?,
+            head: LeaseHead {
+                number: LeaseNumber(from.count("lease number")?),
+                ttl_ms: from.count("lease ttl")?,
+                deadline: LogTime(from.u64("lease deadline")?),
+            },
+        }),
         KIND_COLLECTION => take_collection(from),
         KIND_ELEMENT => Ok(Item::Element {
             subkey: take_part(from, "subkey")?,

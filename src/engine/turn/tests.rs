@@ -103,7 +103,7 @@ impl Environment<SimFile> for RecordingEnvironment {
         true
     }
 
-    fn reply_to_watch(&mut self, id: RequestId, reply: Reply, _expired: &[u64]) {
+    fn reply_to_watch(&mut self, id: RequestId, reply: Reply) {
         self.reply(id, reply);
     }
 

@@ -211,6 +211,8 @@ pub struct Gauges {
     pub client_records: usize,
     /// Keys that expire.
     pub expiring_keys: usize,
+    /// Number of leases.
+    pub leases: usize,
     /// Keys that expired since the start.
     pub expired_keys: u64,
     /// The beginning of the SHA-256 of the users file; 0: there is none. Equal on all nodes with the same file.
@@ -328,6 +330,7 @@ impl Metrics {
             ("protocol_version", now.protocol_version.into()),
             ("client_records", now.client_records as u64),
             ("expiring_keys", now.expiring_keys as u64),
+            ("leases", now.leases as u64),
             ("expired_keys", now.expired_keys),
             ("users_file", now.users_file),
         ]

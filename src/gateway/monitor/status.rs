@@ -104,7 +104,7 @@ pub fn json(
 }
 
 /// Fields that only admins get: digests, counts of data, and what names files.
-const PRIVATE: [&str; 11] = [
+const PRIVATE: [&str; 12] = [
     "digest",
     "content",
     "keys",
@@ -113,6 +113,7 @@ const PRIVATE: [&str; 11] = [
     "sessions",
     "watches",
     "expiring_keys",
+    "leases",
     "client_records",
     "damage",
     "users_problem",
@@ -157,6 +158,7 @@ fn quota(status: &Status) -> Value {
 fn versions(status: &Status) -> Value {
     json!({
         "expiring_keys": status.expiring_keys,
+        "leases": status.leases,
         "client_records": status.client_records,
         "protocol_version": status.version,
         "protocol_version_max": status.version_max,
@@ -180,7 +182,7 @@ fn tls(security: &SecurityStatus, now: Time) -> Value {
 }
 
 fn leases(status: &Status) -> Value {
-    let leases = status.leases;
+    let leases = status.read_leases;
     json!({
         "lease_ms": millis(leases.length),
         "lease_left_ms": leases.left.map(millis),

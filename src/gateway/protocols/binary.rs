@@ -147,7 +147,7 @@ impl Session for BinarySession {
         self.backlog.push_back((request, reply));
     }
 
-    fn on_changes(&mut self, context: &mut Context<'_>, request: u64, reply: Reply, _: &[u64]) {
+    fn on_changes(&mut self, context: &mut Context<'_>, request: u64, reply: Reply) {
         match reply.outcome {
             // A refusal counts towards the limits of the client, which may send any number of such watches.
             Outcome::NotDone {

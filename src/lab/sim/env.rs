@@ -661,7 +661,7 @@ impl Environment<SimFile> for SimEnvironment {
         !self.slow.contains_key(&connection) && self.gateway.gateway.has_room(connection)
     }
 
-    fn reply_to_watch(&mut self, id: RequestId, reply: Reply, expired: &[u64]) {
+    fn reply_to_watch(&mut self, id: RequestId, reply: Reply) {
         if let (Some(users), Some(client)) = (&self.users, self.clients.get(&id.connection))
             && let Outcome::Done(Served::Changes(_)) = &reply.outcome
         {
@@ -669,7 +669,7 @@ impl Environment<SimFile> for SimEnvironment {
             self.report(checked);
         }
         let local = self.local();
-        self.gateway.gateway.reply_to_watch(id, reply, expired, local);
+        self.gateway.gateway.reply_to_watch(id, reply, local);
     }
 
     fn hand(&mut self, _: u64, _: Transfer) {} // no simulated client asks for a backup

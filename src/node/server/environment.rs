@@ -126,8 +126,8 @@ impl Environment<File> for Server {
         self.gateway.has_room(connection)
     }
 
-    fn reply_to_watch(&mut self, id: RequestId, reply: Reply, expired: &[u64]) {
-        self.gateway.reply_to_watch(id, reply, expired, self.clock);
+    fn reply_to_watch(&mut self, id: RequestId, reply: Reply) {
+        self.gateway.reply_to_watch(id, reply, self.clock);
     }
 
     fn hand(&mut self, connection: u64, transfer: Transfer) {

@@ -12,6 +12,7 @@ use crate::storage::snapshot::Header;
 use crate::storage::unit::UnitHeader;
 use crate::wire::Record;
 use serde_json::{Map, Value, json};
+use synod_engine::kv::{Expiry, Lifetime};
 
 pub(super) fn identity(of: &Identity) -> Value {
     json!({
@@ -96,15 +97,21 @@ pub(super) fn item(of: &Item) -> (&'static str, Value) {
             fields.extend(as_object(done_fields(done)));
             Value::Object(fields)
         }),
+        Item::Lease { id, head } => ("LEASE", {
+            let mut fields = Map::new();
+            put_bytes(&mut fields, "lease", id);
+            fields.extend(as_object(json!({
+                "lease_number": head.number.0, "ttl_ms": head.ttl_ms, "expires_ms": head.deadline.0,
+            })));
+            Value::Object(fields)
+        }),
         Item::Collection { key, head } => ("COLLECTION", {
             let mut fields = Map::new();
             put_bytes(&mut fields, "key", key);
             fields.extend(as_object(json!({
                 "kind": head.kind, "created": head.created, "version": head.version, "elements": head.elements,
             })));
-            if let Some(expiry) = head.expiry {
-                fields.insert("expires_ms".into(), expiry.time().0.into());
-            }
+            put_expiry(&mut fields, head.expiry);
             Value::Object(fields)
         }),
         Item::Element { subkey, value } => ("ELEMENT", {
@@ -117,12 +124,19 @@ pub(super) fn item(of: &Item) -> (&'static str, Value) {
             let mut fields = Map::new();
             put_bytes(&mut fields, "key", key);
             fields.extend(as_object(versioned(value)));
-            if let Some(expiry) = expiry {
-                fields.insert("expires_ms".into(), expiry.time().0.into());
-            }
+            put_expiry(&mut fields, *expiry);
             Value::Object(fields)
         }),
     }
+}
+
+fn put_expiry(fields: &mut Map<String, Value>, expiry: Option<Expiry>) {
+    let (name, number) = match expiry.map(Expiry::lifetime) {
+        None => return,
+        Some(Lifetime::Until(time)) => ("expires_ms", time.0),
+        Some(Lifetime::Leased(number)) => ("lease_number", number.0),
+    };
+    fields.insert(name.into(), number.into());
 }
 
 fn session_head(head: &SessionHead) -> Value {

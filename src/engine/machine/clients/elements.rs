@@ -75,7 +75,7 @@ impl Exports {
             (None, Some(stored)) => Export {
                 key: Bytes::copy_from_slice(key),
                 version: wanted,
-                deadline: stored.found().deadline,
+                deadline: state.deadline(stored),
                 collection: stored.collection()?.clone(),
                 used_at: self.now,
             },

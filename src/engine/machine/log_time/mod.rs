@@ -163,7 +163,7 @@ impl Timekeeper {
     /// that was never chosen can return later, so it must not be far ahead.
     fn run_limit(&self, state: &State) -> Duration {
         let is_open = |term: &Term| term.is_past_barrier && term.last_stamped.0 > state.applied();
-        match state.has_timeline() && (state.expiring_keys() > 0 || self.term.as_ref().is_some_and(is_open)) {
+        match state.has_timeline() && (state.has_ttls() || self.term.as_ref().is_some_and(is_open)) {
             true => Duration::MAX,
             false => IDLE_ENTRY_EVERY + self.election_timeout,
         }
@@ -305,7 +305,7 @@ impl Timekeeper {
             }
             self.term.as_mut()?.is_past_barrier = true;
             // Clients must not see the revision of a backup. And without a date, an outage could not be counted.
-            let lacks_date = state.has_timeline() && state.timeline().unix_ms == 0 && state.expiring_keys() > 0;
+            let lacks_date = state.has_timeline() && state.timeline().unix_ms == 0 && state.has_ttls();
             if state.timeline().is_restored || lacks_date {
                 self.propose_noop(now, false, replica, state, out);
             }
@@ -346,7 +346,7 @@ impl Timekeeper {
     fn count_downtime(&mut self, dates: Dates, replica: &Replica, state: &State) -> Option<Note> {
         let (timeline, before) = (state.timeline(), self.reading(state));
         let is_guarded = replica.membership().voters().len() == 1 && before < timeline.guarded_until;
-        if !self.counts_downtime || is_guarded || state.expiring_keys() == 0 || timeline.unix_ms == 0 {
+        if !self.counts_downtime || is_guarded || !state.has_ttls() || timeline.unix_ms == 0 {
             return None;
         }
         let passed = dates

@@ -101,18 +101,10 @@ struct Reports<'a> {
     changes_left: usize,
 }
 
-/// Changes for one watch.
-#[derive(Default)]
-struct News {
-    changes: Vec<KeyChange>,
-    /// The revisions at which a key has expired.
-    expired: Vec<u64>,
-}
-
 /// What a watch that is behind does next.
 enum Next {
     /// It has the changes up to this revision.
-    Report(News, u64),
+    Report(Vec<KeyChange>, u64),
     /// Some of its changes are forgotten, or too large for one report. It can begin again after this revision.
     Compacted { after: u64 },
 }
@@ -339,8 +331,7 @@ impl Watches {
             let range = &self.watches[&id].range;
             let bytes: usize = changes.iter().map(|change| change_bytes(change, range.content)).sum();
             if bytes <= reports.page_bytes && reports.bytes < bytes_max && reports.has_room(id.connection) {
-                let mut news = News::default();
-                changes.into_iter().for_each(|change| news.push(change, range));
+                let news = changes.into_iter().map(|change| key_change(change, range)).collect();
                 reports.send(id, self.reported, news);
             } else {
                 self.fall_behind(id, before);
@@ -401,7 +392,7 @@ impl Watches {
             self.behind.remove(&id);
             self.ahead.insert((position, id));
             if is_new {
-                reports.send(id, now_at, News::default()); // the client learns that the watch is set
+                reports.send(id, now_at, Vec::new()); // the client learns that the watch is set
             }
             return;
         }
@@ -421,7 +412,7 @@ impl Watches {
                     watch.position = Some(revision);
                     self.has_more = true;
                 }
-                if is_new || !news.changes.is_empty() {
+                if is_new || !news.is_empty() {
                     reports.send(id, revision, news);
                 }
             }
@@ -436,7 +427,7 @@ impl Watches {
             let Some(id) = self.progress.take_due(now) else { return };
             let watch = self.watches.get_mut(&id).expect("its progress is due");
             watch.progress_at = if !self.behind.contains(&id) && reports.has_room(id.connection) {
-                reports.send(id, self.reported, News::default());
+                reports.send(id, self.reported, Vec::new());
                 self.progress.schedule(now, id)
             } else {
                 self.progress.postpone(now, id)
@@ -454,7 +445,7 @@ impl Watch {
             let after = state.changes_known_after();
             return Next::Compacted { after };
         };
-        let (mut found, mut bytes) = (News::default(), 0);
+        let (mut found, mut bytes) = (Vec::new(), 0);
         // The revision that is being read, the changes found before it, and its bytes.
         let (mut revision, mut whole, mut revision_bytes) = (position, 0, 0);
         for change in changes {
@@ -462,7 +453,7 @@ impl Watch {
                 if bytes >= reports.page_bytes || reports.changes_left == 0 {
                     return Next::Report(found, revision);
                 }
-                (revision, whole, revision_bytes) = (change.revision(), found.changes.len(), 0);
+                (revision, whole, revision_bytes) = (change.revision(), found.len(), 0);
             }
             reports.changes_left = reports.changes_left.saturating_sub(1);
             if !self.range.contains(change.key()) {
@@ -474,19 +465,12 @@ impl Watch {
                 if whole == 0 {
                     return Next::Compacted { after: revision };
                 }
-                found.changes.truncate(whole);
+                found.truncate(whole);
                 return Next::Report(found, revision - 1);
             }
-            found.push(change, &self.range);
+            found.push(key_change(change, &self.range));
         }
         Next::Report(found, state.revision())
-    }
-}
-
-impl News {
-    fn push(&mut self, change: &Recorded, range: &Range) {
-        self.changes.push(key_change(change, range));
-        self.expired.extend(change.has_expired().then_some(change.revision()));
     }
 }
 
@@ -506,8 +490,7 @@ impl Reports<'_> {
     }
 
     /// Sends a list to a watch of the last connection that was asked for room.
-    fn send(&mut self, id: RequestId, revision: u64, news: News) {
-        let News { changes, expired } = news;
+    fn send(&mut self, id: RequestId, revision: u64, changes: Vec<KeyChange>) {
         let bytes: usize = changes.iter().map(KeyChange::memory_bytes).sum();
         self.connection_bytes += bytes;
         self.bytes += bytes;
@@ -519,7 +502,7 @@ impl Reports<'_> {
         };
         let (outcome, leader) = (Outcome::Done(Served::Changes(changes)), None);
         let reply = Reply { outcome, leader };
-        self.effects.push(Effect::WatchReply { id, reply, expired });
+        self.effects.push(Effect::WatchReply { id, reply });
     }
 }
 
@@ -564,6 +547,5 @@ fn answer(id: RequestId, outcome: Outcome) -> Effect {
     Effect::WatchReply {
         id,
         reply: Reply { outcome, leader },
-        expired: Vec::new(),
     }
 }

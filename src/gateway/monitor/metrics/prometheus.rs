@@ -190,6 +190,11 @@ fn store(page: &mut Page, now: &Observation<'_>) {
         "Keys that have a time to live.",
         status.expiring_keys,
     );
+    page.gauge(
+        "synod_leases",
+        "Leases that clients have granted, and that have not ended.",
+        status.leases,
+    );
     page.counter(
         "synod_expired_keys_total",
         "Keys that expired.",

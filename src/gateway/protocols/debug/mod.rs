@@ -145,7 +145,7 @@ impl Session for DebugSession {
         self.flush(context);
     }
 
-    fn on_changes(&mut self, context: &mut Context<'_>, request: u64, reply: Reply, _: &[u64]) {
+    fn on_changes(&mut self, context: &mut Context<'_>, request: u64, reply: Reply) {
         self.interpreter.show_changes(request, &reply);
         self.flush(context);
     }

@@ -157,6 +157,7 @@ impl View for Draft {
         self.spend(ACCESS_STEPS)?;
         let Slot { value, deadline, .. } = self.slot(key)?;
         Ok(value.as_ref().map(|value| Found {
+            lease: None,
             value: Value::String(value),
             deadline: *deadline,
         }))

@@ -120,7 +120,7 @@ impl Store {
         }
         let (log, state) = (&self.log, &self.log.state);
         let is_collection = |key: &Bytes| {
-            let value = state.visible(key).map(|stored| stored.found().value);
+            let value = state.visible(key).map(|stored| stored.content());
             matches!(value, Some(Value::Collection { .. }))
         };
         let answer = match op {

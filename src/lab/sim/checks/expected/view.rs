@@ -74,7 +74,11 @@ impl View for PlainView<'_> {
             }
         };
         let deadline = expiry.map(|(time, _)| time);
-        Ok(Some(Found { value, deadline }))
+        Ok(Some(Found {
+            value,
+            deadline,
+            lease: None,
+        }))
     }
 
     fn scan(&mut self, bounds: (Bound<&[u8]>, Bound<&[u8]>), visit: &mut Visitor<'_>) -> Result<(), Stop> {
