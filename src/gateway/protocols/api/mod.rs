@@ -154,7 +154,7 @@ impl Session for ApiSession {
         self.follow(context, next);
     }
 
-    fn on_changes(&mut self, context: &mut Context<'_>, _: u64, reply: Reply, _: &[u64]) {
+    fn on_changes(&mut self, context: &mut Context<'_>, _: u64, reply: Reply) {
         if let Phase::Watching(stream) = &mut self.phase {
             stream.on_reply(context, reply.outcome);
         }
