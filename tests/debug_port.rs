@@ -273,6 +273,32 @@ fn documented_names_match_the_json_output() {
 }
 
 #[test]
+fn a_lease_is_granted_used_and_revoked() {
+    let (_cluster, _, mut nc) = at_leader_with_a_key();
+    until("the cluster has leases", || nc.json("status")["protocol_version"] == 3);
+    let [id, other] = [(); 2].map(|()| {
+        nc.json("lease grant 1min --prefix svc/")["id"]
+            .as_str()
+            .unwrap()
+            .to_owned()
+    });
+    assert!(id.starts_with("svc/") && id.len() == 20 && id != other, "{id} {other}");
+    nc.ok(&format!("put stock 1 --lease {id}"));
+    nc.ok(&format!("lease attach {id} color"));
+    let sale = format!("txn if {id} alive; if stock > 0; incr stock -1");
+    assert_eq!(value_of(&nc.ok(&sale), "number"), "0");
+    nc.err(&sale, "not_held");
+    assert_eq!(value_of(&nc.ok(&format!("lease keep-alive {id}")), "ttl_ms"), "60000");
+    assert_eq!(nc.json(&format!("lease show {id}"))["key_count"], 2);
+    assert_eq!(nc.json(&format!("lease keys {id}"))["entries"][1]["key"], "stock");
+    assert_eq!(nc.json("lease list svc/")["count"], 2);
+    assert_eq!(value_of(&nc.ok(&format!("lease revoke {id}")), "key_count"), "2");
+    nc.err("get color", "not_found");
+    nc.err(&format!("put color red --lease {id}"), "no_lease");
+    nc.err("lease run 5s -- true", "bad_request");
+}
+
+#[test]
 fn watch_shows_changes_until_another_line_arrives() {
     let (cluster, leader, mut nc) = at_leader_with_a_key();
     let revision: u64 = value_of(&nc.ok("get color"), "revision").parse().unwrap();

@@ -145,6 +145,7 @@ pub enum DataCommand {
         key: Bytes,
     },
     /// Grant, renew and revoke leases: one TTL for many keys
+    #[command(arg_required_else_help = false)]
     Lease {
         /// What to do.
         #[command(subcommand)]

@@ -303,7 +303,7 @@ fn bad_input_gets_one_sentence_that_names_the_cause() {
         ("txn put a 1; if a absent", "conditions come before"),
         ("txn if a missing; get a", "unknown condition: write `if KEY absent`"),
         ("txn if a; get a", "unknown condition"),
-        ("txn if a != 1; get a", "unknown condition"),
+        ("txn if a <> 1; get a", "unknown condition"),
         ("txn if a version x; get a", "not a whole number"),
         ("txn if '' absent; get a", "the key is empty"),
         ("txn get a; else; get b", "needs a condition"),

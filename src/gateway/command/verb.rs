@@ -27,6 +27,21 @@ pub enum Verb {
     FinishUpgrade,
 }
 
+const LEASE_FORMS: [(&str, &str); 6] = [
+    ("lease keep-alive ID", "start a lease's TTL again"),
+    ("lease revoke ID", "end a lease and delete its keys"),
+    ("lease attach ID KEY", "make an existing key end with a lease"),
+    ("lease show ID", "show a lease's TTL, remaining time and number of keys"),
+    (
+        "lease keys ID [--from KEY]",
+        "list the keys of a lease, a page at a time",
+    ),
+    (
+        "lease list [PREFIX] [--from ID] [--limit N]",
+        "list leases, a page at a time",
+    ),
+];
+
 static NAMES: LazyLock<Vec<PossibleValue>> =
     LazyLock::new(|| Verb::all().filter_map(|verb| verb.to_possible_value()).collect());
 
@@ -74,6 +89,12 @@ impl Verb {
         self.help().0.contains("KEY…")
     }
 
+    /// [`Verb::help`], followed by the command's other forms.
+    pub fn forms(self) -> impl Iterator<Item = (&'static str, &'static str)> {
+        let others = LEASE_FORMS.into_iter().filter(move |_| self == Verb::Lease);
+        [self.help()].into_iter().chain(others)
+    }
+
     /// The command's syntax and description, as `help` lists them on the debug port.
     pub fn help(self) -> (&'static str, &'static str) {
         match self {
@@ -98,8 +119,8 @@ impl Verb {
             Verb::Expire => ("expire KEY TIME", "set a key's TTL; never: remove the TTL"),
             Verb::Ttl => ("ttl KEY", "show a key's remaining TTL"),
             Verb::Lease => (
-                "lease grant TTL|keep-alive ID|revoke ID|attach ID KEY|show ID|keys ID|list [PREFIX]",
-                "one TTL for many keys, which end together",
+                "lease grant TTL [--prefix PREFIX]",
+                "create a lease: one TTL for many keys",
             ),
             Verb::Watch => (
                 "watch (KEY|--prefix PREFIX) [--from REV]",

@@ -366,7 +366,7 @@ fn usage(form: &str) -> ParseError {
 
 /// The form and description of every command.
 pub(super) fn help() -> impl Iterator<Item = (&'static str, &'static str)> {
-    let data = Verb::all().map(Verb::help);
+    let data = Verb::all().flat_map(Verb::forms);
     HELP.into_iter().chain(data).chain(HELP_END).chain(FAULT_FORMS)
 }
 
@@ -388,6 +388,8 @@ mod tests {
                 .replace("COMMAND", "status")
                 .replace("(--old VALUE|--version N)", "--version 1")
                 .replace("(KEY|--prefix PREFIX)", "--prefix p")
+                .replace("|--lease ID", "")
+                .replace("TTL", "5s")
                 .replace("on ID", "on 2")
                 .replace("REV", "1")
                 .replace(['[', ']'], "")
