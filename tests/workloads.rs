@@ -64,6 +64,7 @@ fn scripts_and_presets_run_against_a_cluster() {
     every_preset_runs_operations(&mut cluster);
     the_history_of_register_is_well_formed_and_linearizable(&mut cluster);
     transactions_and_scans_are_replayed(&mut cluster);
+    leases_are_replayed(&mut cluster);
     a_steady_rate_is_kept(&mut cluster);
     ctrl_c_ends_a_run_and_prints_its_figures(&mut cluster);
 }
@@ -414,6 +415,12 @@ fn transactions_and_scans_are_replayed(cluster: &mut TestCluster) {
             "{check}"
         );
     }
+}
+
+fn leases_are_replayed(cluster: &mut TestCluster) {
+    let (code, output) = run_script(cluster, include_str!("../workloads/leases.workload"), &["--check"]);
+    assert_eq!(code, 0, "{}", said(&output));
+    assert!(said(&output).contains("linearizable"), "{}", said(&output));
 }
 
 fn a_steady_rate_is_kept(cluster: &mut TestCluster) {

@@ -476,7 +476,7 @@ fn check_argument(function: Function, value: &Value) -> Result<(), LineError> {
         ),
         Function::Txn => (
             forms::txn(value).is_some(),
-            "for a txn an object with if, then and else, whose actions have an f and a key",
+            "for a txn an object with if, then and else, whose actions have an f, and a key or a lease",
         ),
         Function::Range => (
             forms::query(value).is_some(),

@@ -289,6 +289,7 @@ fn result(open: &Open, served: &Served) -> Value {
             let answer = cas_by_version_answer(answer);
             answer.as_ref().map_or(Value::Null, forms::of_txn_answer)
         }
+        (Function::Range, Answer::Page(page)) if open.argument.get("leases").is_some() => forms::of_leases(page),
         (Function::Range, Answer::Page(page)) => forms::of_page(page),
         (Function::Range | Function::Watch, _) => Value::Null,
     }

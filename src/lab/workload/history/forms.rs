@@ -10,6 +10,11 @@
 //! {"entries":[{"key":"a","value":"2","version":8}],"count":1}
 //!
 //! {"start":"a","after":7}   {"revision":9,"changes":[{"revision":8,"key":"a","value":"2"},{"revision":9,"key":"b"}]}
+//!
+//! {"if":[{"lease":"L"},{"key":"n","number":[">",0]}],
+//!  "then":[{"f":"keep_alive","lease":"L"},{"f":"put_with_lease","key":"a","value":"2","lease":"L"}]}
+//! {"leases":{"start":"L"}}   {"leases":[{"id":"L","ttl_ms":900,"remaining_ms":40,"key_count":1}],"count":1}
+//! {"keys_of":"L","start":""}   {"entries":[{"key":"a","value":""}],"count":1}
 //! ```
 //!
 //! A `version` is left out where the answer shows none, and the `value` of a key that was removed. Not here: what actions do ([`synod_proto::kv::txn`]).
@@ -20,8 +25,8 @@ use bytes::Bytes;
 use serde_json::{Map, Value, json};
 use synod_proto::kv::query::Entry;
 use synod_proto::kv::{
-    Action, ActionAnswer, ActionError, Condition, KeyChange, KeyChanges, Page, Query, Range, RangeContent, Test, Ttl,
-    Txn, TxnAnswer, Versioned,
+    Action, ActionAnswer, ActionError, Comparison, Condition, KeyChange, KeyChanges, LeaseInfo, LeaseQuery, Page,
+    Query, Range, RangeContent, Test, Ttl, Txn, TxnAnswer, Versioned,
 };
 
 /// The version of a value whose version the history does not contain. Real versions begin at 1.
@@ -76,7 +81,8 @@ fn items<T>(array: Option<&Value>, item: impl Fn(&Value) -> Option<T>) -> Option
 fn of_condition(condition: &Condition) -> Value {
     let mut object = Map::from_iter([("key".to_owned(), value_of(&condition.key))]);
     let (name, value) = match &condition.test {
-        Test::Number { .. } | Test::Lease => unreachable!("histories have no leases"),
+        Test::Number { comparison, value } => ("number", json!([comparison.symbol(), value])),
+        Test::Lease => return json!({ "lease": value_of(&condition.key) }),
         Test::Absent => ("exists", json!(false)),
         Test::Exists => ("exists", json!(true)),
         Test::Value(value) => ("value", value_of(value)),
@@ -87,11 +93,19 @@ fn of_condition(condition: &Condition) -> Value {
 }
 
 fn condition(value: &Value) -> Option<Condition> {
+    if let Some(lease) = value.get("lease") {
+        return bytes_of(lease).map(Condition::lease);
+    }
     let key = bytes_of(value.get("key")?)?;
     let test = if let Some(exists) = value.get("exists") {
         if exists.as_bool()? { Test::Exists } else { Test::Absent }
     } else if let Some(version) = value.get("version") {
         Test::Version(version.as_u64()?)
+    } else if let Some(number) = value.get("number") {
+        Test::Number {
+            comparison: Comparison::of_symbol(number.get(0)?.as_str()?)?,
+            value: number.get(1)?.as_i64()?,
+        }
     } else {
         Test::Value(bytes_of(value.get("value")?)?)
     };
@@ -99,14 +113,18 @@ fn condition(value: &Value) -> Option<Condition> {
 }
 
 fn of_action(action: &Action) -> Value {
-    let mut object = json!({ "f": action.name(), "key": value_of(action.key()) });
+    let mut object = json!({ "f": action.name() });
+    if action.has_key() {
+        object["key"] = value_of(action.key());
+    }
+    if let Some(lease) = action.lease() {
+        object["lease"] = value_of(lease);
+    }
     match action {
-        Action::Grant { .. }
-        | Action::KeepAlive { .. }
-        | Action::Revoke { .. }
-        | Action::PutWithLease { .. }
-        | Action::Attach { .. } => unreachable!("histories have no leases"),
         Action::Get { .. } | Action::Del { .. } => {}
+        Action::KeepAlive { .. } | Action::Revoke { .. } | Action::Attach { .. } => {}
+        Action::Grant { ttl_ms, .. } => object["ttl_ms"] = json!(ttl_ms),
+        Action::PutWithLease { value, .. } => object["value"] = value_of(value),
         Action::Put { value, ttl, .. } => {
             object["value"] = value_of(value);
             add_ttl(&mut object, *ttl);
@@ -124,9 +142,23 @@ fn of_action(action: &Action) -> Value {
 }
 
 fn action(value: &Value) -> Option<Action> {
-    let key = bytes_of(value.get("key")?)?;
     let bytes = |name| bytes_of(value.get(name)?);
-    Some(match value.get("f")?.as_str()? {
+    let function = value.get("f")?.as_str()?;
+    let Some(key) = bytes("key") else {
+        let lease = bytes("lease")?;
+        return match function {
+            "grant" => value
+                .get("ttl_ms")?
+                .as_u64()
+                .map(|ttl_ms| Action::Grant { lease, ttl_ms }),
+            "keep_alive" => Some(Action::KeepAlive { lease }),
+            "revoke" => Some(Action::Revoke { lease }),
+            _ => None,
+        };
+    };
+    Some(match function {
+        "put_with_lease" => Action::put_with_lease(key, bytes("value")?, bytes("lease")?),
+        "attach" => Action::attach(key, bytes("lease")?),
         "get" => Action::Get { key },
         "del" => Action::Del { key },
         "put" => Action::Put {
@@ -213,11 +245,7 @@ fn action_answer(value: &Value) -> Option<ActionAnswer> {
         "number" => ActionAnswer::Number(value.as_i64()?),
         "decimal" => ActionAnswer::Decimal(bytes_of(value)?),
         "length" => ActionAnswer::Length(value.as_u64()?),
-        "failed" => {
-            use ActionError::{NotADecimal, NotANumber, Overflow, TooLarge};
-            let mut errors = [NotANumber, NotADecimal, Overflow, TooLarge].into_iter();
-            ActionAnswer::Failed(errors.find(|error| value == error.name())?)
-        }
+        "failed" => ActionAnswer::Failed(ActionError::ALL.into_iter().find(|error| value == error.name())?),
         _ => return None,
     })
 }
@@ -254,7 +282,12 @@ pub(crate) fn versioned(value: Bytes, version: Option<u64>) -> Versioned {
 pub(crate) fn of_query(query: &Query) -> Value {
     match query {
         Query::Keys(keys) => json!({ "keys": Value::from_iter(keys.iter().map(|key| value_of(key))) }),
-        Query::Leases(_) => unreachable!("histories have no leases"),
+        Query::Leases(LeaseQuery::Range(range)) => json!({ "leases": of_range(range) }),
+        Query::Leases(LeaseQuery::Keys { lease, start }) => {
+            json!({ "keys_of": value_of(lease), "start": value_of(start) })
+        }
+        // No script asks for this, and the checker does not know it.
+        Query::Leases(LeaseQuery::OfKeys(_)) => Value::Null,
         Query::Range(range) => of_range(range),
         Query::Changes { range, after } => {
             let mut object = of_range(range);
@@ -288,7 +321,25 @@ pub(crate) fn query(value: &Value) -> Option<Query> {
     if let Some(keys) = value.get("keys") {
         return items(Some(keys), bytes_of).map(Query::Keys);
     }
-    let range = Range {
+    if let Some(ids) = value.get("leases") {
+        return range(ids).map(|ids| LeaseQuery::Range(ids).into());
+    }
+    let range = range(value)?;
+    Some(match (value.get("keys_of"), value.get("after")) {
+        (Some(lease), _) => Query::Leases(LeaseQuery::Keys {
+            lease: bytes_of(lease)?,
+            start: range.start,
+        }),
+        (None, Some(after)) => Query::Changes {
+            range,
+            after: after.as_u64()?,
+        },
+        (None, None) => Query::Range(range),
+    })
+}
+
+fn range(value: &Value) -> Option<Range> {
+    Some(Range {
         start: bytes_of(value.get("start")?)?,
         end: value.get("end").map_or(Some(Bytes::new()), bytes_of)?,
         limit: value.get("limit").map_or(Some(0), Value::as_u64)?.try_into().ok()?,
@@ -299,13 +350,6 @@ pub(crate) fn query(value: &Value) -> Option<Query> {
             Some(_) => return None,
         },
         reverse: value.get("reverse") == Some(&Value::Bool(true)),
-    };
-    Some(match value.get("after") {
-        Some(after) => Query::Changes {
-            range,
-            after: after.as_u64()?,
-        },
-        None => Query::Range(range),
     })
 }
 
@@ -329,7 +373,24 @@ pub(crate) fn of_page(page: &Page) -> Value {
     object
 }
 
-/// Reads what [`of_page`] has written.
+/// A page of the answer to a query of leases.
+pub(crate) fn of_leases(page: &Page) -> Value {
+    let leases = page.entries.iter().filter_map(LeaseInfo::of_entry).map(|lease| {
+        json!({ "id": value_of(&lease.id), "ttl_ms": lease.ttl_ms, "remaining_ms": lease.remaining_ms, "key_count": lease.keys })
+    });
+    let mut object = json!({ "leases": Value::from_iter(leases), "count": page.count });
+    if let Some(next) = &page.next {
+        object["next"] = value_of(next);
+    }
+    object
+}
+
+fn lease_entry(value: &Value) -> Option<Entry> {
+    let (id, number) = (bytes_of(value.get("id")?)?, |name| value.get(name)?.as_u64());
+    Some(LeaseInfo::new(id, number("ttl_ms")?, number("remaining_ms")?, number("key_count")?).into_entry())
+}
+
+/// Reads what [`of_page`] or [`of_leases`] has written.
 pub(crate) fn page(value: &Value) -> Option<Page> {
     let entry = |value: &Value| {
         let key = bytes_of(value.get("key")?)?;
@@ -337,7 +398,10 @@ pub(crate) fn page(value: &Value) -> Option<Page> {
         Some(Entry { key, value, ttl_ms })
     };
     Some(Page {
-        entries: items(Some(value.get("entries")?), entry)?,
+        entries: match value.get("leases") {
+            Some(leases) => items(Some(leases), lease_entry)?,
+            None => items(Some(value.get("entries")?), entry)?,
+        },
         removed: items(value.get("removed"), bytes_of)?,
         count: value.get("count")?.as_u64()?,
         next: value.get("next").map_or(Some(None), |next| bytes_of(next).map(Some))?,
@@ -376,141 +440,4 @@ pub(crate) fn changes(value: &Value) -> Option<KeyChanges> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn bytes(text: &'static str) -> Bytes {
-        Bytes::from_static(text.as_bytes())
-    }
-
-    #[test]
-    fn transactions_read_back() {
-        let condition = |key, test| Condition { key: bytes(key), test };
-        let full = Txn {
-            conditions: vec![
-                condition("a", Test::Absent),
-                condition("b", Test::Exists),
-                condition("c", Test::Value(Bytes::from_static(b"\xff"))),
-                condition("d", Test::Version(u64::MAX)),
-            ],
-            then: vec![
-                Action::Get { key: bytes("a") },
-                Action::Del { key: bytes("a") },
-                Action::Add {
-                    key: bytes("n"),
-                    by: i64::MIN,
-                },
-                Action::AddDecimal {
-                    key: bytes("n"),
-                    by: bytes("1.5"),
-                },
-                Action::Append {
-                    key: bytes("n"),
-                    suffix: bytes("x"),
-                },
-                Action::SetRange {
-                    key: bytes("n"),
-                    offset: 7,
-                    part: bytes("x"),
-                },
-                Action::Expire {
-                    key: bytes("n"),
-                    ttl: Ttl::At(7),
-                },
-            ],
-            otherwise: [Ttl::Never, Ttl::Keep, Ttl::After(5), Ttl::At(6)]
-                .map(|ttl| Action::Put {
-                    key: bytes("k"),
-                    value: bytes("v"),
-                    ttl,
-                })
-                .to_vec(),
-        };
-        for expected in [full, Txn::default()] {
-            assert_eq!(txn(&of_txn(&expected)), Some(expected));
-        }
-        for wrong in [
-            json!(null),
-            json!({ "when": [] }),
-            json!({ "then": 1 }),
-            json!({ "then": [{ "f": "put", "key": "k" }] }),
-            json!({ "if": [{ "key": "k" }] }),
-        ] {
-            assert_eq!(txn(&wrong), None, "{wrong}");
-        }
-    }
-
-    #[test]
-    fn answers_read_back() {
-        let value = |version| versioned(bytes("v"), version);
-        let answer = TxnAnswer {
-            held: true,
-            answers: vec![
-                ActionAnswer::Done,
-                ActionAnswer::Absent,
-                ActionAnswer::Found {
-                    value: value(Some(7)),
-                    ttl_ms: Some(0),
-                },
-                ActionAnswer::Found {
-                    value: value(None),
-                    ttl_ms: None,
-                },
-                ActionAnswer::Number(-1),
-                ActionAnswer::Decimal(bytes("0.1")),
-                ActionAnswer::Length(3),
-                ActionAnswer::Failed(ActionError::TooLarge),
-            ],
-        };
-        assert_eq!(txn_answer(&of_txn_answer(&answer)), Some(answer));
-        let full = Page {
-            entries: vec![Entry {
-                key: bytes("k"),
-                value: value(Some(7)),
-                ttl_ms: Some(5),
-            }],
-            removed: vec![bytes("r")],
-            count: 2,
-            next: Some(bytes("z")),
-            is_compacted: true,
-        };
-        for expected in [full, Page::default()] {
-            assert_eq!(page(&of_page(&expected)), Some(expected));
-        }
-    }
-
-    #[test]
-    fn changes_read_back() {
-        let change = |revision, value| KeyChange {
-            revision,
-            key: bytes("k"),
-            value,
-        };
-        let expected = KeyChanges {
-            revision: 9,
-            age_ms: 0,
-            changes: vec![change(7, Some(bytes(""))), change(8, None)],
-        };
-        assert_eq!(changes(&of_changes(&expected)), Some(expected));
-        assert_eq!(changes(&json!({ "revision": 9, "changes": [{ "revision": 9 }] })), None);
-    }
-
-    #[test]
-    fn queries_read_back() {
-        let range = Range {
-            start: bytes("a"),
-            end: bytes("b"),
-            limit: 3,
-            content: RangeContent::Count,
-            reverse: true,
-        };
-        for expected in [
-            Query::Keys(vec![bytes("a")]),
-            Query::Range(Range::default()),
-            Query::Range(range.clone()),
-            Query::Changes { range, after: 0 },
-        ] {
-            assert_eq!(query(&of_query(&expected)), Some(expected));
-        }
-    }
-}
+mod tests;

@@ -1,5 +1,6 @@
 //! The model that a replay compares answers with: what one key holds, and what each action does to it.
 
+use super::leases::Leases;
 use super::steps::{Shown, Step};
 use bytes::Bytes;
 use synod_engine::kv::decimal;
@@ -21,6 +22,8 @@ pub(super) struct Cell {
     /// `None`: an operation with an unknown outcome wrote it, so nobody knows at which revision.
     pub(super) version: Option<u64>,
     pub(super) expiry: Option<Expiry>,
+    /// The lease with which it ends. Such a key has no `expiry`.
+    pub(super) lease: Option<Bytes>,
 }
 
 /// When a key may expire, as far as a history shows it. How long it stays after that depends on the cluster.
@@ -46,6 +49,7 @@ pub(super) struct Moment<'a> {
     pub(super) has_exact_ttls: bool,
     /// The revisions of all operations that were done, ascending.
     pub(super) claimed: &'a [u64],
+    pub(super) leases: &'a Leases,
 }
 
 impl Moment<'_> {
@@ -75,6 +79,15 @@ impl Moment<'_> {
                 }
                 vec![before]
             }
+            Step::Revoked { lease, .. } if lease_of(&before) == Some(lease) => vec![before, None],
+            Step::Revoked { .. } => vec![before],
+            // Nobody knows whether it has found its lease.
+            Step::Ran { action, answer: None } if action.lease().is_some() => {
+                let lease = action.lease().and_then(|lease| self.leases.get(lease));
+                let may_exist = lease.is_some_and(|lease| !lease.is_gone());
+                let attached = may_exist.then(|| self.act(action, before.clone()).0);
+                attached.into_iter().flatten().chain([before]).collect()
+            }
             Step::Ran { action, answer } => {
                 let (contents, expected) = self.act(action, before);
                 let is_right = answer.as_ref().is_none_or(|answer| {
@@ -93,9 +106,9 @@ impl Moment<'_> {
         };
         let has_value = shown.value.as_ref().is_none_or(|value| *value == cell.value);
         let has_ttl = shown.ttl_ms.is_none_or(|left| match (left, cell.expiry) {
-            (None, None) => true,
+            (left, None) => left.is_some() == cell.lease.is_some(),
             (Some(left), Some(expiry)) => expiry.ttl_ms.is_none_or(|ttl| left <= ttl),
-            _ => false,
+            (None, Some(_)) => false,
         });
         let has_version = shown.version.is_none_or(|shown| match cell.version {
             Some(version) => version == shown,
@@ -110,17 +123,14 @@ impl Moment<'_> {
         let done = |contents| (contents, ActionAnswer::Done);
         match (action, before) {
             (Action::Put { value, ttl, .. }, before) => done(self.set(value.clone(), *ttl, before.as_ref())),
-            (
-                Action::Grant { .. }
-                | Action::KeepAlive { .. }
-                | Action::Revoke { .. }
-                | Action::PutWithLease { .. }
-                | Action::Attach { .. },
-                _,
-            ) => unreachable!("histories have no leases"),
             (Action::Del { .. }, Some(_)) => done(vec![None]),
             (Action::Expire { ttl, .. }, Some(cell)) => done(self.set(cell.value.clone(), *ttl, Some(&cell))),
-            (Action::Get { .. } | Action::Del { .. } | Action::Expire { .. }, before) => {
+            (Action::PutWithLease { value, lease, .. }, _) => done(self.attach(value.clone(), lease)),
+            (Action::Attach { lease, .. }, Some(cell)) => done(self.attach(cell.value, lease)),
+            (Action::Grant { .. } | Action::KeepAlive { .. } | Action::Revoke { .. }, _) => {
+                unreachable!("{} is no step on a key", action.name())
+            }
+            (Action::Get { .. } | Action::Del { .. } | Action::Expire { .. } | Action::Attach { .. }, before) => {
                 (vec![before], ActionAnswer::Absent)
             }
             (
@@ -137,22 +147,23 @@ impl Moment<'_> {
         }
     }
 
+    fn attach(&self, value: Bytes, lease: &Bytes) -> Vec<Content> {
+        vec![Some(Cell {
+            value,
+            version: self.revision,
+            expiry: None,
+            lease: Some(lease.clone()),
+        })]
+    }
+
     fn set(&self, value: Bytes, ttl: Ttl, before: Option<&Cell>) -> Vec<Content> {
         let expiry = match ttl {
             Ttl::Never => None,
             Ttl::Keep => before.and_then(|cell| cell.expiry),
-            Ttl::After(ms) => {
-                let nanos = ms.saturating_mul(1_000_000);
-                let early = match self.has_exact_ttls {
-                    true => ROUNDING_NANOS,
-                    false => EARLY_NANOS_BEFORE_VERSION_3,
-                };
-                let least = (nanos - nanos / CLOCK_RATE).saturating_sub(early);
-                Some(Expiry {
-                    from: self.call.saturating_add(least),
-                    ttl_ms: Some(ms),
-                })
-            }
+            Ttl::After(ms) => Some(Expiry {
+                from: earliest_end(self.call, ms, self.has_exact_ttls),
+                ttl_ms: Some(ms),
+            }),
             // The history's clock says nothing about the time of day.
             Ttl::At(_) => Some(Expiry { from: 0, ttl_ms: None }),
         };
@@ -160,6 +171,7 @@ impl Moment<'_> {
             value,
             version: self.revision,
             expiry,
+            lease: before.filter(|_| ttl == Ttl::Keep).and_then(|cell| cell.lease.clone()),
         };
         match ttl {
             Ttl::At(_) => vec![Some(cell), None],
@@ -168,11 +180,36 @@ impl Moment<'_> {
     }
 }
 
+/// The time of the history before which a TTL that was requested at `call` does not end.
+pub(super) fn earliest_end(call: u64, ttl_ms: u64, has_exact_ttls: bool) -> u64 {
+    let nanos = ttl_ms.saturating_mul(1_000_000);
+    let early = match has_exact_ttls {
+        true => ROUNDING_NANOS,
+        false => EARLY_NANOS_BEFORE_VERSION_3,
+    };
+    call.saturating_add((nanos - nanos / CLOCK_RATE).saturating_sub(early))
+}
+
+/// The lease of a key.
+pub(super) fn lease_of(content: &Content) -> Option<&Bytes> {
+    content.as_ref()?.lease.as_ref()
+}
+
+/// The whole number in a value. An absent key counts as 0.
+fn whole_number(value: Option<&[u8]>) -> Option<i64> {
+    let text = std::str::from_utf8(value.unwrap_or(b"0")).ok()?;
+    let number: i64 = text.parse().ok()?;
+    (number.to_string() == text).then_some(number) // not +1 or 007
+}
+
 /// Whether a condition holds. `None`: it depends on a version that nobody knows.
 pub(super) fn holds(condition: &Condition, content: &Content) -> Option<bool> {
     let cell = content.as_ref();
     Some(match &condition.test {
-        Test::Number { .. } | Test::Lease => return None,
+        Test::Number { comparison, value } => {
+            whole_number(cell.map(|cell| &*cell.value)).is_some_and(|number| comparison.holds(number, *value))
+        }
+        Test::Lease => unreachable!("a condition on a lease is no step on a key"),
         Test::Absent => cell.is_none(),
         Test::Exists => cell.is_some(),
         Test::Value(value) => cell.is_some_and(|cell| cell.value == *value),
@@ -187,11 +224,7 @@ pub(super) fn holds(condition: &Condition, content: &Content) -> Option<bool> {
 fn rewritten(action: &Action, old: Option<&[u8]>) -> Result<(Option<Vec<u8>>, ActionAnswer), ActionError> {
     let (value, answer) = match action {
         Action::Add { by, .. } => {
-            let text = std::str::from_utf8(old.unwrap_or(b"0")).unwrap_or_default();
-            let number: i64 = text.parse().map_err(|_| ActionError::NotANumber)?;
-            if number.to_string() != text {
-                return Err(ActionError::NotANumber); // such as +1 or 007
-            }
+            let number = whole_number(old).ok_or(ActionError::NotANumber)?;
             let sum = number.checked_add(*by).ok_or(ActionError::Overflow)?;
             (sum.to_string().into_bytes(), ActionAnswer::Number(sum))
         }

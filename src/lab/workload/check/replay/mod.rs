@@ -14,8 +14,13 @@
 //!
 //! * `steps`: what an operation did and saw at each key. `pages`: the same for reads of several keys. `watches`: what
 //!   watches have reported, and left out.
+//! * `leases`: when a lease exists. `attached`: its keys end with it.
 
+mod attached;
 mod cell;
+#[cfg(test)]
+mod lease_tests;
+mod leases;
 mod pages;
 mod pins;
 mod steps;
@@ -25,12 +30,14 @@ mod watches;
 mod worlds;
 
 use crate::workload::history::{End, Function, History, Operation, Place, forms};
+use attached::Endings;
 use bytes::Bytes;
-use cell::Moment;
+use leases::Leases;
 use std::collections::BTreeMap;
 use steps::{Deed, Step};
-use synod_proto::kv::Condition;
-use worlds::{Attempt, KeyState};
+use synod_gateway::command::render::quote;
+use synod_proto::kv::{Condition, Query};
+use worlds::{Attempt, KeyState, Limits};
 
 /// Number of operations between two checks of the clock.
 const OPERATIONS_PER_CLOCK_CHECK: usize = 1024;
@@ -103,7 +110,14 @@ pub(super) fn replay(history: &History, out_of_time: &dyn Fn() -> bool) -> (Outc
     // A read sees the whole slot, and what changes nothing comes after the change whose revision it has.
     order.sort_by_key(|ordered| {
         let Place { slot, revision, .. } = ordered.place;
-        (slot, revision, !ordered.deed.has_changed, ordered.call)
+        let deed = &ordered.deed;
+        (
+            slot,
+            revision,
+            !deed.has_changed,
+            deed.sightings.is_empty(),
+            ordered.call,
+        )
     });
     if let Err(found) = watches::add(history, &mut order) {
         return (Outcome::Contradiction(found), 0);
@@ -124,6 +138,8 @@ struct Replay<'h> {
     /// The revisions of all changes that were done, ascending.
     claimed: Vec<u64>,
     keys: BTreeMap<Bytes, KeyState>,
+    leases: Leases,
+    endings: Endings,
     /// Operations with unknown outcomes that certainly ran.
     pinned: Vec<Ordered>,
 }
@@ -135,6 +151,7 @@ impl<'h> Replay<'h> {
         mut attempts: Vec<(usize, Vec<Vec<Step>>)>,
     ) -> Result<Replay<'h>, Contradiction> {
         let claimed = check_revisions(order)?;
+        let leases = leases::of(history, order, attempts.iter().map(|(origin, _)| *origin));
         let pinned = pins::pinned(history, order, &claimed, &mut attempts)?;
         let mut keys: BTreeMap<Bytes, KeyState> = BTreeMap::new();
         for ordered in order.iter().chain(&pinned) {
@@ -147,7 +164,7 @@ impl<'h> Replay<'h> {
         }
         attempts.sort_by_key(|(origin, _)| history.operations[*origin].invoked);
         for (origin, alternatives) in attempts {
-            for (key, alternatives) in by_key(&alternatives) {
+            for (key, alternatives) in alternatives_by_key(&alternatives) {
                 let state = keys.entry(key).or_default();
                 state.operations += 1;
                 state.add_attempt(Attempt {
@@ -162,6 +179,8 @@ impl<'h> Replay<'h> {
             history,
             claimed,
             keys,
+            leases,
+            endings: Endings::default(),
             pinned,
         })
     }
@@ -173,11 +192,13 @@ impl<'h> Replay<'h> {
         }
         check_real_time(&order)?;
         let bounds = bounds(&order);
-        for (at, (ordered, bound)) in order.iter().zip(bounds).enumerate() {
-            if at.is_multiple_of(OPERATIONS_PER_CLOCK_CHECK) && out_of_time() {
+        let mut at = 0;
+        for (number, tie) in order.chunk_by(is_tie).enumerate() {
+            if number.is_multiple_of(OPERATIONS_PER_CLOCK_CHECK) && out_of_time() {
                 return Ok(Outcome::Undecided(self.keys.into_keys().collect()));
             }
-            self.step(ordered, bound)?;
+            self.step(tie, bounds[at])?;
+            at += tie.len();
         }
         let lost = self.keys.into_iter().filter(|(_, state)| state.is_lost);
         let lost: Vec<Bytes> = lost.map(|(key, _)| key).collect();
@@ -188,13 +209,18 @@ impl<'h> Replay<'h> {
         })
     }
 
-    /// Runs one operation.
-    fn step(&mut self, ordered: &Ordered, bound: u64) -> Result<(), Contradiction> {
-        if ordered.deed.is_absurd {
-            return Err(self.absurd(ordered));
+    /// Runs one operation, or several that have no order ([`is_tie`]).
+    fn step(&mut self, tie: &[Ordered], bound: u64) -> Result<(), Contradiction> {
+        for ordered in tie {
+            if ordered.deed.is_absurd {
+                return Err(self.absurd(ordered));
+            }
+            self.fail_one(ordered, bound)?;
         }
-        self.fail_one(ordered, bound)?;
-        self.advance(ordered, &ordered.deed.steps, bound)?;
+        let [ordered] = tie else {
+            return self.advance_tie(tie, bound);
+        };
+        self.advance_with_leases(ordered, bound)?;
         let operation = &self.history.operations[ordered.origin];
         if let (Function::Range, End::Ok { value, .. }) = (operation.function, &operation.end) {
             self.read(ordered, operation, value, bound)?;
@@ -204,20 +230,15 @@ impl<'h> Replay<'h> {
 
     /// Runs steps, key by key.
     fn advance(&mut self, ordered: &Ordered, steps: &[Step], bound: u64) -> Result<(), Contradiction> {
-        let moment = Moment {
-            revision: Some(ordered.place.revision),
-            call: ordered.call,
-            has_exact_ttls: self.history.has_exact_ttls_at(ordered.call),
-            claimed: &self.claimed,
-        };
-        let mut by_key: BTreeMap<&Bytes, Vec<&Step>> = BTreeMap::new();
-        for step in steps {
-            by_key.entry(step.key()).or_default().push(step);
-        }
-        for (key, steps) in by_key {
+        let limits = Limits::new(bound, &self.claimed, &self.leases);
+        let moment = limits.moment(self.history, ordered);
+        for (key, steps) in steps::by_key(steps) {
             let state = self.keys.entry(key.clone()).or_default();
-            if !state.advance(&steps, ordered.origin, &moment, bound) {
+            if !state.advance(&steps, ordered.origin, &moment, &limits) {
                 return Err(self.contradiction(key, ordered));
+            }
+            if steps.iter().any(|step| step.writes()) {
+                self.endings.forget(key);
             }
         }
         Ok(())
@@ -233,9 +254,10 @@ impl<'h> Replay<'h> {
             let mut held = conditions.iter().map(|condition| cell::holds(condition, content));
             held.any(|held| held != Some(true))
         };
+        let limits = Limits::new(bound, &self.claimed, &self.leases);
         let may_fail = |key: &Bytes, conditions: &[&Condition]| {
             let mut state = self.keys.get(key).cloned().unwrap_or_default();
-            state.is_lost || state.retain(bound, &self.claimed, |content| fails(conditions, content))
+            state.is_lost || state.retain(&limits, |content| fails(conditions, content))
         };
         let failing: Vec<_> = by_key
             .iter()
@@ -248,7 +270,7 @@ impl<'h> Replay<'h> {
             },
             [(key, conditions)] => {
                 if let Some(state) = self.keys.get_mut::<Bytes>(key) {
-                    state.retain(bound, &self.claimed, |content| fails(conditions, content));
+                    state.retain(&limits, |content| fails(conditions, content));
                 }
             }
             // Any of them may be the one.
@@ -268,15 +290,19 @@ impl<'h> Replay<'h> {
         let (Some(query), Some(page)) = (forms::query(&operation.argument), forms::page(answer)) else {
             return Err(self.absurd(ordered));
         };
+        if let Query::Leases(query) = &query {
+            return self.read_leases(ordered, query, &page, bound);
+        }
         let claims = pages::claims(&query, &page, &self.keys);
         if claims.is_absurd {
             return Err(self.absurd(ordered));
         }
+        self.reveal_ends(ordered, &claims.steps, bound)?;
         self.advance(ordered, &claims.steps, bound)?;
         let Some(counted) = claims.counted else { return Ok(()) };
         let (mut least, mut most) = (0, 0);
         for state in counted.keys.iter().filter_map(|key| self.keys.get(key)) {
-            let (present, absent) = state.may_be(bound, &self.claimed);
+            let (present, absent) = state.may_be(&Limits::new(bound, &self.claimed, &self.leases));
             least += u64::from(!absent);
             most += u64::from(present);
         }
@@ -294,7 +320,10 @@ impl<'h> Replay<'h> {
 
     fn contradiction(&self, key: &Bytes, ordered: &Ordered) -> Contradiction {
         let state = &self.keys[key];
-        let (holds, mut origins) = state.describe();
+        let (mut holds, mut origins) = state.describe();
+        if let Some(lease) = self.endings.lease_of(key) {
+            holds += &format!(", since its lease {} has ended,", quote(lease));
+        }
         origins.retain(|origin| *origin != ordered.origin);
         origins.push(ordered.origin);
         Contradiction {
@@ -324,7 +353,7 @@ impl<'h> Replay<'h> {
 }
 
 /// The alternatives of an operation with an unknown outcome, key by key. Keys that it only reads are left out.
-fn by_key(alternatives: &[Vec<Step>]) -> BTreeMap<Bytes, Vec<Vec<Step>>> {
+fn alternatives_by_key(alternatives: &[Vec<Step>]) -> BTreeMap<Bytes, Vec<Vec<Step>>> {
     let mut keys: BTreeMap<Bytes, Vec<Vec<Step>>> = BTreeMap::new();
     for steps in alternatives {
         let mut of_keys: BTreeMap<&Bytes, Vec<Step>> = BTreeMap::new();
@@ -338,6 +367,12 @@ fn by_key(alternatives: &[Vec<Step>]) -> BTreeMap<Bytes, Vec<Vec<Step>>> {
         }
     }
     keys
+}
+
+/// Whether two neighbors are operations on leases whose order the store does not report.
+fn is_tie(one: &Ordered, next: &Ordered) -> bool {
+    let is_open = |ordered: &Ordered| !ordered.deed.has_changed && !ordered.deed.sightings.is_empty();
+    (one.place.slot, one.place.revision) == (next.place.slot, next.place.revision) && is_open(one) && is_open(next)
 }
 
 /// The revisions of all changes, ascending.

@@ -33,7 +33,7 @@ pub(super) fn claims<K>(query: &Query, page: &Page, known: &BTreeMap<Bytes, K>) 
     match query {
         Query::Keys(keys) => of_keys(keys, page),
         Query::Range(range) => of_range(range, page, known, None),
-        Query::Leases(_) => unreachable!("histories have no leases"),
+        Query::Leases(_) => Claims::default(), // see `super::attached`
         Query::Changes { .. } if page.is_compacted => Claims::default(),
         Query::Changes { range, after } => {
             let range = Range {

@@ -107,7 +107,7 @@ fn seen_in_page(history: &History, ordered: &Ordered) -> Vec<Step> {
         return Vec::new();
     };
     let content = match query {
-        Query::Leases(_) => unreachable!("histories have no leases"),
+        Query::Leases(_) => return Vec::new(),
         Query::Keys(_) => RangeContent::Values,
         Query::Range(range) | Query::Changes { range, .. } => range.content,
     };
@@ -120,7 +120,9 @@ fn seen_in_page(history: &History, ordered: &Ordered) -> Vec<Step> {
 /// Whether the key may look like this after the action.
 fn may_leave(action: &Action, shown: &Shown) -> bool {
     match action {
-        Action::Put { value, .. } => shown.value.as_ref().is_none_or(|shown| shown == value),
+        Action::Put { value, .. } | Action::PutWithLease { value, .. } => {
+            shown.value.as_ref().is_none_or(|shown| shown == value)
+        }
         Action::Get { .. } | Action::Del { .. } => false,
         // The value depends on the one before.
         _ => true,

@@ -1,11 +1,13 @@
 //! What an operation of a history did and saw, as steps on single keys.
 
+use super::leases::{Event, Sighting};
 use crate::workload::check::model::canonical;
 use crate::workload::history::forms::{self, NO_VERSION};
 use crate::workload::history::{End, Function, Operation, Place};
 use bytes::Bytes;
 use serde_json::Value;
-use synod_proto::kv::{Action, ActionAnswer, Condition, Test, Ttl, Txn};
+use std::collections::{BTreeMap, BTreeSet};
+use synod_proto::kv::{Action, ActionAnswer, ActionError, Condition, Test, Ttl, Txn};
 
 /// The first byte of a key or value that is neither text nor base64. No text in UTF-8 contains it.
 const OTHER_JSON: u8 = 0xff;
@@ -19,6 +21,8 @@ pub(super) enum Step {
     Saw { key: Bytes, shown: Option<Shown> },
     /// The key has not changed after this revision, or it is absent.
     Unchanged { key: Bytes, after: u64 },
+    /// In the middle of a transaction with an unknown outcome, the key may have ended with this lease.
+    Revoked { key: Bytes, lease: Bytes },
     /// An action ran. `answer`: `None` if it is not known.
     Ran {
         action: Action,
@@ -39,6 +43,8 @@ pub(super) struct Shown {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Deed {
     pub(super) steps: Vec<Step>,
+    /// What it shows of leases, in order.
+    pub(super) sightings: Vec<Sighting>,
     /// At least one of these conditions did not hold.
     pub(super) not_all: Vec<Condition>,
     /// Whether the operation changed a key, and so took a revision of its own.
@@ -51,7 +57,7 @@ impl Step {
     pub(super) fn key(&self) -> &Bytes {
         match self {
             Step::Tested { condition, .. } => &condition.key,
-            Step::Saw { key, .. } | Step::Unchanged { key, .. } => key,
+            Step::Saw { key, .. } | Step::Unchanged { key, .. } | Step::Revoked { key, .. } => key,
             Step::Ran { action, .. } => action.key(),
         }
     }
@@ -61,17 +67,73 @@ impl Step {
         matches!(self, Step::Ran { action, .. } if !matches!(action, Action::Get { .. }))
     }
 
+    /// The key and the lease, if the step may attach one to the other.
+    pub(super) fn attaches(&self) -> Option<(&Bytes, &Bytes)> {
+        match self {
+            Step::Ran { action, .. } => Some((action.key(), action.lease()?)),
+            _ => None,
+        }
+    }
+
     /// Whether the key after the step does not depend on the key before it.
     pub(super) fn overwrites(&self) -> bool {
         match self {
-            Step::Ran { action, .. } => match action {
+            Step::Ran { action, answer } => match action {
                 Action::Put { ttl, .. } => *ttl != Ttl::Keep,
+                Action::PutWithLease { .. } => answer.is_some(),
                 Action::Del { .. } => true,
                 _ => false,
             },
             _ => false,
         }
     }
+}
+
+impl Deed {
+    fn see(&mut self, lease: &Bytes, event: Event) {
+        self.sightings.push(Sighting {
+            lease: lease.clone(),
+            event,
+            after_steps: self.steps.len(),
+        });
+    }
+
+    /// Adds an action that names a lease.
+    fn use_lease(&mut self, lease: &Bytes, action: &Action, answer: &ActionAnswer) {
+        use ActionAnswer::{Absent, Done, Failed, Number};
+        let event = match (action, answer) {
+            (Action::Grant { ttl_ms, .. }, Done) => Some(Event::Granted { ttl_ms: *ttl_ms }),
+            (Action::Grant { .. }, Failed(ActionError::LeaseExists)) => Some(Event::Alive),
+            (Action::Grant { .. }, _) => None,
+            (_, Failed(ActionError::NoLease)) => Some(Event::Absent),
+            (Action::KeepAlive { .. }, Number(ttl_ms)) => {
+                u64::try_from(*ttl_ms).ok().map(|ttl_ms| Event::Renewed { ttl_ms })
+            }
+            (Action::Revoke { .. }, Number(keys)) => u64::try_from(*keys).ok().map(|keys| Event::Revoked { keys }),
+            (Action::Revoke { .. }, Failed(ActionError::TooLarge)) => Some(Event::Alive),
+            (Action::PutWithLease { .. } | Action::Attach { .. }, Done | Failed(ActionError::LeaseFull)) => {
+                Some(Event::Alive)
+            }
+            (Action::Attach { .. }, Absent) => return self.steps.push(ran(action, answer)),
+            _ => None,
+        };
+        match event {
+            Some(event) => self.see(lease, event),
+            None => self.is_absurd = true,
+        }
+        if action.has_key() && *answer == Done {
+            self.steps.push(ran(action, answer));
+        }
+    }
+}
+
+/// The steps of each key, in order.
+pub(super) fn by_key(steps: &[Step]) -> BTreeMap<&Bytes, Vec<&Step>> {
+    let mut by_key: BTreeMap<&Bytes, Vec<&Step>> = BTreeMap::new();
+    for step in steps {
+        by_key.entry(step.key()).or_default().push(step);
+    }
+    by_key
 }
 
 /// The bytes of a key or value of a history; `None` for null, which means an absent key.
@@ -200,18 +262,30 @@ fn transaction(txn: &Txn, held: bool, answers: &[ActionAnswer]) -> Deed {
         is_absurd: actions.len() != answers.len() || (!held && txn.conditions.is_empty()),
         ..Deed::default()
     };
-    match txn.conditions.as_slice() {
-        [_, _, ..] if !held => deed.not_all.clone_from(&txn.conditions),
-        conditions => deed.steps.extend(conditions.iter().map(|condition| Step::Tested {
-            condition: condition.clone(),
-            held,
-        })),
+    if held || txn.conditions.len() == 1 {
+        for condition in &txn.conditions {
+            if condition.test == Test::Lease {
+                deed.see(&condition.key, if held { Event::Alive } else { Event::Absent });
+            } else {
+                let condition = condition.clone();
+                deed.steps.push(Step::Tested { condition, held });
+            }
+        }
+    } else if txn.conditions.iter().all(is_on_key) {
+        deed.not_all.clone_from(&txn.conditions);
     }
     for (action, answer) in actions.iter().zip(answers) {
         deed.has_changed |= has_changed(action, answer);
-        deed.steps.push(ran(action, answer));
+        match action.lease() {
+            Some(lease) => deed.use_lease(lease, action, answer),
+            None => deed.steps.push(ran(action, answer)),
+        }
     }
     deed
+}
+
+fn is_on_key(condition: &Condition) -> bool {
+    condition.test != Test::Lease
 }
 
 fn ran(action: &Action, answer: &ActionAnswer) -> Step {
@@ -238,6 +312,9 @@ fn ran(action: &Action, answer: &ActionAnswer) -> Step {
 pub(super) fn has_changed(action: &Action, answer: &ActionAnswer) -> bool {
     match (action, answer) {
         (Action::Get { .. }, _) | (_, ActionAnswer::Absent | ActionAnswer::Failed(_)) => false,
+        (Action::Grant { .. } | Action::KeepAlive { .. }, _) | (Action::Revoke { .. }, ActionAnswer::Number(0)) => {
+            false
+        }
         (Action::SetRange { part, .. }, _) => !part.is_empty(),
         _ => true,
     }
@@ -265,17 +342,34 @@ fn attempted(txn: &Txn) -> Vec<Vec<Step>> {
             condition: condition.clone(),
             held,
         };
-        txn.conditions.iter().map(tested)
+        txn.conditions
+            .iter()
+            .filter(|condition| is_on_key(condition))
+            .map(tested)
     };
-    let ran = |actions: &[Action]| {
-        let ran = actions.iter().cloned();
-        ran.map(|action| Step::Ran { action, answer: None }).collect::<Vec<_>>()
-    };
-    let then = tested(true).chain(ran(&txn.then)).collect();
+    let then = tested(true).chain(may_have_run(&txn.then)).collect();
     match txn.conditions.len() {
         0 => vec![then],
-        1 => vec![then, tested(false).chain(ran(&txn.otherwise)).collect()],
+        1 => vec![then, tested(false).chain(may_have_run(&txn.otherwise)).collect()],
         // One of several conditions did not hold: nobody knows which.
-        _ => vec![then, ran(&txn.otherwise)],
+        _ => vec![then, may_have_run(&txn.otherwise)],
     }
+}
+
+/// The steps of actions whose answers are unknown.
+fn may_have_run(actions: &[Action]) -> Vec<Step> {
+    let mut steps = Vec::new();
+    for action in actions {
+        if let Action::Revoke { lease } = action {
+            let written: BTreeSet<Bytes> = steps.iter().map(Step::key).cloned().collect();
+            steps.extend(written.into_iter().map(|key| Step::Revoked {
+                key,
+                lease: lease.clone(),
+            }));
+        } else if action.has_key() {
+            let action = action.clone();
+            steps.push(Step::Ran { action, answer: None });
+        }
+    }
+    steps
 }

@@ -276,7 +276,7 @@ fn outcome(history: &History) -> Outcome {
     replay(history, &|| false).0
 }
 
-fn text(history: &History) -> String {
+pub(super) fn text(history: &History) -> String {
     let lines = history.operations.iter().enumerate().map(|(at, operation)| {
         let Operation {
             function,

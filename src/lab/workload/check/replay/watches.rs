@@ -3,6 +3,7 @@
 //! Each change that a watch reports shows a key at one revision, and takes part in the replay as a read there. A change
 //! that a watch leaves out, or reports twice, is found before.
 
+use super::leases::Event;
 use super::steps::{Deed, Shown, Step, has_changed};
 use super::{Contradiction, Ordered};
 use crate::workload::history::{End, Function, History, Operation, Place, forms};
@@ -63,6 +64,16 @@ fn reported(origin: usize, operation: &Operation) -> Option<Reported> {
     })
 }
 
+/// Whether a watch reports a change at this revision for each of these keys that it covers.
+pub(super) fn has_all(watch: &Operation, keys: &[Bytes], revision: u64) -> bool {
+    let Some(Reported { range, list, .. }) = reported(0, watch) else {
+        return true;
+    };
+    let changes = list.changes.iter().filter(|change| change.revision == revision);
+    let listed: BTreeSet<&Bytes> = changes.map(|change| &change.key).collect();
+    keys.iter().all(|key| !range.contains(key) || listed.contains(key))
+}
+
 /// Why a list is not the one of this order, if that is certain.
 fn check(reported: &Reported, order: &[Ordered]) -> Result<(), String> {
     let (after, upto) = (reported.after, reported.list.revision);
@@ -85,8 +96,14 @@ fn check(reported: &Reported, order: &[Ordered]) -> Result<(), String> {
     for ordered in within.filter(|ordered| ordered.deed.has_changed) {
         let revision = ordered.place.revision;
         let keys = changed_keys(&ordered.deed);
+        // A revoke does not name the keys that it removes. `super::attached` compares them.
+        let revokes = ordered
+            .deed
+            .sightings
+            .iter()
+            .any(|sighting| matches!(sighting.event, Event::Revoked { keys: 1.. }));
         let is_left_out = |(key, is_certain): &(&Bytes, bool)| {
-            *is_certain && reported.range.contains(key) && !listed.contains(&(revision, *key))
+            *is_certain && !revokes && reported.range.contains(key) && !listed.contains(&(revision, *key))
         };
         if let Some((key, _)) = keys.iter().find(|(key, is_certain)| is_left_out(&(*key, **is_certain))) {
             let key = synod_gateway::command::render::quote(key);
@@ -98,7 +115,7 @@ fn check(reported: &Reported, order: &[Ordered]) -> Result<(), String> {
             .list
             .changes
             .iter()
-            .filter(|change| change.revision == revision);
+            .filter(|change| change.revision == revision && !(revokes && change.value.is_none()));
         if let Some(KeyChange { key, .. }) = of_revision.find(|change| !keys.contains_key(&change.key)) {
             let key = synod_gateway::command::render::quote(key);
             return Err(format!(

@@ -1,14 +1,18 @@
 //! What a key may hold at one point of a replay.
 //!
-//! The operations that were done have a fixed order, so the key has one content unless operations with unknown outcomes
-//! or a time to live allow others. Each possibility is a [`World`]. An operation whose answer contradicts a world
+//! The operations that were done have a fixed order, so the key has one content unless operations with unknown outcomes,
+//! a TTL or a lease allow others. Each possibility is a [`World`]. An operation whose answer contradicts a world
 //! removes it. If none is left, the history is wrong.
 //!
 //! As in the search (`search`), a read that fits a world needs no unknown operation before it, because
 //! the unknown operation can as well run later. The same holds for an operation that overwrites the key.
 
-use super::cell::{Content, Moment};
+use super::Ordered;
+use super::cell::{Content, Moment, lease_of};
+use super::leases::Leases;
 use super::steps::Step;
+use crate::workload::history::History;
+use bytes::Bytes;
 
 /// The most possibilities of one key. With more, the key is left undecided.
 const WORLDS_MAX: usize = 2_048;
@@ -30,6 +34,54 @@ impl Attempt {
     /// Whether it leaves the same content whatever the key held before.
     fn overwrites(&self) -> bool {
         matches!(self.alternatives.as_slice(), [steps] if matches!(steps.as_slice(), [step] if step.overwrites()))
+    }
+}
+
+/// What may have happened before an operation without an answer that shows it.
+#[derive(Clone, Copy)]
+pub(super) struct Limits<'a> {
+    /// Nothing that was called later can have run before the operation.
+    bound: u64,
+    /// See [`Moment::claimed`].
+    claimed: &'a [u64],
+    leases: &'a Leases,
+    /// A lease, and whether it may have ended, whatever `leases` says.
+    assumed: Option<(&'a Bytes, bool)>,
+}
+
+impl<'a> Limits<'a> {
+    pub(super) fn new(bound: u64, claimed: &'a [u64], leases: &'a Leases) -> Limits<'a> {
+        Limits {
+            bound,
+            claimed,
+            leases,
+            assumed: None,
+        }
+    }
+
+    pub(super) fn assuming(self, lease: &'a Bytes, may_end: bool) -> Limits<'a> {
+        let assumed = Some((lease, may_end));
+        Limits { assumed, ..self }
+    }
+
+    /// The moment at which an operation runs.
+    pub(super) fn moment(&self, history: &History, ordered: &Ordered) -> Moment<'a> {
+        Moment {
+            revision: Some(ordered.place.revision),
+            call: ordered.call,
+            has_exact_ttls: history.has_exact_ttls_at(ordered.call),
+            claimed: self.claimed,
+            leases: self.leases,
+        }
+    }
+
+    fn may_expire(&self, content: &Content) -> bool {
+        let Some(cell) = content else { return false };
+        match (&cell.lease, self.assumed) {
+            (Some(lease), Some((assumed, may_end))) if lease == assumed => may_end,
+            (Some(lease), _) => self.leases[lease].may_end(self.bound),
+            (None, _) => cell.expiry.is_some_and(|expiry| expiry.from <= self.bound),
+        }
     }
 }
 
@@ -80,16 +132,34 @@ impl KeyState {
         self.attempts.push(attempt);
     }
 
-    /// Runs the steps of one operation. `bound`: nothing that was called later can have run before it. Returns false if
-    /// the steps contradict all possibilities, which then stay as they were.
-    pub(super) fn advance(&mut self, steps: &[&Step], origin: usize, moment: &Moment<'_>, bound: u64) -> bool {
-        if self.is_lost {
-            return true;
-        }
+    pub(super) fn has_attempts(&self) -> bool {
+        !self.attempts.is_empty()
+    }
+
+    /// Runs the steps of one operation. Returns false if they contradict all possibilities, which then stay as they were.
+    pub(super) fn advance(&mut self, steps: &[&Step], origin: usize, moment: &Moment<'_>, limits: &Limits<'_>) -> bool {
+        self.is_lost || self.replace(self.after(steps, Some(origin), moment, limits))
+    }
+
+    /// Whether [`KeyState::advance`] would succeed.
+    pub(super) fn fits(&self, steps: &[&Step], moment: &Moment<'_>, limits: &Limits<'_>) -> bool {
+        self.is_lost
+            || !self
+                .after(steps, None, moment, limits)
+                .is_ok_and(|next| next.is_empty())
+    }
+
+    fn after(
+        &self,
+        steps: &[&Step],
+        origin: Option<usize>,
+        moment: &Moment<'_>,
+        limits: &Limits<'_>,
+    ) -> Result<Vec<World>, TooMany> {
         let writes = steps.iter().any(|step| step.writes());
         let needs_nothing_before = !writes || steps.iter().any(|step| step.overwrites());
         let run = |world: &World| {
-            let (writer, used) = (if writes { Some(origin) } else { world.writer }, world.used.clone());
+            let (writer, used) = (if writes { origin } else { world.writer }, world.used.clone());
             let contents = moment.run(steps, &world.content).into_iter();
             contents
                 .map(move |content| World {
@@ -106,44 +176,72 @@ impl KeyState {
                 fitting.into_iter().for_each(|world| add(&mut next, world));
                 continue;
             }
-            let Ok(reachable) = self.reachable(world, bound, moment.claimed) else {
-                self.is_lost = true;
-                return true;
-            };
+            let reachable = self.reachable(world, limits)?;
             let fitting = reachable.iter().flat_map(run);
             fitting.for_each(|world| add(&mut next, world));
         }
-        self.replace(next)
+        Ok(next)
     }
 
     /// Keeps only the possibilities that meet a condition. Returns false, and keeps all, if none does.
-    pub(super) fn retain(&mut self, bound: u64, claimed: &[u64], keep: impl Fn(&Content) -> bool) -> bool {
-        let mut next = Vec::new();
-        for world in &self.worlds {
-            let Ok(reachable) = self.reachable(world, bound, claimed) else {
-                self.is_lost = true;
-                return true;
-            };
-            let kept = reachable.into_iter().filter(|world| keep(&world.content));
-            kept.for_each(|world| add(&mut next, world));
-        }
-        self.replace(next)
+    pub(super) fn retain(&mut self, limits: &Limits<'_>, keep: impl Fn(&Content) -> bool) -> bool {
+        self.rewrite(limits, |world| keep(&world.content).then_some(world))
+    }
+
+    /// Removes the key wherever it is attached to a lease. `origin`: the operation that shows the lease's end.
+    pub(super) fn remove_attached(&mut self, lease: &Bytes, origin: usize, limits: &Limits<'_>) {
+        self.rewrite(limits, |mut world| {
+            if lease_of(&world.content) == Some(lease) {
+                (world.content, world.writer) = (None, Some(origin));
+            }
+            Some(world)
+        });
+    }
+
+    /// The leases to which the key may be attached, unless an unknown operation has run.
+    pub(super) fn leases(&self) -> impl Iterator<Item = &Bytes> {
+        self.worlds.iter().filter_map(|world| lease_of(&world.content))
+    }
+
+    /// Whether the key may be attached to a lease, and whether it must be.
+    pub(super) fn is_attached(&self, lease: &Bytes, limits: &Limits<'_>) -> (bool, bool) {
+        let (may, may_not) = self.outcomes(limits, |content| lease_of(content) == Some(lease));
+        (may, !may_not)
     }
 
     /// Whether the key may be present, and whether it may be absent.
-    pub(super) fn may_be(&self, bound: u64, claimed: &[u64]) -> (bool, bool) {
-        let (mut present, mut absent) = (self.is_lost, self.is_lost);
-        for world in &self.worlds {
-            let Ok(reachable) = self.reachable(world, bound, claimed) else {
-                return (true, true);
-            };
-            present |= reachable.iter().any(|world| world.content.is_some());
-            absent |= reachable.iter().any(|world| world.content.is_none());
-        }
-        (present, absent)
+    pub(super) fn may_be(&self, limits: &Limits<'_>) -> (bool, bool) {
+        self.outcomes(limits, Option::is_some)
     }
 
-    fn replace(&mut self, next: Vec<World>) -> bool {
+    /// Whether a test may be true of the key, and whether it may be false.
+    fn outcomes(&self, limits: &Limits<'_>, test: impl Fn(&Content) -> bool) -> (bool, bool) {
+        let (mut passes, mut fails) = (self.is_lost, self.is_lost);
+        for world in &self.worlds {
+            let Ok(reachable) = self.reachable(world, limits) else {
+                return (true, true);
+            };
+            passes |= reachable.iter().any(|world| test(&world.content));
+            fails |= reachable.iter().any(|world| !test(&world.content));
+        }
+        (passes, fails)
+    }
+
+    /// Replaces every reachable possibility by another one, or by none.
+    fn rewrite(&mut self, limits: &Limits<'_>, rewrite: impl Fn(World) -> Option<World>) -> bool {
+        let next = self.worlds.iter().try_fold(Vec::new(), |mut next, world| {
+            let rewritten = self.reachable(world, limits)?.into_iter().filter_map(&rewrite);
+            rewritten.for_each(|world| add(&mut next, world));
+            Ok(next)
+        });
+        self.replace(next)
+    }
+
+    fn replace(&mut self, next: Result<Vec<World>, TooMany>) -> bool {
+        let Ok(next) = next else {
+            self.is_lost = true;
+            return true;
+        };
         if next.is_empty() && !self.is_lost {
             return false;
         }
@@ -153,7 +251,7 @@ impl KeyState {
     }
 
     /// The possibilities that unknown operations and the expiry of the key can make of one, with itself.
-    fn reachable(&self, from: &World, bound: u64, claimed: &[u64]) -> Result<Vec<World>, TooMany> {
+    fn reachable(&self, from: &World, limits: &Limits<'_>) -> Result<Vec<World>, TooMany> {
         let mut reached = vec![from.clone()];
         let mut at = 0;
         while at < reached.len() {
@@ -162,8 +260,7 @@ impl KeyState {
             }
             let world = reached[at].clone();
             at += 1;
-            let expiry = world.content.as_ref().and_then(|cell| cell.expiry);
-            if expiry.is_some_and(|expiry| expiry.from <= bound) {
+            if limits.may_expire(&world.content) {
                 add(
                     &mut reached,
                     World {
@@ -174,7 +271,7 @@ impl KeyState {
             }
             let mut tried: Vec<&[Vec<Step>]> = Vec::new();
             for (index, attempt) in self.attempts.iter().enumerate() {
-                if attempt.call > bound {
+                if attempt.call > limits.bound {
                     break;
                 }
                 // Of equal attempts, the one that was called first runs first: none of them has an end.
@@ -190,7 +287,8 @@ impl KeyState {
                     revision: None,
                     call: attempt.call,
                     has_exact_ttls: attempt.has_exact_ttls,
-                    claimed,
+                    claimed: limits.claimed,
+                    leases: limits.leases,
                 };
                 let mut used = world.used.clone();
                 used.insert(used.partition_point(|other| *other < index), index);
