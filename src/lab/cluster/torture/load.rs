@@ -25,7 +25,8 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use synod_client::Options;
 
-/// The workload of each round. Both streams together have 16 clients with two operations in flight each.
+/// The workload of each round. Both streams together have 16 clients with two operations in flight each, and
+/// four that renew a lease, and then revoke it or let it expire.
 const SCRIPT: &str = "\
 param duration 10s
 keys k uniform 40
@@ -40,6 +41,36 @@ clients 8 user pipeline 2 rate 1000/s
         let key = $k
         get $key
         cas $key --old $value $v
+      end
+    end
+  end
+end
+clients 2 holder
+  for $duration
+    sleep 50ms
+    mix
+      1 do
+        lease grant 400ms
+        let id = $value
+        put $id/a $v --lease $id
+        put $id/b $v --lease $id
+        sleep 200ms
+        lease keep-alive $id
+        sleep 300ms
+        get $id/a $id/b
+        sleep 100ms
+        get $id/a $id/b
+        lease keep-alive $id
+      end
+      2 do
+        lease grant 5s
+        let id = $value
+        put $id/a $v --lease $id
+        put $id/b $v --lease $id
+        lease keep-alive $id
+        lease show $id
+        lease revoke $id
+        get $id/a $id/b
       end
     end
   end
@@ -259,7 +290,7 @@ impl ClientResults {
             match &operation.end {
                 End::Ok { time, .. } => {
                     self.done += 1;
-                    if operation.function != Function::Get {
+                    if !matches!(operation.function, Function::Get | Function::Range) {
                         let at = begun + Duration::from_nanos(*time);
                         self.writes.push(Duration::from_millis(at.as_millis() as u64));
                     }
