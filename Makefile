@@ -63,6 +63,7 @@
 ##   make bench-compare [ETCD=etcd] [TABLES="disks links slow-leader failover"]   Synod, etcd and Redis; needs strace
 ##   make bench-instructions [SYNOD_RELEASE_DIR=dir]    instructions and system calls per operation; needs valgrind, strace
 ##   make bench-expiry [KEYS=1000000]                   keys that all expire within one second
+##   make bench-leases [LEASES=10000] [KILLS=10] [EVERY=3s] [TTL=10s]   leases that are lost while leaders are killed
 ##   make bench-release SYNOD_RELEASE_DIR=dir           the target loads, alternating with the programs in dir
 ##   make bench-one-put SYNOD_RELEASE_DIR=dir           one process per put on slow disks, against the programs in dir
 ##   make bench-micro [WORDS=...]                       codec, log, acceptor, state machine and checker in isolation
@@ -92,7 +93,7 @@ CHROMIUM ?= chromium
 REDIS_BENCHMARK ?= redis-benchmark
 # Redis clients for Python and Node.js.
 REDIS_CLIENTS = $(CURDIR)/target/clients
-BENCHES = $(addprefix bench-,targets plot failover members memory overload scale disk scan watch page expiry redis compare instructions tls release one-put limits)
+BENCHES = $(addprefix bench-,targets plot failover members memory overload scale disk scan watch page expiry leases redis compare instructions tls release one-put limits)
 UNIT_TESTS = $(addprefix test-,paxos proto platform client engine redis gateway node lab)
 
 .DEFAULT_GOAL := help

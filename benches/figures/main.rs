@@ -13,7 +13,7 @@
 //! * `instructions`: instructions and system calls per operation.
 //! * `members`: the stall of a change of members or of the leader.
 //! * `scan`: many keys read beside writes, also from etcd. `one_put`: a process for each put, against an older build.
-//! * `watch`: watches beside puts. `expiry`: many keys that expire together.
+//! * `watch`: watches beside puts. `expiry`: many keys that expire together. `leases`: renewals across failovers.
 //! * `tls`: what encryption costs. `page`: what an open page costs. `redis`: clients of Redis, also at its own server.
 //! * `redis-types`: the same for collections, scripts and transactions.
 //! * `disk`: snapshots of large data, and a node that receives one. `chart`: draws charts.
@@ -31,6 +31,7 @@ mod figure;
 mod generator;
 mod hold;
 mod instructions;
+mod leases;
 mod lockstep;
 mod machine;
 mod matrix;
@@ -108,6 +109,8 @@ enum Command {
     Instructions(instructions::Args),
     /// Many keys that expire within one second
     Expiry(expiry::Args),
+    /// Many leases that are renewed while leaders are killed
+    Leases(leases::Args),
     /// This build and an older one by turns, under the loads of the targets
     Release(release::Args),
     /// A process for each put on slow disks, this build and an older one by turns
@@ -143,6 +146,7 @@ fn main() {
         Command::Compare(args) => compare::run(&args),
         Command::Instructions(args) => instructions::run(&args),
         Command::Expiry(args) => expiry::run(&args),
+        Command::Leases(args) => leases::run(&args),
         Command::Page(args) => page::run(&args),
         Command::Tls(args) => tls::run(&args),
         Command::Release(args) => release::run(&args),
