@@ -39,5 +39,4 @@ mod watch;
 mod workloads;
 
 // Shared modules.
-mod stage;
 mod support;

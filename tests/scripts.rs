@@ -1,12 +1,12 @@
 //! Golden scripts: one scenario per file, with the property it shows as the first comment.
 //!
-//! A line that begins with `>` has commands (see tests/stage/commands.rs). The lines after it are the recorded messages
+//! A line that begins with `>` has commands (see src/lab/stage/commands.rs). The lines after it are the recorded messages
 //! and actions of the nodes. `make scripts` records them again: review the changes before you commit them.
 //! `SCRIPT=watermark cargo test --test all scripts` runs only the files whose names contain that word.
 
-use crate::stage::Stage;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
+use synod::stage::Stage;
 
 #[test]
 fn golden_scripts_match_their_recorded_output() {

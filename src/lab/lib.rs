@@ -53,7 +53,7 @@
 //! `docs/testing.md` explains how to replay a seed and how to add a fault or a check. `docs/workloads.md` defines the
 //! script language.
 //!
-//! Not here: the model checker, the golden scripts and the fuzzers, which are in `tests/`.
+//! Not here: the model checker, the files of the golden scripts and the fuzzers, which are in `tests/`.
 
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))] // they panic when nobody reads: see `console`
 
@@ -61,4 +61,5 @@ pub mod cluster;
 pub mod mermaid;
 pub mod redis;
 pub mod sim;
+pub mod stage;
 pub mod workload;

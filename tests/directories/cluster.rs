@@ -3,7 +3,6 @@
 //! Each node is the real `Turn` with the real storage. Frames arrive immediately, in order and without losses. Time
 //! advances from event to event, so every run is the same.
 
-use crate::support::handshake;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -17,6 +16,7 @@ use synod::node::recover;
 use synod::node::snapshots::transfer::Remote;
 use synod::node::turn::Turn;
 use synod::paxos::{NodeId, Slot};
+use synod::stage::handshake;
 use synod::storage::sim::{SimDisk, SimFile};
 use synod::storage::snapshot::snapshot_name;
 use synod::storage::{File, Files, Options, backup};

@@ -7,7 +7,6 @@
 #![allow(dead_code, unreachable_pub, reason = "each file of tests uses its own part")]
 
 pub(crate) mod examples;
-pub(crate) mod handshake;
 pub(crate) mod hosts;
 pub(crate) mod load;
 pub(crate) mod pages;

@@ -3,13 +3,13 @@
 
 use super::{Node, Stage, programs};
 use std::fmt;
-use synod::command::render;
-use synod::kv::{Action, Answer, Done, EntryContent, Expect, Op, Stamp, Test, Versioned};
-use synod::machine::{Input, Note};
-use synod::node::input::TurnInput;
-use synod::paxos::message::RecoverAnswer;
-use synod::paxos::{Ballot, Entry, EntryKind, MemberRole, Message, NodeId, Slot};
-use synod::wire::{Code, Outcome, Record, Reply, Request, RequestOp, Served, body};
+use synod_engine::input::TurnInput;
+use synod_engine::kv::{Action, Answer, Done, EntryContent, Expect, Op, Stamp, Test, Versioned};
+use synod_engine::machine::{Input, Note};
+use synod_gateway::command::render;
+use synod_paxos::message::RecoverAnswer;
+use synod_paxos::{Ballot, Entry, EntryKind, MemberRole, Message, NodeId, Slot};
+use synod_proto::wire::{Code, Outcome, Record, Reply, Request, RequestOp, Served, body};
 
 /// Longest value that is shown. For longer ones, only the length is shown.
 const VALUE_SHOWN_MAX: usize = 40;

@@ -2,15 +2,15 @@
 //! fetches them piece by piece, as the script delivers the messages.
 
 use super::Stage;
-use synod::kv::State;
-use synod::node::input::TurnInput;
-use synod::node::snapshots::transfer::{Remote, SnapshotTransfer, TransferContext};
-use synod::node::snapshots::{Offer, SnapshotInfo};
-use synod::paxos::{NodeId, Slot};
-use synod::storage::sim::SimDisk;
-use synod::storage::snapshot::{self, Header, Loading, SnapshotWriter, snapshot_name, temporary_name};
-use synod::storage::{Files, OpenError};
-use synod::wire::Transfer;
+use synod_engine::input::TurnInput;
+use synod_engine::kv::State;
+use synod_engine::snapshots::transfer::{Remote, SnapshotTransfer, TransferContext};
+use synod_engine::snapshots::{Offer, SnapshotInfo};
+use synod_engine::storage::sim::SimDisk;
+use synod_engine::storage::snapshot::{self, Header, Loading, SnapshotWriter, snapshot_name, temporary_name};
+use synod_engine::storage::{Files, OpenError};
+use synod_paxos::{NodeId, Slot};
+use synod_proto::wire::Transfer;
 
 type SimFile = <SimDisk as Files>::File;
 

@@ -1,8 +1,8 @@
 //! A node's disk: its durable records, and what they allow the node to send.
 
 use std::collections::{BTreeMap, BTreeSet};
-use synod::paxos::{Ballot, Entry, Message, NodeId, Slot};
-use synod::wire::Record;
+use synod_paxos::{Ballot, Entry, Message, NodeId, Slot};
+use synod_proto::wire::Record;
 
 /// Durable records in their order, with an index over them.
 #[derive(Default)]

@@ -50,20 +50,20 @@
 use super::{SentMessage, Stage, words};
 use std::str::FromStr;
 use std::time::Duration;
-use synod::command::{TxnLines, parse_line};
-use synod::kv::{Op, Range};
-use synod::machine::{Input, Settings};
-use synod::paxos::NodeId;
-use synod::units::parse_duration;
-use synod::wire::hello::{FEATURE_PROGRESS, FEATURE_READ_CONFIRMATION};
-use synod::wire::{Request, RequestOp};
+use synod_engine::kv::{Op, Range};
+use synod_engine::machine::{Input, Settings};
+use synod_gateway::command::{TxnLines, parse_line};
+use synod_paxos::NodeId;
+use synod_proto::units::parse_duration;
+use synod_proto::wire::hello::{FEATURE_PROGRESS, FEATURE_READ_CONFIRMATION};
+use synod_proto::wire::{Request, RequestOp};
 
 /// Time limit for a node to begin or win an election.
 const ELECTION_MAX: Duration = Duration::from_secs(5);
 
 impl Stage {
     /// Executes one line. Returns its output.
-    pub(crate) fn play(&mut self, line: &str) -> Vec<String> {
+    pub fn play(&mut self, line: &str) -> Vec<String> {
         line.split(';').for_each(|command| self.command(command.trim()));
         self.take_lines()
     }
@@ -367,7 +367,7 @@ impl Stage {
 
     fn show_disk(&mut self, id: NodeId) {
         let node = &self.nodes[&id];
-        let is_shown = |record: &&synod::wire::Record| self.shown.founding || !words::is_of_founding(record);
+        let is_shown = |record: &&synod_proto::wire::Record| self.shown.founding || !words::is_of_founding(record);
         let records: Vec<String> = node
             .disk
             .records()

@@ -5,29 +5,29 @@
 //! the script lets that node wait. A node's records are synced at the end of its turn, unless the script holds its disk
 //! back. Nothing is random, so a script always has the same output.
 //!
-//! * [`commands`]: parses and executes the lines of a script. [`words`]: formats the output. [`snapshots`]: snapshot
-//!   files, and their transfer between nodes. [`members`]: changes of members. [`programs`]: Redis commands.
+//! * `commands`: parses and executes the lines of a script. `words`: formats the output. `snapshots`: snapshot
+//!   files, and their transfer between nodes. `members`: changes of members. `programs`: Redis commands.
 
-pub(crate) mod commands;
+mod commands;
 mod disk;
+pub mod handshake;
 mod members;
 mod programs;
 mod snapshots;
 mod words;
 
-use crate::support::handshake;
 use disk::Disk;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
-use synod::kv::{Answer, Done, Op, SessionRef};
-use synod::machine::{Effect, Input, Machine, Note, RequestId, Settings};
-use synod::node::input::TurnInput;
-use synod::node::snapshots::transfer::{Remote, SnapshotTransfer};
-use synod::paxos::{self, Ballot, Incarnation, LogTime, Message, NodeId, Slot, Start};
-use synod::storage::Files;
-use synod::storage::sim::SimDisk;
-use synod::time::{Boottime, Time};
-use synod::wire::{Outcome, Record, Reply, Request, RequestOp, Served};
+use synod_engine::input::TurnInput;
+use synod_engine::kv::{Answer, Done, Op, SessionRef};
+use synod_engine::machine::{Effect, Input, Machine, Note, RequestId, Settings};
+use synod_engine::snapshots::transfer::{Remote, SnapshotTransfer};
+use synod_engine::storage::Files;
+use synod_engine::storage::sim::SimDisk;
+use synod_paxos::time::{Boottime, Time};
+use synod_paxos::{self, Ballot, Incarnation, LogTime, Message, NodeId, Slot, Start};
+use synod_proto::wire::{Outcome, Record, Reply, Request, RequestOp, Served};
 use words::Line;
 
 /// The only client of a script.
@@ -85,7 +85,7 @@ struct Shown {
 
 /// The state of a script.
 #[derive(Default)]
-pub(crate) struct Stage {
+pub struct Stage {
     nodes: BTreeMap<NodeId, Node>,
     network: Vec<SentMessage>,
     /// Messages that the script holds back. Crashes and cuts do not lose them.

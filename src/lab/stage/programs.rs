@@ -2,9 +2,9 @@
 
 use super::Stage;
 use bytes::Bytes;
-use synod::kv::{Effect, Effects, Op};
-use synod::paxos::NodeId;
-use synod::wire::RequestOp;
+use synod_engine::kv::{Effect, Effects, Op};
+use synod_paxos::NodeId;
+use synod_proto::wire::RequestOp;
 use synod_redis::program::{Body, Outcome, Program, Unit};
 
 impl Stage {

@@ -3,11 +3,11 @@
 use super::Stage;
 use super::commands::node;
 use std::time::Duration;
-use synod::machine::Input;
-use synod::node::input::TurnInput;
-use synod::paxos::{EntryKind, MemberRole, Message, NodeId};
-use synod::wire::members::NewMember;
-use synod::wire::{MembersOp, MembersRequest, RequestOp};
+use synod_engine::input::TurnInput;
+use synod_engine::machine::Input;
+use synod_paxos::{EntryKind, MemberRole, Message, NodeId};
+use synod_proto::wire::members::NewMember;
+use synod_proto::wire::{MembersOp, MembersRequest, RequestOp};
 
 /// Time passes in steps of this length while a script waits for a proposal.
 const STEP: Duration = Duration::from_millis(10);

@@ -1,24 +1,25 @@
 //! The handshake between two machines, by the node's own connection protocol.
 
-use synod::machine::{Input, Machine};
-use synod::node::connections::{Action, Connections, Refusal};
-use synod::paxos::NodeId;
-use synod::time::Time;
-use synod::wire::message::ErrorCode;
-use synod::wire::{Frame, Hello};
+use synod_engine::connections::{Action, Connections, Refusal};
+use synod_engine::machine::{Input, Machine};
+use synod_paxos::NodeId;
+use synod_paxos::time::Time;
+use synod_proto::wire::message::ErrorCode;
+use synod_proto::wire::{Frame, Hello};
 
 /// The effects of a handshake on one side.
 #[derive(Default)]
-pub(crate) struct Side {
-    pub(crate) inputs: Vec<Input>,
+pub struct Side {
+    /// What its machine is told.
+    pub inputs: Vec<Input>,
     /// Why this side refuses the other one.
-    pub(crate) refusal: Option<(ErrorCode, String)>,
+    pub refusal: Option<(ErrorCode, String)>,
     /// The HELLO of this side, and whether an ERROR follows it.
     reply: Option<(Hello, bool)>,
 }
 
 /// Connects two nodes. Returns the side that dialled, and the side that accepted.
-pub(crate) fn connect((from, dialler): (NodeId, &Machine), (to, acceptor): (NodeId, &Machine)) -> (Side, Side) {
+pub fn connect((from, dialler): (NodeId, &Machine), (to, acceptor): (NodeId, &Machine)) -> (Side, Side) {
     const ID: u64 = 1;
     let now = Time::ZERO;
     let [mut near, mut far] = [to, from].map(|peer| Connections::new([peer], usize::MAX, now, 0));
