@@ -1,6 +1,7 @@
 # `make` prints the first list, and `make help-all` everything.
 #
 #   make run-cluster [NODES=3] [PORT=7001] [TLS=1]     build and run a local cluster; Ctrl-C stops it
+#   make playground [PORT=7900]                        learn Paxos in the browser, on a simulated cluster
 #   make build                                         a quick build: target/release/synod and target/release/synodd
 #   make install [PREFIX=/usr/local] [DESTDIR=dir]     optimized programs, man pages, completions, systemd units
 #   make deb                                           the same as a Debian package in target/deb
@@ -97,7 +98,7 @@ BENCHES = $(addprefix bench-,targets plot failover members memory overload scale
 UNIT_TESTS = $(addprefix test-,paxos proto platform client engine redis gateway node lab)
 
 .DEFAULT_GOAL := help
-.PHONY: help help-all c++-compiler build build-lab build-external install install-files run-cluster run-workload bench bench-full bench-micro bench-redis-types \
+.PHONY: help help-all c++-compiler build build-lab build-external install install-files run-cluster playground run-workload bench bench-full bench-micro bench-redis-types \
 	$(BENCHES) torture test test-all $(UNIT_TESTS) test-slow test-upgrade test-members test-hosts test-reconnect test-promtool test-prometheus test-page test-clients \
 	soak soak-memory sim lessons lessons-page model fuzz lint check-package check-macos scripts clean-data clean deb deb-file test-dist
 
@@ -156,6 +157,9 @@ deb-file:
 
 run-cluster: build
 	@$(SYNOD) cluster --nodes $(NODES) --base-port $(PORT) $(if $(TLS),--tls)
+
+playground: build
+	@$(SYNOD) playground $(if $(filter command line,$(origin PORT)),--port $(PORT))
 
 run-workload: build
 	$(SYNOD) run $(WORKLOAD)
@@ -230,6 +234,7 @@ build-external:
 
 test-page: build-external
 	CHROMIUM=$(CHROMIUM) $(TEST) --workspace --test external page::
+	$(TEST) --test all playground:: -- --ignored
 
 test-clients: $(REDIS_CLIENTS)/installed build-external
 	$(TEST) --workspace --test external redis_rs::

@@ -67,7 +67,7 @@ pub use {synod_client as client, synod_paxos as paxos};
 pub use {
     synod_engine::{machine, salvage, storage, version},
     synod_gateway::{access, command, redis, text},
-    synod_lab::{cluster, sim, stage, workload},
+    synod_lab::{cluster, playground, sim, stage, workload},
     synod_node::{certs, console, environment},
     synod_platform::process,
     synod_proto::units,

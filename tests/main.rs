@@ -21,6 +21,7 @@ mod liveness;
 mod lock;
 mod members;
 mod observation;
+mod playground;
 mod procedures;
 mod prometheus;
 mod protocol_md;

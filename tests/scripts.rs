@@ -38,10 +38,12 @@ fn golden_scripts_match_their_recorded_output() {
     );
 }
 
-fn scripts() -> Vec<PathBuf> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts");
-    let mut paths: Vec<PathBuf> = std::fs::read_dir(folder)
-        .expect("the folder of scripts")
+/// The scenarios, and the playground's exercises and solutions.
+pub(crate) fn scripts() -> Vec<PathBuf> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let mut paths: Vec<PathBuf> = ["tests/scripts", "src/lab/playground/scripts"]
+        .iter()
+        .flat_map(|folder| std::fs::read_dir(root.join(folder)).expect("the folder of scripts"))
         .map(|entry| entry.expect("an entry of the folder").path())
         .filter(|path| path.extension().is_some_and(|extension| extension == "script"))
         .collect();
@@ -66,7 +68,8 @@ fn play(path: &Path, script: &str) -> String {
         };
         played += &format!("{line}\n");
         let lines = catch_unwind(AssertUnwindSafe(|| stage.play(commands)))
-            .unwrap_or_else(|_| panic!("{}:{}: {line}", path.display(), index + 1));
+            .unwrap_or_else(|_| Err("a node panicked".into()))
+            .unwrap_or_else(|error| panic!("{}:{}: {line}: {error}", path.display(), index + 1));
         lines.into_iter().for_each(|line| played += &format!("{line}\n"));
     }
     played

@@ -4,7 +4,7 @@
 use super::global::Global;
 use super::{
     backup, bundle, certs, debug, doctor, exit, explain, export, import, inspect, lesson, load, lock, members, pages,
-    ready, restore, salvage, sim, top, trace, user,
+    playground, ready, restore, salvage, sim, top, trace, user,
 };
 use crate::cluster::run::ClusterArgs;
 use crate::command::{DataCommand, Verb};
@@ -35,7 +35,10 @@ fn command_groups() -> [(&'static str, Vec<&'static str>); 5] {
             "Administration",
             [names("members backup restore salvage inspect certs user"), admin].concat(),
         ),
-        ("Testing and learning", names("cluster run bench check sim lesson")),
+        (
+            "Testing and learning",
+            names("cluster run bench check sim lesson playground"),
+        ),
         ("Shell integration", names("shell completions man")),
     ]
 }
@@ -130,6 +133,7 @@ pub(super) enum Command {
     Cluster(ClusterArgs),
     Sim(sim::SimArgs),
     Lesson(lesson::LessonArgs),
+    Playground(playground::PlaygroundArgs),
     Shell(ShellArgs),
     Completions(pages::CompletionsArgs),
     Man(pages::ManArgs),
@@ -153,6 +157,7 @@ impl Command {
         match self {
             Command::Sim(_)
             | Command::Lesson(_)
+            | Command::Playground(_)
             | Command::Completions(_)
             | Command::Man(_)
             | Command::Lock(_)

@@ -17,6 +17,7 @@
 //! * `args`: the definition of the command line, and its parser. `global`: the flags that all subcommands share, with those of `tls`.
 //! * `observe`: what all nodes show at one moment. `quota`: how full they are.
 //! * [`sim`]: simulated clusters under faults. [`lesson`]: what goes wrong if a rule of the protocol is broken.
+//!   [`playground`]: a simulated cluster in the browser.
 //! * [`shell`]: a prompt for all commands. [`pages`]: completion scripts of shells, and manual pages.
 //! * [`user`]: the users file of nodes. `secret`: the secret of this program's user.
 //! * Elsewhere: [`crate::cluster`] and [`crate::workload`] bring their own subcommands.
@@ -45,6 +46,7 @@ pub mod lock;
 pub mod members;
 mod observe;
 pub mod pages;
+pub mod playground;
 mod progress;
 mod quota;
 pub mod ready;
@@ -120,6 +122,7 @@ fn run(cli: &Cli) -> io::Result<u8> {
         Command::Check(args) => Ok(crate::workload::check::run(args, cli.global.output == Output::Json)),
         Command::Sim(args) => sim::run(args),
         Command::Lesson(args) => lesson::run(args),
+        Command::Playground(args) => playground::run(args),
         Command::Shell(args) => shell::run(&cli.global, args),
         Command::Completions(args) => pages::completions(args),
         Command::Man(args) => pages::man(args),

@@ -42,6 +42,11 @@
 //! a cluster while it kills, pauses, partitions and slows the nodes. It covers what the simulator replaces: sockets,
 //! signals and the file system.
 //!
+//! # The stage and the playground
+//!
+//! On the [`stage`], a script decides each delivery, timeout and crash of a small cluster. Tests compare its output with a
+//! recording (*golden scripts*). The [`playground`] lets a learner write such a script by clicking.
+//!
 //! # Reading order
 //!
 //! 1. [`sim`]: `options`, `world`, `faults`, `checks`, then `shrink` and `lessons`.
@@ -59,6 +64,7 @@
 
 pub mod cluster;
 pub mod mermaid;
+pub mod playground;
 pub mod redis;
 pub mod sim;
 pub mod stage;

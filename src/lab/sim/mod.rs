@@ -113,7 +113,7 @@ pub fn attempt(options: &Options, transcript: &Transcript) -> Result<Report, Vio
     })
 }
 
-fn text_of(panicked: &(dyn Any + Send)) -> String {
+pub(crate) fn text_of(panicked: &(dyn Any + Send)) -> String {
     let text = panicked
         .downcast_ref::<String>()
         .map(String::as_str)

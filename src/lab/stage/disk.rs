@@ -23,6 +23,14 @@ impl Disk {
         &self.records
     }
 
+    pub(crate) fn promised(&self) -> Ballot {
+        self.promised
+    }
+
+    pub(crate) fn held(&self) -> &BTreeMap<Slot, (Ballot, Entry)> {
+        &self.held
+    }
+
     pub(crate) fn push(&mut self, record: Record) {
         match &record {
             Record::Promised(ballot) => self.promised = self.promised.max(*ballot),

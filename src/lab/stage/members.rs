@@ -1,7 +1,7 @@
 //! Changes of members in scripts: the operator's requests, and the connections that follow from a configuration.
 
-use super::Stage;
-use super::commands::node;
+use super::arguments::{node, nodes};
+use super::{Stage, StageResult};
 use std::time::Duration;
 use synod_engine::input::TurnInput;
 use synod_engine::machine::Input;
@@ -15,13 +15,13 @@ const STEPS_MAX: usize = 500;
 
 impl Stage {
     /// Sends the request of a `members` command.
-    pub(super) fn members(&mut self, id: NodeId, words: &[&str]) {
+    pub(super) fn members(&mut self, id: NodeId, words: &[&str]) -> StageResult {
         let op = match words {
             [] => MembersOp::List,
             ["cancel"] => MembersOp::Cancel,
-            ["leader", to] => MembersOp::Leader(node(to)),
-            ["prefer", nodes @ ..] => MembersOp::Prefer(nodes.iter().copied().map(node).collect()),
-            _ => change(words),
+            ["leader", to] => MembersOp::Leader(node(to)?),
+            ["prefer", ids @ ..] => MembersOp::Prefer(nodes(ids)?),
+            _ => change(words)?,
         };
         let at = &self.nodes[&id];
         let config = at
@@ -31,6 +31,7 @@ impl Stage {
             .members_view(at.now)
             .config;
         self.send_request(id, RequestOp::Members(Box::new(MembersRequest { config, op })));
+        Ok(())
     }
 
     /// Connects each pair of nodes of which one has the other in its dial list.
@@ -51,7 +52,7 @@ impl Stage {
     }
 
     /// Lets time pass and delivers messages, until `leader` sends ACCEPT for a configuration.
-    pub(super) fn run_until_configuration(&mut self, leader: NodeId) {
+    pub(super) fn run_until_configuration(&mut self, leader: NodeId) -> StageResult {
         for _ in 0..STEPS_MAX {
             self.advance_time(&self.ids(), STEP, false);
             while !self.network.is_empty() {
@@ -60,30 +61,30 @@ impl Stage {
                         if *from == leader && entry.kind == EntryKind::Config)
                 };
                 if self.network.iter().any(|message| is_proposal(&message.input)) {
-                    return;
+                    return Ok(());
                 }
                 let messages = std::mem::take(&mut self.network);
                 self.deliver(messages);
             }
         }
-        panic!("{leader} proposed no configuration");
+        Err(format!("{leader} proposed no configuration"))
     }
 }
 
 /// `add n4 n5 replica n6 remove n1`.
-fn change(words: &[&str]) -> MembersOp {
+fn change(words: &[&str]) -> StageResult<MembersOp> {
     let (mut add, mut remove, mut role) = (Vec::new(), Vec::new(), None);
     for word in words {
         match (*word, role) {
             ("add", _) => role = Some(MemberRole::Voter),
             ("replica", _) => role = Some(MemberRole::Learner),
             ("remove", _) => role = None,
-            (id, None) => remove.push(node(id)),
+            (id, None) => remove.push(node(id)?),
             (id, Some(role)) => {
-                let (node, address) = (node(id), format!("{id}:7001"));
+                let (node, address) = (node(id)?, format!("{id}:7001"));
                 add.push(NewMember { node, address, role });
             }
         }
     }
-    MembersOp::Change { add, remove }
+    Ok(MembersOp::Change { add, remove })
 }

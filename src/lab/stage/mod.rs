@@ -5,39 +5,53 @@
 //! the script lets that node wait. A node's records are synced at the end of its turn, unless the script holds its disk
 //! back. Nothing is random, so a script always has the same output.
 //!
-//! * `commands`: parses and executes the lines of a script. `words`: formats the output. `snapshots`: snapshot
-//!   files, and their transfer between nodes. `members`: changes of members. `programs`: Redis commands.
+//! * `commands` executes the lines of a script, with `arguments`, `network`, `time`, `client`, `members`, `programs` and
+//!   `snapshots`. `words` formats the output.
+//! * For the [playground](crate::playground), `journal` records what happened and `why` explains it. `cards` describes the
+//!   nodes, and `moves` lists what can happen next.
+//!
+//! Not here: the scripts themselves (`tests/scripts`).
 
+mod arguments;
+pub(crate) mod cards;
+mod client;
 mod commands;
 mod disk;
 pub mod handshake;
+pub(crate) mod journal;
 mod members;
+pub(crate) mod moves;
+mod network;
 mod programs;
 mod snapshots;
+mod time;
+mod why;
 mod words;
 
 use disk::Disk;
+use journal::{Journal, Tone};
+use network::SentMessage;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use synod_engine::input::TurnInput;
-use synod_engine::kv::{Answer, Done, Op, SessionRef};
-use synod_engine::machine::{Effect, Input, Machine, Note, RequestId, Settings};
+use synod_engine::kv::SessionRef;
+use synod_engine::machine::{Effect, Input, Machine, Note, Settings};
 use synod_engine::snapshots::transfer::{Remote, SnapshotTransfer};
 use synod_engine::storage::Files;
 use synod_engine::storage::sim::SimDisk;
+use synod_paxos::rules::Rules;
 use synod_paxos::time::{Boottime, Time};
-use synod_paxos::{self, Ballot, Incarnation, LogTime, Message, NodeId, Slot, Start};
-use synod_proto::wire::{Outcome, Record, Reply, Request, RequestOp, Served};
+use synod_paxos::{Ballot, Incarnation, NodeId, Slot, Start};
+use synod_proto::wire::{Record, Request};
 use words::Line;
 
-/// The only client of a script.
-const CLIENT: u64 = 1;
-/// The log time until which the client's writes may run.
-const VALID_UNTIL: LogTime = LogTime(5_000);
 /// The Unix time at which the wall clocks of all nodes start, in milliseconds.
 const START_UNIX_MS: u64 = 1_800_000_000_000;
-/// Most rounds of delivery, after which the test fails because messages never end.
-const ROUNDS_MAX: usize = 200;
+/// Maximum work of one script, in steps of a machine.
+const WORK_MAX: u64 = 100_000;
+
+/// The error says why a command cannot be executed.
+type StageResult<T = ()> = Result<T, String>;
 
 /// A node: its machine while it runs, its disk and its clock.
 struct Node {
@@ -62,16 +76,22 @@ struct Node {
     shown_applied: Slot,
     /// The highest ballot that created an entry up to that slot.
     shown_ballot: Ballot,
+    /// The journal has compared the chosen entries up to here with those of the other nodes.
+    checked_upto: Slot,
 }
 
-/// A message in the network.
-struct SentMessage {
-    from: NodeId,
-    to: NodeId,
-    kind: &'static str,
-    input: TurnInput,
-    /// The receiver has the message but has not processed it. A crash of the sender does not remove it.
-    is_received: bool,
+impl Node {
+    /// If not, the node may well claim more than its disk proves.
+    fn keeps_safety_rules(&self) -> bool {
+        let (pre_vote, backoff) = (true, true);
+        let rules = self.settings.rules;
+        Rules::KEPT
+            == Rules {
+                pre_vote,
+                backoff,
+                ..rules
+            }
+    }
 }
 
 /// Optional parts of the output.
@@ -100,6 +120,8 @@ pub struct Stage {
     /// The client's requests, by request id.
     requests: Vec<Request>,
     numbers: u64,
+    /// The client does not renew the time limit of its writes.
+    keeps_time_limit: bool,
     /// The revision up to which the client's watches have reported all changes.
     watched_upto: u64,
     /// Number of starts of all nodes, which makes each start's token unique.
@@ -111,12 +133,34 @@ pub struct Stage {
     shown: Shown,
     is_quiet: bool,
     lines: Vec<Line>,
+    journal: Option<Journal>,
+    /// Number of messages and notes so far.
+    activity: u64,
+    /// Counts up to [`WORK_MAX`].
+    work: u64,
+    /// The bound that the script has exceeded. From then on, no machine runs.
+    failure: Option<String>,
 }
 
 impl Stage {
     /// Returns the output since the last call.
     fn take_lines(&mut self) -> Vec<String> {
         self.lines.drain(..).map(|line| line.to_string()).collect()
+    }
+
+    fn fail(&mut self, reason: String) {
+        self.failure.get_or_insert(reason);
+    }
+
+    /// Adds to the work of the script. False if it must stop.
+    fn charge(&mut self, steps: u64) -> bool {
+        self.work += steps;
+        if self.work > WORK_MAX {
+            self.fail(format!(
+                "the run is too long: its nodes take more than {WORK_MAX} steps"
+            ));
+        }
+        self.failure.is_none()
     }
 
     fn ids(&self) -> Vec<NodeId> {
@@ -136,7 +180,7 @@ impl Stage {
     }
 
     fn show(&mut self, line: Line) {
-        if !self.is_quiet {
+        if !self.is_quiet && self.charge(1) {
             self.lines.push(line);
         }
     }
@@ -156,17 +200,18 @@ impl Stage {
             syncing: 0,
             shown_applied: Slot::ZERO,
             shown_ballot: Ballot::ZERO,
+            checked_upto: Slot::ZERO,
             settings,
         };
         self.nodes.insert(node.settings.node, node);
     }
 
     /// Starts a node from its disk, without connections.
-    fn start(&mut self, id: NodeId) {
+    fn start(&mut self, id: NodeId) -> StageResult {
+        self.charge(self.nodes[&id].disk.records().len() as u64);
         self.starts += 1;
         let token = self.starts << 32; // far apart, as those that are drawn
         let node = self.node(id);
-        assert!(node.machine.is_none(), "{id} runs already");
         let start = &mut node.settings.start;
         let next = Start {
             counter: start.counter + 1,
@@ -178,20 +223,21 @@ impl Stage {
         node.settings.start = next;
         let mut machine = Machine::new(node.settings.clone());
         machine.set_executor(Box::<synod_redis::Executor>::default());
-        if let Some(state) = self.restored(id) {
+        if let Some(state) = self.restored(id)? {
             machine.restore(state);
         }
         let node = self.node(id);
         for record in node.disk.records() {
-            machine.recover(record.clone()).expect("a script's disk can be applied");
+            machine.recover(record.clone())?;
         }
         let mut effects = Vec::new();
         machine.start(node.now, &mut effects);
         node.shown_applied = machine.state().applied();
         node.shown_ballot = machine.state().timeline().ballot;
-        (node.machine, node.synced) = (Some(machine), 0);
+        (node.machine, node.synced, node.checked_upto) = (Some(machine), 0, Slot::ZERO);
         self.perform(id, effects);
         self.end_turn(id);
+        Ok(())
     }
 
     /// Ends a node's process. Unsynced records and messages on its connections are lost, and its peers notice
@@ -201,6 +247,7 @@ impl Stage {
         (node.machine, node.holds_sync) = (None, false);
         node.transfer = SnapshotTransfer::default();
         node.pending.clear();
+        node.syncing = 0;
         self.network
             .retain(|message| message.to != id && (message.from != id || message.is_received));
         self.next_inputs.retain(|(node, _)| *node != id);
@@ -215,7 +262,6 @@ impl Stage {
     /// Deletes the data directory. The next start creates a new one.
     fn erase(&mut self, id: NodeId) {
         let node = self.node(id);
-        assert!(node.machine.is_none(), "{id} runs");
         (node.disk, node.files) = (Disk::default(), SimDisk::new(1));
         node.settings.past_starts.clear();
         node.settings.start = Start::default();
@@ -233,10 +279,11 @@ impl Stage {
     }
 
     /// Replaces the data directory by the copy.
-    fn restore(&mut self, id: NodeId) {
-        let (settings, records) = self.saved[&id].clone();
+    fn restore(&mut self, id: NodeId) -> StageResult {
+        let (settings, records) = self.saved.get(&id).ok_or(format!("{id} was not saved"))?.clone();
         self.add(settings);
         records.into_iter().for_each(|record| self.node(id).disk.push(record));
+        Ok(())
     }
 
     /// Both nodes dial each other.
@@ -278,7 +325,7 @@ impl Stage {
     }
 
     /// One turn of a node: decide, speak, sync, answer.
-    fn turn(&mut self, id: NodeId, inputs: Vec<impl Into<TurnInput>>) {
+    fn turn(&mut self, id: NodeId, inputs: Vec<Input>) {
         if !self.is_up(id) {
             return;
         }
@@ -334,13 +381,15 @@ impl Stage {
         let node = self.node(id);
         let unit = std::mem::take(&mut node.syncing);
         node.synced += unit as u64;
-        node.pending.drain(..unit).for_each(|record| node.disk.push(record));
         let up_to = node.synced;
+        let records: Vec<Record> = node.pending.drain(..unit).collect();
+        self.journal_synced(id, &records);
+        records.into_iter().for_each(|record| self.node(id).disk.push(record));
         self.step(id, Input::Synced { up_to });
     }
 
     fn step(&mut self, id: NodeId, input: impl Into<TurnInput>) {
-        if !self.is_up(id) {
+        if !self.is_up(id) || !self.charge(1) {
             return;
         }
         let input = match input.into() {
@@ -372,28 +421,43 @@ impl Stage {
         machine.step(now, input, &mut effects);
         machine.apply(now, &mut effects);
         self.barriers.extend(effects.iter().filter_map(|effect| match effect {
-            Effect::Note(Note::Paxos(paxos::Note::Leads { first_open, .. })) => Some(*first_open),
+            Effect::Note(Note::Paxos(synod_paxos::Note::Leads { first_open, .. })) => Some(*first_open),
             _ => None,
         }));
         self.show_applied(id);
+        self.journal_chosen(id);
         self.perform(id, effects);
     }
 
     fn perform(&mut self, id: NodeId, effects: Vec<Effect>) {
         let first_line = self.lines.len();
+        self.journal_notes(id, &effects);
         for effect in effects {
             match effect {
                 Effect::Append(record) => {
                     self.show_record(id, &record);
+                    self.journal_written(id);
                     self.node(id).pending.push(record);
                 }
                 Effect::Send { to, message } => self.send_message(id, to, message, first_line),
                 Effect::SendRoster { to, founded, roster } => {
                     let from = id;
-                    self.send(id, to, "ROSTER", Input::Roster { from, founded, roster }, first_line);
+                    self.send(
+                        id,
+                        to,
+                        "ROSTER",
+                        Input::Roster { from, founded, roster }.into(),
+                        first_line,
+                    );
                 }
                 Effect::SendProgress { to, progress } => {
-                    self.send(id, to, "PROGRESS", Input::Progress { from: id, progress }, first_line);
+                    self.send(
+                        id,
+                        to,
+                        "PROGRESS",
+                        Input::Progress { from: id, progress }.into(),
+                        first_line,
+                    );
                 }
                 Effect::Forward {
                     to,
@@ -402,29 +466,17 @@ impl Stage {
                     heartbeat,
                     ..
                 } => {
-                    let from = id;
-                    self.send(
-                        id,
-                        to,
-                        "FORWARD",
-                        Input::Forward {
-                            from,
-                            relay,
-                            request,
-                            heartbeat,
-                        },
-                        first_line,
-                    );
+                    let input = Input::Forward {
+                        from: id,
+                        relay,
+                        request,
+                        heartbeat,
+                    };
+                    self.send(id, to, "FORWARD", input.into(), first_line);
                 }
                 Effect::ForwardReply { to, relay, reply } => {
-                    let from = id;
-                    self.send(
-                        id,
-                        to,
-                        "FORWARD_REPLY",
-                        Input::ForwardReply { from, relay, reply },
-                        first_line,
-                    );
+                    let input = Input::ForwardReply { from: id, relay, reply };
+                    self.send(id, to, "FORWARD_REPLY", input.into(), first_line);
                 }
                 Effect::Reply { id: request, reply } | Effect::WatchReply { id: request, reply, .. } => {
                     self.on_reply(id, request, &reply)
@@ -443,8 +495,14 @@ impl Stage {
                     self.next_inputs.push_back((id, Input::Reread { records, more: false }));
                 }
                 Effect::Refuse { peer, .. } => self.close_links(id, peer),
-                Effect::Note(note) => self.say(format!("{id} {}", words::of_note(note))),
-                Effect::Halt { reason } => self.say(format!("{id} halts: {reason}")),
+                Effect::Note(note) => {
+                    self.activity += 1;
+                    self.say(format!("{id} {}", words::of_note(note)));
+                }
+                Effect::Halt { reason } => {
+                    self.journal_event(id, &format!("halts: {reason}"), Tone::Bad);
+                    self.say(format!("{id} halts: {reason}"));
+                }
                 Effect::Finished => {
                     self.say(format!("{id} has finished: its process may end"));
                 }
@@ -462,141 +520,5 @@ impl Stage {
         if self.links.remove(&(peer, id)) {
             self.turn(peer, vec![Input::LinkDown { peer: id }]);
         }
-    }
-
-    fn send_message(&mut self, from: NodeId, to: NodeId, message: Message, first_line: usize) {
-        self.nodes[&from].disk.assert_proves(from, &message);
-        self.send(from, to, message.name(), Input::Paxos { from, message }, first_line);
-    }
-
-    /// Puts a message into the network, and shows it; equal ones of one step in one line.
-    fn send(&mut self, from: NodeId, to: NodeId, kind: &'static str, input: impl Into<TurnInput>, first_line: usize) {
-        let input = input.into();
-        if !self.links.contains(&(from, to)) {
-            return; // no link is up: the loop of a node drops it, too
-        }
-        let is_lost = self.cut.contains(&(from, to));
-        if self.is_shown(kind) {
-            self.show_sent(from, to, self.of_input(kind, &input), is_lost, first_line);
-        }
-        if !is_lost {
-            let is_received = false;
-            self.network.push(SentMessage {
-                from,
-                to,
-                kind,
-                input,
-                is_received,
-            });
-        }
-    }
-
-    fn on_reply(&mut self, id: NodeId, request: RequestId, reply: &Reply) {
-        let asked = &self.requests[request.request as usize];
-        let line = format!("{id} answers {}: {}", words::of_request(asked), words::of_reply(reply));
-        if let Outcome::Done(Served::Done(Done {
-            answer: Answer::Opened { opened },
-            ..
-        })) = &reply.outcome
-        {
-            self.session.opened = *opened;
-        }
-        if let Outcome::Done(Served::Changes(list)) = &reply.outcome {
-            self.watched_upto = self.watched_upto.max(list.revision);
-        }
-        self.say(line);
-    }
-
-    /// Delivers messages. Each receiver gets all of its messages in one turn.
-    fn deliver(&mut self, messages: Vec<SentMessage>) {
-        let mut inboxes: BTreeMap<NodeId, Vec<TurnInput>> = BTreeMap::new();
-        for message in messages {
-            inboxes.entry(message.to).or_default().push(message.input);
-        }
-        for (id, inputs) in inboxes {
-            self.turn(id, inputs);
-        }
-    }
-
-    /// Delivers all messages until the network is empty.
-    fn settle(&mut self) {
-        for _ in 0..ROUNDS_MAX {
-            if self.network.is_empty() {
-                return;
-            }
-            let messages = std::mem::take(&mut self.network);
-            self.deliver(messages);
-        }
-        panic!("still not quiet after {ROUNDS_MAX} rounds");
-    }
-
-    /// Lets time pass at the nodes `who`, from deadline to deadline. `delivers`: messages arrive immediately meanwhile.
-    fn advance_time(&mut self, who: &[NodeId], span: Duration, delivers: bool) {
-        let begun: BTreeMap<NodeId, Time> = who.iter().map(|id| (*id, self.nodes[id].now)).collect();
-        let due_in = |stage: &Stage, id: &NodeId| {
-            let node = &stage.nodes[id];
-            let deadlines = [node.machine.as_ref()?.deadline(), node.transfer.deadline()];
-            let due = deadlines.into_iter().flatten().min()?;
-            Some((due.since(begun[id]), *id))
-        };
-        loop {
-            if delivers {
-                self.settle();
-            }
-            let next = who.iter().filter_map(|id| due_in(self, id)).min();
-            let Some((elapsed, id)) = next.filter(|(elapsed, _)| *elapsed <= span) else {
-                break;
-            };
-            for (id, begun) in &begun {
-                let node = self.node(*id);
-                node.now = node.now.max(*begun + elapsed);
-            }
-            self.turn(id, vec![Input::Deadline]);
-        }
-        for (id, begun) in &begun {
-            self.node(*id).now = *begun + span;
-        }
-    }
-
-    /// The version of the protocol in force at a node that runs.
-    fn version(&self, id: NodeId) -> u16 {
-        let machine = self.nodes[&id].machine.as_ref();
-        machine.map_or(1, |machine| machine.state().version())
-    }
-
-    /// Sends a request of the client to a node. In a cluster of version 2, a write needs no session.
-    fn send_request(&mut self, node: NodeId, op: RequestOp) {
-        let is_numbered = matches!(&op, RequestOp::Write(op) if !matches!(op, Op::Open | Op::Close));
-        self.numbers += u64::from(is_numbered);
-        let mut session = self.session;
-        let op = match op {
-            RequestOp::Write(op) if op != Op::Open && self.version(node) > 1 => RequestOp::WriteOnce {
-                valid_until: VALID_UNTIL,
-                op,
-            },
-            op => op,
-        };
-        if matches!(op, RequestOp::Write(Op::Open) | RequestOp::WriteOnce { .. }) {
-            session.opened = Slot::ZERO;
-        }
-        self.deliver_request(
-            node,
-            Request {
-                deadline_ms: 5_000,
-                session,
-                number: if is_numbered { self.numbers } else { 0 },
-                low: u64::from(is_numbered),
-                op,
-            },
-        );
-    }
-
-    fn deliver_request(&mut self, node: NodeId, request: Request) {
-        let id = RequestId {
-            connection: CLIENT,
-            request: self.requests.len() as u64,
-        };
-        self.requests.push(request.clone());
-        self.turn(node, vec![Input::Client { id, request }]);
     }
 }

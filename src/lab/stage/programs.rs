@@ -1,15 +1,20 @@
 //! Redis commands in scripts: the client sends them as programs, as a node's Redis port would.
 
-use super::Stage;
+use super::arguments::number;
+use super::{Stage, StageResult};
 use bytes::Bytes;
 use synod_engine::kv::{Effect, Effects, Op};
 use synod_paxos::NodeId;
 use synod_proto::wire::RequestOp;
 use synod_redis::program::{Body, Outcome, Program, Unit};
 
+/// The work that a program counts as. It may run Lua scripts, or write large values.
+const PROGRAM_STEPS: u64 = 5_000;
+
 impl Stage {
     /// Sends one program. Commas separate its commands. `WATCH key revision` makes the others one transaction.
-    pub(super) fn send_program(&mut self, node: NodeId, words: &[&str]) {
+    pub(super) fn send_program(&mut self, node: NodeId, words: &[&str]) -> StageResult {
+        self.charge(PROGRAM_STEPS);
         let text = words.join(" ");
         let words_of = |command: &str| {
             command
@@ -20,7 +25,7 @@ impl Stage {
         let commands = text.split(',').map(words_of);
         let bodies = match words {
             ["WATCH", key, revision, ..] => {
-                let revision = revision.trim_end_matches(',').parse().expect("a revision");
+                let revision = number(revision.trim_end_matches(','), 0..=1 << 62)?;
                 let (watched, commands) = (vec![(key.to_string().into(), revision)], commands.skip(1).collect());
                 vec![Body::Transaction { watched, commands }]
             }
@@ -32,6 +37,7 @@ impl Stage {
             ..Program::default()
         };
         self.send_request(node, RequestOp::Write(Op::Program(program.encode())));
+        Ok(())
     }
 }
 

@@ -1,7 +1,7 @@
 //! Snapshots in scripts: one command writes a whole snapshot and truncates the log. The node's own [`SnapshotTransfer`]
 //! fetches them piece by piece, as the script delivers the messages.
 
-use super::Stage;
+use super::{Stage, StageResult};
 use synod_engine::input::TurnInput;
 use synod_engine::kv::State;
 use synod_engine::snapshots::transfer::{Remote, SnapshotTransfer, TransferContext};
@@ -12,11 +12,15 @@ use synod_engine::storage::{Files, OpenError};
 use synod_paxos::{NodeId, Slot};
 use synod_proto::wire::Transfer;
 
+/// The work that a snapshot counts as.
+const SNAPSHOT_STEPS: u64 = 5_000;
+
 type SimFile = <SimDisk as Files>::File;
 
 impl Stage {
     /// Takes a snapshot, and removes the entries that it replaces from the log.
-    pub(super) fn take_snapshot(&mut self, id: NodeId) {
+    pub(super) fn take_snapshot(&mut self, id: NodeId) -> StageResult {
+        self.charge(SNAPSHOT_STEPS);
         let node = self.node(id);
         let machine = node.machine.as_mut().expect("a node that runs");
         let mut effects = Vec::new();
@@ -37,8 +41,9 @@ impl Stage {
         }
         writer.finish().expect("the stage's disk works");
         snapshot::publish(&node.files, summary.slot).expect("the stage's disk works");
-        let wrote = machine.write_checkpoint(1, summary.slot, &mut effects);
-        assert!(wrote, "{id}: its acceptor is up");
+        if !machine.write_checkpoint(1, summary.slot, &mut effects) {
+            return Err(format!("the acceptor of {id} is down"));
+        }
         self.say(format!(
             "{id} takes a snapshot, slot={}, and truncates its log",
             summary.slot
@@ -46,21 +51,25 @@ impl Stage {
         self.perform(id, effects);
         self.end_turn(id);
         self.node(id).disk.truncate(summary.slot);
+        Ok(())
     }
 
     /// Flips a bit in the middle of a node's newest snapshot.
-    pub(super) fn damage_snapshot(&mut self, id: NodeId) {
+    pub(super) fn damage_snapshot(&mut self, id: NodeId) -> StageResult {
         let (files, newest) = (&self.nodes[&id].files, newest(&self.nodes[&id].files));
-        let name = snapshot_name(newest.expect("there is a snapshot"));
+        let name = snapshot_name(newest.ok_or(format!("{id} has no snapshot"))?);
         let length = files.contents(&name).map_or(0, |bytes| bytes.len() as u64);
         assert!(files.flip_bit(&name, length / 2, 0));
+        Ok(())
     }
 
     /// The state that a start loads from the newest snapshot.
-    pub(super) fn restored(&self, id: NodeId) -> Option<State> {
+    pub(super) fn restored(&self, id: NodeId) -> StageResult<Option<State>> {
         let files = &self.nodes[&id].files;
-        let slot = newest(files)?;
-        Some(load(files, &snapshot_name(slot)).expect("a script damages only what it does not start from"))
+        let state = newest(files).map(|slot| load(files, &snapshot_name(slot)));
+        state
+            .transpose()
+            .map_err(|_| format!("the snapshot of {id} is damaged"))
     }
 
     /// The newest snapshot, if there is one.
@@ -152,7 +161,7 @@ impl Stage {
             return;
         }
         self.with_transfer(id, |transfer, context| transfer.tick(context));
-        while self.node(id).transfer.is_busy() {
+        while self.node(id).transfer.is_busy() && self.charge(1) {
             let kept = self.kept(id);
             let loaded = self.with_transfer(id, |transfer, context| {
                 transfer.serve(&kept, context).expect("the stage's disk works");

@@ -258,6 +258,20 @@ impl Stage {
     }
 }
 
+/// An entry as a learner reads it: `x=1`, `no-op`.
+pub(super) fn value_of(entry: &Entry) -> String {
+    match decoded(entry).1 {
+        EntryContent::Version(_) => "setup".into(),
+        EntryContent::Config(next) => format!("members {}", next.number),
+        EntryContent::Commands { commands, .. } if commands.is_empty() => "no-op".into(),
+        EntryContent::Commands { commands, .. } => {
+            let commands = commands.iter().map(|command| of_op(&command.op));
+            let short = commands.map(|text| text.strip_prefix("put ").unwrap_or(&text).to_owned());
+            Vec::from_iter(short).join(", ")
+        }
+    }
+}
+
 fn of_op(op: &Op) -> String {
     let text = |bytes: &[u8]| match bytes.len() {
         0..=VALUE_SHOWN_MAX => String::from_utf8_lossy(bytes).into_owned(),

@@ -123,6 +123,14 @@ impl Replica {
         }
     }
 
+    /// The ballot of this node's phase 1, and how many nodes have promised it. `None` outside of phase 1.
+    pub fn promise_count(&self) -> Option<(Ballot, usize)> {
+        match &self.proposer {
+            Proposer::Candidate { phase1, .. } => Some((phase1.ballot, phase1.promised_by().len())),
+            _ => None,
+        }
+    }
+
     /// Begins or ends a duel. From then on this node waits like any other: its lost elections do not count.
     pub fn set_duel(&mut self, now: Time, is_on: bool, out: &mut Outbox) {
         if is_on != self.duel_at.is_some() {

@@ -2,6 +2,7 @@
 
 mod browser;
 mod foreign_sites;
+mod playground;
 
 use crate::support::{TLS, TestCluster, start_cluster};
 use browser::Browser;

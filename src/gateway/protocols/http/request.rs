@@ -17,6 +17,8 @@
 //! Not here: sockets with their limits and deadlines (`server`), the content of `/metrics`
 //! ([`prometheus`](crate::monitor::metrics::prometheus)) and of the page.
 
+pub mod standalone;
+
 use crate::access::Right;
 use crate::config::split_port;
 use crate::limits::TRACE_EVENTS_DEFAULT;

@@ -1,0 +1,54 @@
+//! `synod playground`: serves the web UI over a simulated cluster, until Ctrl-C.
+
+use super::exit;
+use crate::console::{print, print_error};
+use crate::playground::server::Server;
+use crate::sim::lessons::LESSONS;
+use clap::Args;
+use clap::builder::PossibleValuesParser;
+use std::{io, panic};
+
+/// Learn Paxos in the browser: deliver, drop or delay each message of a simulated cluster
+///
+/// The playground has guided exercises and challenges, and opens the lessons. It needs no running nodes, writes no files,
+/// and listens only on 127.0.0.1.
+#[derive(Args, Clone, Debug)]
+pub struct PlaygroundArgs {
+    /// Port to listen on; 0 picks a free one
+    #[arg(long, default_value_t = 7900)]
+    pub port: u16,
+    /// Print the address of this lesson (see `synod lesson`)
+    #[arg(long, value_name = "NAME", value_parser = PossibleValuesParser::new(LESSONS.iter().map(|lesson| lesson.name)), hide_possible_values = true)]
+    pub lesson: Option<String>,
+}
+
+/// Runs the command. It returns only if it cannot start.
+///
+/// # Errors
+/// Standard output cannot be written.
+pub fn run(args: &PlaygroundArgs) -> io::Result<u8> {
+    let server = match Server::bind(args.port) {
+        Ok(server) => server,
+        Err(error) => {
+            print_error(&format!(
+                "cannot listen on 127.0.0.1:{}: {error}; choose another port with --port",
+                args.port
+            ));
+            return Ok(exit::USAGE);
+        }
+    };
+    // With a rule switched off, a node may fail an assertion. The page reports it.
+    panic::set_hook(Box::new(|_| {}));
+    let place = args
+        .lesson
+        .as_ref()
+        .map_or(String::new(), |name| format!("#lesson/{name}"));
+    print(
+        format!(
+            "Open http://{}/{place} in a browser. Ctrl-C stops the playground.\n",
+            server.address()?
+        )
+        .as_bytes(),
+    )?;
+    server.serve()
+}

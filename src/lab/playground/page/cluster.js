@@ -1,0 +1,113 @@
+// The cluster at the current step: cards, the diagram, and the messages in flight, each with its moves. The button of the
+// planned move is highlighted.
+
+const NETWORK_MOVES = [["Deliver all", "settle"], ["Wait 10 ms", "wait 10ms"]];
+const TITLES = {
+  Timeout: "Let time pass at this node until its next timer fires",
+  Write: "The client sends its write to this node",
+  Read: "The client reads its key at this node",
+  Crash: "The node loses its memory, its unsynced records and its connections",
+  "Fail acceptor": "The node stops promising and voting, but still proposes and learns",
+  "Restart acceptor": "The acceptor reads its promise and votes from the disk",
+  "Slow disk": "From now on, the node's syncs wait until you finish them",
+  "Cut off": "All messages from and to this node are lost",
+  Duplicate: "Put a copy into the network",
+  Delay: "Step, Play and Deliver all skip this message until you release it",
+  "Deliver all": "Deliver the messages in flight and their answers, until none is left",
+  "Wait 10 ms": "Let 10 ms pass at all nodes, without delivering anything",
+};
+
+let words = {};
+
+/** The reasons why a message is safe assume rules that a challenge or a lesson switches off. */
+function wordsFor({ lesson, setup }) {
+  if (!lesson && !/ (?!pre_vote|backoff)\S+=off/.test(setup)) return words;
+  return Object.fromEntries(Object.entries(words).map(([kind, row]) => [kind, { ...row, safe: `This holds only with all rules kept. ${row.safe}` }]));
+}
+
+/** A write or read takes its key from the input field. */
+function completed(command) {
+  const text = byId("write").value.trim();
+  if (/^put n\d$/.test(command)) return /^[^\s=;"'\\]+=[^\s;"'\\]+$/.test(text) ? `${command} ${text}` : null;
+  if (/^get n\d$/.test(command)) return /^[^\s=;"'\\]+(=|$)/.test(text) ? `${command} ${text.split("=")[0]}` : null;
+  return command;
+}
+
+function actionOf([name, command]) {
+  const run = async () => {
+    const whole = completed(command);
+    if (whole === null) {
+      course.onChange("Type a key and a value such as x=1, without spaces, quotes, backslashes or semicolons.");
+      return byId("write").focus();
+    }
+    // The next write gets another value, so that the two can be told apart.
+    const next = byId("write").value.replace(/(?<==\D*)\d{1,9}$/, (number) => Number(number) + 1);
+    if ((await take(whole)) && whole.startsWith("put") && !plannedWrite()) byId("write").value = next;
+  };
+  return { name, title: TITLES[name], run: byHand(run), isPrimary: completed(command) === plannedCommand() };
+}
+
+const plannedWrite = () => /^put n\d (\S+)$/.exec(plannedCommand() ?? "")?.[1];
+
+function showCluster() {
+  const { run, at, scenario } = course;
+  if (plannedWrite()) byId("write").value = plannedWrite();
+  const cards = scenario.lesson ? lessonCards() : run.cards.map((card) => ({
+    ...card, tone: card.role === "down" ? "down" : card.problem ? "warning" : card.role, actions: card.moves.map(actionOf),
+    rows: card.rows.map((row) => (row.text.startsWith("setup") ? { ...row, tone: `${row.tone} setup` } : row)),
+  }));
+  showCards(cards);
+  // On a phone, the cards scroll sideways.
+  const planned = byId("nodes").querySelector("li:has(.primary)");
+  if (planned) byId("nodes").scrollLeft += planned.getBoundingClientRect().left - byId("nodes").getBoundingClientRect().left;
+  const messages = run.messages.map((message) => {
+    const waiting = run.waiting.find((other) => other.id === message.id);
+    const why = waiting?.is_delayed ? "It is delayed until you release it." : message.why;
+    return { ...message, why, actions: waiting?.moves.map(actionOf) };
+  });
+  const leaders = cards.filter((card) => card.role === "leader");
+  showDiagram({
+    nodes: cards.map((card) => card.id), leader: leaders.length === 1 ? leaders[0].id : null, isStepped: true, untilUs: at,
+    words: wordsFor(scenario), messages, syncs: run.syncs, notes: run.notes,
+  });
+  showWaiting();
+}
+
+/** A transcript has events but no state, so the card shows the last event. */
+const lessonCards = () =>
+  course.scenario.whole.nodes.map((id) => ({ id, children: [course.run.notes.findLast((note) => note.node === id)?.text ?? ""] }));
+
+const isDueNext = (waiting) => waiting.moves.some(([, command]) => command === nextCommand());
+
+/** The list preselects the message of the planned move, or else the one that is selected in the diagram. */
+function showWaiting() {
+  const { waiting, messages } = course.run;
+  const list = byId("waiting");
+  const name = ({ id, is_delayed: isDelayed }) => {
+    const { from, to, kind, ballot, slot, value } = messages[id];
+    const parts = [`${from}→${to}`, kind, !kind.startsWith("PREVOTE") && ballot, kind.startsWith("ACCEPT") && `slot ${slot}`, value];
+    return [...parts, isDelayed && "(delayed)"].filter(Boolean).join(" ");
+  };
+  const selected = waiting.find((other) => other.id === chosenRecord()?.id);
+  const first = (plannedCommand() && waiting.find(isDueNext)) || selected || waiting[0];
+  list.replaceChildren(...waiting.map((other) => make("option", { value: other.id, selected: other === first }, name(other))));
+  list.disabled = waiting.length === 0;
+  say(byId("waiting-count"), `${waiting.length} in flight`);
+  showMessageMoves();
+  const isStuck = waiting.every((other) => other.is_delayed);
+  showActions(byId("network-moves"), NETWORK_MOVES.map((move) => ({ ...actionOf(move), disabled: move[1] === "settle" && isStuck })));
+}
+
+function showMessageMoves() {
+  const waiting = course.run.waiting.find((other) => String(other.id) === byId("waiting").value);
+  const idle = ["Deliver", "Drop", "Duplicate", "Delay"].map((name) => ({ name, disabled: true }));
+  showActions(byId("message-moves"), waiting?.moves.map(actionOf) ?? idle);
+}
+
+byId("waiting").addEventListener("change", (event) => showRecord({ id: Number(event.target.value) }));
+
+byId("diagram").addEventListener("choose", ({ detail: record }) => {
+  if (!course.run?.waiting.some((waiting) => waiting.id === record?.id)) return;
+  byId("waiting").value = record.id;
+  showMessageMoves();
+});

@@ -1,0 +1,167 @@
+//! The playground's HTTP server. It listens only on loopback, keeps the browser rules of a node's HTTP port, and writes no
+//! file.
+//!
+//! | request | response |
+//! |---|---|
+//! | `GET /` | the page |
+//! | `GET /catalog.json` | exercises, challenges and lessons |
+//! | `POST /run` with a script | the scene after its last command, and the script with its output |
+//! | `POST /load` with a script | its commands and comments, if it plays to its end |
+//! | `POST /lesson` with a name | the lesson's smallest failing run |
+//!
+//! Whatever takes work is a POST, which a page from another site cannot send (`page-sends-its-header`).
+
+use super::page::PAGE;
+use super::script::{self, Run, Script};
+use super::{catalog, lesson};
+use crate::sim::lessons::Lesson;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::io::{self, Read, Write};
+use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread;
+use std::time::{Duration, Instant};
+use synod_gateway::http::standalone::{self, PageRequest};
+use synod_gateway::http::{Hosts, Response};
+
+/// Maximum number of connections, each of which has a thread.
+const CONNECTIONS_MAX: usize = 32;
+/// Time limit for receiving a request, and for sending its response.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
+/// The simulator runs on these threads, and needs as much stack as on the main thread.
+const STACK_BYTES: usize = 8 << 20;
+
+/// A playground that listens.
+pub struct Server {
+    listener: TcpListener,
+    site: Arc<Site>,
+}
+
+#[derive(Default)]
+struct Site {
+    /// The runs of the lessons that were opened.
+    lessons: Mutex<BTreeMap<&'static str, String>>,
+    /// Held during the search for a lesson's run, so that only one core is busy with that.
+    search: Mutex<()>,
+}
+
+impl Server {
+    /// Listens on this port of 127.0.0.1; 0: on any free one.
+    ///
+    /// # Errors
+    /// The port is in use, or not permitted.
+    pub fn bind(port: u16) -> io::Result<Server> {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
+        let site = Arc::default();
+        Ok(Server { listener, site })
+    }
+
+    /// The address that it listens on.
+    ///
+    /// # Errors
+    /// The system does not tell.
+    pub fn address(&self) -> io::Result<SocketAddr> {
+        self.listener.local_addr()
+    }
+
+    /// Serves until the process ends. A connection that fails concerns only its client.
+    pub fn serve(self) -> ! {
+        loop {
+            let Ok((mut stream, _)) = self.listener.accept() else {
+                thread::sleep(Duration::from_millis(50)); // probably out of file descriptors
+                continue;
+            };
+            if Arc::strong_count(&self.site) > CONNECTIONS_MAX {
+                let busy = Response::unavailable("the playground has too many connections; try again");
+                let _ = stream.write_all(busy.encode(false).as_bytes());
+                continue;
+            }
+            let site = Arc::clone(&self.site);
+            let _ = thread::Builder::new()
+                .stack_size(STACK_BYTES)
+                .spawn(move || site.converse(stream));
+        }
+    }
+}
+
+impl Site {
+    fn converse(&self, mut stream: TcpStream) -> io::Result<()> {
+        let (mut input, mut buffer, deadline) = (Vec::new(), vec![0; 64 * 1024], Deadline::start());
+        let response = loop {
+            stream.set_read_timeout(deadline.left()?)?;
+            let count = stream.read(&mut buffer)?;
+            input.extend_from_slice(&buffer[..count]);
+            match standalone::parse(&input, count == 0, &Hosts::new([]), script::BYTES_MAX) {
+                Some(Ok(request)) => break self.respond(&request).encode(request.method == "HEAD"),
+                Some(Err(refusal)) => break refusal,
+                None if count == 0 => return Ok(()),
+                None => {}
+            }
+        };
+        let (mut rest, deadline) = (response.as_bytes(), Deadline::start());
+        while !rest.is_empty() {
+            stream.set_write_timeout(deadline.left()?)?;
+            rest = &rest[stream.write(rest)?..];
+        }
+        // Closing with unread input would reset the connection, and the client might miss a refusal.
+        stream.shutdown(Shutdown::Write)?;
+        loop {
+            stream.set_read_timeout(deadline.left()?)?;
+            if stream.read(&mut buffer)? == 0 {
+                return Ok(());
+            }
+        }
+    }
+
+    fn respond(&self, request: &PageRequest<'_>) -> Response {
+        match (request.method, request.path) {
+            ("GET" | "HEAD", "/") => Response::html(&PAGE.html, PAGE.security_policy.clone()),
+            ("GET" | "HEAD", "/catalog.json") => Response::json(catalog::to_json().to_string()),
+            ("POST", "/run") => play(request.body, |_, run| run.scene()),
+            ("POST", "/load") => play(request.body, |script, _| script.outline()),
+            ("POST", "/lesson") => self.lesson(&String::from_utf8_lossy(request.body)),
+            _ => standalone::not_found(),
+        }
+    }
+
+    fn lesson(&self, name: &str) -> Response {
+        let Some(lesson) = Lesson::named(name.trim()) else {
+            return Response::bad_request("there is no such lesson; `synod lesson` lists them");
+        };
+        let lessons = || self.lessons.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = || lessons().get(lesson.name).cloned();
+        let search = || {
+            let _turn = self.search.lock().unwrap_or_else(PoisonError::into_inner);
+            let run = known().or_else(|| Some(lesson::scene(lesson, &lesson.run(&mut |_| {})?).to_string()))?;
+            lessons().insert(lesson.name, run.clone());
+            Some(run)
+        };
+        match known().or_else(search) {
+            Some(run) => Response::json(run),
+            None => Response::unavailable("the simulator found no run that shows this lesson"),
+        }
+    }
+}
+
+fn play(body: &[u8], answer: fn(&Script, &Run) -> Value) -> Response {
+    match Script::parse(body).and_then(|script| Ok(answer(&script, &script.play()?))) {
+        Ok(answer) => Response::json(answer.to_string()),
+        Err(error) => Response::bad_request(&error.to_string()),
+    }
+}
+
+/// The end of a [`TRANSFER_TIMEOUT`].
+struct Deadline(Instant);
+
+#[expect(clippy::disallowed_methods, reason = "sockets have real deadlines")]
+impl Deadline {
+    fn start() -> Deadline {
+        Deadline(Instant::now() + TRANSFER_TIMEOUT)
+    }
+
+    fn left(&self) -> io::Result<Option<Duration>> {
+        let left = self.0.checked_duration_since(Instant::now());
+        left.map(Some).ok_or(io::ErrorKind::TimedOut.into())
+    }
+}

@@ -1,0 +1,108 @@
+//! The arguments of commands: nodes, numbers, durations and options. A script may come from a user's file, so each has a
+//! bound.
+
+use super::{Stage, StageResult};
+use std::ops::RangeInclusive;
+use std::time::Duration;
+use synod_engine::machine::Settings;
+use synod_paxos::NodeId;
+use synod_proto::units::parse_duration;
+use synod_proto::wire::hello::{FEATURE_PROGRESS, FEATURE_READ_CONFIRMATION};
+
+/// Maximum id of a node.
+const NODES_MAX: u64 = 9;
+const DURATION_MAX: Duration = Duration::from_secs(24 * 3_600);
+
+impl Stage {
+    /// A node of this script.
+    pub(super) fn known(&self, word: &str) -> StageResult<NodeId> {
+        let id = node(word)?;
+        self.nodes.get(&id).map(|_| id).ok_or(format!("there is no {id}"))
+    }
+
+    pub(super) fn running(&self, word: &str) -> StageResult<NodeId> {
+        let id = self.known(word)?;
+        self.is_up(id).then_some(id).ok_or(format!("{id} is down"))
+    }
+
+    pub(super) fn stopped(&self, word: &str) -> StageResult<NodeId> {
+        let id = self.known(word)?;
+        (!self.is_up(id)).then_some(id).ok_or(format!("{id} is running"))
+    }
+}
+
+pub(super) fn node(word: &str) -> StageResult<NodeId> {
+    let id = word.strip_prefix('n').and_then(|id| node_count(id).ok());
+    id.map(NodeId)
+        .ok_or(format!("{word:?} is not a node from n1 to n{NODES_MAX}"))
+}
+
+pub(super) fn nodes(words: &[&str]) -> StageResult<Vec<NodeId>> {
+    words.iter().map(|word| node(word)).collect()
+}
+
+/// The nodes 1 to `count`.
+pub(super) fn first_nodes(count: &str) -> StageResult<Vec<NodeId>> {
+    Ok((1..=node_count(count)?).map(NodeId).collect())
+}
+
+fn node_count(word: &str) -> StageResult<u16> {
+    Ok(number(word, 1..=NODES_MAX)? as u16)
+}
+
+pub(super) fn number(word: &str, range: RangeInclusive<u64>) -> StageResult<u64> {
+    let number = word.parse().ok().filter(|number| range.contains(number));
+    number.ok_or(format!(
+        "{word:?} is not a number from {} to {}",
+        range.start(),
+        range.end()
+    ))
+}
+
+pub(super) fn duration(word: &str) -> StageResult<Duration> {
+    match parse_duration(word) {
+        Ok(span) if span <= DURATION_MAX => Ok(span),
+        Ok(_) => Err(format!("{word} is longer than a day")),
+        Err(error) => Err(format!("{word:?}: {error}")),
+    }
+}
+
+pub(super) fn settings(id: NodeId, listed: Vec<NodeId>, options: &[&str]) -> StageResult<Settings> {
+    let mut settings = Settings::new(id, listed);
+    settings.features &= !FEATURE_PROGRESS; // its timer would change what `wait n1` waits for
+    settings.start.counter = 0;
+    settings.version = 1;
+    set_options(&mut settings, options)?;
+    Ok(settings)
+}
+
+pub(super) fn set_options(settings: &mut Settings, options: &[&str]) -> StageResult {
+    for option in options {
+        match option.split_once('=').unwrap_or((option, "")) {
+            ("confirmation", "off") => settings.features &= !FEATURE_READ_CONFIRMATION,
+            ("alpha", alpha) => enable_changes(settings, alpha)?,
+            ("machines", _) => {}
+            ("lists", count) => settings.nodes = first_nodes(count)?,
+            ("cache_bytes", bytes) => settings.cache_bytes = number(bytes, 0..=1 << 30)? as usize,
+            ("read_lease", span) => settings.read_lease = duration(span)?,
+            ("version", version) => settings.version = number(version, 1..=3)? as u16,
+            ("name", name) => settings.cluster_name = name.into(),
+            (rule, "off") => {
+                let rules = settings.rules.without(&rule.replace('_', "-"));
+                settings.rules = rules.map_err(|_| format!("there is no rule {rule:?}"))?;
+            }
+            _ => return Err(format!("there is no option {option:?}")),
+        }
+    }
+    Ok(())
+}
+
+fn enable_changes(settings: &mut Settings, alpha: &str) -> StageResult {
+    (settings.alpha, settings.version) = (number(alpha, 1..=1_024)? as _, 3);
+    settings.features |= FEATURE_PROGRESS;
+    settings.advertise = format!("{}:7001", settings.node);
+    (settings.progress_every, settings.promote_after) = (Duration::from_millis(100), Duration::from_secs(1));
+    let addresses = settings.nodes.iter().map(|node| (*node, format!("{node}:7001")));
+    settings.addresses = addresses.collect();
+    Ok(())
+}

@@ -1,0 +1,148 @@
+//! The only client of a script: its requests and their replies.
+
+use super::{Stage, StageResult, words};
+use synod_engine::kv::{Answer, Done, Op};
+use synod_engine::machine::{Input, RequestId};
+use synod_gateway::command::{TxnLines, parse_line};
+use synod_paxos::{LogTime, NodeId, Slot};
+use synod_proto::wire::{Outcome, Reply, Request, RequestOp, Served};
+
+/// The client's connection.
+const CLIENT: u64 = 1;
+/// For how much log time a write may run.
+const VALID_MS: u64 = 5_000;
+/// Bytes of a large value that count as one step of work.
+const BYTES_PER_STEP: u64 = 100;
+
+impl Stage {
+    pub(super) fn request_from_text(&mut self, id: NodeId, verb: &str, arguments: &[&str]) -> StageResult {
+        // Scripts write the arguments of a put as `x=1`.
+        let line = format!("{verb} {}", arguments.join(" ").replacen('=', " ", 1));
+        let op = parse_line(&line).and_then(|command| command.into_request_op());
+        self.send_request(id, op.map_err(|error| error.to_string())?);
+        Ok(())
+    }
+
+    pub(super) fn transaction(&mut self, id: NodeId, clauses: &[&str]) -> StageResult {
+        let line = clauses.join(" ").replace(',', ";");
+        let txn = TxnLines::parse_line(line.as_bytes()).and_then(TxnLines::into_txn);
+        let txn = txn.map_err(|error| error.to_string())?;
+        self.send_request(id, RequestOp::Write(Op::Txn(Box::new(txn))));
+        Ok(())
+    }
+
+    /// Puts a value of `size` bytes.
+    pub(super) fn fill(&mut self, id: NodeId, key: &str, size: u64) {
+        self.charge(size / BYTES_PER_STEP);
+        let op = Op::Put {
+            key: key.as_bytes().to_vec().into(),
+            value: vec![b'x'; size as usize].into(),
+            if_absent: false,
+            want_previous: false,
+        };
+        self.send_request(id, RequestOp::Write(op));
+    }
+
+    /// The first attempt of the last write, or of one that is `earlier` by so many numbers.
+    fn last_write(&self, earlier: u64) -> StageResult<Request> {
+        let write = self
+            .requests
+            .iter()
+            .find(|request| request.number + earlier == self.numbers && request.number > 0);
+        write.cloned().ok_or("the client has sent no such write".into())
+    }
+
+    pub(super) fn retry_write(&mut self, id: NodeId, earlier: u64) -> StageResult {
+        let request = self.last_write(earlier)?;
+        self.deliver_request(id, request);
+        Ok(())
+    }
+
+    pub(super) fn settle_last_write(&mut self, id: NodeId) -> StageResult {
+        let mut request = self.last_write(0)?;
+        match &mut request.op {
+            RequestOp::WriteOnce { op, .. } => *op = Op::Settle,
+            other => return Err(format!("{} is not a write of version 2", other.name())),
+        }
+        self.deliver_request(id, request);
+        Ok(())
+    }
+
+    pub(super) fn on_reply(&mut self, id: NodeId, request: RequestId, reply: &Reply) {
+        let asked = &self.requests[request.request as usize];
+        let line = format!("{id} answers {}: {}", words::of_request(asked), words::of_reply(reply));
+        if let Outcome::Done(Served::Done(Done {
+            answer: Answer::Opened { opened },
+            ..
+        })) = &reply.outcome
+        {
+            self.session.opened = *opened;
+        }
+        if let Outcome::Done(Served::Changes(list)) = &reply.outcome {
+            self.watched_upto = self.watched_upto.max(list.revision);
+        }
+        self.say(line);
+        self.journal_reply(id, reply);
+    }
+
+    /// Whether a write at this node needs no session: version 2 is in force, or will be once there is a leader.
+    fn writes_without_session(&self, id: NodeId) -> bool {
+        let node = &self.nodes[&id];
+        let is_in_force = node
+            .machine
+            .as_ref()
+            .is_some_and(|machine| machine.state().version() > 1);
+        is_in_force || (node.settings.version > 1 && self.session.opened == Slot::ZERO)
+    }
+
+    /// The time limit of a new write. The client reads log time only when its last limit has passed.
+    fn valid_until(&self, id: NodeId) -> LogTime {
+        let machine = self.nodes[&id].machine.as_ref();
+        let now = machine.map_or(0, |machine| machine.state().log_time().0);
+        LogTime(
+            VALID_MS
+                + if now < VALID_MS || self.keeps_time_limit {
+                    0
+                } else {
+                    now
+                },
+        )
+    }
+
+    /// Sends a request of the client to a node.
+    pub(super) fn send_request(&mut self, node: NodeId, op: RequestOp) {
+        let is_numbered = matches!(&op, RequestOp::Write(op) if !matches!(op, Op::Open | Op::Close));
+        self.numbers += u64::from(is_numbered);
+        let mut session = self.session;
+        let op = match op {
+            RequestOp::Write(op) if op != Op::Open && self.writes_without_session(node) => RequestOp::WriteOnce {
+                valid_until: self.valid_until(node),
+                op,
+            },
+            op => op,
+        };
+        if matches!(op, RequestOp::Write(Op::Open) | RequestOp::WriteOnce { .. }) {
+            session.opened = Slot::ZERO;
+        }
+        self.deliver_request(
+            node,
+            Request {
+                deadline_ms: 5_000,
+                session,
+                number: if is_numbered { self.numbers } else { 0 },
+                low: u64::from(is_numbered),
+                op,
+            },
+        );
+    }
+
+    fn deliver_request(&mut self, node: NodeId, request: Request) {
+        let id = RequestId {
+            connection: CLIENT,
+            request: self.requests.len() as u64,
+        };
+        self.requests.push(request.clone());
+        self.journal_request(node, &request);
+        self.turn(node, vec![Input::Client { id, request }]);
+    }
+}

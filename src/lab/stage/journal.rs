@@ -1,0 +1,390 @@
+//! What happened on the stage, for the playground's diagram: every message with its fate, syncs, and notes.
+//!
+//! It also checks agreement (`one-chosen-entry-per-slot`). It compares what the nodes' learners take as chosen, including
+//! nodes that have crashed since, because they may have told a client.
+//!
+//! Without a journal, all of this does nothing.
+
+use super::network::SentMessage;
+use super::words::{self, value_of};
+use super::{Stage, why};
+use std::collections::{BTreeMap, BTreeSet};
+use synod_engine::input::TurnInput;
+use synod_engine::machine::{self, Effect, Input};
+use synod_paxos::{Ballot, Entry, EntryKind, Message, NodeId, Note, Slot};
+use synod_proto::wire::{Outcome, Record, Reply, Request};
+
+/// Maximum number of events.
+const EVENTS_MAX: usize = 10_000;
+/// The client as an end of a message, and the whole cluster as the place of a note.
+const OUTSIDE: NodeId = NodeId(0);
+
+/// The record of a run. A *moment* is the number of an event.
+#[derive(Default)]
+pub(crate) struct Journal {
+    pub(crate) messages: Vec<MessageRecord>,
+    pub(crate) syncs: Vec<SyncRecord>,
+    pub(crate) notes: Vec<NoteRecord>,
+    /// For each line of commands, the moment after it.
+    pub(crate) step_ends: Vec<usize>,
+    /// The first violation of agreement, as a sentence.
+    pub(crate) conflict: Option<String>,
+    now: usize,
+    /// For each slot, the first node that took an entry as chosen.
+    chosen: BTreeMap<Slot, (NodeId, Entry)>,
+    /// The slots that each node is known to have learned.
+    learned: BTreeSet<(NodeId, Slot)>,
+    /// The nodes whose disks hold a vote.
+    votes: BTreeMap<(Slot, Ballot), BTreeSet<NodeId>>,
+    /// For each leader, the slot after those that its phase 1 reported.
+    first_open: BTreeMap<Ballot, Slot>,
+}
+
+#[derive(Default)]
+pub(crate) struct MessageRecord {
+    pub(crate) from: u16,
+    pub(crate) to: u16,
+    pub(crate) kind: String,
+    pub(crate) ballot: Option<Ballot>,
+    pub(crate) slot: Option<Slot>,
+    /// What it carries, in a few words.
+    pub(crate) value: Option<String>,
+    pub(crate) fields: Vec<(String, String)>,
+    pub(crate) sent: usize,
+    pub(crate) fate: Fate,
+    /// Why the receiver reacted as it did; empty until it arrives.
+    pub(crate) why: String,
+    /// A new leader proposes a write that it found in phase 1.
+    pub(crate) is_rescue: bool,
+}
+
+#[derive(Clone, Copy, Default, PartialEq)]
+pub(crate) enum Fate {
+    #[default]
+    Flying,
+    Arrived(usize),
+    Lost(&'static str),
+}
+
+/// A sync that the script has held back. The others take no time, and are not recorded.
+pub(crate) struct SyncRecord {
+    pub(crate) node: NodeId,
+    pub(crate) from: usize,
+    /// `None`: it is running.
+    pub(crate) to: Option<usize>,
+    pub(crate) records: usize,
+}
+
+pub(crate) struct NoteRecord {
+    pub(crate) node: NodeId,
+    pub(crate) at: usize,
+    pub(crate) text: String,
+    pub(crate) tone: Tone,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Tone {
+    Plain,
+    Good,
+    Bad,
+    /// A violation of agreement.
+    Conflict,
+}
+
+impl Journal {
+    fn tick(&mut self) -> usize {
+        self.now += 1;
+        self.now - 1
+    }
+
+    fn note(&mut self, node: NodeId, text: String, tone: Tone) {
+        let at = self.tick();
+        self.notes.push(NoteRecord { node, at, text, tone });
+    }
+
+    /// A request or a reply, which arrives at once.
+    fn exchange(&mut self, from: NodeId, to: NodeId, kind: &str, value: &str, fields: Vec<(String, String)>) {
+        let (sent, arrived) = (self.tick(), self.tick());
+        self.messages.push(MessageRecord {
+            from: from.0,
+            to: to.0,
+            kind: kind.into(),
+            value: Some(value.into()).filter(|_| !value.is_empty()),
+            fields,
+            sent,
+            fate: Fate::Arrived(arrived),
+            ..MessageRecord::default()
+        });
+    }
+
+    /// Ends the running sync of a node. Returns whether there was one.
+    fn end_sync(&mut self, id: NodeId) -> bool {
+        let at = self.now;
+        let running = self.syncs.iter_mut().find(|sync| sync.node == id && sync.to.is_none());
+        running.map(|sync| sync.to = Some(at)).is_some()
+    }
+
+    /// A node takes `entry` as chosen.
+    fn check_agreement(&mut self, id: NodeId, slot: Slot, entry: &Entry) {
+        let (first, chosen) = self.chosen.entry(slot).or_insert_with(|| (id, entry.clone()));
+        if chosen != entry && self.conflict.is_none() {
+            let (earlier, later) = (why::named(chosen), why::named(entry));
+            let text = match *first == id {
+                true => format!("Node {} chose {earlier} for slot {slot}, and later {later}.", id.0),
+                false => format!(
+                    "Node {} chose {earlier} for slot {slot}, and node {} chose {later}.",
+                    first.0, id.0
+                ),
+            };
+            self.note(OUTSIDE, text.clone(), Tone::Conflict);
+            self.conflict = Some(text);
+        }
+    }
+}
+
+impl Stage {
+    /// A stage that keeps a journal.
+    pub(crate) fn with_journal() -> Stage {
+        Stage {
+            journal: Some(Journal::default()),
+            ..Stage::default()
+        }
+    }
+
+    pub(crate) fn journal(&self) -> &Journal {
+        self.journal.as_ref().expect("the stage was made with a journal")
+    }
+
+    /// Continues after the founding of a cluster, which is not recorded.
+    pub(super) fn resume_journal(&mut self, journal: Option<Journal>) {
+        self.journal = journal;
+        self.ids().into_iter().for_each(|id| self.journal_chosen(id));
+        if let Some(journal) = &mut self.journal {
+            journal.notes.clear();
+        }
+    }
+
+    pub(super) fn journal_step(&mut self) {
+        if let Some(journal) = &mut self.journal {
+            journal.step_ends.push(journal.now);
+        }
+    }
+
+    pub(super) fn journal_event(&mut self, id: NodeId, text: &str, tone: Tone) {
+        if let Some(journal) = &mut self.journal {
+            journal.note(id, text.into(), tone);
+        }
+    }
+
+    pub(super) fn journal_wait(&mut self, span: &str) {
+        self.journal_event(OUTSIDE, &format!("time passes: {span}"), Tone::Plain);
+    }
+
+    pub(super) fn journal_crash(&mut self, id: NodeId) {
+        let was_syncing = self.journal.as_mut().is_some_and(|journal| journal.end_sync(id));
+        let text = match was_syncing {
+            true => "crashes, and loses what was not synced",
+            false => "crashes",
+        };
+        self.journal_event(id, text, Tone::Bad);
+    }
+
+    pub(super) fn journal_request(&mut self, id: NodeId, request: &Request) {
+        if let Some(journal) = &mut self.journal {
+            let text = words::of_request(request);
+            let (kind, value) = text.split_once(' ').unwrap_or((&text, ""));
+            journal.exchange(OUTSIDE, id, kind, value, vec![("request".into(), text.clone())]);
+        }
+    }
+
+    pub(super) fn journal_reply(&mut self, id: NodeId, reply: &Reply) {
+        if let Some(journal) = &mut self.journal {
+            let text = words::of_reply(reply);
+            let (kind, value) = match &reply.outcome {
+                Outcome::Done(_) => ("done", text.split([',', '=']).next().unwrap_or_default()),
+                Outcome::NotDone { code, .. } => ("not done", code.name()),
+                Outcome::Unknown { code } => ("unknown", code.name()),
+            };
+            let value = value.trim_end_matches(" version");
+            journal.exchange(id, OUTSIDE, kind, value, vec![("reply".into(), text.clone())]);
+        }
+    }
+
+    /// Returns the index of the message's record. Rosters belong to the handshake, and have none.
+    pub(super) fn journal_sent(&mut self, message: &SentMessage, is_lost: bool) -> Option<usize> {
+        if self.journal.as_ref()?.now > EVENTS_MAX {
+            self.fail(format!("the run is too long: it has more than {EVENTS_MAX} events"));
+        }
+        if message.kind == "ROSTER" {
+            return None;
+        }
+        let text = self.of_input(message.kind, &message.input);
+        let journal = self.journal.as_mut()?;
+        let mut record = MessageRecord {
+            from: message.from.0,
+            to: message.to.0,
+            kind: message.kind.into(),
+            sent: journal.tick(),
+            fate: if is_lost {
+                Fate::Lost("the link is cut")
+            } else {
+                Fate::Flying
+            },
+            ..MessageRecord::default()
+        };
+        if let Some(message) = paxos_message(&message.input) {
+            (record.ballot, record.slot) = (message.ballot(), message.slot());
+            (record.value, record.fields) = (why::summary(message), why::fields(message));
+            record.is_rescue = matches!(message, Message::Accept { ballot, slot, entry, .. }
+                if entry.kind == EntryKind::Batch && journal.first_open.get(ballot).is_some_and(|open| slot < open));
+        } else {
+            let content = text.split_once(' ').map_or("", |(_, content)| content);
+            record.value = content.split(',').next().map(String::from);
+            record.fields = vec![("content".into(), content.into())];
+        }
+        journal.messages.push(record);
+        Some(journal.messages.len() - 1)
+    }
+
+    /// Hands a message to its receiver, and explains the reaction by the receiver's state before and after.
+    pub(super) fn receive(&mut self, message: SentMessage) {
+        let SentMessage { from, to, .. } = message;
+        let (Some(index), Some(journal)) = (message.index, &mut self.journal) else {
+            return self.step(to, message.input);
+        };
+        journal.messages[index].fate = Fate::Arrived(journal.tick());
+        let first_answer = journal.messages.len();
+        let before = self.nodes[&to]
+            .machine
+            .as_ref()
+            .map(|machine| machine.replica().clone());
+        self.step(to, message.input.clone());
+        let node = &self.nodes[&to];
+        let (Some(journal), Some(before), Some(machine)) = (&mut self.journal, &before, &node.machine) else {
+            return;
+        };
+        let reaction = why::Reaction {
+            from,
+            to,
+            before,
+            after: machine.replica(),
+            answers: &journal.messages[first_answer..],
+            awaits_sync: node.holds_sync && !node.pending.is_empty(),
+        };
+        journal.messages[index].why = reaction.explain(message.kind, paxos_message(&message.input));
+    }
+
+    /// Marks the messages that the command `verb` has taken out of the network without delivering them.
+    pub(super) fn journal_losses(&mut self, verb: &str) {
+        let Some(journal) = &mut self.journal else { return };
+        let reason = match verb {
+            "drop" => "it was dropped",
+            "cut" => "the link is cut",
+            "crash" => "a crash closed its connection",
+            _ => "its receiver is down or disconnected",
+        };
+        let waiting = self.network.iter().chain(&self.delayed);
+        let waiting: BTreeSet<usize> = waiting.filter_map(|message| message.index).collect();
+        for (index, message) in journal.messages.iter_mut().enumerate() {
+            if message.fate == Fate::Flying && !waiting.contains(&index) {
+                message.fate = Fate::Lost(reason);
+            }
+        }
+    }
+
+    /// A node has appended a record.
+    pub(super) fn journal_written(&mut self, id: NodeId) {
+        let (Some(journal), true) = (&mut self.journal, self.nodes[&id].holds_sync) else {
+            return;
+        };
+        match journal
+            .syncs
+            .iter_mut()
+            .find(|sync| sync.node == id && sync.to.is_none())
+        {
+            Some(sync) => sync.records += 1,
+            None => {
+                let (node, from, to, records) = (id, journal.tick(), None, 1);
+                journal.syncs.push(SyncRecord {
+                    node,
+                    from,
+                    to,
+                    records,
+                });
+            }
+        }
+    }
+
+    /// Records have reached a disk. The moment at which a write becomes chosen is noted, since no node can see it.
+    pub(super) fn journal_synced(&mut self, id: NodeId, records: &[Record]) {
+        let (Some(journal), Some(machine)) = (&mut self.journal, &self.nodes[&id].machine) else {
+            return;
+        };
+        if journal.end_sync(id) {
+            journal.tick();
+        }
+        let majority = machine.replica().membership().voters().len() / 2 + 1;
+        for record in records {
+            let Record::Accepted { slot, ballot, entry } = record else {
+                continue;
+            };
+            let is_chosen = |votes: &BTreeMap<(Slot, Ballot), BTreeSet<NodeId>>| {
+                let mut ballots = votes.range((*slot, Ballot::ZERO)..(slot.next(), Ballot::ZERO));
+                ballots.any(|(_, voters)| voters.len() >= majority)
+            };
+            let was_chosen = is_chosen(&journal.votes);
+            journal.votes.entry((*slot, *ballot)).or_default().insert(id);
+            if entry.kind == EntryKind::Batch && !was_chosen && is_chosen(&journal.votes) {
+                let text = format!("a majority has accepted {}: it is chosen", value_of(entry));
+                journal.note(OUTSIDE, text, Tone::Good);
+            }
+        }
+    }
+
+    /// Notes and checks the slots that a node has newly learned.
+    pub(super) fn journal_chosen(&mut self, id: NodeId) {
+        let (Some(journal), Some(node)) = (&mut self.journal, self.nodes.get_mut(&id)) else {
+            return;
+        };
+        let Some(machine) = &node.machine else { return };
+        let learner = machine.replica().learner();
+        let checked = std::mem::replace(&mut node.checked_upto, learner.chosen_upto());
+        for slot in (checked.0 + 1..=learner.highest().0).map(Slot) {
+            let Some(entry) = learner.entry(slot) else { continue };
+            if journal.learned.insert((id, slot)) && entry.kind != EntryKind::Version {
+                let tone = if entry.kind == EntryKind::Batch {
+                    Tone::Good
+                } else {
+                    Tone::Plain
+                };
+                journal.note(id, format!("learns slot {slot}: {}", value_of(entry)), tone);
+            }
+            journal.check_agreement(id, slot, entry);
+        }
+    }
+
+    pub(super) fn journal_notes(&mut self, id: NodeId, effects: &[Effect]) {
+        let Some(journal) = &mut self.journal else { return };
+        for effect in effects {
+            let (text, tone) = match effect {
+                Effect::Note(machine::Note::Paxos(note)) => {
+                    if let Note::Leads { ballot, first_open, .. } = note {
+                        journal.first_open.insert(*ballot, *first_open);
+                    }
+                    let Some(words) = why::event(note) else { continue };
+                    words
+                }
+                Effect::Note(note) if note.is_alarm() => (note.to_string(), Tone::Bad),
+                _ => continue,
+            };
+            journal.note(id, text, tone);
+        }
+    }
+}
+
+fn paxos_message(input: &TurnInput) -> Option<&Message> {
+    match input {
+        TurnInput::Machine(Input::Paxos { message, .. }) => Some(message),
+        _ => None,
+    }
+}

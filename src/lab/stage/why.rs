@@ -1,0 +1,316 @@
+//! Messages and events in a learner's words, and why a receiver reacted as it did.
+//!
+//! An explanation describes what the replica did, from its state before and after the message. So it stays true when a
+//! rule is switched off.
+//!
+//! Not here: what each kind of message means (`synod_gateway::trace::words`).
+
+use super::journal::{MessageRecord, Tone};
+use super::words::value_of;
+use synod_paxos::message::AcceptedEntry;
+use synod_paxos::{Ballot, Entry, EntryKind, Message, NodeId, Note, Replica, Role, Slot};
+
+/// Maximum number of entries that one list names.
+const LISTED_MAX: usize = 4;
+
+/// A message has arrived.
+pub(super) struct Reaction<'a> {
+    pub(super) from: NodeId,
+    pub(super) to: NodeId,
+    pub(super) before: &'a Replica,
+    pub(super) after: &'a Replica,
+    /// What the receiver sent at once, without waiting for its disk.
+    pub(super) answers: &'a [MessageRecord],
+    /// The script holds the receiver's sync back.
+    pub(super) awaits_sync: bool,
+}
+
+impl Reaction<'_> {
+    pub(super) fn explain(&self, kind: &str, message: Option<&Message>) -> String {
+        let reaction = match message {
+            Some(message) if self.answer("NACK").is_some() => format!(
+                "refuses with a NACK: it has promised {}, and {} is lower.",
+                self.before.promised(),
+                message.ballot().unwrap_or_default()
+            ),
+            Some(Message::Prepare { .. } | Message::Accept { .. } | Message::PreVote { .. })
+                if !self.before.votes() =>
+            {
+                match self.before.acceptor() {
+                    None => "does not answer: its acceptor is down.".into(),
+                    Some(_) => "does not answer: it may not vote at the moment.".into(),
+                }
+            }
+            Some(Message::Prepare { ballot, from_slot, .. }) => self.on_prepare(*ballot, *from_slot),
+            Some(Message::Promise(promise)) => self.on_promise(promise.ballot),
+            Some(Message::Accept {
+                ballot, slot, entry, ..
+            }) => self.on_accept(*ballot, *slot, entry),
+            Some(Message::Accepted {
+                ballot, first, last, ..
+            }) => self.on_accepted(*ballot, *first, *last),
+            Some(Message::Nack { ballot, promised }) => self.on_nack(*ballot, *promised),
+            Some(Message::PreVote { .. }) => self.on_pre_vote(),
+            Some(Message::PreVoteAnswer { granted, .. }) => self.on_pre_vote_answer(*granted),
+            Some(Message::Heartbeat(beat)) if self.after.leader() == Some(beat.ballot) => {
+                format!("follows ballot {}, and restarts its election timer.", beat.ballot)
+            }
+            Some(Message::Heartbeat(_)) => "ignores it: it knows of a higher ballot.".into(),
+            Some(Message::HeartbeatAck(ack)) if self.before.role() == Role::Leader(ack.ballot) => {
+                format!("notes that node {} still follows it.", self.from.0)
+            }
+            Some(Message::HeartbeatAck(ack)) => format!("ignores it: it no longer leads at {}.", ack.ballot),
+            Some(Message::Fetch { .. }) => {
+                "sends the chosen entries that it has. They never change, so any node may.".into()
+            }
+            Some(Message::Chosen { .. }) => "needs no vote for entries that are chosen already.".into(),
+            _ => match self.answers.first() {
+                Some(answer) => format!("reacts to the {kind} with {}.", answer.kind),
+                None => format!("takes the {kind}."),
+            },
+        };
+        format!("Node {} {reaction}{}", self.to.0, self.consequences(message))
+    }
+
+    fn answer(&self, kind: &str) -> Option<&MessageRecord> {
+        self.answers.iter().find(|answer| answer.kind == kind)
+    }
+
+    fn quorum(&self) -> usize {
+        self.after.membership().quorum()
+    }
+
+    /// What any message of another proposer may cause.
+    fn consequences(&self, message: Option<&Message>) -> String {
+        let mut text = String::new();
+        if matches!(
+            message,
+            Some(Message::Promise(_) | Message::Accepted { .. } | Message::Nack { .. })
+        ) {
+            return text;
+        }
+        match (self.before.role(), self.after.role()) {
+            (Role::Leader(_), Role::Follower) => text += " It stops leading.",
+            (Role::Candidate { .. }, Role::Follower) => text += " It gives up its own campaign.",
+            _ => {}
+        }
+        let chosen_upto = self.after.learner().chosen_upto();
+        if chosen_upto > self.before.learner().chosen_upto() {
+            text += &format!(" It learns that all slots up to {chosen_upto} are chosen.");
+        }
+        if self.answer("FETCH").is_some() {
+            text += " It lacks chosen entries, and asks for them.";
+        }
+        text
+    }
+
+    /// When a promise or a vote is sent.
+    fn sync_note(&self, kind: &str) -> String {
+        match (self.awaits_sync, self.answer(kind)) {
+            (false, _) => String::new(),
+            (true, None) => format!(" Its {kind} waits until the sync has finished."),
+            (true, Some(_)) => format!(" It sends its {kind} before the sync has finished."),
+        }
+    }
+
+    fn on_prepare(&self, ballot: Ballot, from_slot: Slot) -> String {
+        let promised = self.before.promised();
+        if self.after.promised() != ballot {
+            return "does not answer: a lease binds it to another leader, or the ballot is of other members.".into();
+        }
+        let reason = match promised {
+            Ballot::ZERO => "it had promised nothing yet".into(),
+            _ if promised == ballot => "it had promised that very ballot already".into(),
+            _ => format!("that is higher than its promise {promised}"),
+        };
+        let votes = self.after.acceptor().into_iter();
+        let votes = votes.flat_map(|acceptor| acceptor.votes_from(from_slot));
+        let votes = votes.map(|(slot, vote)| format!("{} in slot {slot} at {}", named(&vote.entry), vote.ballot));
+        let chosen_upto = self.after.learner().chosen_upto();
+        let report = match listed(votes.collect()) {
+            Some(votes) => format!("It reports what it has accepted: {votes}."),
+            None if chosen_upto >= from_slot => format!("It reports that all slots up to {chosen_upto} are chosen."),
+            None => format!("It has accepted nothing from slot {from_slot} on."),
+        };
+        format!(
+            "promises {ballot}, because {reason}. {report}{}",
+            self.sync_note("PROMISE")
+        )
+    }
+
+    fn on_promise(&self, ballot: Ballot) -> String {
+        let Some((_, had)) = self.before.promise_count().filter(|(own, _)| *own == ballot) else {
+            return match self.before.role() == Role::Leader(ballot) {
+                true => "leads already: a quorum had promised before, and it does not wait for the others.".into(),
+                false => format!("ignores the promise: it no longer campaigns at {ballot}."),
+            };
+        };
+        let quorum = self.quorum();
+        match self.after.promise_count() {
+            Some((_, has)) if has == had => return format!("still has {has} of the {quorum} promises that it needs."),
+            Some((_, has)) => return format!("now has {has} of the {quorum} promises that it needs."),
+            None if self.after.role() != Role::Leader(ballot) => return "gives up its campaign.".into(),
+            None => {}
+        }
+        let rescues = self.answers.iter().filter(|answer| answer.is_rescue);
+        let rescues = rescues.filter_map(|answer| Some(format!("{} in slot {}", answer.value.as_ref()?, answer.slot?)));
+        let mut rescues: Vec<String> = rescues.collect();
+        rescues.dedup();
+        let duty = match listed(rescues) {
+            Some(rescues) => {
+                format!("In them it finds {rescues}. That may be chosen already, so it proposes it again.")
+            }
+            None => "They report no write that it has to finish.".into(),
+        };
+        format!("now has {quorum} promises, a quorum, and leads at {ballot}. {duty}")
+    }
+
+    fn on_accept(&self, ballot: Ballot, slot: Slot, entry: &Entry) -> String {
+        let value = named(entry);
+        let vote = |replica: &'_ Replica| replica.acceptor().and_then(|acceptor| acceptor.vote(slot)).cloned();
+        match self.before.learner().entry(slot) {
+            Some(chosen) if chosen == entry => return format!("knows already that {value} is chosen for slot {slot}."),
+            Some(chosen) => return format!("does not vote: it has learned {} for slot {slot}.", named(chosen)),
+            None => {}
+        }
+        if vote(self.after).is_none_or(|vote| vote.ballot != ballot) && !self.after.learner().knows(slot) {
+            return match self.before.leader().filter(|followed| *followed > ballot) {
+                Some(followed) => format!("ignores it: it follows the higher ballot {followed}."),
+                None => "does not vote: it cannot take this entry at the moment.".into(),
+            };
+        }
+        let earlier = match vote(self.before) {
+            Some(vote) if vote.ballot == ballot => return format!("had accepted {value} already, and votes again."),
+            Some(vote) if vote.entry != *entry => format!(" That replaces {} of {}.", named(&vote.entry), vote.ballot),
+            _ => String::new(),
+        };
+        let sync = self.sync_note("ACCEPTED");
+        format!("accepts {value} in slot {slot}, because it knows of no promise above {ballot}.{earlier}{sync}")
+    }
+
+    fn on_accepted(&self, ballot: Ballot, first: Slot, last: Slot) -> String {
+        if self.before.role() != Role::Leader(ballot) {
+            return format!("ignores the vote: it no longer leads at {ballot}.");
+        }
+        let mut open = (first.0..=last.0).map(Slot);
+        let open = open.find_map(|slot| Some((slot, self.before.open_votes(slot)?, self.before.open_entry(slot)?)));
+        let Some((slot, voters, entry)) = open else {
+            return format!("knows already that slot {last} is chosen. One more vote changes nothing.");
+        };
+        let (value, quorum, from) = (named(entry), self.quorum(), self.from.0);
+        match (self.after.open_votes(slot), voters.contains(&self.from)) {
+            (None, false) => {
+                format!("now has {quorum} votes, a quorum, and learns that {value} is chosen for slot {slot}.")
+            }
+            (None, true) => {
+                format!("counts the vote of node {from} again, and takes {value} as chosen for slot {slot}.")
+            }
+            (Some(now), false) => format!("now has {} of the {quorum} votes that {value} needs.", now.len()),
+            (Some(now), true) => format!(
+                "had this vote already: {} of the {quorum} nodes needed have voted.",
+                now.len()
+            ),
+        }
+    }
+
+    fn on_nack(&self, ballot: Ballot, promised: Ballot) -> String {
+        if self.before.role() != self.after.role() {
+            format!("gives up {ballot}: someone has promised {promised}, so another node may lead.")
+        } else if self.answer("PREVOTE").is_some() {
+            format!("asks whether a quorum would follow it to a ballot above {promised}.")
+        } else {
+            format!("knew already that {ballot} is outbid.")
+        }
+    }
+
+    fn on_pre_vote(&self) -> String {
+        match self.answer("PREVOTE_ANSWER").and_then(|answer| answer.value.as_deref()) {
+            Some("yes") => "says yes: it has not heard from another leader lately. That promises nothing.".into(),
+            Some(_) if matches!(self.before.role(), Role::Leader(_)) => "says no: it leads itself.".into(),
+            Some(_) => "says no: by its own clock, it has heard from a leader lately.".into(),
+            None => "does not answer.".into(),
+        }
+    }
+
+    fn on_pre_vote_answer(&self, is_granted: bool) -> String {
+        match (self.before.promise_count(), self.after.promise_count()) {
+            (None, Some((ballot, _))) => format!("has a quorum that would follow it, and campaigns at {ballot}."),
+            (Some(_), _) => "campaigns already.".into(),
+            _ if is_granted => "takes no new ballot on this answer.".into(),
+            _ => "takes no new ballot without a quorum, and so disturbs no leader.".into(),
+        }
+    }
+}
+
+/// An entry within a sentence.
+pub(super) fn named(entry: &Entry) -> String {
+    match entry.kind {
+        EntryKind::Noop => "a no-op".into(),
+        _ => value_of(entry),
+    }
+}
+
+fn listed(mut items: Vec<String>) -> Option<String> {
+    if items.len() > LISTED_MAX {
+        let more = items.len() - LISTED_MAX;
+        items.truncate(LISTED_MAX);
+        items.push(format!("and {more} more"));
+    }
+    (!items.is_empty()).then(|| items.join(", "))
+}
+
+/// What a message carries, for its arrow.
+pub(super) fn summary(message: &Message) -> Option<String> {
+    let reported = |vote: &AcceptedEntry| format!("{} @{}", value_of(&vote.entry), vote.ballot);
+    match message {
+        Message::Accept { entry, .. } => Some(value_of(entry)),
+        Message::Promise(promise) => listed(promise.accepted.iter().map(reported).collect()).or(Some("nothing".into())),
+        Message::Chosen { entries, .. } => listed(entries.iter().map(value_of).collect()),
+        Message::Nack { promised, .. } => Some(format!("promised {promised}")),
+        Message::PreVoteAnswer { granted, .. } => Some(if *granted { "yes" } else { "no" }.into()),
+        _ => None,
+    }
+}
+
+/// The fields of a message, by their names in `protocol.md`.
+pub(super) fn fields(message: &Message) -> Vec<(String, String)> {
+    let field = |name: &str, value: &dyn ToString| (name.to_owned(), value.to_string());
+    if let Message::Promise(promise) = message {
+        let vote = |vote: &AcceptedEntry| format!("slot {}: {} at {}", vote.slot, value_of(&vote.entry), vote.ballot);
+        let accepted = listed(promise.accepted.iter().map(vote).collect()).unwrap_or("nothing".into());
+        return vec![
+            field("ballot", &promise.ballot),
+            field("chosen_upto", &promise.chosen_upto),
+            field("accepted", &accepted),
+        ];
+    }
+    let text = message.to_string();
+    // Entries come last, in brackets or with their size in parentheses.
+    let head = text.split(['(', '[']).next().unwrap_or_default();
+    let pairs = head.split(' ').filter_map(|word| word.split_once('='));
+    let mut fields: Vec<_> = pairs.map(|(name, value)| field(name, &value)).collect();
+    if matches!(message, Message::Accept { .. } | Message::Chosen { .. }) {
+        fields.extend(summary(message).map(|value| field("value", &value)));
+    }
+    fields
+}
+
+/// A note of the replica, if it matters to a learner.
+pub(super) fn event(note: &Note) -> Option<(String, Tone)> {
+    Some(match note {
+        Note::StartsPreVote { .. } => ("asks for a pre-vote".into(), Tone::Plain),
+        Note::StartsPhase1 { ballot, .. } => (format!("campaigns at {ballot}"), Tone::Plain),
+        Note::Leads { ballot, .. } => (format!("leads at {ballot}"), Tone::Good),
+        Note::StepsDown { reason, .. } => (format!("steps down: {reason}"), Tone::Bad),
+        Note::LostElection { backoff, .. } => (format!("gives up, waits {} ms", backoff.as_millis()), Tone::Bad),
+        Note::AcceptorFailed => ("its acceptor fails".into(), Tone::Bad),
+        Note::AcceptorRestarted { promised, .. } => {
+            (format!("its acceptor restarts with promise {promised}"), Tone::Plain)
+        }
+        Note::Follows { .. } | Note::LeaderLost { .. } | Note::CatchesUp { .. } => return None,
+        other => (
+            other.to_string(),
+            if other.is_alarm() { Tone::Bad } else { Tone::Plain },
+        ),
+    })
+}

@@ -1,0 +1,256 @@
+//! The playground, used as a learner would: by mouse and by keyboard.
+
+use super::browser::Browser;
+use serde_json::{Value, json};
+use std::io::{BufRead, BufReader};
+use std::process::{Child, Command, Stdio};
+use synod::playground::catalog::{CHALLENGES, EXERCISES};
+use synod::playground::script::Script;
+
+/// The button of the planned move.
+const HIGHLIGHTED: &str = "document.querySelector('#nodes .primary, #network .primary')";
+
+/// `synod playground`, and a browser that shows it.
+struct Playground {
+    process: Child,
+    url: String,
+    browser: Browser,
+}
+
+impl Playground {
+    fn start(arguments: &[&str]) -> Playground {
+        let browser = Browser::start(&[]);
+        let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
+        command.args(["playground", "--port", "0"]).args(arguments);
+        let process = command.stdout(Stdio::piped()).spawn().expect("synod runs");
+        let url = String::new();
+        let mut playground = Playground { process, url, browser };
+        let (output, mut line) = (playground.process.stdout.take(), String::new());
+        let read = BufReader::new(output.expect("a pipe")).read_line(&mut line);
+        read.expect("synod prints its address");
+        playground.url = line.split(' ').nth(1).expect("an address").into();
+        playground.resize(1366, 768);
+        playground.browser.open(&playground.url);
+        playground
+            .browser
+            .wait_for("document.getElementById('title').textContent");
+        playground
+    }
+
+    fn resize(&mut self, width: u32, height: u32) {
+        let screen = json!({ "width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 500 });
+        self.browser.call("Emulation.setDeviceMetricsOverride", screen);
+    }
+
+    fn wait(&mut self) {
+        self.browser
+            .wait_for("document.getElementById('main').ariaBusy === 'false'");
+    }
+
+    fn select(&mut self, id: &str, value: &str) {
+        let select = format!("document.getElementById({id:?})");
+        self.browser.eval(&format!(
+            "{select}.value = {value:?}; {select}.dispatchEvent(new Event('change'))"
+        ));
+        self.wait();
+    }
+
+    /// Clicks where the element is, without scrolling. So it must be in view, and nothing may cover it.
+    fn click(&mut self, element: &str) {
+        let center = format!(
+            "(({{ x, y, width, height }}) => [x + width / 2, y + height / 2])({element}.getBoundingClientRect())"
+        );
+        let point = self.browser.eval(&center);
+        for kind in ["mousePressed", "mouseReleased"] {
+            let event = json!({ "type": kind, "x": point[0], "y": point[1], "button": "left", "clickCount": 1 });
+            self.browser.call("Input.dispatchMouseEvent", event);
+        }
+        self.wait();
+    }
+
+    fn press(&mut self, within: &str, name: &str) {
+        self.click(&format!(
+            "[...document.querySelectorAll('{within} button')].find((it) => it.textContent.includes({name:?}))"
+        ));
+    }
+
+    fn key(&mut self, key: &str) {
+        for kind in ["keyDown", "keyUp"] {
+            let event = json!({ "type": kind, "key": key, "code": key });
+            self.browser.call("Input.dispatchKeyEvent", event);
+        }
+        self.wait();
+    }
+
+    /// The text of an element; empty if it is hidden.
+    fn text(&mut self, selector: &str) -> String {
+        let text = self.browser.eval(&format!(
+            "((it) => it.checkVisibility() ? it.textContent : '')(document.querySelector({selector:?}))"
+        ));
+        text.as_str().expect("text").into()
+    }
+
+    fn assert_shows(&mut self, selector: &str, part: &str) {
+        let text = self.text(selector);
+        assert!(text.contains(part), "{selector}: {part:?} is not in {text:?}");
+    }
+
+    /// Presses the highlighted button until the script is at its end.
+    fn follow(&mut self, script: &str) {
+        let steps = Script::parse(script.as_bytes()).expect("a script").commands().len() - 1;
+        for step in 0..steps {
+            assert_eq!(self.text("#position-text"), format!("step {step} of {steps}"));
+            assert_ne!(self.text("#task"), "");
+            assert_eq!(self.text("#verdict"), "");
+            self.click(HIGHLIGHTED);
+        }
+        assert_ne!(self.text("#task.finished"), "");
+    }
+
+    fn load(&mut self, path: &std::path::Path) {
+        let input = json!({ "expression": "document.getElementById('file')" });
+        let input = self.browser.call("Runtime.evaluate", input);
+        let files = json!({ "files": [path], "objectId": input["result"]["objectId"] });
+        self.browser.call("DOM.setFileInputFiles", files);
+        let name = path.file_name().expect("a name");
+        self.browser.wait_for(&format!(
+            "document.getElementById('guide').innerText.includes({name:?})"
+        ));
+    }
+}
+
+impl Drop for Playground {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+#[test]
+fn every_exercise_is_played_to_its_end_and_every_challenge_is_solved() {
+    let mut playground = Playground::start(&[]);
+    for (_, script) in EXERCISES {
+        playground.follow(script);
+        assert_eq!(playground.text("#verdict"), "");
+        playground.press("#offers", "Next");
+    }
+    for (rule, script) in CHALLENGES {
+        playground.assert_shows("#kind", rule);
+        assert_eq!(
+            playground.browser.eval(HIGHLIGHTED),
+            Value::Null,
+            "the solution is hidden"
+        );
+        playground.press("#offers", "Show a solution");
+        playground.follow(script);
+        playground.assert_shows("#verdict", "Solved: Node ");
+        playground.press("#offers", "Next");
+    }
+    assert_eq!(playground.browser.complaints(), [""; 0]);
+}
+
+#[test]
+fn a_learner_solves_a_challenge_in_another_way_saves_it_and_loads_it() {
+    let mut playground = Playground::start(&[]);
+    playground.select("scenario", "challenge/majority");
+    playground
+        .browser
+        .eval("document.getElementById('write').value = 'x=<b><img>'");
+    playground.press("[data-node=\"1\"]", "Write");
+    playground.press("#network", "Deliver all");
+    playground.press("#tools", "Back");
+    playground.press("[data-node=\"3\"]", "Cut off");
+    playground.assert_shows("#position-text", "step 2 of 2");
+    for (node, name) in [(4, "Cut off"), (4, "Reconnect"), (3, "Reconnect"), (5, "Crash")] {
+        playground.press(&format!("[data-node=\"{node}\"]"), name);
+    }
+    playground.press("#network", "Deliver all");
+    playground.press("[data-node=\"1\"]", "Crash");
+    playground.press("[data-node=\"2\"]", "Crash");
+    playground.press("#tools", "Play");
+    playground
+        .browser
+        .wait_for("document.getElementById('verdict').checkVisibility()");
+    playground.key("p");
+    let verdict = playground.text("#verdict");
+    assert!(
+        verdict.starts_with("Solved: Node 1 chose x=<b><img> for slot 3"),
+        "{verdict}"
+    );
+    let layout = "[document.querySelectorAll('b, img').length, document.documentElement.scrollHeight,
+        document.getElementById('diagram').clientHeight >= 280]";
+    assert_eq!(playground.browser.eval(layout), json!([0, 768, true]));
+
+    let directory = tempfile::tempdir().expect("the system has room for a directory");
+    let downloads = json!({ "behavior": "allow", "downloadPath": directory.path() });
+    playground.browser.call("Page.setDownloadBehavior", downloads);
+    playground.press("#controls", "Save");
+    let saved = directory.path().join("majority.script");
+    let mut tries = (0..300).inspect(|_| std::thread::sleep(std::time::Duration::from_millis(50)));
+    let text = tries.find_map(|_| std::fs::read_to_string(&saved).ok().filter(|text| !text.is_empty()));
+    let text = text.expect("the browser saves the script");
+
+    playground.select("scenario", "rescue");
+    for (name, content, cause) in [
+        (
+            "damaged.script",
+            text.replace("slot=3", "slot=4"),
+            "The file is damaged",
+        ),
+        ("long.script", text.repeat(1_000), "the script is too long"),
+    ] {
+        let path = directory.path().join(name);
+        std::fs::write(&path, content).expect("a file can be written");
+        playground.load(&path);
+        playground.assert_shows("#problem", cause);
+        playground.assert_shows("#title", "rescues");
+    }
+    playground.load(&saved);
+    assert_eq!(
+        playground.text("#verdict"),
+        verdict.replace("Solved", "Agreement is broken")
+    );
+    assert_eq!(playground.text("#problem"), "");
+}
+
+#[test]
+fn the_keyboard_steps_explains_and_takes_another_course_also_on_a_phone() {
+    let mut playground = Playground::start(&[]);
+    playground.resize(360, 740);
+    playground.select("scenario", "rescue");
+    playground.browser.eval("document.getElementById('diagram').focus()");
+    (0..5).for_each(|_| playground.key("ArrowRight"));
+    playground.key("End");
+    playground.assert_shows("#detail", "slot 3: x=1 at 1.1");
+    playground.key("Enter");
+    playground.assert_shows("#detail .why", "so it proposes it again");
+    playground.assert_shows("[data-node=\"3\"]", "x=1 @2.3");
+
+    // Node 2 crashes instead, and its promise is lost.
+    playground.key("ArrowLeft");
+    playground.browser.eval(
+        "[...document.querySelectorAll('[data-node=\"2\"] button')].find((it) => it.textContent === 'Crash').click()",
+    );
+    playground.wait();
+    playground.assert_shows("#task", "another course");
+    playground.key("ArrowLeft");
+    playground.assert_shows("#task", "Think first");
+    playground.assert_shows("#position-text", "step 5 of 10");
+    assert_eq!(playground.browser.eval("document.documentElement.scrollWidth"), 360);
+    assert_eq!(playground.browser.complaints(), [""; 0]);
+}
+
+#[test]
+fn a_lesson_opens_with_its_decisive_steps_marked() {
+    let mut playground = Playground::start(&["--lesson", "sync-before-own-vote"]);
+    playground
+        .browser
+        .wait_for("document.querySelectorAll('#decisive button').length > 1");
+    playground.assert_shows("#drawing .note.failed", "chosen-needs-quorum");
+    playground.press("#decisive", "Step");
+    playground
+        .browser
+        .wait_for("document.querySelector('#drawing .mark') && !document.querySelector('#drawing .note.failed')");
+    playground.assert_shows("#decisive [aria-current]", "Step");
+    assert_eq!(playground.browser.complaints(), [""; 0]);
+}
