@@ -24,9 +24,9 @@ pub const UNREACHABLE: u8 = 5;
 pub const PROTOCOL: u8 = 6;
 /// A file or the data of a node is damaged. The same code as [`PROTOCOL`].
 pub const DAMAGED: u8 = PROTOCOL;
-/// The command of `lock` or `watch` exists and cannot be run. Shells have the same code, and the next one.
+/// The command of `lock`, `lease run` or `watch` exists and cannot be run. Shells have the same code, and the next one.
 pub const CANNOT_RUN: u8 = 126;
-/// The command of `lock` or `watch` does not exist.
+/// The command of `lock`, `lease run` or `watch` does not exist.
 pub const NOT_FOUND: u8 = 127;
 /// Interrupted; the outcome of operations in flight is unknown.
 pub const INTERRUPTED: u8 = 130;
@@ -59,7 +59,8 @@ pub fn of(end: &End) -> u8 {
             | Cause::TooManyOperations
             | Cause::Closed
             | Cause::Compacted
-            | Cause::LockLost => NOT_DONE,
+            | Cause::LockLost
+            | Cause::LeaseLost => NOT_DONE,
         },
     }
 }

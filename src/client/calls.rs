@@ -159,7 +159,7 @@ fn txn_done(served: Served) -> Result<TxnDone, Error> {
 }
 
 /// The revision and the answer of a transaction with one action.
-fn action_done(served: Served) -> Result<(u64, ActionAnswer), Error> {
+pub(crate) fn action_done(served: Served) -> Result<(u64, ActionAnswer), Error> {
     let done = txn_done(served)?;
     match done.answers.into_iter().next() {
         Some(ActionAnswer::Failed(error)) => Err(Error::NotDone(Failure {

@@ -71,6 +71,7 @@ mod dial;
 mod discovery;
 mod io;
 mod keepalive;
+pub mod lease;
 mod links;
 pub mod lock;
 pub mod machine;

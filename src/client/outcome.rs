@@ -64,6 +64,8 @@ pub enum Cause {
     LockLost,
     /// Another cluster has taken the place of the one that served a watch, as after a restore.
     ClusterReplaced,
+    /// The lease is not certain to exist any more.
+    LeaseLost,
 }
 
 impl End {
@@ -83,6 +85,7 @@ impl End {
                 | Cause::Compacted
                 | Cause::Rejected(_)
                 | Cause::LockLost
+                | Cause::LeaseLost
                 | Cause::ClusterReplaced => false,
             },
         }
@@ -135,6 +138,7 @@ impl Cause {
             Cause::Compacted => "compacted",
             Cause::Rejected(error) => error.name(),
             Cause::LockLost => "lock_lost",
+            Cause::LeaseLost => "lease_lost",
             Cause::ClusterReplaced => "cluster_replaced",
         }
     }
@@ -152,6 +156,7 @@ impl Cause {
             Cause::Compacted => "no node remembers all changes since that revision",
             Cause::Rejected(error) => error.words(),
             Cause::LockLost => "another client may hold the lock",
+            Cause::LeaseLost => "the lease and its keys may be gone",
             Cause::ClusterReplaced => "another cluster has replaced the one that was watched, as after a restore",
         }
     }
@@ -206,7 +211,7 @@ impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write_cause(f, self.cause, &self.detail)?;
         match self.tries {
-            0 if matches!(self.cause, Cause::LockLost | Cause::ClusterReplaced) => Ok(()),
+            0 if matches!(self.cause, Cause::LockLost | Cause::LeaseLost | Cause::ClusterReplaced) => Ok(()),
             0 => write!(f, "; never sent"),
             1 => write!(f, "; 1 attempt"),
             tries => write!(f, "; {tries} attempts"),

@@ -1,33 +1,31 @@
 //! Locks for programs: a guard that is renewed by calls, or by a thread during [`Lock::run`].
 
+use super::renewed::{Renewed, now};
 use super::{Client, Error, Watch};
 use crate::lock::claim::{Claim, Step};
-use crate::lock::hold::{Hold, held};
+use crate::lock::hold::{Hold, loss_of};
 use crate::lock::{TTL_DEFAULT, TTL_MIN, key_of};
-use crate::{Cause, End, Failure};
+use crate::{Cause, Failure};
 use bytes::Bytes;
 use std::ops::Deref;
-use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use std::{io, process, thread};
 use synod_paxos::time::Time;
-use synod_platform as platform;
 use synod_proto::kv::txn::TTL_MS_MAX;
 use synod_proto::kv::{Condition, Range};
-use synod_proto::wire::Code;
+use synod_proto::wire::{Code, RequestOp};
 
 /// Longest wait for another holder between two looks at the clock and at the flag that interrupts the client.
 const WAIT_MAX: Duration = Duration::from_millis(200);
-/// Longest wait for the next renewal without a look at the clock. Waits do not count while the machine is suspended.
-const SLEEP_MAX: Duration = Duration::from_secs(1);
+/// Time limit for leaving the queue, which also follows an interruption. Without an answer, the place expires.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How to get a lock, and for how long.
 #[derive(Clone, Debug)]
 pub struct LockOptions {
     /// The lock ends this time after its last renewal: at least [`TTL_MIN`].
     pub ttl: Duration,
-    /// Longest time to wait for another holder. Zero: do not wait.
+    /// Longest time to wait in the lock's queue. Zero: take the lock only if it is free at once. `Duration::MAX`: forever.
     pub wait: Duration,
     /// Describes the holder for people, in the value of the key.
     pub holder: String,
@@ -46,9 +44,20 @@ pub struct Lock {
 /// What a holder knows of its lock. Other threads may ask, too.
 #[derive(Debug)]
 pub struct Held {
-    hold: Mutex<Hold>,
-    /// The process that has the lock. Its forks do not have it.
-    process: u32,
+    /// As it was at the start.
+    hold: Hold,
+    renewed: Renewed,
+}
+
+/// The result of [`Client::lock_once`].
+#[derive(Debug)]
+pub enum Once {
+    /// This process has the lock. It does the work, and then calls [`Lock::keep_for`].
+    Held(Box<Lock>),
+    /// Another has done the work.
+    Done,
+    /// Another was still at work when the wait ended.
+    Busy,
 }
 
 impl Default for LockOptions {
@@ -65,7 +74,14 @@ impl Default for LockOptions {
 }
 
 impl LockOptions {
-    fn check(&self, name: &[u8]) -> Result<(), Failure> {
+    /// The claim to the lock `name` that these options describe. `id` is random.
+    pub(crate) fn claim(&self, name: &[u8], id: u64) -> Result<Claim, Failure> {
+        self.check(name)?;
+        let claim = Claim::new(key_of(name), &self.holder, id, self.ttl);
+        Ok(if self.wait.is_zero() { claim } else { claim.queued() })
+    }
+
+    pub(crate) fn check(&self, name: &[u8]) -> Result<(), Failure> {
         let wrong = |words: String| Err(Failure::new(Cause::Code(Code::BadRequest), words));
         if name.is_empty() {
             return wrong("a lock needs a name".into());
@@ -81,6 +97,7 @@ impl LockOptions {
 
 impl Client {
     /// Gets the lock `name`, which is the key `lock/NAME`, and waits for it if need be. `None`: another has it.
+    /// Waiters get the lock in the order of their arrival.
     ///
     /// The lock ends if it is not renewed: [`Lock::renew`], [`Lock::run`]. [`Client::interrupt_by`] ends the waiting, and
     /// not the lock.
@@ -89,26 +106,50 @@ impl Client {
     /// [`Error::NotDone`] also for wrong options. After [`Error::Unknown`] and [`Error::Io`] the lock may exist without a
     /// holder until it expires.
     pub fn lock(&self, name: impl AsRef<[u8]>, options: &LockOptions) -> Result<Option<Lock>, Error> {
-        options.check(name.as_ref()).map_err(Error::NotDone)?;
-        let mut client = self.client_for_lock().map_err(Error::Io)?;
-        // Each client has a random seed of its own.
-        let claim = Claim::new(key_of(name), &options.holder, client.options.seed, options.ttl);
-        let hold = client.wait_for_lock(claim, now() + options.wait)?;
-        client.interrupt = None;
-        Ok(hold.map(|hold| Lock {
-            client,
-            held: Held {
-                hold: Mutex::new(hold),
-                process: process::id(),
-            },
-            is_released: false,
-        }))
+        Ok(match self.contend(name.as_ref(), options, |_| false)? {
+            Once::Held(lock) => Some(*lock),
+            Once::Done | Once::Busy => None,
+        })
     }
 
-    fn wait_for_lock(&mut self, mut claim: Claim, until: Time) -> Result<Option<Hold>, Error> {
+    /// As [`Client::lock`], for work that only one contender is to do. The wait also ends when a holder has done the work and
+    /// called [`Lock::keep_for`].
+    ///
+    /// # Errors
+    /// As there.
+    pub fn lock_once(&self, name: impl AsRef<[u8]>, options: &LockOptions) -> Result<Once, Error> {
+        self.contend(name.as_ref(), options, Claim::is_kept)
+    }
+
+    fn contend(&self, name: &[u8], options: &LockOptions, is_done: fn(&Claim) -> bool) -> Result<Once, Error> {
+        let mut client = self.client_for_lock().map_err(Error::Io)?;
+        // Each client has a random seed of its own.
+        let mut claim = options.claim(name, client.options.seed).map_err(Error::NotDone)?;
+        let hold = client.wait_for_lock(&mut claim, now() + options.wait, is_done);
+        client.interrupt = None;
+        if let (Ok(None) | Err(Error::Io(_)), Some(leave)) = (&hold, claim.leave()) {
+            let _ = client.run_within(leave, LEAVE_TIMEOUT);
+        }
+        let Some(hold) = hold? else {
+            return Ok(if is_done(&claim) { Once::Done } else { Once::Busy });
+        };
+        let renewed = Renewed::new(hold.to_renewal());
+        Ok(Once::Held(Box::new(Lock {
+            client,
+            held: Held { hold, renewed },
+            is_released: false,
+        })))
+    }
+
+    fn wait_for_lock(
+        &mut self,
+        claim: &mut Claim,
+        until: Time,
+        is_done: fn(&Claim) -> bool,
+    ) -> Result<Option<Hold>, Error> {
         let mut watch = None;
         let mut tried_at = Time::ZERO;
-        loop {
+        while !is_done(claim) {
             match claim.next(now()) {
                 Step::Run(op) => {
                     let sent = now();
@@ -120,21 +161,23 @@ impl Client {
                 }
                 Step::Done(hold) => return Ok(Some(hold)),
                 Step::Wait { .. } if self.is_interrupted() => return Err(Error::Io(io::ErrorKind::Interrupted.into())),
-                Step::Wait { .. } if tried_at >= until => return Ok(None),
+                Step::Wait { .. } if tried_at >= until => break,
                 // A silent watch does not prove that the lock is still held: its node may be cut off.
                 Step::Wait { .. } if now() >= until => claim.retry(),
                 Step::Wait { after, until: at } => {
                     let timeout = until.min(at).since(now()).min(WAIT_MAX);
-                    self.wait_for_change(&mut claim, &mut watch, after, timeout)?;
+                    self.wait_for_change(claim, &mut watch, after, timeout)?;
                 }
             }
         }
+        Ok(None)
     }
 
+    /// `watch`: the open watch, with its key.
     fn wait_for_change(
         &mut self,
         claim: &mut Claim,
-        watch: &mut Option<Watch>,
+        watch: &mut Option<(Bytes, Watch)>,
         after: Option<u64>,
         timeout: Duration,
     ) -> Result<(), Error> {
@@ -142,14 +185,15 @@ impl Client {
             thread::sleep(timeout);
             return Ok(());
         };
-        let mut changes = match watch.take() {
-            Some(changes) => changes,
-            None => self.watch(Range::of_key(claim.key().clone()), Some(after))?,
+        let key = claim.watched().clone();
+        let mut changes = match watch.take().filter(|(watched, _)| *watched == key) {
+            Some((_, changes)) => changes,
+            None => self.watch(Range::of_key(key.clone()), Some(after))?,
         };
         match changes.next_within(timeout) {
             Ok(change) => {
                 change.iter().for_each(|change| claim.on_change(change));
-                *watch = Some(changes);
+                *watch = Some((key, changes));
             }
             Err(_) => claim.on_watch_ended(now()),
         }
@@ -160,25 +204,22 @@ impl Client {
 impl Held {
     /// The fencing token: each holder of a lock has a higher one than all holders before it.
     pub fn token(&self) -> u64 {
-        self.hold().token()
+        self.hold.token()
     }
 
     /// The value of the lock's key, which no other holder ever has.
     pub fn value(&self) -> Bytes {
-        self.hold().value().clone()
+        self.hold.value().clone()
     }
 
     /// The condition that this holder has the lock. A transaction with it takes effect only then, however late it runs.
     pub fn condition(&self) -> Condition {
-        self.hold().condition()
+        self.hold.condition()
     }
 
     /// How long the lock is certain to be held without another renewal. Zero: another may have it.
     pub fn time_left(&self) -> Duration {
-        match self.is_own() {
-            true => self.hold().time_left(now()),
-            false => Duration::ZERO,
-        }
+        self.renewed.time_left()
     }
 
     /// Whether the lock is certain to be held at this moment.
@@ -189,48 +230,12 @@ impl Held {
     /// Within which time the work under the lock must end, because the lock is lost or could not be renewed. `None`: it
     /// can go on. After the first answer with a time, the lock is not renewed any more.
     pub fn must_end_within(&self) -> Option<Duration> {
-        self.hold().must_end_within(now())
+        self.renewed.must_end_within()
     }
 
     /// Why the lock is not certain to be held any more.
     pub fn loss(&self) -> Failure {
-        self.hold().loss()
-    }
-
-    fn is_own(&self) -> bool {
-        self.process == process::id()
-    }
-
-    fn hold(&self) -> MutexGuard<'_, Hold> {
-        self.hold.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Renews the lock if that is due.
-    fn renew_with(&self, client: &mut Client) {
-        let hold = self.hold().clone();
-        let sent = now();
-        if !self.is_own() || hold.is_over() || sent < hold.renew_at() {
-            return;
-        }
-        // Without any time left, the lock may still be there: log time stops while there is no leader.
-        let timeout = match hold.time_left(sent) {
-            Duration::ZERO => Duration::MAX,
-            left => left,
-        };
-        let end = client.run_within(hold.renewal(), timeout);
-        let end = end.unwrap_or_else(|error| End::Unknown(Failure::new(Cause::ConnectionLost, error.to_string())));
-        self.hold().on_renewal(sent, now(), end);
-    }
-
-    /// Renews the lock until the other end of the channel is dropped.
-    fn keep_renewed(&self, client: &mut Client, is_ended: &Receiver<()>) {
-        while !self.hold().is_over() {
-            let wait = self.hold().renew_at().since(now()).min(SLEEP_MAX);
-            if is_ended.recv_timeout(wait) != Err(RecvTimeoutError::Timeout) {
-                return;
-            }
-            self.renew_with(client);
-        }
+        loss_of(&self.renewed.renewal())
     }
 }
 
@@ -242,7 +247,7 @@ impl Lock {
     /// The lock is not certain to be held any more: [`Cause::LockLost`]. If there is no answer, but some time left, the
     /// next call tries again.
     pub fn renew(&mut self) -> Result<(), Error> {
-        self.held.renew_with(&mut self.client);
+        self.held.renewed.renew(&mut self.client);
         match self.is_held() {
             true => Ok(()),
             false => Err(Error::NotDone(self.loss())),
@@ -254,16 +259,7 @@ impl Lock {
     /// # Errors
     /// The system gives no thread, and `work` did not run.
     pub fn run<T>(&mut self, work: impl FnOnce(&Held) -> T) -> io::Result<T> {
-        let (client, held) = (&mut self.client, &self.held);
-        let (end, is_ended) = mpsc::channel::<()>();
-        thread::scope(|scope| {
-            let _end = end; // dropped after the work, also if that panics
-            let renewals = move || held.keep_renewed(client, &is_ended);
-            thread::Builder::new()
-                .name("lock".into())
-                .spawn_scoped(scope, renewals)?;
-            Ok(work(held))
-        })
+        self.held.renewed.during(&mut self.client, || work(&self.held))
     }
 
     /// Releases the lock. Returns whether it was held until then.
@@ -271,24 +267,21 @@ impl Lock {
     /// # Errors
     /// [`Error`] says whether it may have been released. If not, it expires.
     pub fn release(mut self) -> Result<bool, Error> {
-        match self.end().map_err(Error::Io)? {
-            None => Ok(false),
-            Some(end) => {
-                let was_held = held(&end).unwrap_or(false);
-                self.client.result(Ok(end)).map(|_| was_held)
-            }
-        }
+        self.end(self.held.hold.release())
     }
 
-    /// Sends the release. `None`: the key has gone, or belongs to the parent process.
-    fn end(&mut self) -> io::Result<Option<End>> {
-        let hold = self.hold().clone();
-        let time_left = hold.expires_at().since(now());
-        if self.is_released || hold.is_gone() || time_left.is_zero() || !self.is_own() {
-            return Ok(None);
-        }
+    /// Marks the work as done, and leaves the lock taken for `time` instead of releasing it. Meanwhile
+    /// [`Client::lock_once`] answers [`Once::Done`]. Returns whether the lock was held until then.
+    ///
+    /// # Errors
+    /// [`Error`] says whether it may have been done. If not, the lock expires after its TTL.
+    pub fn keep_for(mut self, time: Duration) -> Result<bool, Error> {
+        self.end(self.held.hold.keep_for(time))
+    }
+
+    fn end(&mut self, request: RequestOp) -> Result<bool, Error> {
         self.is_released = true;
-        self.client.run_within(hold.release(), time_left).map(Some)
+        self.held.renewed.end(&mut self.client, request)
     }
 }
 
@@ -301,12 +294,8 @@ impl Deref for Lock {
 
 impl Drop for Lock {
     fn drop(&mut self) {
-        // Without an answer, the key expires.
-        let _ = self.end();
+        if !self.is_released {
+            let _ = self.end(self.held.hold.release()); // without an answer, the key expires
+        }
     }
-}
-
-/// The clock of locks. It also counts while the machine is suspended, as the clocks of the others do.
-fn now() -> Time {
-    Time::ZERO + platform::boottime()
 }

@@ -2,7 +2,8 @@
 //! up host names.
 //!
 //! `keys`: transactions, times to live and counters. `ranges`: pages, scans, counting and deleting. `watch`:
-//! changes as they happen. `lock`: one holder at a time. `members`: the nodes of the cluster.
+//! changes as they happen. `lease`: one TTL for many keys. `lock`: one holder at a time. `renewed`: the renewals of both.
+//! `members`: the nodes of the cluster.
 //!
 #![doc = include_str!("../example.md")]
 
@@ -24,13 +25,16 @@ use synod_proto::kv::{Done, Expect, Versioned};
 use synod_proto::wire::{RequestOp, Served};
 
 mod keys;
+mod lease;
 mod lock;
 mod members;
 mod ranges;
+mod renewed;
 mod watch;
 
 pub use keys::TxnDone;
-pub use lock::{Held, Lock, LockOptions};
+pub use lease::{HeldLease, Lease};
+pub use lock::{Held, Lock, LockOptions, Once};
 pub use ranges::{Entries, Updates};
 pub use watch::Watch;
 

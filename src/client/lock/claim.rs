@@ -1,60 +1,92 @@
 //! Getting a lock: creates its key if that is absent. Else waits until the key is removed, and tries again.
 //!
+//! A queued claim first joins the lock's queue, and waits until nobody is ahead of it. It watches only the waiter directly
+//! ahead, so a handover costs the same few requests however many wait.
+//!
 //! A request to create the key may end as unknown, and take effect later. So each one has a value of its own: whoever
 //! finds one of its own values in the key has the lock, and knows by which request.
 
-use super::hold::Hold;
+use super::expiring::Expiring;
+use super::hold::{Hold, held};
+use super::is_kept;
+use super::queue::{self, Search};
+use crate::lease::{self, write};
 use crate::outcome::{Cause, End, Failure};
+use crate::tasks::page_of;
 use bytes::Bytes;
 use std::time::Duration;
 use synod_paxos::rules::Rules;
 use synod_paxos::time::Time;
-use synod_proto::kv::{Action, ActionAnswer, Answer, Condition, Done, KeyChange, Op, Txn, TxnAnswer};
-use synod_proto::wire::{RequestOp, Served};
+use synod_proto::kv::command::KEY_BYTES_MAX;
+use synod_proto::kv::{Action, ActionAnswer, Answer, Condition, Done, Entry, KeyChange, Txn, TxnAnswer, Versioned};
+use synod_proto::wire::{Code, RequestOp, Served};
 
 /// Pause after a failure, when the cluster has answered before.
 const PAUSE: Duration = Duration::from_millis(500);
 /// A key that should have expired is looked at after this time, in case that the watch is cut off from the cluster.
 const EXPIRY_GRACE: Duration = Duration::from_secs(1);
-/// The same for a key that never expires, which is no lock.
+/// The same for a key that never expires, which is no lock. Also the longest time between two renewals of a waiter.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
 
 /// A lock that one process wants to have.
 #[derive(Clone, Debug)]
 pub struct Claim {
-    key: Bytes,
-    /// The beginning of the key's values.
+    lock: Expiring,
+    /// This claim's key in the queue. `None`: it competes without the queue.
+    place: Option<Expiring>,
+    /// That key as the cluster last showed it. `None`: it was absent.
+    ticket: Option<Versioned>,
+    /// When that key is to be renewed.
+    renew_at: Time,
+    id: u64,
+    /// The beginning of the values of both keys.
     owner: String,
-    ttl: Duration,
-    /// Requests to create the key so far.
+    /// Requests so far.
     attempts: u32,
     /// Whether the cluster has answered.
     is_answered: bool,
+    is_kept: bool,
     rules: Rules,
     state: State,
+    /// The request of the state is not due yet.
+    wait: Option<Wait>,
 }
 
 #[derive(Clone, Debug)]
 enum State {
-    /// The key is to be created.
+    /// The key in the queue is to be created.
+    Joining,
+    /// The queue is to be read.
+    Searching(Search),
+    /// The waiter whose key was created at this revision is directly ahead. The request renews the own place.
+    Following {
+        key: Bytes,
+        created: u64,
+    },
+    /// The lock's key is to be created.
     Creating,
     /// The key has a value of this claim, from a request whose outcome was unknown. A renewal says whether it is still
     /// there, and for how long.
     Confirming(Hold),
-    /// Nothing is to be done before this time, or before the key is removed after the revision `after`.
-    Waiting {
-        after: Option<u64>,
-        until: Time,
-    },
     Held(Hold),
 }
+
+/// Nothing is to be done before `until`, or before the watched key is removed after the revision `after`.
+#[derive(Clone, Copy, Debug)]
+struct Wait {
+    after: Option<u64>,
+    until: Time,
+}
+
+/// A key that a transaction has read, with its remaining TTL in milliseconds.
+type Found = (Versioned, Option<u64>);
 
 /// What the caller of a [`Claim`] does next.
 #[derive(Clone, Debug)]
 pub enum Step {
     /// Runs this operation and passes its outcome to [`Claim::receive`].
     Run(RequestOp),
-    /// Waits until this time at most, and passes each change of the key after the revision `after` to
+    /// Waits until this time at most, and passes each change of the key [`Claim::watched`] after the revision `after` to
     /// [`Claim::on_change`]. `None`: only waits.
     Wait {
         /// The revision.
@@ -67,18 +99,35 @@ pub enum Step {
 }
 
 impl Claim {
-    /// A claim to the lock with this key. `holder` describes the process for people, and `id` is random.
+    /// A claim to the lock with this key, which ignores the queue. `holder` describes the process for people, and `id` is
+    /// random.
     pub fn new(key: Bytes, holder: &str, id: u64, ttl: Duration) -> Claim {
         let separator = if holder.is_empty() { "" } else { "," };
+        // Rights to the key are rights to a prefix of it, so they cover this lease.
+        let lease = Some(lease::id([&key[..], b"/"].concat(), id)).filter(|lease| lease.len() <= KEY_BYTES_MAX);
         Claim {
-            key,
+            lock: Expiring { key, lease, ttl },
+            place: None,
+            ticket: None,
+            renew_at: Time::ZERO,
+            id,
             owner: format!("{holder}{separator}id={id:016x}-"),
-            ttl,
             attempts: 0,
             is_answered: false,
+            is_kept: false,
             rules: Rules::KEPT,
             state: State::Creating,
+            wait: None,
         }
+    }
+
+    /// The same claim, which waits for its turn in the lock's queue if its user may write there. A caller that gives up
+    /// sends [`Claim::leave`].
+    #[must_use]
+    pub fn queued(mut self) -> Claim {
+        self.place = queue::place(&self.lock.key, self.id, self.lock.ttl);
+        self.begin();
+        self
     }
 
     /// The same for a lesson or test that breaks a rule.
@@ -89,34 +138,79 @@ impl Claim {
 
     /// The key of the lock.
     pub fn key(&self) -> &Bytes {
-        &self.key
+        &self.lock.key
+    }
+
+    /// The key to watch during a [`Step::Wait`]: that of the waiter ahead, or of the lock.
+    pub fn watched(&self) -> &Bytes {
+        match &self.state {
+            State::Following { key, .. } => key,
+            _ => self.key(),
+        }
+    }
+
+    /// The revision at which this claim joined the queue. Queued claims get the lock in this order.
+    pub fn ticket(&self) -> Option<u64> {
+        self.ticket.as_ref().map(|ticket| ticket.created)
+    }
+
+    /// Whether the claim has found the lock kept after its holder's work was done: [`Hold::keep_for`].
+    pub fn is_kept(&self) -> bool {
+        self.is_kept
+    }
+
+    /// The request that gives up the place in the queue, so that those behind need not wait until it expires. `None`:
+    /// there is none.
+    pub fn leave(&self) -> Option<RequestOp> {
+        let place = self.place.as_ref().filter(|_| !matches!(self.state, State::Held(_)))?;
+        Some(write(Txn::default().then(place.remove())))
     }
 
     /// What to do now. It stays the same until an input, or until the time of a [`Step::Wait`].
     pub fn next(&mut self, now: Time) -> Step {
-        if matches!(self.state, State::Waiting { until, .. } if until <= now) {
-            self.state = State::Creating;
+        self.wait.take_if(|wait| wait.until <= now);
+        if let Some(Wait { after, until }) = self.wait {
+            return Step::Wait { after, until };
         }
-        match &self.state {
-            State::Creating => Step::Run(self.creation()),
-            State::Confirming(hold) => Step::Run(hold.renewal()),
-            State::Waiting { after, until } => Step::Wait {
-                after: *after,
-                until: *until,
-            },
-            State::Held(hold) => Step::Done(hold.clone()),
-        }
+        Step::Run(match (&self.state, &self.place) {
+            (State::Held(hold), _) => return Step::Done(hold.clone()),
+            (State::Confirming(hold), _) => hold.renewal(),
+            (State::Searching(search), _) => RequestOp::Query(search.query.clone()),
+            (State::Joining, Some(place)) => {
+                let join = place
+                    .create(self.value())
+                    .into_iter()
+                    .chain([place.get(), self.lock.get()]);
+                let txn = Txn::when([Condition::absent(place.key.clone())]).then(join);
+                write(txn.otherwise(self.look()))
+            }
+            (State::Following { key, .. }, _) => {
+                write(Txn::default().then([Action::get(key.clone())].into_iter().chain(self.look())))
+            }
+            (State::Creating | State::Joining, _) => write(self.creation()),
+        })
     }
 
     fn value(&self) -> Bytes {
         format!("{}{}", self.owner, self.attempts).into()
     }
 
-    fn creation(&self) -> RequestOp {
-        let txn = Txn::when([Condition::absent(self.key.clone())])
-            .then([Action::put_with_ttl(self.key.clone(), self.value(), self.ttl)])
-            .otherwise([Action::get(self.key.clone())]);
-        RequestOp::Write(Op::Txn(Box::new(txn)))
+    /// Renews the place in the queue, and reads it and then the lock.
+    fn look(&self) -> impl Iterator<Item = Action> {
+        let place = self.place.iter().flat_map(|place| [place.renew(), place.get()]);
+        place.chain([self.lock.get()])
+    }
+
+    /// `lock-in-order`: A queued claim creates the key only while it has the place that it found to be the first.
+    ///
+    /// It leaves the queue at once. If the holder stayed there, deleting the key of a dead holder would free nobody.
+    fn creation(&self) -> Txn {
+        let place = self.place.as_ref().zip(self.ticket.as_ref());
+        let has_place = place.map(|(place, ticket)| Condition::value(place.key.clone(), ticket.value.clone()));
+        let leave = self.place.iter().flat_map(Expiring::remove);
+        Txn::when([Condition::absent(self.key().clone())].into_iter().chain(has_place))
+            .then(leave.chain(self.lock.create(self.value())))
+            .otherwise(self.look())
     }
 
     /// Handles the outcome of the last [`Step::Run`], which was sent at `sent` and ended at `now`.
@@ -125,25 +219,72 @@ impl Claim {
     /// The claim cannot go on: the cluster has never answered, or refuses for good. After an unknown outcome the key may
     /// still be created, and expires then.
     pub fn receive(&mut self, sent: Time, now: Time, end: End) -> Result<(), End> {
-        if let End::Done(served) = end {
-            self.is_answered = true;
-            return self.on_answer(sent, now, served).map_err(End::Unknown);
-        }
-        if !self.is_answered || !(end.is_retryable() || end.is_maybe_done()) {
-            return Err(end);
-        }
-        self.attempts += 1;
-        self.state = State::Waiting {
-            after: None,
-            until: now + PAUSE,
+        let received = match end {
+            End::Done(_) => {
+                self.is_answered = true;
+                self.on_answer((sent, now), end).map_err(End::Unknown)
+            }
+            End::NotDone(failure) if self.does_without(failure.cause) => Ok(()),
+            end if self.is_answered && (end.is_retryable() || end.is_maybe_done()) => {
+                let (after, until) = (None, now + PAUSE);
+                self.wait = Some(Wait { after, until });
+                Ok(())
+            }
+            end => Err(end),
         };
+        self.attempts += 1;
+        received
+    }
+
+    /// Starts again without what the cluster has refused, if the lock works without it: leases, or the queue.
+    fn does_without(&mut self, cause: Cause) -> bool {
+        let is_possible = match cause {
+            Cause::Code(Code::NotSupported) => {
+                let of_place = self.place.as_mut().and_then(|place| place.lease.take());
+                self.lock.lease.take().or(of_place).is_some()
+            }
+            Cause::Code(Code::Forbidden) => self.place.take().is_some(),
+            _ => false,
+        };
+        if is_possible {
+            self.begin();
+        }
+        is_possible
+    }
+
+    fn begin(&mut self) {
+        self.ticket = None;
+        self.state = match self.place {
+            Some(_) => State::Joining,
+            None => State::Creating,
+        };
+    }
+
+    fn on_answer(&mut self, request: (Time, Time), end: End) -> Result<(), Failure> {
+        let was_held = held(&end) == Some(true);
+        let End::Done(served) = end else { return Ok(()) };
+        match &mut self.state {
+            State::Searching(search) => {
+                let (revision, page) = page_of(served)?;
+                if search.receive(revision, page) {
+                    let ahead = search.ahead.take();
+                    self.follow(ahead, request.1);
+                }
+            }
+            State::Confirming(hold) if was_held => {
+                let (value, token) = (hold.value().clone(), hold.token());
+                self.state = State::Held(self.hold(value, token, request));
+            }
+            State::Confirming(_) => self.begin(),
+            _ => self.on_transaction(request, served)?,
+        }
         Ok(())
     }
 
-    fn on_answer(&mut self, sent: Time, now: Time, served: Served) -> Result<(), Failure> {
+    fn on_transaction(&mut self, (sent, now): (Time, Time), served: Served) -> Result<(), Failure> {
         let Served::Done(Done {
             revision,
-            answer: Answer::Txn(TxnAnswer { held, answers }),
+            answer: Answer::Txn(TxnAnswer { held, mut answers }),
             ..
         }) = served
         else {
@@ -152,49 +293,111 @@ impl Claim {
                 "another answer than that of a transaction",
             ));
         };
-        self.state = match &self.state {
-            State::Confirming(hold) if held => State::Held(self.hold(hold.value().clone(), hold.token(), (sent, now))),
-            State::Confirming(_) => State::Creating,
-            _ if held => State::Held(self.hold(self.value(), revision, (sent, now))),
-            _ => match answers.into_iter().next() {
-                Some(ActionAnswer::Found { value, .. }) if value.value.starts_with(self.owner.as_bytes()) => {
-                    State::Confirming(self.hold(value.value, value.created, (sent, now)))
-                }
-                Some(ActionAnswer::Found { ttl_ms, .. }) => State::Waiting {
-                    after: Some(revision),
-                    until: now + ttl_ms.map_or(LOOK_EVERY, |ttl_ms| Duration::from_millis(ttl_ms) + EXPIRY_GRACE),
-                },
-                _ => return Err(Failure::new(Cause::Protocol, "an answer without the present value")),
-            },
+        if held && matches!(self.state, State::Creating) {
+            if let Some(ActionAnswer::Failed(error)) = answers.last() {
+                return Err(Failure::new(Cause::Rejected(*error), "the lock's key was not written"));
+            }
+            self.state = State::Held(self.hold(self.value(), revision, (sent, now)));
+            return Ok(());
+        }
+
+        let lock = found(answers.pop())?;
+        if let Some((lock, _)) = &lock {
+            self.is_kept |= is_kept(&lock.value);
+            if lock.value.starts_with(self.owner.as_bytes()) {
+                self.state = State::Confirming(self.hold(lock.value.clone(), lock.created, (sent, now)));
+                return Ok(());
+            }
+        }
+        if let Some(place) = &self.place {
+            self.renew_at = sent + (place.ttl / 3).min(LOOK_EVERY);
+            let ticket = found(answers.pop())?.map(|(ticket, _)| ticket);
+            let before = std::mem::replace(&mut self.ticket, ticket).map(|ticket| ticket.created);
+            if self.ticket.is_none() && matches!(self.state, State::Joining) {
+                return Err(Failure::new(Cause::Protocol, "the key in the queue was not written"));
+            }
+            if self.ticket() != before {
+                self.search();
+                return Ok(());
+            }
+        }
+        let watched = match &self.state {
+            State::Following { created, .. } => {
+                found(answers.into_iter().next())?.filter(|(ahead, _)| ahead.created == *created)
+            }
+            _ => lock,
         };
-        self.attempts += 1;
+        match watched {
+            Some((_, ttl_ms)) => self.wait_for_removal(revision, ttl_ms, now),
+            None => self.search(),
+        }
         Ok(())
     }
 
+    /// Looks for the waiter ahead, or joins the queue again if the own place has expired.
+    fn search(&mut self) {
+        match self.place.as_ref().zip(self.ticket()) {
+            Some((place, ticket)) => self.state = State::Searching(Search::new(&place.key, ticket)),
+            None => self.begin(),
+        }
+    }
+
+    /// Waits for the waiter ahead, which was read at this revision. Without one, it is this claim's turn.
+    fn follow(&mut self, ahead: Option<(Entry, u64)>, now: Time) {
+        self.state = State::Creating;
+        if let Some((Entry { key, value, ttl_ms }, revision)) = ahead {
+            let created = value.created;
+            self.state = State::Following { key, created };
+            self.wait_for_removal(revision, ttl_ms, now);
+        }
+    }
+
+    fn wait_for_removal(&mut self, after: u64, ttl_ms: Option<u64>, now: Time) {
+        let look_at = now + ttl_ms.map_or(LOOK_EVERY, |ttl_ms| Duration::from_millis(ttl_ms) + EXPIRY_GRACE);
+        let until = self.place.as_ref().map_or(look_at, |_| look_at.min(self.renew_at));
+        let after = Some(after);
+        self.wait = Some(Wait { after, until });
+    }
+
     fn hold(&self, value: Bytes, token: u64, request: (Time, Time)) -> Hold {
-        Hold::new(self.key.clone(), value, token, self.ttl, request, self.rules)
+        Hold::new(self.lock.clone(), value, token, request, self.rules)
     }
 
-    /// Handles a change of the key.
+    /// Handles a change of the key [`Claim::watched`].
     pub fn on_change(&mut self, change: &KeyChange) {
-        let is_removal = change.value.is_none();
-        if matches!(self.state, State::Waiting { after: Some(after), .. } if is_removal && change.revision > after) {
-            self.state = State::Creating;
+        let after = self.wait.and_then(|wait| wait.after);
+        if change.key != self.watched() || after.is_none_or(|after| change.revision <= after) {
+            return;
+        }
+        match (&change.value, &self.state) {
+            (Some(value), State::Creating) => self.is_kept |= is_kept(value),
+            (Some(_), _) => {}
+            (None, State::Following { .. }) => {
+                self.wait = None;
+                self.search();
+            }
+            (None, _) => self.wait = None,
         }
     }
 
-    /// Ends a wait early: the next step tries to create the key.
+    /// Ends a wait early: the next step looks at the watched key.
     pub fn retry(&mut self) {
-        if matches!(self.state, State::Waiting { .. }) {
-            self.state = State::Creating;
-        }
+        self.wait = None;
     }
 
     /// The watch of the key has ended, perhaps with changes that it did not report. The claim looks at the key after a
     /// pause.
     pub fn on_watch_ended(&mut self, now: Time) {
-        if let State::Waiting { after, until } = &mut self.state {
-            (*after, *until) = (None, now + PAUSE);
+        if let Some(wait) = &mut self.wait {
+            (wait.after, wait.until) = (None, wait.until.min(now + PAUSE));
         }
+    }
+}
+
+fn found(answer: Option<ActionAnswer>) -> Result<Option<Found>, Failure> {
+    match answer {
+        Some(ActionAnswer::Found { value, ttl_ms }) => Ok(Some((value, ttl_ms))),
+        Some(ActionAnswer::Absent) => Ok(None),
+        _ => Err(Failure::new(Cause::Protocol, "an answer without the current value")),
     }
 }

@@ -1,71 +1,49 @@
-//! A lock that is held: its renewals, and the time for which nobody else can have it.
+//! A lock that is held: its renewals, its end, and the time for which nobody else can have it.
 //!
-//! `lock-from-sending`: The holder counts the time to live from before it sent the request that created or renewed the
-//! key. The cluster counts from a later moment, so the key outlives the holder's count.
+//! `change-own-lock-only`: A holder changes the key only on condition that it has the holder's own value.
+//!
+//! Not here: the counting of time ([`Renewal`]).
 
+use super::KEPT_SUFFIX;
+use super::expiring::Expiring;
+use crate::lease::{Renewal, write};
 use crate::outcome::{Cause, End, Failure};
 use bytes::Bytes;
 use std::time::Duration;
 use synod_paxos::rules::Rules;
 use synod_paxos::time::Time;
-use synod_proto::kv::{Action, Answer, Condition, Done, Op, Txn, TxnAnswer};
-use synod_proto::wire::{RequestOp, Served};
+use synod_proto::kv::{Action, Condition, Txn};
+use synod_proto::wire::RequestOp;
+
+pub use crate::lease::{notice, was_there as held};
 
 /// A lock that is held, or was.
 #[derive(Clone, Debug)]
 pub struct Hold {
-    key: Bytes,
+    lock: Box<Expiring>,
     value: Bytes,
     token: u64,
-    ttl: Duration,
-    until: Time,
-    renew_at: Time,
-    /// The key has gone: it was removed, or has expired.
-    is_gone: bool,
-    /// The work under the lock was told to end.
-    is_ending: bool,
-    /// Why the last renewal did not succeed.
-    failure: Option<Failure>,
+    renewal: Renewal,
     rules: Rules,
 }
 
 impl Hold {
-    /// The lock whose key was created with `value` at the revision `token`. `request`: when the request was sent, and when
-    /// it ended.
-    pub(super) fn new(
-        key: Bytes,
-        value: Bytes,
-        token: u64,
-        ttl: Duration,
-        request: (Time, Time),
-        rules: Rules,
-    ) -> Hold {
-        let mut hold = Hold {
-            key,
+    /// The lock whose key was created with `value` at the revision `token`, by a request that was sent at `sent` and ended
+    /// at `now`.
+    pub(super) fn new(lock: Expiring, value: Bytes, token: u64, (sent, now): (Time, Time), rules: Rules) -> Hold {
+        let renewal = Txn::when([Condition::value(lock.key.clone(), value.clone())]).then([lock.renew()]);
+        Hold {
+            renewal: Renewal::by(write(renewal), lock.ttl, begun(rules, sent, now)),
+            lock: Box::new(lock),
             value,
             token,
-            ttl,
-            until: Time::ZERO,
-            renew_at: Time::ZERO,
-            is_gone: false,
-            is_ending: false,
-            failure: None,
             rules,
-        };
-        hold.count_from(request);
-        hold
-    }
-
-    /// `lock-from-sending`
-    fn count_from(&mut self, (sent, ended): (Time, Time)) {
-        let begun = if self.rules.lock_from_sending { sent } else { ended };
-        self.until = begun + self.ttl * 9 / 10;
-        self.renew_at = begun + self.ttl / 3;
+        }
     }
 
     /// The key of the lock.
     pub fn key(&self) -> &Bytes {
-        &self.key
+        &self.lock.key
     }
 
     /// The value of the key, which no other holder ever has.
@@ -80,113 +58,84 @@ impl Hold {
 
     /// The condition that this holder still has the lock, for a transaction.
     pub fn condition(&self) -> Condition {
-        Condition::value(self.key.clone(), self.value.clone())
+        Condition::value(self.key().clone(), self.value.clone())
     }
 
-    /// Until then nobody else can have the lock. A tenth of the time to live is left for clocks that run at different
-    /// rates.
+    /// The renewals alone, for a caller that keeps locks and leases alive with the same code.
+    pub fn to_renewal(&self) -> Renewal {
+        self.renewal.clone()
+    }
+
+    /// Until then nobody else can have the lock: [`Renewal::until`].
     pub fn until(&self) -> Time {
-        self.until
+        self.renewal.until()
     }
 
     /// When the key has expired without another renewal, unless the cluster had no leader for a time.
     pub fn expires_at(&self) -> Time {
-        self.until + self.ttl / 10
+        self.renewal.expires_at()
     }
 
-    /// When the next renewal is due: after a third of the time to live.
+    /// When the next renewal is due: after a third of the TTL.
     pub fn renew_at(&self) -> Time {
-        self.renew_at
+        self.renewal.renew_at()
     }
 
     /// How long the lock is certain to be held. Zero: it may be lost.
     pub fn time_left(&self, now: Time) -> Duration {
-        match self.is_gone {
-            true => Duration::ZERO,
-            false => self.until.since(now),
-        }
+        self.renewal.time_left(now)
     }
 
     /// Whether no renewal can help any more.
     pub fn is_over(&self) -> bool {
-        self.is_gone || self.is_ending
+        self.renewal.is_over()
     }
 
     /// Whether the cluster has said that the key has gone.
     pub fn is_gone(&self) -> bool {
-        self.is_gone
+        self.renewal.is_gone()
     }
 
-    /// Within which time the work under the lock must end. `None`: it can go on.
-    ///
-    /// The work has a fifth of the time to live for its end. After the first answer with a time, the lock is not renewed
-    /// any more.
+    /// Within which time the work under the lock must end: [`Renewal::must_end_within`].
     pub fn must_end_within(&mut self, now: Time) -> Option<Duration> {
-        let left = self.until.since(now);
-        self.is_ending |= self.is_gone || left <= notice(self.ttl);
-        self.is_ending.then_some(left)
+        self.renewal.must_end_within(now)
     }
 
     /// The request that renews the lock. Its outcome belongs to [`Hold::on_renewal`].
     pub fn renewal(&self) -> RequestOp {
-        self.change(Action::expire(self.key.clone(), self.ttl))
+        self.renewal.request()
     }
 
     /// The request that releases the lock. It does nothing if another has the lock.
     pub fn release(&self) -> RequestOp {
-        self.change(Action::del(self.key.clone()))
+        write(Txn::when([self.condition()]).then(self.lock.remove()))
     }
 
-    /// `change-own-lock-only`: A holder changes the key only on condition that it has the holder's own value.
-    fn change(&self, action: Action) -> RequestOp {
-        let txn = Txn::when([self.condition()]).then([action]);
-        RequestOp::Write(Op::Txn(Box::new(txn)))
+    /// Instead of [`Hold::release`]: the request that marks the work as done and leaves the lock taken for `time`, without
+    /// renewals. Contenders see that as [`Claim::is_kept`](super::claim::Claim::is_kept).
+    pub fn keep_for(&self, time: Duration) -> RequestOp {
+        let value = [&self.value, KEPT_SUFFIX.as_bytes()].concat();
+        let put = Action::put_with_ttl(self.key().clone(), value, time); // detaches the key from its lease
+        write(Txn::when([self.condition()]).then([put].into_iter().chain(self.lock.revoke())))
     }
 
     /// Handles the outcome of a renewal that was sent at `sent` and ended at `now`.
     pub fn on_renewal(&mut self, sent: Time, now: Time, end: End) {
-        match held(&end) {
-            _ if self.is_over() => {}
-            // The key is created with this value once. So it was there all the time, even if the count had run out.
-            Some(true) => {
-                self.count_from((sent, now));
-                self.failure = None;
-            }
-            // The work that runs gets the time to end in order, although another may have the lock already.
-            Some(false) => {
-                self.is_gone = true;
-                self.until = self.until.min(now + notice(self.ttl));
-            }
-            None => {
-                self.renew_at = now + self.ttl / 30;
-                self.failure = end.failure().cloned();
-            }
-        }
+        self.renewal.on_answer(begun(self.rules, sent, now), now, end);
     }
 
     /// Why the lock is not certain to be held any more.
     pub fn loss(&self) -> Failure {
-        let detail = match &self.failure {
-            _ if self.is_gone => "its key was removed, or has expired".into(),
-            Some(failure) => format!("the last renewal failed: {failure}"),
-            None => "it was not renewed in time".into(),
-        };
-        Failure::new(Cause::LockLost, detail)
+        loss_of(&self.renewal)
     }
 }
 
-/// How long before the end of a lock its work is told to end.
-pub fn notice(ttl: Duration) -> Duration {
-    ttl / 5
+/// Why the lock with these renewals is not certain to be held any more.
+pub(crate) fn loss_of(renewal: &Renewal) -> Failure {
+    renewal.loss_as(Cause::LockLost, "its key was removed, or has expired")
 }
 
-/// Whether the lock was held when the cluster renewed or released it; `None`: there is no answer.
-pub fn held(end: &End) -> Option<bool> {
-    match end {
-        End::Done(Served::Done(Done {
-            answer: Answer::Txn(TxnAnswer { held, .. }),
-            ..
-        })) => Some(*held),
-        _ => None,
-    }
+/// `lock-from-sending`: when the TTL that a request gives begins.
+fn begun(rules: Rules, sent: Time, ended: Time) -> Time {
+    if rules.lock_from_sending { sent } else { ended }
 }

@@ -8,12 +8,18 @@
 //! by some percent in their rates, and the process must look at its clock before it acts. The token does not depend on
 //! them.
 //!
-//! * [`claim`]: getting a lock. [`hold`]: keeping it, and for how long it is certain.
+//! Waiters line up in a queue of keys, and only the first tries to create the lock's key. Clients that ignore the queue
+//! may overtake them, but are excluded all the same.
+//!
+//! * [`claim`]: getting a lock. `queue`: who is ahead. [`hold`]: keeping it, and for how long it is certain.
+//! * `expiring`: a key with a lease, or with a TTL where the cluster has no leases.
 //!
 //! Not here: sockets and clocks ([`super::blocking`]), and the command `synod lock`.
 
 pub mod claim;
+mod expiring;
 pub mod hold;
+mod queue;
 
 #[cfg(test)]
 mod tests;
@@ -23,6 +29,12 @@ use std::time::Duration;
 
 /// The key of a lock is its name after this prefix.
 pub const PREFIX: &str = "lock/";
+
+/// The key of a waiter is this prefix, the lock's name, a slash and 16 hex digits.
+pub const QUEUE_PREFIX: &str = "lock-queue/";
+
+/// The end of a lock's value once the work under it is done: [`hold::Hold::keep_for`].
+const KEPT_SUFFIX: &str = ",done";
 
 /// The usual time to live.
 pub const TTL_DEFAULT: Duration = Duration::from_secs(10);
@@ -35,4 +47,9 @@ pub const TTL_MIN: Duration = Duration::from_secs(3);
 /// The key of the lock with this name.
 pub fn key_of(name: impl AsRef<[u8]>) -> Bytes {
     [PREFIX.as_bytes(), name.as_ref()].concat().into()
+}
+
+/// Whether the value of a lock's key says that the work under it is done.
+pub fn is_kept(value: &[u8]) -> bool {
+    value.ends_with(KEPT_SUFFIX.as_bytes())
 }

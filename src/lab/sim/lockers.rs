@@ -1,7 +1,8 @@
 //! Clients that take turns at one lock, with the library's state machines of locks.
 //!
 //! While a client counts the lock as held, no other may do so (`one-lock-holder`), and each holder has a higher token than
-//! all before. The processes of the clients stand still now and then, as on a busy machine.
+//! all before. Those who wait in the queue get the lock in the order in which they joined it (`lock-in-order`). Some ignore
+//! the queue, as released clients do, and some give up. The processes of the clients stand still now and then, as on a busy machine.
 //!
 //! Only locks that were requested under version 3 of the protocol are compared. Before it, log time may gain on real time.
 
@@ -27,7 +28,7 @@ use synod_proto::wire::RequestOp;
 /// One world in this number has lockers.
 const WORLDS_WITH_LOCKERS: u8 = 4;
 /// Their number in such a world.
-const LOCKERS: usize = 2;
+const LOCKERS: usize = 3;
 /// The names of their random streams begin here.
 const FIRST_NAME: usize = 1 << 17;
 /// Longest time for which a client keeps the lock, microseconds.
@@ -38,6 +39,12 @@ const PAUSE_US: u64 = 1_000_000;
 const SLEEP_US: u64 = 2_000_000;
 /// One answer in this number waits.
 const SLEEPS: u8 = 4;
+/// One claim in this number ignores the queue.
+const UNQUEUED: u8 = 4;
+/// A waiter gives up at one look in this number.
+const GIVES_UP: u8 = 32;
+/// One holder in this number keeps the lock for a moment after its work.
+const KEEPS: u8 = 8;
 /// Longest time between two looks of a client at its clock, or at a lock that another has.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// Time limit of one request.
@@ -53,6 +60,8 @@ pub(super) struct Lockers {
     /// What each client counts as held.
     holders: BTreeMap<usize, Holder>,
     highest_token: u64,
+    /// For the token of each holder that came from the queue: the revision at which it had joined.
+    tickets: BTreeMap<u64, u64>,
     requests: u64,
 }
 
@@ -78,6 +87,7 @@ enum Request {
     Claim,
     Renewal,
     Release,
+    Leave,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -145,7 +155,6 @@ impl World {
     /// Does what is due at a client: it wants the lock, keeps it, or releases it.
     pub(super) fn step_lock(&mut self, client: usize) -> Result<(), Violation> {
         let now = self.now;
-        let rules = self.options.rules;
         let Some(locker) = self.lockers.lockers.get_mut(&client) else {
             return Ok(());
         };
@@ -156,20 +165,7 @@ impl World {
             return Ok(());
         }
         let Some(hold) = &mut locker.hold else {
-            let id = locker.rng.u64(..);
-            let ttl = Duration::from_millis(locker.rng.u64(4_000..7_000));
-            let new = || Claim::new(key_of("job"), "", id, ttl).under(rules);
-            return match locker.claim.get_or_insert_with(new).next(now) {
-                Step::Run(op) => self.request_lock(client, Request::Claim, op),
-                Step::Wait { after, until } => {
-                    if let (Some(_), Some(claim)) = (after, &mut locker.claim) {
-                        claim.on_watch_ended(now); // these clients have none, and look again soon
-                    }
-                    self.lock_later(client, until.min(now + LOOK_EVERY));
-                    Ok(())
-                }
-                Step::Done(hold) => self.begin_hold(client, hold),
-            };
+            return self.step_claim(client);
         };
         if let Some(left) = hold.must_end_within(now)
             && !locker.is_ending
@@ -184,7 +180,10 @@ impl World {
             locker.is_ending = true;
         }
         if now >= locker.done_at {
-            let op = hold.release();
+            let op = match locker.rng.u8(0..KEEPS) {
+                0 => hold.keep_for(Duration::from_micros(locker.rng.u64(1..PAUSE_US))),
+                _ => hold.release(),
+            };
             (locker.hold, locker.claim) = (None, None);
             self.lockers.holders.remove(&client);
             return self.request_lock(client, Request::Release, op);
@@ -201,6 +200,62 @@ impl World {
         let next = next.min(locker.done_at).min(now + LOOK_EVERY);
         self.lock_later(client, next);
         Ok(())
+    }
+
+    /// Does what is due at a client that wants the lock.
+    fn step_claim(&mut self, client: usize) -> Result<(), Violation> {
+        let (now, rules) = (self.now, self.options.rules);
+        let Some(Locker { claim: slot, rng, .. }) = self.lockers.lockers.get_mut(&client) else {
+            return Ok(());
+        };
+        let claim = slot.get_or_insert_with(|| {
+            let ttl = Duration::from_millis(rng.u64(4_000..7_000));
+            let claim = Claim::new(key_of("job"), "", rng.u64(..), ttl).under(rules);
+            if rng.u8(0..UNQUEUED) == 0 {
+                claim
+            } else {
+                claim.queued()
+            }
+        });
+        match claim.next(now) {
+            Step::Run(op) => self.request_lock(client, Request::Claim, op),
+            Step::Wait { after, until } => {
+                if let Some(op) = claim.leave().filter(|_| rng.u8(0..GIVES_UP) == 0) {
+                    *slot = None;
+                    return self.request_lock(client, Request::Leave, op);
+                }
+                if after.is_some() {
+                    claim.on_watch_ended(now); // these clients have none, and look again soon
+                }
+                self.lock_later(client, until.min(now + LOOK_EVERY));
+                Ok(())
+            }
+            Step::Done(hold) => {
+                if let Some(ticket) = claim.ticket() {
+                    self.check_turn(client, hold.token(), ticket)?;
+                }
+                self.begin_hold(client, hold)
+            }
+        }
+    }
+
+    /// `lock-in-order`. Clients may learn of their locks in another order than they got them, so tokens give the order.
+    fn check_turn(&mut self, client: usize, token: u64, ticket: u64) -> Result<(), Violation> {
+        self.shared.counts.borrow_mut().mark("locks held in turn");
+        let tickets = &mut self.lockers.tickets;
+        tickets.insert(token, ticket);
+        let Some((other_token, other_ticket)) = tickets.iter().find(|(t, joined)| token.cmp(t) != ticket.cmp(joined))
+        else {
+            return Ok(());
+        };
+        let checked = Err(Violation {
+            rule: "lock-in-order",
+            text: format!(
+                "client {client} joined the queue at revision {ticket} and got the lock at {token}; another joined at \
+                 {other_ticket} and got it at {other_token}"
+            ),
+        });
+        self.shared.checks.borrow().unless_ignored(checked)
     }
 
     fn request_lock(&mut self, client: usize, request: Request, op: RequestOp) -> Result<(), Violation> {

@@ -1,34 +1,22 @@
 //! Claims and holds against the real state machine, with clocks at different rates, pauses, and messages that are slow or
 //! lost.
 
-use super::claim::{Claim, Step};
-use super::hold::Hold;
-use super::key_of;
-use crate::outcome::{Cause, End, Failure};
-use bytes::Bytes;
+use super::{TTL, key, no_answer, removals, serve};
+use crate::lock::claim::{Claim, Step};
+use crate::lock::hold::Hold;
+use crate::outcome::End;
 use fastrand::Rng;
 use std::mem;
-use std::time::Duration;
-use synod_engine::kv::testing::{ClientLog, del, put};
+use synod_engine::kv::testing::ClientLog;
 use synod_paxos::time::Time;
-use synod_proto::kv::KeyChange;
-use synod_proto::wire::{RequestOp, Served};
+use synod_proto::wire::RequestOp;
 
-const TTL: Duration = Duration::from_secs(10);
 /// One step of the world, in milliseconds of real time.
 const STEP_MS: u64 = 20;
 /// A client waits this long for an answer.
 const TIMEOUT_MS: u64 = 3_000;
 /// A request may take effect this long after it was sent.
 const VALID_MS: u64 = 20_000;
-
-fn key() -> Bytes {
-    key_of("job")
-}
-
-fn no_answer() -> End {
-    End::Unknown(Failure::new(Cause::Deadline, ""))
-}
 
 /// A request on its way to the cluster.
 struct Message {
@@ -47,7 +35,7 @@ struct Pending {
     /// By the clock of the process.
     sent: Time,
     /// The answer, and the real time of its arrival.
-    answer: Option<(u64, Served)>,
+    answer: Option<(u64, End)>,
     gives_up_at: u64,
 }
 
@@ -80,6 +68,10 @@ struct World {
     processes: Vec<Process>,
     /// The tokens of all holders, in order.
     tokens: Vec<u64>,
+    /// When the last holder that came from the queue had joined it.
+    ticket: u64,
+    /// Whether the cluster has leases.
+    version: u16,
 }
 
 /// The rate of a clock that is wrong by up to three percent.
@@ -95,11 +87,17 @@ fn delay(rng: &mut Rng) -> u64 {
     }
 }
 
+/// Most claims wait in the queue.
+fn claim(rng: &mut Rng) -> Claim {
+    let claim = Claim::new(key(), "test", rng.u64(..), TTL);
+    if rng.u8(0..4) == 0 { claim } else { claim.queued() }
+}
+
 impl Process {
     fn new(rng: &mut Rng) -> Process {
         Process {
             rate: rate(rng),
-            claim: Claim::new(key(), "test", rng.u64(..), TTL),
+            claim: claim(rng),
             hold: None,
             pending: None,
             requests: 0,
@@ -126,6 +124,8 @@ impl World {
             messages: Vec::new(),
             processes: (0..4).map(|_| Process::new(&mut rng)).collect(),
             tokens: vec![0],
+            ticket: 0,
+            version: 2 + u16::from(rng.bool()),
             rng,
         }
     }
@@ -185,39 +185,30 @@ impl World {
     }
 
     fn apply(&mut self, message: Message) {
-        let RequestOp::Write(op) = message.op else {
-            panic!("a lock sends no {}", message.op.name());
-        };
         if message.valid_until < self.now_ms {
             return;
         }
-        let mut done = None;
-        self.change(|log| done = Some(log.write(op)));
+        let (mut end, version) = (None, self.version);
+        self.change(|log| end = Some(serve(log, version, message.op)));
         let arrives_at = self.now_ms + delay(&mut self.rng);
         let is_lost = self.rng.u8(0..20) == 0;
         let pending = self.processes[message.from].pending.as_mut();
         if let Some(pending) = pending.filter(|pending| pending.number == message.number && !is_lost) {
-            pending.answer = done.map(|done| (arrives_at, Served::Done(done)));
+            pending.answer = end.map(|end| (arrives_at, end));
         }
     }
 
-    /// Changes the state, and tells the processes if the key has gone. Some of them miss it.
+    /// Changes the state, and tells the processes if the key that they watch has gone. Some of them miss it.
     fn change(&mut self, change: impl FnOnce(&mut ClientLog)) {
-        let was_there = self.log.state.get(&key()).is_some();
+        let before = self.log.state.revision();
         change(&mut self.log);
-        if !was_there || self.log.state.get(&key()).is_some() {
-            return;
-        }
-        let change = KeyChange {
-            revision: self.log.state.revision(),
-            key: key(),
-            value: None,
-        };
-        for process in &mut self.processes {
-            match self.rng.u8(0..10) {
-                0 => {}
-                1 => process.claim.on_watch_ended(process.time(self.now_ms)),
-                _ => process.claim.on_change(&change),
+        for change in removals(&self.log, before) {
+            for process in &mut self.processes {
+                match self.rng.u8(0..10) {
+                    0 => {}
+                    1 => process.claim.on_watch_ended(process.time(self.now_ms)),
+                    _ => process.claim.on_change(&change),
+                }
             }
         }
     }
@@ -251,7 +242,7 @@ impl World {
         if let Some(pending) = self.processes[index].pending.take() {
             let answer = pending.answer.as_ref().filter(|(at, _)| *at <= self.now_ms);
             let end = match answer {
-                Some((_, served)) => End::Done(served.clone()),
+                Some((_, end)) => end.clone(),
                 None if pending.gives_up_at <= self.now_ms => no_answer(),
                 None => {
                     self.processes[index].pending = Some(pending);
@@ -273,6 +264,10 @@ impl World {
             Step::Done(hold) => {
                 assert!(Some(&hold.token()) > self.tokens.last(), "{:?}", self.tokens);
                 self.tokens.push(hold.token());
+                if let Some(ticket) = self.processes[index].claim.ticket() {
+                    assert!(ticket > self.ticket, "lock-in-order: {ticket} after {}", self.ticket);
+                    self.ticket = ticket;
+                }
                 self.processes[index].done_at = self.now_ms + self.rng.u64(0..30_000);
                 self.processes[index].hold = Some(hold);
             }
@@ -318,7 +313,7 @@ impl World {
     /// The process ends, and another one takes its place.
     fn begin_again(&mut self, index: usize) {
         self.processes[index].hold = None;
-        self.processes[index].claim = Claim::new(key(), "test", self.rng.u64(..), TTL);
+        self.processes[index].claim = claim(&mut self.rng);
     }
 }
 
@@ -326,114 +321,11 @@ impl World {
 fn a_lock_has_one_holder_whatever_clocks_and_messages_do() {
     let mut holders = 0;
     for seed in 0..30 {
+        println!("seed {seed}");
         let mut world = World::new(seed);
         world.run(300);
         assert!(world.tokens.len() > 5, "seed {seed}: the lock is free again and again");
         holders += world.tokens.len();
     }
     assert!(holders > 450, "{holders}");
-}
-
-/// A claim to the lock, and the answers of a cluster without delay.
-struct Script {
-    log: ClientLog,
-    claim: Claim,
-    now: Time,
-}
-
-impl Script {
-    fn new() -> Script {
-        Script {
-            log: ClientLog::new(),
-            claim: Claim::new(key(), "host=a,pid=7", 1, TTL),
-            now: Time::from_millis(1_000),
-        }
-    }
-
-    fn run(&mut self, op: RequestOp) -> End {
-        match op {
-            RequestOp::Write(op) => End::Done(Served::Done(self.log.write(op))),
-            op => panic!("a lock sends no {}", op.name()),
-        }
-    }
-
-    /// Runs the next operation of the claim. Its answer arrives, or not.
-    fn step(&mut self, is_answered: bool) {
-        let Step::Run(op) = self.claim.next(self.now) else {
-            panic!("an operation is expected: {:?}", self.claim);
-        };
-        let end = self.run(op);
-        let end = if is_answered { end } else { no_answer() };
-        self.claim.receive(self.now, self.now, end).expect("it goes on");
-    }
-
-    fn hold(&mut self) -> Hold {
-        match self.claim.next(self.now) {
-            Step::Done(hold) => hold,
-            step => panic!("not held: {step:?}"),
-        }
-    }
-}
-
-#[test]
-fn a_creation_without_an_answer_is_found_by_its_value() {
-    let mut script = Script::new();
-    script.log.write(put("lock/job", "other"));
-    script.step(true);
-    assert!(matches!(
-        script.claim.next(script.now),
-        Step::Wait { after: Some(1), .. }
-    ));
-    script.log.write(del("lock/job"));
-    script.claim.on_change(&KeyChange {
-        revision: 2,
-        key: key(),
-        value: None,
-    });
-    script.step(false);
-    script.now = script.now + TTL;
-    script.step(true); // finds its own value
-    script.step(true); // renews it
-    let hold = script.hold();
-    assert_eq!(
-        (hold.token(), &hold.value()[..]),
-        (3, &b"host=a,pid=7,id=0000000000000001-1"[..])
-    );
-    assert_eq!(hold.until(), script.now + TTL * 9 / 10);
-}
-
-#[test]
-fn a_claim_ends_if_the_cluster_never_answered() {
-    let mut claim = Script::new().claim;
-    let now = Time::ZERO;
-    assert_eq!(claim.receive(now, now, no_answer()), Err(no_answer()));
-}
-
-#[test]
-fn work_is_told_to_end_in_time_and_the_lock_of_another_stays() {
-    let (mut script, at) = (Script::new(), |ms: u64| Time::from_millis(1_000 + ms));
-    script.step(true);
-    let mut hold = script.hold();
-    assert_eq!(hold.renew_at().since(at(0)).as_millis(), 3_333);
-    hold.on_renewal(at(3_400), at(6_400), no_answer());
-    assert_eq!(hold.must_end_within(at(6_900)), None);
-    assert_eq!(hold.must_end_within(at(7_100)), Some(Duration::from_millis(1_900)));
-    let renewed = script.run(hold.renewal());
-    hold.on_renewal(at(7_200), at(7_300), renewed);
-    assert_eq!(
-        hold.must_end_within(at(9_500)),
-        Some(Duration::ZERO),
-        "the end is final"
-    );
-    assert!(hold.loss().to_string().contains("no answer came"), "{}", hold.loss());
-
-    let mut hold = script.hold();
-    script.log.write(del("lock/job"));
-    script.log.write(put("lock/job", "other"));
-    let renewed = script.run(hold.renewal());
-    hold.on_renewal(at(3_400), at(3_500), renewed);
-    assert!(hold.is_gone() && hold.time_left(at(3_500)).is_zero());
-    assert_eq!(hold.must_end_within(at(3_500)), Some(Duration::from_secs(2)));
-    script.run(hold.release());
-    assert_eq!(script.log.state.get(b"lock/job").expect("it stays").value, "other");
 }
