@@ -1,5 +1,6 @@
 //! `synod lock` with a real cluster: one command at a time, exit codes, signals, and what happens without the cluster.
 
+mod queue;
 #[cfg(target_os = "linux")]
 mod supervision;
 
@@ -16,10 +17,10 @@ use synod::client::Cause;
 use synod::client::blocking::{Error, LockOptions};
 
 /// A command that should have started or ended by then has failed.
-const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
 /// `synod` with these words, and a shell script as its last one.
-fn start(cluster: &TestCluster, words: &str, script: &str) -> Child {
+pub(crate) fn start(cluster: &TestCluster, words: &str, script: &str) -> Child {
     Command::new(env!("CARGO_BIN_EXE_synod"))
         .env("SYNOD_ENDPOINTS", cluster.endpoints())
         .env("SYNOD", env!("CARGO_BIN_EXE_synod"))
@@ -32,13 +33,13 @@ fn start(cluster: &TestCluster, words: &str, script: &str) -> Child {
         .expect("synod runs")
 }
 
-fn end(child: Child) -> (Option<i32>, String, String) {
+pub(crate) fn end(child: Child) -> (Option<i32>, String, String) {
     let Output { status, stdout, stderr } = child.wait_with_output().expect("it ends");
     let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
     (status.code(), text(&stdout), text(&stderr))
 }
 
-fn wait_for(what: &str, mut is_so: impl FnMut() -> bool) {
+pub(crate) fn wait_for(what: &str, mut is_so: impl FnMut() -> bool) {
     let until = now() + PATIENCE;
     while !is_so() {
         assert!(now() < until, "{what}");
@@ -47,7 +48,7 @@ fn wait_for(what: &str, mut is_so: impl FnMut() -> bool) {
 }
 
 /// The process id that a script writes to this file.
-fn pid_in(file: &Path) -> Pid {
+pub(crate) fn pid_in(file: &Path) -> Pid {
     let read = || fs::read_to_string(file).ok()?.strip_suffix('\n')?.parse().ok();
     wait_for("the script has started", || read().is_some());
     Pid::from_raw(read().expect("a number")).expect("a process id")

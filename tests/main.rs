@@ -17,6 +17,7 @@ mod fuzz;
 mod http;
 mod install;
 mod invariants;
+mod lease;
 mod liveness;
 mod lock;
 mod members;

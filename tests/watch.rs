@@ -10,6 +10,7 @@ use std::thread;
 use std::time::Duration;
 use synod::cluster::LocalCluster;
 use synod::cluster::local::REDIS_ADDRESS;
+use synod::kv::{Action, Txn};
 
 /// Timeout of every wait, which is sufficient on a busy machine, too.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -74,6 +75,7 @@ fn watches_of_the_command_line() {
     client.put("color", "blue").expect("put");
     lines_come_at_once_and_end_with_their_reader(&cluster);
     a_command_runs_for_each_change(&cluster);
+    a_command_runs_once_for_a_burst(&cluster);
     the_death_of_its_node_costs_no_change_and_repeats_none(&mut cluster);
     forgotten_changes_end_a_watch(&mut cluster);
 }
@@ -100,6 +102,30 @@ fn lines_come_at_once_and_end_with_their_reader(cluster: &TestCluster) {
         code == Some(2) && error.contains("the revision of the store is 3"),
         "{error}"
     );
+}
+
+fn a_command_runs_once_for_a_burst(cluster: &TestCluster) {
+    let mut client = client(&cluster.addresses(), PATIENCE);
+    let mut write = |count: u32| {
+        let puts = (0..count).map(|number| Action::put(format!("burst/{number:02}"), "v"));
+        client.txn(Txn::default().then(puts)).expect("txn").revision
+    };
+    write(3);
+    let script = "echo $SYNOD_CHANGES $SYNOD_KEY; [ $SYNOD_CHANGES != 2 ]";
+    let words = "watch --prefix burst/ --initial --debounce 300ms -- sh -c".split(' ');
+    let (mut running, lines) = watch(cluster, &words.chain([script]).collect::<Vec<_>>());
+    assert_eq!(next(&lines), "3 burst/02");
+    write(20);
+    assert_eq!(next(&lines), "20 burst/19");
+    let revision = write(2);
+    assert_eq!(next(&lines), "2 burst/01");
+    let errors: Vec<String> = lines_of(running.0.stderr.take().expect("it is piped")).iter().collect();
+    let next_step = format!("--from {} continues with this burst", revision - 1);
+    assert!(errors.concat().contains(&next_step), "{errors:?}");
+    for words in ["watch k --debounce 1s", "watch k --debounce 0s -- true"] {
+        let (code, _, stderr) = output(cluster, &words.split(' ').collect::<Vec<_>>());
+        assert!(code == Some(2) && stderr.contains("--debounce"), "{words}: {stderr}");
+    }
 }
 
 fn a_command_runs_for_each_change(cluster: &TestCluster) {

@@ -311,7 +311,9 @@ pub(super) fn mistyped_flags(cli: &Cli, words: &[OsString]) -> Vec<String> {
             .filter_map(|word| word.to_str())
             .flat_map(|word| word.split('='))
             .collect();
-        let times = own.windows(2).filter(|pair| ["--ttl", "--wait"].contains(&pair[0]));
+        let times = own
+            .windows(2)
+            .filter(|pair| ["--ttl", "--wait", "--keep"].contains(&pair[0]));
         return times.filter_map(|pair| months_warning(pair[1])).collect();
     };
     if cli.global.literal || words.iter().any(|word| word == "--") {
@@ -330,12 +332,11 @@ pub(super) fn mistyped_flags(cli: &Cli, words: &[OsString]) -> Vec<String> {
     places.into_iter().filter_map(hint).collect()
 }
 
-/// Whether the line lacks the `--` between the arguments of `lock` or `watch` and the command that these run.
+/// Whether the line lacks the `--` between the arguments of `lock`, `lease run` or `watch` and the command that these run.
 fn lacks_dashes(words: &[OsString]) -> bool {
     let cli = Cli::command();
-    let command = words.iter().skip(1).find_map(|word| cli.find_subcommand(word));
-    command.is_some_and(|command| command.get_positionals().any(Arg::is_last_set))
-        && !words.iter().any(|word| word == "--")
+    let command = (words.iter().skip(1)).fold(&cli, |command, word| command.find_subcommand(word).unwrap_or(command));
+    command.get_positionals().any(Arg::is_last_set) && !words.iter().any(|word| word == "--")
 }
 
 /// The data command in the line, and the words after it.
@@ -492,6 +493,7 @@ mod tests {
             ("synod lock job --ttl 5s make test", true),
             ("synod lock job --tl 5s -- make", false),
             ("synod watch key make", true),
+            ("synod lease run 10s make", true),
             ("synod put lock a b", false),
         ] {
             let error = parse(&words(line)).expect_err(line).to_string();

@@ -2,9 +2,10 @@
 //!
 //! * `files`: arguments that name files. `text`: replies as text.
 //! * `list`: ranges of keys. `spool`: their text, until all of it is exact. `removal`: `del --prefix`. `settle`: writes
-//!   whose outcome is unknown. `watch`: changes as they happen.
+//!   whose outcome is unknown. `watch`: changes as they happen. `lease`: renewals that go on.
 
 mod files;
+mod lease;
 mod list;
 mod removal;
 mod settle;
@@ -14,9 +15,9 @@ mod watch;
 
 use super::global::cluster_flags;
 use super::{Global, Output, exit};
-use crate::client::blocking::Client;
+use crate::client::blocking::{Client, Error};
 use crate::client::{Cause, End, Failure, Options, WriteId};
-use crate::command::{DataCommand, Form, ParseError, Part, Reply, Verb, render};
+use crate::command::{DataCommand, Form, LeaseCommand, ParseError, Part, Reply, Verb, render};
 use crate::console::{print, print_error, report};
 use crate::kv::Answer;
 use crate::text::escape;
@@ -76,6 +77,12 @@ fn run_prepared(global: &Global, client: &mut Client, mut command: DataCommand) 
         } => removal::run(global, client, prefix, yes),
         DataCommand::Settle { token } => settle::run(global, client, &token),
         DataCommand::Watch { .. } => watch::run(global, client, command),
+        DataCommand::Lease {
+            command: LeaseCommand::KeepAlive { id, once: false },
+        } => lease::keep(global, client, &id),
+        DataCommand::Lease {
+            command: LeaseCommand::Run { ttl, prefix, command },
+        } => lease::run(global, client, &ttl, &prefix.unwrap_or_default(), &command),
         command => match command.into_request() {
             Ok((op, form)) => run_request(global, client, op, &form),
             Err(error) => refuse(&error),
@@ -160,7 +167,18 @@ pub(super) fn show_failure(global: &Global, end: &End) -> Vec<u8> {
     show_undone(global, end, None)
 }
 
-/// The same, with the command that decides an unknown write.
+/// Shows why a call of the library has failed, and returns the exit code.
+fn show_error(global: &Global, error: Error) -> io::Result<u8> {
+    let end = match error {
+        Error::NotDone(failure) => End::NotDone(failure),
+        Error::Unknown(failure) => End::Unknown(failure),
+        Error::Io(error) => return Err(error),
+    };
+    print(&show_failure(global, &end))?;
+    Ok(exit::of(&end))
+}
+
+/// As [`show_failure`], with the command that decides an unknown write.
 fn show_undone(global: &Global, end: &End, write: Option<WriteId>) -> Vec<u8> {
     let Some(failure) = end.failure() else {
         return Vec::new();

@@ -1,4 +1,4 @@
-//! Jobs: the command of `synod lock` or `synod watch`, with all its descendants.
+//! Jobs: the command of `synod lock`, `lease run` or `watch`, with all its descendants.
 //!
 //! `synod` starts a second process, the supervisor, which starts the command. The supervisor is outside of `synod`'s
 //! process group and adopts the job's orphans. So it finds every descendant, and it still acts when `synod` is stopped
@@ -9,13 +9,17 @@
 //!
 //! * This file: the side of `synod`. `supervisor`: the other process. `channel`: their messages.
 //! * `tree`: finding and signalling the processes of a job. `launcher`: how the command starts.
+//! * `guarded`: a job that must end before a lock or lease does.
 //!
 //! Not here: the lock (`cli::lock`), and what differs between systems (`platform`).
 
 mod channel;
+mod guarded;
 mod launcher;
 mod supervisor;
 mod tree;
+
+pub(super) use guarded::Guarded;
 
 use crate::console::signals::{Catcher, Caught};
 use crate::platform::{self, Process, boottime};

@@ -1,37 +1,35 @@
 //! `synod lock`: runs a command while it holds a lock.
 //!
-//! `work`: the command and its deadline. `owner`: who has a lock, for people.
+//! `owner`: who has a lock, for people.
 
 mod owner;
-mod work;
 
-use super::{Global, data, exit, job};
-use crate::client::blocking::{Client, Error, Lock, LockOptions};
+use super::job::Guarded;
+use super::{Global, data, exit};
+use crate::client::blocking::{Client, Error, Lock, LockOptions, Once};
 use crate::client::lock::{TTL_MIN, key_of};
 use crate::client::{Cause, End};
-use crate::console::signals::{self, Catcher};
 use crate::console::{Notes, print_error};
 use crate::kv::txn::TTL_MS_MAX;
-use crate::platform;
 use crate::units::{format_duration, parse_duration};
 use crate::wire::Code;
 use clap::Args;
-use rustix::process::Signal;
 use std::ffi::OsString;
 use std::io::{self, IsTerminal};
 use std::os::unix::ffi::OsStrExt;
 use std::process::Command;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// After a signal, messages wait this long for the reader of standard error.
-const FLUSH_AFTER_SIGNAL: Duration = Duration::from_millis(500);
+/// Longest text of `--holder`, in bytes. It has to fit into an environment variable.
+const HOLDER_BYTES_MAX: usize = 4096;
 
 /// Run a command while holding a cluster-wide lock
 ///
 /// The command receives the fencing token in SYNOD_TOKEN. `synod lock` exits with the command's exit code, or with
 /// 128 + N after signal N. It exits with 1 if the lock stayed held by someone else and the command did not run, 4 if
 /// the lock was lost and the command was terminated, 126 if the command cannot be run, and 127 if it does not exist.
+///
+/// Waiters get the lock in the order of their arrival.
 ///
 /// Signals are forwarded to the command. After a signal or the loss of the lock, its descendants are terminated too.
 #[derive(Args, Clone, Debug)]
@@ -42,9 +40,16 @@ pub struct LockArgs {
     /// If this process or its machine dies, the lock expires this long after its last renewal
     #[arg(long, default_value = "10s", value_parser = parse_ttl)]
     ttl: Duration,
-    /// How long to wait for the lock; 0s does not wait
-    #[arg(long, default_value = "30s", value_parser = parse_duration)]
-    wait: Duration,
+    /// How long to wait for the lock; 0s does not wait [default: 30s, or the time of --keep if that is longer]
+    #[arg(long, value_name = "TIME|forever", value_parser = parse_wait)]
+    wait: Option<Duration>,
+    /// Begin the lock's value with this text, such as the address of an elected server [default: host, pid and time]
+    #[arg(long, value_name = "TEXT", value_parser = parse_holder)]
+    holder: Option<String>,
+    /// Run the command once among many machines: after it succeeds, keep the lock this long. Meanwhile others with --keep
+    /// exit with 0 and do not run it
+    #[arg(long, value_name = "TIME", value_parser = parse_keep)]
+    keep: Option<Duration>,
     /// The command and its arguments
     #[arg(value_name = "COMMAND", last = true, required = true)]
     command: Vec<OsString>,
@@ -63,90 +68,112 @@ fn parse_ttl(text: &str) -> Result<Duration, String> {
     }
 }
 
+fn parse_wait(text: &str) -> Result<Duration, String> {
+    match text {
+        "forever" => Ok(Duration::MAX),
+        _ => parse_duration(text).map_err(|error| format!("{error}; `forever` waits without a limit")),
+    }
+}
+
+fn parse_holder(text: &str) -> Result<String, String> {
+    match text.len() {
+        0 => Err("it is empty".into()),
+        1..=HOLDER_BYTES_MAX => Ok(text.into()),
+        bytes => Err(format!("it has {bytes} bytes, and the maximum is {HOLDER_BYTES_MAX}")),
+    }
+}
+
+fn parse_keep(text: &str) -> Result<Duration, String> {
+    let longest = Duration::from_millis(TTL_MS_MAX);
+    match parse_duration(text).map_err(|error| error.to_string())? {
+        Duration::ZERO => Err("it must be longer than the time between the first and the last machine's start".into()),
+        keep if keep > longest => Err(format!("it must be at most {}", format_duration(longest))),
+        keep => Ok(keep),
+    }
+}
+
 /// Gets the lock, runs the command, and returns the exit code.
 ///
 /// # Errors
 /// The operating system failed this process, and the command did not run.
 pub fn run(global: &Global, args: &LockArgs) -> io::Result<u8> {
-    let mut signals = Catcher::new(&job::SIGNALS)?;
-    if !platform::is_signal_ignored(Signal::INT.as_raw()) {
-        signals::remember(Signal::INT.as_raw())?;
-    }
-    let notes = Notes::new()?;
     let mut client = global.client()?;
-    client.interrupt_by(signals.flag());
+    let mut guarded = Guarded::begin()?;
+    client.interrupt_by(guarded.signals.flag());
 
-    // While signals are caught, nothing may wait for output.
-    signals.catch(true);
-    let ran = match (obtain(&mut client, args, &notes), signals.take().first()) {
-        (_, Some(caught)) => Ok(Some(exit::of_signal(caught.signal))),
-        (Ok(Some(lock)), None) => hold(lock, global, args, &mut signals, &notes)
-            .map(Some)
-            .map_err(Error::Io),
-        (not_obtained, None) => not_obtained.map(|_| None),
+    // An error here is any result of the wait but the lock.
+    let ran = match (obtain(&mut client, args, &guarded.notes), guarded.take_signal()) {
+        (_, Some(code)) => Ok(code),
+        (Ok(Once::Held(lock)), None) => hold(*lock, global, args, &mut guarded).map_err(|error| Err(Error::Io(error))),
+        (not_obtained, None) => Err(not_obtained),
     };
-    signals.catch(false);
-    let is_signalled = signals.flag().load(Ordering::SeqCst);
-    notes.flush(if is_signalled {
-        FLUSH_AFTER_SIGNAL
-    } else {
-        Duration::MAX
-    });
-
-    Ok(match (ran, signals.take().first()) {
-        (Ok(Some(code)), _) => code,
-        (_, Some(caught)) => exit::of_signal(caught.signal),
-        (Ok(None), None) => {
-            let owner = owner::of(&mut client, key_of(args.name.as_bytes()));
+    Ok(match (ran, guarded.end()) {
+        (Ok(code), _) | (_, Some(code)) => code,
+        (Err(Ok(once)), None) => {
+            let owner = owner::of(&mut client, &key_of(args.name.as_bytes()));
             print_error(&format!("{owner}; the command did not run"));
-            exit::NO
+            if matches!(once, Once::Done) {
+                exit::DONE
+            } else {
+                exit::NO
+            }
         }
-        (Err(error), None) => refuse(global, error),
+        (Err(Err(error)), None) => refuse(global, error),
     })
 }
 
 /// Waits for the lock. At a terminal, it says for whom.
-fn obtain(client: &mut Client, args: &LockArgs, notes: &Notes) -> Result<Option<Lock>, Error> {
+fn obtain(client: &mut Client, args: &LockArgs, notes: &Notes) -> Result<Once, Error> {
     let name = args.name.as_bytes();
-    let mut options = LockOptions {
+    let usual = LockOptions::default().wait.max(args.keep.unwrap_or_default());
+    let options = LockOptions {
         ttl: args.ttl,
-        wait: Duration::ZERO,
-        holder: owner::describe(),
+        wait: args.wait.unwrap_or(usual),
+        holder: args.holder.clone().unwrap_or_else(owner::describe),
     };
-    if io::stderr().is_terminal() && !args.wait.is_zero() {
-        if let Some(lock) = client.lock(name, &options)? {
-            return Ok(Some(lock));
-        }
-        notes.print_error(format!("{}; waiting", owner::of(client, key_of(name))));
+    if io::stderr().is_terminal()
+        && !options.wait.is_zero()
+        && let Some(owner) = owner::to_wait_for(client, &key_of(name), args.keep.is_some())?
+    {
+        notes.print_error(format!("{owner}; waiting"));
     }
-    options.wait = args.wait;
-    client.lock(name, &options)
+    match args.keep {
+        Some(_) => client.lock_once(name, &options),
+        None => Ok(client
+            .lock(name, &options)?
+            .map(Box::new)
+            .map_or(Once::Busy, Once::Held)),
+    }
 }
 
-/// Runs the command, releases the lock, and returns the exit code.
-fn hold(mut lock: Lock, global: &Global, args: &LockArgs, signals: &mut Catcher, notes: &Notes) -> io::Result<u8> {
+/// Runs the command, releases or keeps the lock, and returns the exit code.
+fn hold(mut lock: Lock, global: &Global, args: &LockArgs, guarded: &mut Guarded) -> io::Result<u8> {
     let mut command = Command::new(&args.command[0]);
-    command.args(&args.command[1..]).envs(global.variables());
-    let code = lock.run(|held| work::run(command, held, args.ttl, signals, notes))?;
-    Ok(release(lock, code, notes))
-}
-
-fn release(lock: Lock, code: Option<u8>, notes: &Notes) -> u8 {
-    let released = lock.release();
-    let Some(code) = code else {
-        return exit::UNKNOWN;
+    command
+        .args(&args.command[1..])
+        .envs(global.variables())
+        .env("SYNOD_TOKEN", lock.token().to_string())
+        .env("SYNOD_OWNER", String::from_utf8_lossy(&lock.value()).as_ref());
+    let code = lock.run(|held| guarded.run(&command, held, args.ttl))?;
+    let (ended, otherwise) = match args.keep.filter(|_| code == Some(exit::DONE)) {
+        Some(time) => (lock.keep_for(time), "may not be kept, so the command may run again"),
+        None => (lock.release(), "was not released, and will expire"),
     };
-    match released {
+    let Some(code) = code else {
+        return Ok(exit::UNKNOWN);
+    };
+    let notes = &guarded.notes;
+    Ok(match ended {
         Ok(true) => code,
         Ok(false) => {
             notes.print_error("the lock was lost before the command ended, so another may have run at the same time");
             exit::UNKNOWN
         }
         Err(error) => {
-            notes.print_error(format!("the lock was not released, and will expire: {error}"));
+            notes.print_error(format!("the lock {otherwise}: {error}"));
             code
         }
-    }
+    })
 }
 
 /// Reports that the cluster did not give the lock, and returns the exit code. The command has certainly not run.

@@ -1,6 +1,7 @@
 //! Who has a lock, for people: in the value of its key, and in messages.
 
-use crate::client::blocking::{Client, LockOptions};
+use crate::client::blocking::{Client, Error, LockOptions};
+use crate::client::lock::is_kept;
 use crate::command::render;
 use crate::kv::{Entry, Range};
 use crate::units::format_duration;
@@ -14,16 +15,25 @@ pub(super) fn describe() -> String {
 }
 
 /// Who has the lock with this key, and for how long.
-pub(super) fn of(client: &mut Client, key: Bytes) -> String {
-    let entry = client.entries(Range::of_key(key.clone())).next();
-    match entry {
-        Some(Ok(entry)) => sentence(&entry, unix_now()),
-        Some(Err(error)) => format!(
+pub(super) fn of(client: &mut Client, key: &Bytes) -> String {
+    match entry(client, key) {
+        Ok(Some(entry)) => sentence(&entry, unix_now()),
+        Err(error) => format!(
             "another client holds {}, and its owner could not be read: {error}",
-            name(&key)
+            name(key)
         ),
-        None => format!("{} was free for a moment, and others were faster", name(&key)),
+        Ok(None) => format!("{} is free at the moment, but others came first", name(key)),
     }
+}
+
+/// The same if a contender has to wait. `is_once`: it does not wait for a lock that is kept.
+pub(super) fn to_wait_for(client: &mut Client, key: &Bytes, is_once: bool) -> Result<Option<String>, Error> {
+    let entry = entry(client, key)?.filter(|entry| !(is_once && is_kept(&entry.value.value)));
+    Ok(entry.map(|entry| sentence(&entry, unix_now())))
+}
+
+fn entry(client: &mut Client, key: &Bytes) -> Result<Option<Entry>, Error> {
+    client.entries(Range::of_key(key.clone())).next().transpose()
 }
 
 fn name(key: &[u8]) -> String {
@@ -32,30 +42,31 @@ fn name(key: &[u8]) -> String {
 
 fn sentence(entry: &Entry, now: SystemTime) -> String {
     let key = name(&entry.key);
-    let value = String::from_utf8_lossy(&render::field(&entry.value.value)).into_owned();
-    let mut owner = Vec::new();
-    let mut held_for = String::new();
-    for field in value.split(',') {
-        match field.split_once('=') {
-            Some(("id", _)) => {}
-            Some(("since", since)) => {
-                let since = humantime::parse_rfc3339(since).ok();
-                let passed = since.and_then(|since| now.duration_since(since).ok());
-                held_for = passed.map_or_else(String::new, |passed| {
-                    format!(" for {}", format_duration(Duration::from_secs(passed.as_secs())))
-                });
-            }
-            _ => owner.push(field),
+    let value = String::from_utf8_lossy(&entry.value.value);
+    let holder = value.rsplit_once(",id=").map_or(&*value, |(holder, _)| holder);
+    let (holder, held_for) = match holder.strip_prefix("host=") {
+        Some(_) => described(holder, now),
+        None => (holder.to_owned(), String::new()),
+    };
+    let holder = name(holder.as_bytes());
+    let left = |ttl_ms: u64| format_duration(Duration::from_secs(ttl_ms.div_ceil(1000)));
+    let ends = match entry.ttl_ms.map(left) {
+        Some(left) if is_kept(&entry.value.value) => {
+            return format!("{key} is kept for another {left}, since {holder} has done the work");
         }
-    }
-    let ends = match entry.ttl_ms {
-        Some(ttl_ms) => format!(
-            "it expires in {} unless it is renewed",
-            format_duration(Duration::from_secs(ttl_ms.div_ceil(1000)))
-        ),
+        Some(left) => format!("it expires in {left} unless it is renewed"),
         None => "it never expires, so `synod lock` did not create it".into(),
     };
-    format!("{key} is held by {}{held_for}; {ends}", owner.join(" "))
+    format!("{key} is held by {holder}{held_for}; {ends}")
+}
+
+/// The process that [`describe`] has described, and the words for the time since then.
+fn described(holder: &str, now: SystemTime) -> (String, String) {
+    let (process, since) = holder.rsplit_once(",since=").unwrap_or((holder, ""));
+    let since = humantime::parse_rfc3339(since).ok();
+    let passed = since.and_then(|since| now.duration_since(since).ok());
+    let held_for = passed.map(|passed| format!(" for {}", format_duration(Duration::from_secs(passed.as_secs()))));
+    (process.replace(',', " "), held_for.unwrap_or_default())
 }
 
 #[expect(
@@ -93,6 +104,16 @@ mod tests {
                 "host=a,pid=7,id=12-0",
                 Some(7_000),
                 "lock/job is held by host=a pid=7; it expires in 7s unless it is renewed",
+            ),
+            (
+                "db1:5432,db2:5432,id=12-0",
+                Some(7_000),
+                "lock/job is held by db1:5432,db2:5432; it expires in 7s unless it is renewed",
+            ),
+            (
+                "host=a,pid=7,since=2026-01-31T11:58:55Z,id=12-0,done",
+                Some(60_000),
+                "lock/job is kept for another 1m, since host=a pid=7 has done the work",
             ),
             (
                 "mine",

@@ -5,7 +5,7 @@
 
 #![allow(rustdoc::invalid_html_tags, reason = "the comments are also the text of --help")]
 
-use super::lease::{LeaseCommand, lease_id};
+use super::lease::LeaseCommand;
 use super::part::{Part, word};
 use super::verb::Verb;
 use bytes::Bytes;
@@ -166,6 +166,9 @@ pub enum DataCommand {
         /// Print the current keys first
         #[arg(long, conflicts_with = "from")]
         initial: bool,
+        /// Run COMMAND once for a burst of changes: after none has come for this time, such as 200ms
+        #[arg(long, value_name = "TIME", value_parser = word(), requires = "command")]
+        debounce: Option<Bytes>,
         /// Run this command for each change instead of printing it
         #[arg(last = true, value_parser = word())]
         command: Vec<Bytes>,
@@ -257,6 +260,7 @@ COMMAND runs once for each change, sequentially, with these environment variable
   SYNOD_CHANGE             put or del
   SYNOD_KEY, SYNOD_VALUE   the value is also on standard input
   SYNOD_REVISION           the revision of this change
+  SYNOD_CHANGES            with --debounce, the number of changes; the other variables describe the last one
 If COMMAND fails, the watch exits with its exit code.";
 
 impl DataCommand {
@@ -322,7 +326,7 @@ impl DataCommand {
             },
         } = self
         {
-            *id = Some(lease_id(&prefix.take().unwrap_or_default(), random()));
+            *id = Some(synod_client::lease::id(prefix.take().unwrap_or_default(), random()));
         }
     }
 

@@ -113,8 +113,3 @@ impl LeaseCommand {
         given.collect()
     }
 }
-
-/// The id of a new lease.
-pub fn lease_id(prefix: &[u8], random: u64) -> Bytes {
-    [prefix, format!("{random:016x}").as_bytes()].concat().into()
-}

@@ -37,7 +37,7 @@ mod words;
 pub use data::{DataCommand, TxnLines};
 pub use error::ParseError;
 pub use fault::{AcceptorFailures, FaultCommand, parse_node};
-pub use lease::{LeaseCommand, lease_id};
+pub use lease::LeaseCommand;
 pub use numbers::lease_ttl;
 pub use outcome::{AnswerKind, Class};
 pub use part::Part;

@@ -3,6 +3,7 @@
 //! It finds the change in its environment, and the value on its standard input, too, since an environment takes neither
 //! zero bytes nor long values. It runs as a [`job`], so that it does not outlive the watch.
 
+use super::burst::Burst;
 use crate::cli::exit;
 use crate::cli::job::{self, Limit};
 use crate::command::render::{change_name, quote};
@@ -62,9 +63,10 @@ impl Hook {
         })
     }
 
-    /// Runs the command for one change. If it fails, returns the exit code that passes this on.
-    pub(super) fn run(&self, change: &KeyChange) -> Option<u8> {
-        let (what, code) = match self.status(change) {
+    /// Runs the command for the last change of a burst. If it fails, returns the exit code that passes this on.
+    pub(super) fn run(&self, burst: &Burst) -> Option<u8> {
+        let change = &burst.last;
+        let (what, code) = match self.status(burst) {
             Ok(status) if status.success() => return None,
             Ok(status) if status.signal() == Some(SIGINT) => return Some(exit::INTERRUPTED),
             Ok(status) => (format!("ended with {status}"), exit::of_process(status)),
@@ -80,10 +82,11 @@ impl Hook {
     }
 
     /// Runs the job. A signal meanwhile ends the job first, and then this process.
-    fn status(&self, change: &KeyChange) -> io::Result<ExitStatus> {
+    fn status(&self, burst: &Burst) -> io::Result<ExitStatus> {
         let mut command = Command::new(&self.program);
         command.args(&self.arguments).envs(self.variables.iter().cloned());
-        let stdin = describe(change, &mut command)?;
+        command.env("SYNOD_CHANGES", burst.count.to_string());
+        let stdin = describe(&burst.last, &mut command)?;
 
         let signals = &mut *self.signals.borrow_mut();
         let (mut signal, mut kill_at) = (None, Duration::MAX);

@@ -1,21 +1,23 @@
 //! `synod watch`: each change as it happens, as a line or as a run of a command.
 //!
 //! * `backlog`: changes that were received and wait. `hook`: the command that runs for each change.
-//! * `present`: the keys for `--initial`.
+//! * `present`: the keys for `--initial`. `burst`: the changes that `--debounce` takes as one.
 
 mod backlog;
+mod burst;
 mod hook;
 mod present;
 
-use super::{refuse, show_failure, text};
+use super::{refuse, show_error, text};
 use crate::cli::{Global, Output, exit};
-use crate::client::End;
 use crate::client::blocking::{Client, Error, Watch};
 use crate::command::request::watched;
 use crate::command::{DataCommand, ParseError, render};
-use crate::console::{is_output_closed, print, print_all, print_error};
+use crate::console::{is_output_closed, print_all, print_error};
 use crate::kv::{KeyChange, Range};
+use crate::units::parse_positive_duration;
 use backlog::Backlog;
+use burst::Burst;
 use hook::Hook;
 use present::Present;
 use std::io;
@@ -40,7 +42,8 @@ enum Start {
 /// What happens to each change.
 enum Sink {
     Print(Output),
-    Run(Hook),
+    /// With a time: once for all changes that follow each other within it.
+    Run(Hook, Option<Duration>),
 }
 
 /// Shows changes until the reader is gone, or runs a command for each.
@@ -50,6 +53,7 @@ enum Sink {
 pub(super) fn run(global: &Global, client: &mut Client, mut command: DataCommand) -> io::Result<u8> {
     let DataCommand::Watch {
         initial,
+        debounce,
         command: words,
         ..
     } = &mut command
@@ -57,9 +61,13 @@ pub(super) fn run(global: &Global, client: &mut Client, mut command: DataCommand
         return refuse(&ParseError::usage("this is no watch"));
     };
     let (has_present, words) = (*initial, std::mem::take(words));
+    let quiet = match debounce.as_deref().map(parse_quiet).transpose() {
+        Ok(quiet) => quiet,
+        Err(error) => return refuse(&error),
+    };
     let sink = match Hook::new(words, global.variables()) {
         None => Sink::Print(global.output),
-        Some(Ok(hook)) => Sink::Run(hook),
+        Some(Ok(hook)) => Sink::Run(hook, quiet),
         Some(Err((words, code))) => {
             print_error(&words);
             return Ok(code);
@@ -74,8 +82,13 @@ pub(super) fn run(global: &Global, client: &mut Client, mut command: DataCommand
     match begin(client, range, start) {
         Ok(Ok((present, watch))) => sink.follow(global, client, present, watch),
         Ok(Err(refusal)) => refuse(&refusal),
-        Err(error) => fail(global, error),
+        Err(error) => show_error(global, error),
     }
+}
+
+fn parse_quiet(word: &[u8]) -> Result<Duration, ParseError> {
+    let quiet = parse_positive_duration(&String::from_utf8_lossy(word));
+    quiet.map_err(|error| ParseError::usage(format!("--debounce: {error}")))
 }
 
 type Begun = Result<(Present, Watch), ParseError>;
@@ -112,7 +125,13 @@ impl Sink {
         while !client.is_interrupted()
             && let Some(change) = present.next()?
         {
-            if let Some(code) = self.take(&change)? {
+            let mut burst = Burst::of(change);
+            while self.quiet().is_some()
+                && let Some(change) = present.next()?
+            {
+                burst.add(change);
+            }
+            if let Some(code) = self.take(&burst)? {
                 // Not `--from`: the nodes may have forgotten the change that set this key.
                 return Ok(self.end(code, "--initial restarts from the current keys"));
             }
@@ -121,12 +140,11 @@ impl Sink {
         while !client.is_interrupted() {
             match backlog.next(LOOK) {
                 Some(Ok(change)) => {
-                    if let Some(code) = self.take(&change)? {
-                        let next_step = format!("--from {} continues with this change", change.revision - 1);
-                        return Ok(self.end(code, &next_step));
+                    if let Some(code) = self.take_from(change, &backlog, global, client)? {
+                        return Ok(code);
                     }
                 }
-                Some(Err(error)) => return fail(global, error),
+                Some(Err(error)) => return show_error(global, error),
                 None if matches!(self, Sink::Print(_)) && is_output_closed() => return Ok(exit::DONE),
                 None => {}
             }
@@ -134,18 +152,49 @@ impl Sink {
         Err(io::ErrorKind::Interrupted.into())
     }
 
+    /// The time of `--debounce`.
+    fn quiet(&self) -> Option<Duration> {
+        match self {
+            Sink::Print(_) => None,
+            Sink::Run(_, quiet) => *quiet,
+        }
+    }
+
+    /// Handles a change, with the rest of its burst. Returns an exit code if the watch ends.
+    fn take_from(
+        &self,
+        change: KeyChange,
+        backlog: &Backlog,
+        global: &Global,
+        client: &Client,
+    ) -> io::Result<Option<u8>> {
+        let mut burst = Burst::of(change);
+        let gather = |quiet| burst.gather(backlog, (quiet, LOOK), || client.is_interrupted());
+        let ended = self.quiet().map(gather).and_then(Result::err);
+        if client.is_interrupted() {
+            return Ok(None);
+        }
+        if let Some(code) = self.take(&burst)? {
+            let what = if burst.count == 1 { "this change" } else { "this burst" };
+            let next_step = format!("--from {} continues with {what}", burst.first_revision - 1);
+            return Ok(Some(self.end(code, &next_step)));
+        }
+        ended.map(|error| show_error(global, error)).transpose()
+    }
+
     /// Says how to continue after a command that failed, and passes on the exit code.
     fn end(&self, code: u8, next_step: &str) -> u8 {
-        if matches!(self, Sink::Run(_)) && code != exit::INTERRUPTED {
+        if matches!(self, Sink::Run(..)) && code != exit::INTERRUPTED {
             print_error(next_step);
         }
         code
     }
 
-    /// Handles one change. Returns an exit code if it was the last one.
-    fn take(&self, change: &KeyChange) -> io::Result<Option<u8>> {
+    /// Handles one change, or one burst. Returns an exit code if it was the last one.
+    fn take(&self, burst: &Burst) -> io::Result<Option<u8>> {
+        let change = &burst.last;
         let line = match self {
-            Sink::Run(hook) => return Ok(hook.run(change)),
+            Sink::Run(hook, _) => return Ok(hook.run(burst)),
             Sink::Print(Output::Text) => text::change_line(change),
             Sink::Print(Output::Json) => super::line(&render::change_json(change)),
         };
@@ -167,15 +216,4 @@ fn report_outage(watch: &Watch, is_waiting: &mut bool) {
         None if std::mem::take(is_waiting) => print_error("the watch has resumed"),
         _ => {}
     }
-}
-
-/// Says why there are no further changes.
-fn fail(global: &Global, error: Error) -> io::Result<u8> {
-    let end = match error {
-        Error::NotDone(failure) => End::NotDone(failure),
-        Error::Unknown(failure) => End::Unknown(failure),
-        Error::Io(error) => return Err(error),
-    };
-    print(&show_failure(global, &end))?;
-    Ok(exit::of(&end))
 }

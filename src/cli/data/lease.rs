@@ -1,0 +1,122 @@
+//! The `lease` commands that last: `keep-alive` until the lease is gone, and `run`.
+
+use super::{refuse, show_error, show_failure, show_reply};
+use crate::cli::job::Guarded;
+use crate::cli::{Global, exit};
+use crate::client::End;
+use crate::client::blocking::{Client, Error, Lease};
+use crate::client::lease::{Renewal, keep_alive};
+use crate::command::{Form, LeaseReply, ParseError, Shape, lease_ttl};
+use crate::console::{print_error, report};
+use crate::paxos::time::Time;
+use crate::platform::boottime;
+use crate::units::format_duration;
+use bytes::Bytes;
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::process::Command;
+use std::time::Duration;
+use std::{io, thread};
+
+/// Longest sleep between two looks at the clock and at the flag that interrupts the client.
+const LOOK: Duration = Duration::from_millis(200);
+/// The shortest TTL of `lease run`. The job's supervisor hears of renewals only ten times a second.
+const RUN_TTL_MIN: Duration = Duration::from_secs(1);
+
+/// Renews a lease until it is gone. Shows the first renewal, and the answer that ends them.
+///
+/// # Errors
+/// The operating system failed this process, or the client was interrupted.
+pub(super) fn keep(global: &Global, client: &mut Client, id: &Bytes) -> io::Result<u8> {
+    let sent = now();
+    let first = client.run(keep_alive(id.clone()))?;
+    let (ttl, code) = show(global, first);
+    let Some(ttl) = ttl else { return Ok(code) };
+
+    let mut renewal = Renewal::new(id.clone(), ttl, sent);
+    while !client.is_interrupted() {
+        let sent = now();
+        if sent < renewal.renew_at() {
+            thread::sleep(renewal.renew_at().since(sent).min(LOOK));
+            continue;
+        }
+        let (end, was_failing) = (client.run(renewal.request())?, renewal.failure().is_some());
+        renewal.on_answer(sent, now(), end.clone());
+        // An outage does not end the command: only the cluster knows whether the lease has outlived it.
+        if renewal.is_gone() || (matches!(end, End::NotDone(_)) && !end.is_retryable()) {
+            return Ok(show(global, end).1);
+        }
+        match renewal.failure() {
+            Some(failure) if !was_failing => print_error(&format!("the lease was not renewed; retrying: {failure}")),
+            None if was_failing => print_error("the lease is being renewed again"),
+            _ => {}
+        }
+    }
+    Err(io::ErrorKind::Interrupted.into())
+}
+
+/// Shows the outcome of a renewal. Returns the lease's TTL if it was renewed, and the exit code.
+fn show(global: &Global, end: End) -> (Option<Duration>, u8) {
+    let End::Done(served) = end else {
+        report(&show_failure(global, &end));
+        return (None, exit::of(&end));
+    };
+    let reply = Form::KeepAlive.read(served);
+    let (output, code) = show_reply(global, &reply);
+    report(&output);
+    match reply.shape {
+        Shape::Lease(LeaseReply::Renewed(ttl_ms)) => (Some(Duration::from_millis(ttl_ms)), code),
+        _ => (None, code),
+    }
+}
+
+/// Runs a command with a new lease, and returns the exit code.
+///
+/// # Errors
+/// The operating system failed this process, and the command did not run.
+pub(super) fn run(global: &Global, client: &Client, ttl: &[u8], prefix: &[u8], words: &[Bytes]) -> io::Result<u8> {
+    let ttl = match lease_ttl(ttl) {
+        Ok(ttl) if ttl >= RUN_TTL_MIN => ttl,
+        Ok(_) => {
+            let shortest = format_duration(RUN_TTL_MIN);
+            return refuse(&ParseError::usage(format!(
+                "lease run needs a TTL of at least {shortest}"
+            )));
+        }
+        Err(error) => return refuse(&error),
+    };
+    let mut lease = match client.hold_lease(prefix, ttl) {
+        Ok(lease) => lease,
+        Err(Error::Unknown(failure)) => {
+            print_error(&format!(
+                "the command did not run, since the cluster does not answer: {failure}"
+            ));
+            return Ok(exit::NOT_DONE);
+        }
+        Err(error) => return show_error(global, error),
+    };
+    let mut command = Command::new(OsStr::from_bytes(&words[0]));
+    command
+        .args(words[1..].iter().map(|word| OsStr::from_bytes(word)))
+        .envs(global.variables())
+        .env("SYNOD_LEASE", OsStr::from_bytes(&lease.id()));
+
+    let mut guarded = Guarded::begin()?;
+    let ran = lease.run(|held| guarded.run(&command, held, ttl));
+    let code = ran.map(|code| revoke(lease, code, &guarded));
+    guarded.end();
+    code
+}
+
+/// Revokes the lease after its command has ended. The command itself may have done so.
+fn revoke(lease: Lease, code: Option<u8>, guarded: &Guarded) -> u8 {
+    if let (Err(error), Some(_)) = (lease.revoke(), code) {
+        let note = format!("the lease was not revoked, and will expire: {error}");
+        guarded.notes.print_error(note);
+    }
+    code.unwrap_or(exit::UNKNOWN)
+}
+
+fn now() -> Time {
+    Time::ZERO + boottime()
+}

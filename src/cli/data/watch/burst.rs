@@ -1,0 +1,78 @@
+//! Several changes for which the command runs once: `--debounce`.
+
+use super::backlog::Backlog;
+use crate::client::blocking::Error;
+use crate::kv::KeyChange;
+use crate::platform::boottime;
+use std::time::Duration;
+
+/// A burst ends after this number of quiet times at the latest, or steady changes would keep the command from running.
+const QUIET_TIMES_MAX: u32 = 10;
+
+/// Consecutive changes, of which only the last is kept.
+pub(super) struct Burst {
+    pub(super) last: KeyChange,
+    pub(super) count: u64,
+    pub(super) first_revision: u64,
+}
+
+impl Burst {
+    pub(super) fn of(change: KeyChange) -> Burst {
+        Burst {
+            first_revision: change.revision,
+            last: change,
+            count: 1,
+        }
+    }
+
+    pub(super) fn add(&mut self, change: KeyChange) {
+        (self.last, self.count) = (change, self.count + 1);
+    }
+
+    /// Adds changes until there was none for the time `quiet`. `wait` is the longest time between two calls of `is_stopped`.
+    ///
+    /// # Errors
+    /// The watch has ended after the changes that were added.
+    pub(super) fn gather(
+        &mut self,
+        backlog: &Backlog,
+        (quiet, wait): (Duration, Duration),
+        is_stopped: impl Fn() -> bool,
+    ) -> Result<(), Error> {
+        let latest = boottime().saturating_add(quiet.saturating_mul(QUIET_TIMES_MAX));
+        let mut until = boottime().saturating_add(quiet);
+        while let Some(left) = until.checked_sub(boottime()).filter(|_| !is_stopped()) {
+            if let Some(change) = backlog.next(left.min(wait)) {
+                self.add(change?);
+                until = latest.min(boottime().saturating_add(quiet));
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::thread;
+
+    #[test]
+    fn steady_changes_do_not_prolong_a_burst_forever() {
+        let change = |revision| KeyChange {
+            revision,
+            key: "k".into(),
+            value: None,
+        };
+        let mut revisions = 2..;
+        let backlog = Backlog::of(move |_| {
+            thread::sleep(Duration::from_millis(1));
+            Ok(revisions.next().map(change))
+        });
+        let (backlog, mut burst) = (backlog.unwrap(), Burst::of(change(1)));
+        let (quiet, begun) = (Duration::from_millis(20), boottime());
+        let is_late = || boottime() - begun > Duration::from_secs(10);
+        burst.gather(&backlog, (quiet, quiet), is_late).unwrap();
+        assert!(!is_late());
+        assert_eq!((burst.first_revision, burst.count), (1, burst.last.revision));
+    }
+}
