@@ -371,7 +371,7 @@ pub(super) fn note(note: &Note) -> (String, bool) {
 
 /// The invariants that the checker knows (`docs/invariants.md`), and the reason for each. The last two are no
 /// invariants of the store.
-pub const RULES: [(&str, &str); 60] = [
+pub const RULES: [(&str, &str); 61] = [
     (
         "never-accept-below-promise",
         "a new leader relies on the promise: whatever is accepted below it, the leader does not see",
@@ -476,6 +476,10 @@ pub const RULES: [(&str, &str); 60] = [
     (
         "one-lock-holder",
         "two programs do at the same time what only one of them may do",
+    ),
+    (
+        "lock-in-order",
+        "a waiter that others can overtake may never get the lock",
     ),
     (
         "run-writes-once",
