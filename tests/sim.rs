@@ -21,6 +21,10 @@ const EVENTS: &[&str] = &[
     "transactions",
     "programs",
     "keys expired",
+    "leases renewed",
+    "leases revoked with keys",
+    "leases expired with keys",
+    "programs on leased keys",
     "settled: it ran",
     "settled: it never runs",
     "clusters of version 3",
@@ -112,6 +116,24 @@ fn one_seed_is_one_run() {
         assert_eq!(first.digest, second.digest, "seed {seed}");
         assert_ne!(first.digest, run(&Options::new(seed + 1)).digest, "seed {seed}");
     }
+}
+
+#[test]
+fn leases_end_whole_and_never_early_beside_programs_and_watches() {
+    let events = EVENTS.iter().filter(|event| event.contains("lease"));
+    let mut total = Counts::default();
+    let is_reached = (1..=12).any(|seed| {
+        let options = Options {
+            leases: Some(true),
+            nodes: Some(3),
+            watchers: Some(1),
+            fault_duration: Duration::from_secs(8),
+            ..Options::new(seed)
+        };
+        total += &run(&options).counts;
+        events.clone().all(|event| total.marked(event) > 0)
+    });
+    assert!(is_reached, "{total:?}");
 }
 
 #[test]

@@ -86,6 +86,9 @@ pub struct SimArgs {
     /// Whether clients authenticate as users whose rights change [default: random]
     #[arg(long)]
     pub users: Option<bool>,
+    /// Whether clients use leases [default: random]
+    #[arg(long)]
+    pub leases: Option<bool>,
     /// Whether an operator changes the members [default: random]
     #[arg(long)]
     pub members: Option<bool>,
@@ -328,6 +331,7 @@ impl SimArgs {
             lockers: self.lockers.map(usize::from),
             redis_clients: self.redis_clients.map(usize::from),
             users: self.users,
+            leases: self.leases,
             members: self.members,
             mute: self.mute.iter().fold(FaultSet::NONE, |set, fault| set.with(*fault)),
             keep_faults: self.keep_faults.clone(),
@@ -497,6 +501,7 @@ mod tests {
                 lockers: Some(2),
                 redis_clients: Some(3),
                 users: Some(true),
+                leases: Some(true),
                 members: Some(true),
                 luck: 3,
                 mute: FaultSet::NONE.with(Fault::Loss),

@@ -336,6 +336,11 @@ impl Checks {
     /// Counts what happened to the reference state.
     pub(super) fn count(&self, counts: &mut Counts) {
         counts.marks("keys expired", self.reference.expired_keys());
+        let leases = &self.expected.lease_events;
+        counts.marks("leases renewed", leases.renewals);
+        counts.marks("leases revoked with keys", leases.revokes);
+        counts.marks("leases expired with keys", leases.expiries);
+        counts.marks("programs on leased keys", leases.effects);
         counts.marks("transactions", self.operations.transactions());
         counts.marks("programs", self.programs.checked);
         counts.marks("configurations", self.newest_configuration().number - 1);

@@ -6,6 +6,7 @@
 //!
 //! Not here: transactions and reads of several keys (`operations`).
 
+use super::leases;
 use super::operations::{self, Pages};
 use super::options::OpId;
 use super::prng::{Prng, Stream};
@@ -25,6 +26,11 @@ const LANE_BITS: u32 = 8;
 
 /// While there are writes of unknown outcome, one operation in this number settles one.
 const SETTLES: u8 = 80;
+
+/// In a world with leases, one operation in this number uses them.
+const LEASE_OPERATIONS: u8 = 3;
+/// The same before the cluster uses version 3 of the protocol, and must refuse them.
+const EARLY_LEASE_OPERATIONS: u8 = 40;
 
 /// Of the clients with one lane, one in this number is brief.
 const BRIEF: u8 = 2;
@@ -101,6 +107,17 @@ pub enum Newer {
     Served,
     /// Whatever comes of it.
     Any,
+}
+
+/// Whether an operation may use leases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Leases {
+    /// It may not.
+    Never,
+    /// The cluster does not use version 3 of the protocol yet.
+    Early,
+    /// It does.
+    Served,
 }
 
 impl SimClient {
@@ -218,6 +235,7 @@ impl SimClient {
         now: Time,
         patience: Option<Duration>,
         newer: Newer,
+        leases: Leases,
         unknown: &mut Vec<UnknownWrite>,
     ) -> (RequestOp, Input) {
         let id = self.next_id(lane);
@@ -236,6 +254,8 @@ impl SimClient {
         self.settled[lane] = settles.then(|| unknown.swap_remove(other.usize(0..unknown.len())));
         let op = if self.settled[lane].is_some() {
             RequestOp::Write(Op::Settle)
+        } else if leases.are_drawn(&mut other) {
+            leases::draw(id, at_least, &mut other)
         } else if newer != Newer::None && other.u8(0..8) < self.mix.newer {
             operations::draw(id, at_least, newer, &mut self.pages, &mut other)
         } else {
@@ -342,6 +362,16 @@ impl SimClient {
         let value = Bytes::from(format!("{id}{padding}"));
         self.seen.insert(key, value.clone());
         value
+    }
+}
+
+impl Leases {
+    fn are_drawn(self, rng: &mut Rng) -> bool {
+        match self {
+            Leases::Never => false,
+            Leases::Early => rng.u8(0..EARLY_LEASE_OPERATIONS) == 0,
+            Leases::Served => rng.u8(0..LEASE_OPERATIONS) == 0,
+        }
     }
 }
 

@@ -1,9 +1,10 @@
 //! Events of clients: new operations, replies, crashes, and late copies of writes.
 
 use super::checks::name_of;
-use super::client::{Newer, UnknownWrite};
+use super::client::{Leases, Newer, UnknownWrite};
 use super::env::{self, Arrival};
 use super::faults::Fault;
+use super::leases;
 use super::network::Host;
 use super::queue::Event;
 use super::redis_clients::KEY_PREFIX;
@@ -77,12 +78,41 @@ impl World {
             Some(_) if self.shared.checks.borrow().version() > 1 => Newer::Served,
             Some(_) => Newer::None,
         };
-        let (op, input) = self.clients[client].next(lane, self.now, patience, newer, &mut self.unknown_writes);
+        let leases = match self.shared.checks.borrow().version() {
+            _ if !self.options.has_leases() => Leases::Never,
+            3.. => Leases::Served,
+            _ if patience.is_none() => Leases::Early,
+            _ => Leases::Never,
+        };
+        let (op, input) = self.clients[client].next(lane, self.now, patience, newer, leases, &mut self.unknown_writes);
         self.record_begin(client, lane, &op)?;
         self.log_at(Host::Client(client), || {
             format!("begins operation {id}: {}", narrate::operation(&op))
         });
+        let mut rng = self.clients[client].stream(id);
+        if leases == Leases::Served && patience.is_none() && leases::is_drawn(&op) && rng.bool() {
+            self.send_redis_command(rng.usize(..) % self.nodes.len(), leases::redis_command(&mut rng))?;
+        }
         self.client_input(client, input)
+    }
+
+    /// A command arrives on a new connection to the Redis port that has all rights, and whose replies are not read.
+    fn send_redis_command(&mut self, node: usize, bytes: Bytes) -> Result<(), Violation> {
+        let Some(process) = &mut self.nodes[node].process else {
+            return Ok(());
+        };
+        let connection = self.shared.numbers.get() + 1;
+        self.shared.numbers.set(connection);
+        let accepted = Arrival::Accepted(connection, Port::Redis, users::shown_by_operator());
+        process.env.arrive(accepted, self.now);
+        self.log(|| {
+            format!(
+                "a Redis command arrives at {}: {}",
+                Host::Node(node),
+                bytes.escape_ascii()
+            )
+        });
+        self.arrive(node, Arrival::Frame(connection, bytes))
     }
 
     /// The number of a lane in the history, over all clients.
@@ -269,6 +299,9 @@ impl World {
         // The history has no Redis commands, so it cannot explain their keys. The checker still compares such a read with
         // the log.
         if !self.redis.is_empty() && may_read_redis_keys(op) {
+            return Ok(());
+        }
+        if self.options.has_leases() && (leases::is_drawn(op) || may_read_redis_keys(op)) {
             return Ok(());
         }
         let place = self.place(client, lane);

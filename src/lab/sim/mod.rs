@@ -18,6 +18,7 @@
 //! | `sockets`, `gateway` | its connections with peers, and with clients |
 //! | `client`, `operations` | one client, and what it asks for |
 //! | `watchers`, `lockers` | clients that watch a range, or take turns at a lock |
+//! | `leases` | operations on leases |
 //! | `redis_clients` | clients on the Redis port |
 //! | `users` | clients as users whose rights change |
 //! | `operator` | changes of members and leaders |
@@ -45,6 +46,7 @@ mod disk_loss;
 mod env;
 mod faults;
 mod gateway;
+mod leases;
 pub mod lessons;
 mod liveness;
 mod lockers;

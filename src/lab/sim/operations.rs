@@ -74,24 +74,28 @@ pub(super) fn draw(id: OpId, at_least: Slot, newer: Newer, pages: &mut Pages, rn
     }
 }
 
-/// A transaction whose last action names it, and runs only if the conditions do not hold.
 fn txn(id: OpId, rng: &mut Rng) -> Txn {
     let mut conditions: Vec<Condition> = (0..rng.usize(0..3)).map(|_| condition(rng)).collect();
     let mut actions = |most| (0..rng.usize(0..=most)).map(|_| action(id, rng)).collect::<Vec<_>>();
-    let (mut then, mut otherwise) = (actions(4), actions(2));
+    let (mut then, otherwise) = (actions(4), actions(2));
     if then.is_empty() {
         // As `incr`, `expire` and the like: one action, no condition.
         conditions.clear();
         then.push(action(id, rng));
     }
-    otherwise.push(Action::Get {
-        key: id.to_string().into(),
-    });
-    Txn {
-        conditions,
-        then,
-        otherwise,
-    }
+    named(
+        Txn {
+            conditions,
+            then,
+            otherwise,
+        },
+        id,
+    )
+}
+
+/// Adds a last action that names the transaction, and runs only if the conditions do not hold.
+pub(super) fn named(txn: Txn, id: OpId) -> Txn {
+    txn.otherwise([Action::get(id.to_string())])
 }
 
 fn condition(rng: &mut Rng) -> Condition {
@@ -143,7 +147,7 @@ fn action(id: OpId, rng: &mut Rng) -> Action {
     }
 }
 
-fn ttl(rng: &mut Rng) -> Ttl {
+pub(super) fn ttl(rng: &mut Rng) -> Ttl {
     match rng.u8(0..8) {
         0 | 1 => Ttl::Never,
         2 => Ttl::Keep,

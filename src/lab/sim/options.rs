@@ -35,6 +35,8 @@ pub struct Options {
     pub redis_clients: Option<usize>,
     /// Whether clients are users whose rights change; `None`: drawn.
     pub users: Option<bool>,
+    /// Whether clients use leases; `None`: drawn.
+    pub leases: Option<bool>,
     /// Whether an operator changes the members; `None`: drawn. Some nodes are spare machines then.
     pub members: Option<bool>,
     /// Kinds that stay in the plan but are not injected. Unlike kinds that are missing from `faults`, they do not
@@ -46,7 +48,7 @@ pub struct Options {
     pub keep_ops: Option<BTreeSet<OpId>>,
     /// Selects other deliveries of single frames. Everything else stays as the seed draws it.
     pub luck: u32,
-    /// Length of the leases; zero: none; `None`: drawn.
+    /// Length of the read leases; zero: none; `None`: drawn.
     pub read_lease: Option<Duration>,
     /// The rules that the nodes keep. The checker always keeps all of them.
     pub rules: Rules,
@@ -79,6 +81,7 @@ impl Options {
             lockers: None,
             redis_clients: None,
             users: None,
+            leases: None,
             members: None,
             mute: FaultSet::NONE,
             keep_faults: None,
@@ -101,6 +104,12 @@ impl Options {
     pub fn changes_members(&self) -> bool {
         let drawn = Prng::new(self.seed).stream(Stream::Operator, 0, 0).u8(0..4) == 0;
         self.members.unwrap_or(drawn && self.faults == FaultSet::ALL) && self.size() > 1
+    }
+
+    /// Whether clients use leases. By default, half of the runs with all kinds of faults do.
+    pub fn has_leases(&self) -> bool {
+        let drawn = Prng::new(self.seed).stream(Stream::Shape, 1, 0).bool();
+        self.leases.unwrap_or(drawn && self.faults == FaultSet::ALL)
     }
 
     /// Whether a fault of the plan is injected.
@@ -143,6 +152,7 @@ impl Options {
             flags.extend(bound.map(|bound| format!("{flag} {bound}")));
         }
         flags.extend(self.users.map(|users| format!("--users {users}")));
+        flags.extend(self.leases.map(|leases| format!("--leases {leases}")));
         flags.extend(self.members.map(|members| format!("--members {members}")));
         flags.extend(
             self.read_lease

@@ -8,12 +8,14 @@
 
 mod actions;
 mod effects;
+mod leases;
 mod queries;
 mod view;
 
 pub(super) use view::PlainView;
 
 use bytes::Bytes;
+use leases::{Lease, LeaseEvents};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use synod_paxos::{Ballot, LogTime, Slot};
@@ -30,6 +32,8 @@ struct Item {
     version: u64,
     /// When it expires, and the number of the action that said so.
     expiry: Option<(LogTime, usize)>,
+    /// The lease that `expiry` is from.
+    lease: Option<Bytes>,
 }
 
 /// The store after each slot.
@@ -50,6 +54,11 @@ pub(super) struct Expected {
     ballot: Ballot,
     /// The keys whose expiry the last write has changed.
     new_ttls: BTreeSet<Bytes>,
+    /// In the order of their grants.
+    leases: Vec<Lease>,
+    /// The leases after each slot that changed them.
+    past_leases: Vec<(Slot, Vec<Lease>)>,
+    pub(super) lease_events: LeaseEvents,
 }
 
 impl Item {
@@ -67,8 +76,8 @@ impl Item {
 }
 
 impl Expected {
-    /// The next entry begins: log time advances, and keys expire in order, each with a revision of its own. Returns
-    /// false if the entry is void.
+    /// The next entry begins: log time advances, and keys and leases expire in order, each with a revision of its own.
+    /// Returns false if the entry is void.
     pub(super) fn begin<B>(&mut self, slot: Slot, stamp: Stamp, content: &EntryContent<B>) -> bool {
         self.slot = slot;
         if stamp.ballot < self.ballot {
@@ -80,14 +89,26 @@ impl Expected {
             EntryContent::Version(_) | EntryContent::Config(_) => 0,
         };
         let expiries = self.present.iter().filter_map(|(key, item)| {
-            let (time, index) = item.expiry.filter(|(time, _)| *time <= self.log_time)?;
-            Some((time, index, item.version, key.clone()))
+            let (time, index) = item
+                .expiry
+                .filter(|(time, _)| *time <= self.log_time && item.lease.is_none())?;
+            Some((time, false, index, item.version, key.clone()))
         });
-        let mut due: Vec<_> = expiries.collect();
+        let leases = self
+            .leases
+            .iter()
+            .enumerate()
+            .filter(|(_, lease)| lease.deadline <= self.log_time);
+        let leases = leases.map(|(index, lease)| (lease.deadline, true, index, 0, lease.id.clone()));
+        let mut due: Vec<_> = expiries.chain(leases).collect();
         due.sort_unstable();
-        for (.., key) in due {
-            self.revision += 1;
-            self.set(&key, None);
+        for (_, is_lease, _, _, name) in due {
+            if is_lease {
+                self.expire_lease(&name);
+            } else {
+                self.revision += 1;
+                self.set(&name, None);
+            }
         }
         true
     }
@@ -95,6 +116,9 @@ impl Expected {
     /// The entry ends.
     pub(super) fn end(&mut self) {
         self.slots.push((self.revision, self.log_time));
+        if self.leases != self.leases_at(self.slot) {
+            self.past_leases.push((self.slot, self.leases.clone()));
+        }
     }
 
     /// The answer of a write that runs in the present entry.
@@ -158,6 +182,7 @@ impl Expected {
             created: before.as_ref().map_or(self.revision, |before| before.created),
             version: self.revision,
             expiry: None,
+            lease: None,
         });
         self.set(key, item);
         let previous = match before {
@@ -179,6 +204,11 @@ impl Expected {
         }
         let value = item.as_ref().map(|item| item.value.clone());
         self.changes.push((self.revision, key.clone(), value));
+        self.remember(key, item);
+    }
+
+    /// Notes what reads of the present slot show of `key`.
+    fn remember(&mut self, key: &Bytes, item: Option<Item>) {
         let past = self.past.entry(key.clone()).or_default();
         match past.last_mut().filter(|(slot, _)| *slot == self.slot) {
             Some((_, last)) => *last = item,
@@ -186,9 +216,9 @@ impl Expected {
         }
     }
 
-    /// The version of a key that expires, its expiry, and the log time until then.
+    /// The version of a key that expires by itself, its expiry, and the log time until then.
     pub(super) fn ttl_of(&self, key: &Bytes) -> Option<(u64, LogTime, Duration)> {
-        let item = self.present.get(key)?;
+        let item = self.present.get(key).filter(|item| item.lease.is_none())?;
         let left = Duration::from_millis(item.ttl_ms(self.log_time)?);
         Some((item.version, item.expiry?.0, left))
     }

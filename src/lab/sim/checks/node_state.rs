@@ -193,6 +193,13 @@ impl Checks {
                 let text = format!("slot {slot} leaves keys and revision {found:?}, it should be {expected:?}");
                 return fail("expire-by-log-time", text);
             }
+            let (expected, found) = (self.expected.lease_count(), self.reference.leases());
+            if expected != found {
+                return fail(
+                    "lease-ends-whole",
+                    format!("slot {slot} leaves {found} leases, it should be {expected}"),
+                );
+            }
             self.quota
                 .check(slot, entry, (data_before, data_bytes(&self.reference)))?;
         }

@@ -1,6 +1,6 @@
 //! Checks the promises about real time, which hold from version 3 of the protocol on:
-//! * `no-early-expiry`: A key lives for its TTL after its request first reached a node. The only allowances are the error of
-//!   clock rates, and the rounding to milliseconds.
+//! * `no-early-expiry`: A key or lease lives for its TTL after its request first reached a node. The only allowances are
+//!   the error of clock rates, and the rounding to milliseconds.
 //! * `reads-wait-for-expiry`: A read that arrives after a key's TTL has passed does not return the key. Each change of the
 //!   leader in between may lose a few seconds.
 //! * `uncertain-write-is-decided`: No write takes effect after a read without it that arrived an election timeout after
@@ -55,9 +55,20 @@ pub(super) struct TimeCheck {
     /// The latest arrival of any linearizable read that was answered.
     last_read: Time,
     /// The TTLs that are running.
-    running: BTreeMap<Bytes, Lifetime>,
+    running: BTreeMap<Holder, Lifetime>,
     /// Every value that had a TTL, by key and version.
     past: BTreeMap<(Bytes, u64), Lifetime>,
+    /// The lease of every value that had one, by key and version.
+    attached: BTreeMap<(Bytes, u64), Bytes>,
+    /// The grants and renewals of each lease, in order.
+    renewals: BTreeMap<Bytes, Vec<Lifetime>>,
+}
+
+/// What has a TTL.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Holder {
+    Key(Bytes),
+    Lease(Bytes),
 }
 
 /// A TTL in real time.
@@ -88,6 +99,8 @@ impl TimeCheck {
             last_read: Time::ZERO,
             running: BTreeMap::new(),
             past: BTreeMap::new(),
+            attached: BTreeMap::new(),
+            renewals: BTreeMap::new(),
         }
     }
 
@@ -203,24 +216,46 @@ impl TimeCheck {
         };
         let is_promised = is_conditional || !(self.is_single_voter && self.errors.has_jumps);
         let rate = self.errors.rate_ppm;
+        let lifetime = |expiry, ttl: Duration, is_promised| Lifetime {
+            expiry,
+            slot,
+            until: match is_promised {
+                true => arrived + ttl * MILLION / (MILLION + rate) - ROUNDING,
+                false => Time::ZERO,
+            },
+            gone_by: created + ttl * MILLION / (MILLION - rate) + ROUNDING,
+        };
         for key in &keys {
-            let known = self.running.remove(key);
+            let known = self.running.remove(&Holder::Key(key.clone()));
+            self.attached
+                .extend(after.lease_of(key).map(|(version, id)| ((key.clone(), version), id)));
             let Some((version, expiry, ttl)) = after.ttl_of(key) else {
                 continue;
             };
-            let new = after.has_new_ttl(key).then(|| Lifetime {
-                expiry,
-                slot,
-                until: match is_promised {
-                    true => arrived + ttl * MILLION / (MILLION + rate) - ROUNDING,
-                    false => Time::ZERO,
-                },
-                gone_by: created + ttl * MILLION / (MILLION - rate) + ROUNDING,
-            });
+            let new = after.has_new_ttl(key).then(|| lifetime(expiry, ttl, is_promised));
             if let Some(lifetime) = new.or(known) {
-                self.running.insert(key.clone(), lifetime);
+                self.running.insert(Holder::Key(key.clone()), lifetime);
                 self.past.insert((key.clone(), version), lifetime);
             }
+        }
+        let Op::Txn(txn) = op else { return };
+        for id in txn.leases() {
+            let known = self.running.remove(&Holder::Lease(id.clone()));
+            let Some((expiry, ttl)) = after.ttl_of_lease(id) else {
+                continue;
+            };
+            let known = known.filter(|known| known.expiry == expiry);
+            let lifetime = known.unwrap_or_else(|| lifetime(expiry, ttl, true));
+            self.running.insert(Holder::Lease(id.clone()), lifetime);
+            self.renewals.entry(id.clone()).or_default().push(lifetime);
+        }
+    }
+
+    /// The TTL of a value as of `slot`: its own, or that of its lease.
+    fn lifetime_of(&self, value: &(Bytes, u64), slot: Slot) -> Option<&Lifetime> {
+        match self.attached.get(value) {
+            Some(id) => self.renewals.get(id)?.iter().rfind(|renewal| renewal.slot <= slot),
+            None => self.past.get(value),
         }
     }
 
@@ -236,7 +271,7 @@ impl TimeCheck {
             _ => Vec::new(),
         };
         for value in shown {
-            let Some(lifetime) = self.past.get(&value) else {
+            let Some(lifetime) = self.lifetime_of(&value, done.slot) else {
                 continue;
             };
             let is_between = |slot: &&Slot| lifetime.slot < **slot && **slot <= done.slot;

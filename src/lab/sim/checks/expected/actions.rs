@@ -33,7 +33,7 @@ impl Expected {
             (item, Test::Number { comparison, value }) => item
                 .map_or(Some(0), |item| whole(&item.value))
                 .is_some_and(|number| comparison.holds(number, *value)),
-            (_, Test::Lease) => false,
+            (_, Test::Lease) => self.lease(key).is_some(),
             (None, test) => *test == Test::Absent,
             (Some(_), Test::Absent) => false,
             (Some(_), Test::Exists) => true,
@@ -42,7 +42,7 @@ impl Expected {
         }
     }
 
-    fn action(&self, index: usize, action: &Action, changed: &mut Changed) -> ActionAnswer {
+    fn action(&mut self, index: usize, action: &Action, changed: &mut Changed) -> ActionAnswer {
         let key = action.key();
         let current = match changed.get(key) {
             Some(item) => item.clone(),
@@ -59,11 +59,14 @@ impl Expected {
                     value: item.versioned(),
                 });
             }
-            Action::Grant { .. }
-            | Action::KeepAlive { .. }
-            | Action::Revoke { .. }
-            | Action::PutWithLease { .. }
-            | Action::Attach { .. } => return ActionAnswer::Failed(ActionError::NoLease),
+            Action::Grant { lease, ttl_ms } => return self.grant(lease, *ttl_ms),
+            Action::KeepAlive { lease } => return self.keep_alive(lease, changed),
+            Action::Revoke { lease } => return self.revoke(lease, changed),
+            Action::PutWithLease { value, lease, .. } => {
+                let item = self.item(index, current, value.clone(), Ttl::Never);
+                return self.attach(key, item, lease, changed);
+            }
+            Action::Attach { lease, .. } => return self.attach(key, current, lease, changed),
             Action::Put { value, ttl, .. } => (Some(value.clone()), *ttl, ActionAnswer::Done),
             Action::Del { .. } | Action::Expire { .. } if current.is_none() => return ActionAnswer::Absent,
             Action::Del { .. } => (None, Ttl::Never, ActionAnswer::Done),
@@ -96,7 +99,10 @@ impl Expected {
                 (Some(value.into()), Ttl::Keep, length)
             }
         };
+        let kept = current.as_ref().filter(|_| matches!(action, Action::Expire { .. }));
+        let collection = kept.and_then(|item| item.collection.clone());
         let item = value.and_then(|value| self.item(index, current, value, ttl));
+        let item = item.map(|item| Item { collection, ..item });
         changed.insert(key.clone(), item);
         answer
     }
@@ -114,6 +120,10 @@ impl Expected {
         Some(Item {
             value,
             collection: None,
+            lease: before
+                .as_ref()
+                .filter(|_| ttl == Ttl::Keep)
+                .and_then(|before| before.lease.clone()),
             created: before.map_or(version, |before| before.created),
             version,
             expiry,

@@ -16,6 +16,7 @@ impl Expected {
         effects.iter().for_each(|effect| self.apply(effect, &mut changed));
         self.revision += u64::from(!changed.is_empty());
         for (index, (key, item)) in changed.into_iter().enumerate() {
+            self.lease_events.effects += u64::from(self.lease_of(&key).is_some());
             let item = item.map(|item| Item {
                 version: self.revision,
                 expiry: item.expiry.map(|(time, _)| (time, index)),
@@ -50,17 +51,23 @@ impl Expected {
             created: stored.map_or(self.revision + 1, |item| item.created),
             version: 0,
             expiry: None,
+            lease: None,
         };
-        let expiry = |deadline| match deadline {
-            Deadline::Never => None,
-            Deadline::At(time) => Some::<(LogTime, usize)>((time, 0)),
-            Deadline::Keep => live(key).and_then(|item| item.expiry),
+        let lifetime = |deadline| match deadline {
+            Deadline::Never => (None, None),
+            Deadline::At(time) => (Some::<(LogTime, usize)>((time, 0)), None),
+            Deadline::Keep => live(key).map_or((None, None), |item| (item.expiry, item.lease.clone())),
         };
         let mut item = live(key).cloned();
         match effect {
             Effect::Put { value, deadline, .. } => {
-                let (value, expiry) = (Bytes::copy_from_slice(value), expiry(deadline));
-                item = Some(Item { value, expiry, ..empty });
+                let (value, (expiry, lease)) = (Bytes::copy_from_slice(value), lifetime(deadline));
+                item = Some(Item {
+                    value,
+                    expiry,
+                    lease,
+                    ..empty
+                });
             }
             Effect::Write { offset, part, .. } => {
                 let item = Some(item.get_or_insert(empty)).filter(|item| item.collection.is_none())?;
@@ -69,12 +76,16 @@ impl Expected {
                 value[start..start + part.len()].copy_from_slice(part);
                 item.value = value.into();
             }
-            Effect::SetDeadline { deadline, .. } => item.as_mut()?.expiry = expiry(deadline),
+            Effect::SetDeadline { deadline, .. } => {
+                let item = item.as_mut()?;
+                (item.expiry, item.lease) = lifetime(deadline);
+            }
             Effect::Remove { .. } => drop(item.take()?),
             Effect::Copy { from, .. } => {
                 let created = empty.created;
                 item = Some(Item {
                     created,
+                    lease: None,
                     ..live(from)?.clone()
                 });
             }

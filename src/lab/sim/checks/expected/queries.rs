@@ -5,7 +5,7 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use synod_paxos::{LogTime, Slot};
 use synod_proto::kv::query::Entry;
-use synod_proto::kv::{Answer, Done, Page, Query, Range, RangeContent, Versioned};
+use synod_proto::kv::{Answer, Done, LeaseInfo, LeaseQuery, Page, Query, Range, RangeContent, Versioned};
 use synod_proto::wire::RequestOp;
 
 /// The keys of one slot.
@@ -32,7 +32,7 @@ impl Expected {
                 let checked = match query {
                     Query::Keys(wanted) => check_keys(&keys, wanted, page, log_time),
                     Query::Range(range) => check_range(&keys, range, page, log_time),
-                    Query::Leases(_) => Err("no client reads leases"),
+                    Query::Leases(query) => self.check_leases(query, done.slot, page, log_time),
                     Query::Changes { .. } if page.is_compacted => {
                         (**page == compacted()).then_some(()).ok_or("not empty")
                     }
@@ -49,6 +49,64 @@ impl Expected {
             }
             (RequestOp::ReadProgram(_), Answer::Program(_)) => None, // its client checks the reply
             _ => Some("this is no answer to it".into()),
+        }
+    }
+
+    /// Checks a page like one of keys, against what the query shows in their place.
+    fn check_leases(&self, query: &LeaseQuery, slot: Slot, page: &Page, log_time: LogTime) -> Result<(), &'static str> {
+        let mut keys = self.keys_at(slot);
+        match query {
+            LeaseQuery::Keys { lease, start } => {
+                keys.retain(|_, item| item.has_lease(lease));
+                let range = Range {
+                    start: start.clone(),
+                    content: RangeContent::Keys,
+                    ..Range::default()
+                };
+                check_range(&keys, &range, page, log_time)
+            }
+            LeaseQuery::OfKeys(wanted) => {
+                let shown = keys.into_iter().filter_map(|(key, item)| {
+                    let (value, collection) = (item.lease.clone()?, None);
+                    Some((
+                        key,
+                        Item {
+                            value,
+                            collection,
+                            ..item.clone()
+                        },
+                    ))
+                });
+                let shown = Vec::from_iter(shown);
+                check_keys(
+                    &shown.iter().map(|(key, item)| (*key, item)).collect(),
+                    wanted,
+                    page,
+                    log_time,
+                )
+            }
+            LeaseQuery::Range(range) => {
+                let shown = self.leases_at(slot).iter().map(|lease| {
+                    let count = keys.values().filter(|item| item.has_lease(&lease.id)).count();
+                    let info = LeaseInfo::new(lease.id.clone(), lease.ttl_ms, 0, count as u64);
+                    let item = Item {
+                        value: info.into_entry().value.value,
+                        collection: None,
+                        created: 0,
+                        version: 0,
+                        expiry: Some((lease.deadline, 0)),
+                        lease: None,
+                    };
+                    (&lease.id, item)
+                });
+                let shown = Vec::from_iter(shown);
+                check_range(
+                    &shown.iter().map(|(id, item)| (*id, item)).collect(),
+                    range,
+                    page,
+                    log_time,
+                )
+            }
         }
     }
 
