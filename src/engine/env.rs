@@ -38,7 +38,7 @@ pub trait Environment<File> {
     /// The monotonic clock.
     fn now(&mut self) -> Time;
 
-    /// The clock of the whole computer that also runs while it is suspended. Leases are measured with it.
+    /// The clock of the whole computer that also runs while it is suspended. Read leases are measured with it.
     fn boottime(&mut self) -> Boottime;
 
     /// Unix time in milliseconds.

@@ -302,7 +302,7 @@ pub struct Settings {
     /// Length of the leader's leases. Zero: a quorum confirms the reads of each turn. Fixed when the cluster is
     /// founded.
     pub read_lease: Duration,
-    /// Bound on the error of any node's clock, millionths. Leases allow for it.
+    /// Bound on the error of any node's clock, millionths. Read leases allow for it.
     pub clock_rate_bound_ppm: u32,
     /// Whether time without a leader counts towards TTLs, as far as a majority of the wall clocks shows it.
     pub count_downtime: bool,

@@ -147,7 +147,7 @@ impl Machine {
         for (node, peer) in self.identity.known_peers() {
             self.replica.know(node, peer.incarnation);
         }
-        self.replica.set_lease_length(self.identity.lease_length());
+        self.replica.set_read_lease_length(self.identity.read_lease_length());
         self.update_peers(now, effects);
         self.follow_configuration(now, effects);
         self.replica.start(now);
@@ -334,7 +334,7 @@ impl Machine {
         if let HelloKind::Node(_) = &hello.kind {
             let records = self.identity.on_hello(from, hello, dialled, self.out.written());
             self.append(records, effects);
-            self.replica.set_lease_length(self.identity.lease_length());
+            self.replica.set_read_lease_length(self.identity.read_lease_length());
             self.refuse_older_builds(effects);
         }
     }

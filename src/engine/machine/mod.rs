@@ -46,7 +46,7 @@ mod watches;
 pub(crate) use apply_guard::catch_panic;
 pub use bounds::Bounded;
 pub use clients::{QUEUE_WAIT_MAX, ReadIndexCounts, busy_for};
-pub use identity::{DialList, Identity, LeaseView, Origin};
+pub use identity::{DialList, Identity, Origin, ReadLeaseView};
 pub use io::{DamageFinding, Effect, Input, Note, RequestId, Settings};
 pub use machine::Machine;
 pub use notices::awaits_confirmation;

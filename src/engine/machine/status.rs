@@ -1,12 +1,12 @@
 //! The status of a node: plain data for the debug port, STATUS and `synod status`.
 
 use super::clients::ReadIndexCounts;
-use super::identity::LeaseView;
+use super::identity::ReadLeaseView;
 use super::machine::Machine;
 use super::notices;
 use super::quota::QuotaView;
 use std::time::Duration;
-use synod_paxos::lease::BlockingLease;
+use synod_paxos::read_lease::BlockingReadLease;
 use synod_paxos::time::Time;
 use synod_paxos::{Ballot, Health, NodeId, Role, Slot};
 
@@ -101,7 +101,7 @@ pub struct Status {
     /// Reads that wait.
     pub waiting_reads: usize,
     /// Length of the leases, and those that this node grants and holds.
-    pub read_leases: LeaseView,
+    pub read_leases: ReadLeaseView,
     /// Reads that a lease confirmed since the start.
     pub lease_reads: u64,
     /// Read index requests since the start.
@@ -178,7 +178,7 @@ impl Machine {
             queued_writes: waiting.writes,
             queued_bytes: waiting.write_bytes,
             waiting_reads: waiting.reads,
-            read_leases: self.leases(),
+            read_leases: self.read_leases(),
             lease_reads: self.lease_reads(),
             positions: self.positions(),
             relays: waiting.relays,
@@ -209,14 +209,14 @@ impl Machine {
     }
 
     /// The leases that this node grants and holds.
-    pub fn leases(&self) -> LeaseView {
+    pub fn read_leases(&self) -> ReadLeaseView {
         let grants = self.replica.grants();
-        LeaseView {
+        ReadLeaseView {
             length: grants.length(),
             left: self.replica.lease_left(),
             bound: grants
                 .blocking(self.settings.node)
-                .map(|BlockingLease { holder, left }| (holder, left)),
+                .map(|BlockingReadLease { holder, left }| (holder, left)),
         }
     }
 

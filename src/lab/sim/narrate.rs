@@ -170,7 +170,7 @@ fn query(query: &Query) -> String {
         Query::Keys(keys) => format!("get {}", few(keys.iter().map(|key| shown(key)))),
         Query::Range(range) => format!("list {} to {}", shown(&range.start), shown(&range.end)),
         Query::Changes { after, .. } => format!("changes after revision {after}"),
-        Query::Leases(_) => "read leases".into(),
+        Query::Leases(_) => "list leases".into(),
     }
 }
 
@@ -312,7 +312,7 @@ fn record(record: &Record) -> Option<String> {
         } => format!("accepted slot {slot} at {ballot}: {}", entry(what)),
         Record::Learned { slot, entry: what } => format!("learned slot {slot}: {}", entry(what)),
         Record::Founded => "founded".into(),
-        Record::Lease(ms) => format!("leases of {ms} ms"),
+        Record::Lease(ms) => format!("read leases of {ms} ms"),
         _ => return None,
     })
 }

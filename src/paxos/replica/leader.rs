@@ -1,7 +1,7 @@
 //! The leader: phase 2, heartbeats, and stepping down. Invariant:
 //! * `leader-needs-quorum`: A leader that has heard no quorum for an election timeout steps down.
 
-use super::leases::HeldLease;
+use super::read_leases::HeldReadLease;
 use super::slow_disk::VoteLag;
 use super::{Claim, Config, Proposer, RESEND_BYTES, Replica, Role};
 use crate::election::PreVote;
@@ -26,7 +26,7 @@ pub(super) struct Leader {
     /// A peer refused this leader, so it asks whether a quorum would follow it to a higher ballot; with the deadline.
     pub(super) challenge: Option<(PreVote, Time)>,
     /// The lease of this ballot.
-    pub(super) held: HeldLease,
+    pub(super) held: HeldReadLease,
     pub(super) lag: VoteLag,
     heard: LastHeard,
     since: Time,
@@ -173,7 +173,7 @@ impl Replica {
             phase2,
             rounds: Rounds::default(),
             challenge: None,
-            held: HeldLease::default(),
+            held: HeldReadLease::default(),
             lag: VoteLag::default(),
             heard: LastHeard::all(&self.config.membership, now),
             since: now,

@@ -556,7 +556,7 @@ fn alone() -> (Replica, Outbox) {
 fn after_a_suspend_no_lease_counts_that_was_granted_or_held_before() {
     let (mut n1, mut out) = alone();
     n1.config.read_lease_ppm = Some(200);
-    n1.set_lease_length(Duration::from_millis(500));
+    n1.set_read_lease_length(Duration::from_millis(500));
     let clock = |ms: u64| Boottime(ms * 1_000_000);
     n1.tick_clock(MS(5_000), clock(5_000));
     n1.tick_clock(MS(5_600), clock(5_600));

@@ -12,24 +12,24 @@
 
 mod founding;
 mod hello_check;
-mod lease_length;
 mod members;
 mod origin;
 mod peer_identities;
+mod read_lease_length;
 mod state_loss;
 #[cfg(test)]
 mod tests;
 
-pub use lease_length::LeaseView;
 pub use members::DialList;
 pub use origin::Origin;
+pub use read_lease_length::ReadLeaseView;
 
 use super::io::Settings;
 use founding::Founding;
-use lease_length::LeaseLength;
 use members::Members;
 use origin::base_of;
 use peer_identities::PeerIdentities;
+use read_lease_length::ReadLeaseLength;
 use state_loss::{StateLoss, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -60,7 +60,7 @@ struct NodeInfo {
     features: u64,
     /// Highest version of the protocol that this build knows.
     version_max: u16,
-    lease: LeaseLength,
+    lease: ReadLeaseLength,
     /// The version in force, and log time, when the last turn began.
     version: u16,
     log_time: LogTime,
@@ -120,7 +120,7 @@ impl Identity {
             redis: settings.redis.clone(),
             features: settings.features,
             version_max: settings.version,
-            lease: LeaseLength::asked(settings.read_lease),
+            lease: ReadLeaseLength::asked(settings.read_lease),
             version: 1,
             log_time: LogTime(0),
         };
@@ -335,7 +335,7 @@ impl Identity {
     }
 
     /// The length of the cluster's leases; zero without leases.
-    pub(super) fn lease_length(&self) -> Duration {
+    pub(super) fn read_lease_length(&self) -> Duration {
         Duration::from_millis(self.info.lease.ms().into())
     }
 

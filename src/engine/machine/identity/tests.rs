@@ -60,7 +60,7 @@ fn a_checkpoint_between_the_length_of_leases_and_the_roster_carries_the_length()
     let behind_it = [Record::Roster(peer.roster.clone()), Record::Founded];
     let again = recovered(carried.into_iter().chain(behind_it));
     assert_eq!(again.check_options(), Ok(()));
-    assert_eq!(again.lease_length(), LENGTH);
+    assert_eq!(again.read_lease_length(), LENGTH);
 }
 
 #[test]
@@ -97,9 +97,9 @@ fn a_hello_that_was_meant_for_another_node_is_refused_with_or_without_its_receiv
 #[test]
 fn a_length_that_stands_behind_the_roster_is_the_length() {
     let roster = Record::Roster(Vec::new());
-    assert_eq!(recovered([roster.clone()]).lease_length(), Duration::ZERO);
+    assert_eq!(recovered([roster.clone()]).read_lease_length(), Duration::ZERO);
     assert_eq!(
-        recovered([roster.clone(), Record::Lease(646), roster]).lease_length(),
+        recovered([roster.clone(), Record::Lease(646), roster]).read_lease_length(),
         LENGTH
     );
 }

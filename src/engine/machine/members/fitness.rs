@@ -87,7 +87,7 @@ impl Fitness<'_> {
             Some(report) if report.quota_bytes < state.usage().min(self.machine.quota().lowest.0) => {
                 Err(format!("the data exceeds the --quota of {node}"))
             }
-            _ if current_for < span.max(self.machine.identity.lease_length()) => {
+            _ if current_for < span.max(self.machine.identity.read_lease_length()) => {
                 Err(format!("{node} has only just caught up"))
             }
             _ => Ok(()),

@@ -102,7 +102,7 @@ impl Checks {
         if !machine.is_founded() {
             return Ok(());
         }
-        let length = machine.leases().length;
+        let length = machine.read_leases().length;
         let known = *self.disk_mut(node).lease.get_or_insert(length);
         if length == known {
             return Ok(());

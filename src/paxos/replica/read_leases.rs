@@ -1,16 +1,16 @@
-//! Leases: what this node's acceptor grants, and what its leader holds ([`crate::lease`]).
+//! Read leases: what this node's acceptor grants, and what its leader holds ([`crate::read_lease`]).
 
 use super::leader::Leader;
 use super::{Proposer, Replica};
-use crate::lease::{self, BlockingLease, Grants};
 use crate::outbox::{Note, Outbox};
+use crate::read_lease::{self, BlockingReadLease, Grants};
 use crate::time::{Boottime, Time};
 use crate::{Ballot, Message, NodeId};
 use std::time::Duration;
 
 /// The lease of a leader.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct HeldLease {
+pub(super) struct HeldReadLease {
     /// The confirmed round that gave the lease. Only a later round extends it.
     round: u64,
     /// When it ends.
@@ -23,7 +23,7 @@ pub(super) struct HeldLease {
 
 impl Replica {
     /// Sets the length of all leases of this cluster, which was fixed at founding. Zero: there are none.
-    pub fn set_lease_length(&mut self, length: Duration) {
+    pub fn set_read_lease_length(&mut self, length: Duration) {
         self.grants.set_length(length);
     }
 
@@ -84,7 +84,7 @@ impl Replica {
         };
         leader.held.round = round;
         if let Some(from) = from {
-            leader.held.until = from + lease::term(self.grants.length(), ppm);
+            leader.held.until = from + read_lease::term(self.grants.length(), ppm);
         }
     }
 
@@ -99,7 +99,7 @@ impl Replica {
     /// Whether this acceptor must ignore a PREPARE of `ballot` because of a lease (`lease-binds-acceptor`,
     /// `wait-for-leases`).
     pub(super) fn is_blocked_by_lease(&mut self, ballot: Ballot, out: &mut Outbox) -> bool {
-        let Some(BlockingLease { holder, left }) = self.grants.blocking(ballot.node) else {
+        let Some(BlockingReadLease { holder, left }) = self.grants.blocking(ballot.node) else {
             return false;
         };
         if std::mem::replace(&mut self.blocked_ballot, ballot) != ballot {

@@ -1,4 +1,4 @@
-//! The length of the cluster's leases.
+//! The length of the cluster's read leases.
 //!
 //! `--read-lease` requests a length. The length is fixed with the first roster of a node, or by the HELLO of a founded
 //! peer. Its record comes before the roster in the log. From then on acceptors wait for leases of that length, also
@@ -16,7 +16,7 @@ use synod_proto::wire::Record;
 
 /// The length of the cluster's leases, as far as this node knows.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct LeaseLength {
+pub(super) struct ReadLeaseLength {
     /// The option; 0 without it.
     asked_ms: u32,
     /// The length in the log; `None` before there is a roster or a founded peer.
@@ -25,7 +25,7 @@ pub(super) struct LeaseLength {
 
 /// The leases that this node grants and holds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct LeaseView {
+pub struct ReadLeaseView {
     /// Zero: the cluster has no leases.
     pub length: Duration,
     /// How long this leader may still read by its lease.
@@ -35,9 +35,9 @@ pub struct LeaseView {
     pub bound: Option<(Option<NodeId>, Duration)>,
 }
 
-impl LeaseLength {
-    pub(super) fn asked(length: Duration) -> LeaseLength {
-        LeaseLength {
+impl ReadLeaseLength {
+    pub(super) fn asked(length: Duration) -> ReadLeaseLength {
+        ReadLeaseLength {
             asked_ms: u32::try_from(length.as_millis()).unwrap_or(u32::MAX),
             fixed_ms: None,
         }
@@ -115,8 +115,8 @@ fn named(ms: u32) -> String {
 mod tests {
     use super::*;
 
-    fn length(asked_ms: u32, fixed_ms: Option<u32>) -> LeaseLength {
-        LeaseLength { asked_ms, fixed_ms }
+    fn length(asked_ms: u32, fixed_ms: Option<u32>) -> ReadLeaseLength {
+        ReadLeaseLength { asked_ms, fixed_ms }
     }
 
     #[test]

@@ -1,4 +1,5 @@
-//! Leases: for a while a leader knows without asking that no other node leads, because acceptors have promised to wait.
+//! Read leases: for a while a leader knows without asking that no other node leads, because acceptors have promised
+//! to wait. They are unrelated to the leases that clients attach keys to.
 //!
 //! After Gray and Cheriton, "Leases" (SOSP 1989), and for Paxos Chandra et al., "Paxos Made Live" (2007), section 5.2.
 //! With each answer to a heartbeat an acceptor grants the leader a lease. Its length was fixed when the cluster was
@@ -51,7 +52,7 @@ struct Grant {
 
 /// The lease for which an acceptor does not answer a PREPARE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct BlockingLease {
+pub struct BlockingReadLease {
     /// `None`: unknown since the restart.
     pub holder: Option<NodeId>,
     /// How long it still lasts.
@@ -129,18 +130,18 @@ impl Grants {
     }
 
     /// The lease that keeps this acceptor from answering a PREPARE of `asker`, if there is one; the longest.
-    pub fn blocking(&self, asker: NodeId) -> Option<BlockingLease> {
+    pub fn blocking(&self, asker: NodeId) -> Option<BlockingReadLease> {
         if self.length.is_zero() {
             return None;
         }
         let (Some(clock), Some(bound_until)) = (self.clock, self.bound_until) else {
             let (holder, left) = (None, self.length);
-            return Some(BlockingLease { holder, left });
+            return Some(BlockingReadLease { holder, left });
         };
         let others = self.to.iter().filter(|(node, _)| **node != asker);
         let others = others.map(|(node, grant)| (grant.until, Some(*node)));
         let (until, holder) = others.fold((bound_until, None), |longest, other| longest.max(other));
-        (until > clock).then(|| BlockingLease {
+        (until > clock).then(|| BlockingReadLease {
             holder,
             left: until.since(clock),
         })
