@@ -244,3 +244,23 @@ fn collections_move_from_a_redis_dump_through_exports_and_backups() {
     assert_eq!(synod(&new, &["backup", &backup]).0, Some(0));
     assert_eq!(export(&new, &["export", "--backup", &backup]).1, lines);
 }
+
+#[test]
+fn a_key_with_a_lease_is_exported_with_the_time_that_is_left() {
+    let cluster = start_cluster(1, &[]);
+    let folder = tempfile::tempdir().expect("a directory");
+    let backup = folder.path().join("backup").display().to_string();
+    for words in [
+        &["lease", "grant", "1h", "--id", "l"][..],
+        &["put", "k", "v", "--lease", "l"],
+        &["backup", &backup],
+    ] {
+        let (code, _, error) = synod(&cluster, words);
+        assert_eq!(code, Some(0), "{error}");
+    }
+    for words in [&["export"][..], &["export", "--backup", &backup]] {
+        let line: serde_json::Value = serde_json::from_str(&synod(&cluster, words).1).expect("one line");
+        let ttl_ms = line["ttl_ms"].as_u64().expect("a TTL");
+        assert!((3_500_000..=3_600_000).contains(&ttl_ms), "{line}");
+    }
+}

@@ -22,7 +22,7 @@ fn bytes(text: &'static str) -> Bytes {
     Bytes::from_static(text.as_bytes())
 }
 
-fn write(number: u64, op: Op) -> Request {
+pub(super) fn write(number: u64, op: Op) -> Request {
     Request {
         deadline_ms: 5000,
         session: SessionRef {

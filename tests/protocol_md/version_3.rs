@@ -1,8 +1,9 @@
 //! The values of the examples for version 3.
 
 use super::values::{ballot, from_leader, read};
-use super::version_2::UNIX_MS;
-use synod::kv::{Command, Deadline, Effect, Effects, Op, Stamp, Writer};
+use super::version_2::{UNIX_MS, write};
+use std::time::Duration;
+use synod::kv::{Action, Command, Comparison, Condition, Deadline, Effect, Effects, Op, Stamp, Txn, Writer};
 use synod::paxos::message::HeartbeatId;
 use synod::paxos::{Entry, LogTime, MemberRole, NodeId, Slot};
 use synod::wire::effect::EffectWriter;
@@ -17,7 +18,24 @@ pub(super) fn frames(frames: &[(&'static str, u64, Frame)]) -> Vec<(&'static str
         let (ballot, round) = (ballot(1, 1), 512);
         *heartbeat = Some(HeartbeatId { ballot, round });
     }
-    [vec![("forward-with-heartbeat", relay, forward)], members()].concat()
+    [
+        vec![
+            ("forward-with-heartbeat", relay, forward),
+            ("request-lease", 42, lease()),
+        ],
+        members(),
+    ]
+    .concat()
+}
+
+fn lease() -> Frame {
+    let txn = Txn::when([Condition::number("size", Comparison::Greater, 0)])
+        .then([
+            Action::grant("l1", Duration::from_secs(10)),
+            Action::put_with_lease("color", "blue", "l1"),
+        ])
+        .otherwise([Action::keep_alive("l1")]);
+    Frame::Request(write(5, Op::Txn(Box::new(txn))))
 }
 
 pub(super) fn bodies() -> Vec<(&'static str, Entry)> {

@@ -199,7 +199,9 @@ mod tests {
     use super::super::snapshot::tests::{state, state_of_version_2, state_of_version_3, write};
     use super::super::snapshot::{Loading, snapshot_name};
     use super::*;
-    use crate::kv::State;
+    use crate::kv::testing::Programs;
+    use crate::kv::{Action, Op, State, Txn};
+    use std::time::Duration;
     use synod_paxos::Slot;
 
     fn proven(disk: &SimDisk, slot: Slot) -> Result<Proven, OpenError> {
@@ -216,6 +218,23 @@ mod tests {
         for state in [state(3000, 300), state_of_version_2(3000, 300)] {
             check_restored(state);
         }
+    }
+
+    #[test]
+    fn a_restored_directory_has_the_leases() {
+        let mut log = Programs::new();
+        let actions = [
+            Action::grant("l", Duration::from_secs(9)),
+            Action::put_with_lease("k", "", "l"),
+        ];
+        log.write(Op::Txn(Box::new(Txn::default().then(actions))));
+        let (disk, target) = (SimDisk::new(1), SimDisk::new(2));
+        let slot = write(&disk, &mut log.state);
+        restore(&disk, slot, &target).unwrap();
+        let loading = Loading::begin(&target, &snapshot_name(slot), State::new()).unwrap();
+        let (_, restored) = loading.finish().unwrap();
+        assert_eq!((restored.leases(), restored.expiring_keys()), (1, 1));
+        assert_eq!(restored.next_expiry(), log.state.next_expiry());
     }
 
     fn check_restored(mut state: State) {

@@ -243,6 +243,22 @@ fn serve(user: u8, op: &RequestOp) {
 }
 
 #[test]
+fn attaching_needs_the_right_to_write_both_the_key_and_the_lease() {
+    let users = users();
+    for (key, lease, is_allowed) in [
+        ("other/k", "other/l", true),
+        ("other/k", "apple", false),
+        ("apple", "other/l", false),
+    ] {
+        for action in [Action::attach(key, lease), Action::put_with_lease(key, "", lease)] {
+            let op = RequestOp::Write(Op::Txn(Box::new(Txn::of(action))));
+            let verdict = of_request(&op, &mut |needed| users.judge(&identity(1), needed));
+            assert_eq!(verdict.is_ok(), is_allowed, "{op:?}");
+        }
+    }
+}
+
+#[test]
 fn every_request_needs_the_right_to_every_key_that_it_names() {
     let users = users();
     let judge = |identity: &Identity, op: &RequestOp| -> Result<(), Denied> {

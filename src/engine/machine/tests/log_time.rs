@@ -5,11 +5,12 @@ use super::cluster::Cluster;
 use super::upgrade::others;
 use crate::kv::query::{Query, Range};
 use crate::kv::testing::put;
-use crate::kv::{Action, Answer, Condition, Op, Test, Ttl, Txn};
+use crate::kv::{Action, Answer, Comparison, Condition, LeaseQuery, Op, Test, Ttl, Txn};
 use crate::machine::Input;
 use bytes::Bytes;
 use std::time::Duration;
 use synod_paxos::{EntryKind, LogTime, Message, NodeId};
+use synod_proto::wire::request::Detail;
 use synod_proto::wire::{Code, Outcome, RequestOp, Served};
 
 const ALL: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
@@ -45,6 +46,12 @@ fn lock(key: &'static str, ttl_ms: u64) -> Op {
     let (key, test) = (key.into(), Test::Absent);
     txn.conditions.push(Condition { key, test });
     Op::Txn(Box::new(txn))
+}
+
+/// Grants the lease `l`, and attaches `key`.
+fn leased(key: &'static str, ttl_ms: u64) -> Op {
+    let actions = [Action::grant("l", ms(ttl_ms)), Action::put_with_lease(key, "1", "l")];
+    Op::Txn(Box::new(Txn::default().then(actions)))
 }
 
 fn answer(cluster: &Cluster, request: u64) -> &Answer {
@@ -370,7 +377,11 @@ fn one_wall_clock_that_jumps_either_way_ends_no_lock_early() {
 
 #[test]
 fn a_single_voter_counts_downtime_only_while_no_lock_may_be_held() {
-    for (op, is_kept) in [(lock("k", 60_000), true), (expiring("k", Ttl::After(60_000)), false)] {
+    for (op, is_kept) in [
+        (lock("k", 60_000), true),
+        (leased("k", 60_000), true),
+        (expiring("k", Ttl::After(60_000)), false),
+    ] {
         let (mut cluster, _) = serving(&[3]);
         write(&mut cluster, ONLY, op);
         cluster.wall_clock_errors.insert(ONLY, HOUR_MS);
@@ -396,10 +407,11 @@ fn a_lock_from_before_the_upgrade_is_guarded_and_the_barrier_is_repeated() {
 
 #[test]
 fn a_read_after_a_ttl_of_one_millisecond_waits_for_log_time_and_other_reads_do_not() {
-    for at_leader in [true, false] {
+    let ops = [expiring("k", Ttl::After(1)), leased("k", 1)];
+    for (op, at_leader) in ops.iter().flat_map(|op| [(op, true), (op, false)]) {
         let (mut cluster, leader) = serving(&[3, 3, 3]);
         let at = if at_leader { leader } else { others(leader)[0] };
-        write(&mut cluster, leader, expiring("k", Ttl::After(1)));
+        write(&mut cluster, leader, op.clone());
         cluster.holds = Some(Box::new(|_, input| {
             matches!(
                 input,
@@ -496,4 +508,52 @@ fn a_new_cluster_of_mixed_builds_begins_with_the_highest_common_version() {
     elect(&mut cluster, NodeId(1));
     cluster.run(SOON);
     assert_eq!(ALL.map(|id| cluster.machine(id).state().version()), [2; 3]);
+}
+
+#[test]
+fn a_renewal_outlasts_its_leader_and_the_lease_then_ends_without_any_request() {
+    let (mut cluster, first) = serving(&[3, 3, 3]);
+    write(&mut cluster, first, leased("k", 3_000));
+    cluster.run(ms(2_500));
+    write(&mut cluster, first, Op::Txn(Box::new(Txn::of(Action::keep_alive("l")))));
+    let renewed = cluster.unix_ms();
+    cluster.stop_node(first);
+    let second = cluster.leader();
+    cluster.run(ms(renewed + 2_900 - cluster.unix_ms()));
+    assert!(exists(&mut cluster, second, "k"));
+    cluster.run(ms(1_500));
+    for node in others(first) {
+        let state = cluster.machine(node).state();
+        assert_eq!((state.leases(), state.keys()), (0, 1));
+    }
+}
+
+#[test]
+fn downtime_counts_towards_a_lease_without_keys() {
+    let (mut cluster, leader) = serving(&[3, 3, 3]);
+    write(
+        &mut cluster,
+        leader,
+        Op::Txn(Box::new(Txn::of(Action::grant("l", ms(20_000))))),
+    );
+    let leader = restart(&mut cluster, &ALL, ms(30_000), 3);
+    let read = cluster.request(leader, RequestOp::Query(LeaseQuery::Range(Range::default()).into()));
+    cluster.run(SOON);
+    assert!(matches!(answer(&cluster, read), Answer::Page(page) if page.count == 0));
+}
+
+#[test]
+fn before_version_3_leases_and_comparisons_are_refused_with_the_remedy() {
+    let (mut cluster, _) = serving(&[2]);
+    restart(&mut cluster, &[ONLY], ms(10), 3);
+    let compares = Txn::when([Condition::number("k", Comparison::Less, 1)]);
+    for op in [leased("k", 1_000), Op::Txn(Box::new(compares))] {
+        cluster.run(SOON);
+        let request = cluster.write(ONLY, op);
+        cluster.deliver();
+        let Outcome::NotDone { code, detail, .. } = &cluster.reply(request).unwrap().outcome else {
+            panic!("it is not refused");
+        };
+        assert_eq!(Detail::of(*code, detail), Detail::UpgradeUnfinished);
+    }
 }

@@ -4,8 +4,9 @@ use super::members;
 use super::values::{count, node, slot};
 use crate::kv::query::Entry;
 use crate::kv::{
-    Action, ActionAnswer, ActionError, Answer, Command, Condition, Done, Expect, KeyChange, KeyChanges, Op, Page,
-    Previous, Query, Range, RangeContent, SessionRef, Test, Ttl, Txn, TxnAnswer, Versioned, Writer,
+    Action, ActionAnswer, ActionError, Answer, Command, Comparison, Condition, Done, Expect, KeyChange, KeyChanges,
+    LeaseQuery, Op, Page, Previous, Query, Range, RangeContent, SessionRef, Test, Ttl, Txn, TxnAnswer, Versioned,
+    Writer,
 };
 use crate::wire::nodes::{NodeList, NodeRecord, NodeRole};
 use crate::wire::{Code, Outcome, Reply, Request, RequestOp, Served};
@@ -76,6 +77,13 @@ fn action() -> BoxedStrategy<Action> {
         (bytes(20), bytes(40)).prop_map(|(key, by)| Action::AddDecimal { key, by }),
         (bytes(20), bytes(40)).prop_map(|(key, suffix)| Action::Append { key, suffix }),
         (bytes(20), any::<u32>(), bytes(40)).prop_map(|(key, offset, part)| Action::SetRange { key, offset, part }),
+        prop_oneof![
+            (bytes(20), count()).prop_map(|(lease, ttl_ms)| Action::Grant { lease, ttl_ms }),
+            bytes(20).prop_map(|lease| Action::KeepAlive { lease }),
+            bytes(20).prop_map(|lease| Action::Revoke { lease }),
+            (bytes(20), bytes(40), bytes(20)).prop_map(|(key, value, lease)| Action::put_with_lease(key, value, lease)),
+            (bytes(20), bytes(20)).prop_map(|(key, lease)| Action::Attach { key, lease }),
+        ],
     ]
     .boxed()
 }
@@ -86,6 +94,8 @@ fn txn() -> BoxedStrategy<Txn> {
         Just(Test::Exists),
         bytes(40).prop_map(Test::Value),
         any::<u64>().prop_map(Test::Version),
+        (select(&Comparison::ALL), any::<i64>()).prop_map(|(comparison, value)| Test::Number { comparison, value }),
+        Just(Test::Lease),
     ];
     let condition = (bytes(20), test).prop_map(|(key, test)| Condition { key, test });
     (vec(condition, 0..4), vec(action(), 0..6), vec(action(), 0..3))
@@ -144,6 +154,9 @@ fn query() -> BoxedStrategy<Query> {
         vec(bytes(20), 0..5).prop_map(Query::Keys),
         range().prop_map(Query::Range),
         (range(), count()).prop_map(|(range, after)| Query::Changes { range, after }),
+        range().prop_map(|range| LeaseQuery::Range(range).into()),
+        (bytes(20), bytes(20)).prop_map(|(lease, start)| LeaseQuery::Keys { lease, start }.into()),
+        vec(bytes(20), 0..5).prop_map(|keys| LeaseQuery::OfKeys(keys).into()),
     ]
     .boxed()
 }
@@ -190,12 +203,7 @@ fn versioned() -> impl Strategy<Value = Versioned> {
 }
 
 fn txn_answer() -> BoxedStrategy<TxnAnswer> {
-    let error = select(vec![
-        ActionError::NotANumber,
-        ActionError::NotADecimal,
-        ActionError::Overflow,
-        ActionError::TooLarge,
-    ]);
+    let error = select(&ActionError::ALL);
     let answer = prop_oneof![
         Just(ActionAnswer::Done),
         Just(ActionAnswer::Absent),
