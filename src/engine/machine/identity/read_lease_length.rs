@@ -8,7 +8,7 @@
 //!   refuse each other's HELLO. Only a node without a roster that requests no length takes the length of a founded
 //!   peer.
 //!
-//! Not here: grants of leases, and reads by them (`paxos::lease`).
+//! Not here: grants of read leases, and reads by them (`paxos::read_lease`).
 
 use std::time::Duration;
 use synod_paxos::NodeId;
