@@ -78,7 +78,7 @@
 //!
 //! A leader may have been replaced without knowing it, so its own state is not enough for a linearizable read. It sends
 //! a numbered round of heartbeats after the read has arrived. If a quorum answers, no higher ballot had won by then,
-//! and the read needs no log entry. With *leases*, acceptors also promise to ignore other proposers for a while, and
+//! and the read needs no log entry. With *read leases*, acceptors also promise to ignore other proposers for a while, and
 //! the leader skips the round. They are the only part of this package whose safety depends on clocks: their rates
 //! must be close.
 //!

@@ -211,7 +211,7 @@ impl Search<'_, '_> {
         if self.best.changes_members() {
             self.lowest([false], |options, is_on| options.members = Some(is_on));
         }
-        if self.options.has_leases() {
+        if self.best.has_leases() {
             self.lowest([false], |options, is_on| options.leases = Some(is_on));
         }
         self.lowest([false], |options, is_on| options.users = Some(is_on));
