@@ -371,7 +371,7 @@ pub(super) fn note(note: &Note) -> (String, bool) {
 
 /// The invariants that the checker knows (`docs/invariants.md`), and the reason for each. The last two are no
 /// invariants of the store.
-pub const RULES: [(&str, &str); 61] = [
+pub const RULES: [(&str, &str); 62] = [
     (
         "never-accept-below-promise",
         "a new leader relies on the promise: whatever is accepted below it, the leader does not see",
@@ -496,6 +496,10 @@ pub const RULES: [(&str, &str); 61] = [
     (
         "expire-by-log-time",
         "a key is there until log time has reached its end, and is gone in the next entry",
+    ),
+    (
+        "lease-ends-whole",
+        "a lease is there until it expires or is revoked, and its keys go with it in one revision",
     ),
     (
         "data-fits-quota",
