@@ -102,7 +102,7 @@ impl Lesson {
         }
     }
 
-    /// The steps of the lesson in a transcript, in the order of its lines.
+    /// The steps of the lesson in a transcript, in the order of its lines. Empty if one of them is missing.
     pub fn marks(&self, lines: &[Line]) -> Vec<Mark> {
         marks::marks(self.steps, lines)
     }
@@ -113,7 +113,7 @@ impl Lesson {
             // Most runs do not fail, so only these get a transcript with text.
             let has_all_steps = || {
                 let whole = Transcript::whole();
-                attempt(options, &whole).is_err() && self.marks(&whole.lines()).len() == self.steps.len()
+                attempt(options, &whole).is_err() && !self.marks(&whole.lines()).is_empty()
             };
             match violation.rule == self.shows && has_all_steps() {
                 true => violation,

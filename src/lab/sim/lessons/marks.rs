@@ -8,11 +8,10 @@
 //! | `$name` | a node, ballot or number. A name has one value in all steps and notes, and no two names share a value |
 //! | `a \| b` | either pattern |
 //!
-//! Steps are searched from the violation backwards, so it decides which node and slot the story is about. Each step
-//! takes the last line that fits and has no mark yet.
+//! Steps must occur in their order. They are searched from the violation backwards, so it decides which node and slot the
+//! story is about, and each step takes the latest line that fits.
 
 use crate::sim::transcript::{Line, LineKind, Transit};
-use std::collections::BTreeMap;
 
 /// A pattern, and the note for the line that it matches.
 pub(super) type Step = (&'static str, &'static str);
@@ -29,25 +28,38 @@ pub struct Mark {
 /// Names and their values.
 type Values<'a> = Vec<(&'static str, &'a str)>;
 
-/// The marks of the steps that occur, in the order of the lines.
+/// One mark for each step, or none if a step is missing.
 pub(super) fn marks(steps: &[Step], lines: &[Line]) -> Vec<Mark> {
     let texts: Vec<String> = lines.iter().map(plain).collect();
-    let (mut values, mut notes) = (Values::new(), BTreeMap::new());
-    for (patterns, note) in steps.iter().rev() {
-        let mut unmarked = (0..texts.len()).rev().filter(|line| !notes.contains_key(line));
-        let fits = |line: &usize| {
-            let mut patterns = patterns.split(" | ");
-            patterns.any(|pattern| matches(pattern, &texts[*line], &mut values))
-        };
-        if let Some(line) = unmarked.find(fits) {
-            notes.insert(line, *note);
-        }
-    }
-    let mark = |(line, note)| Mark {
+    let mut values = Values::new();
+    let places = place(steps, &texts, &mut values).unwrap_or_default();
+    let mark = |(line, (_, note)): (usize, &Step)| Mark {
         line,
         note: filled(note, &values),
     };
-    notes.into_iter().map(mark).collect()
+    places.into_iter().zip(steps).map(mark).collect()
+}
+
+/// The line of each step.
+fn place<'a>(steps: &[Step], texts: &'a [String], values: &mut Values<'a>) -> Option<Vec<usize>> {
+    let Some(((patterns, _), earlier)) = steps.split_last() else {
+        return Some(Vec::new());
+    };
+    let known = values.len();
+    for (line, text) in texts.iter().enumerate().rev() {
+        if !patterns.split(" | ").any(|pattern| matches(pattern, text, values)) {
+            continue;
+        }
+        if let Some(mut places) = place(earlier, &texts[..line], values) {
+            places.push(line);
+            return Some(places);
+        }
+        if values.len() == known {
+            break; // an earlier line helps only if it gives the names other values
+        }
+        values.truncate(known);
+    }
+    None
 }
 
 fn plain(line: &Line) -> String {
@@ -134,7 +146,6 @@ mod tests {
         let steps = [
             ("$other has *slot $slot at $ballot", "$other first, at $ballot."),
             ("$node has *slot $slot at | $node has learned slot $slot", "then $node"),
-            ("never", "left out"),
             ("$node fails in slot $slot", "the end"),
         ];
         let texts = [
@@ -142,9 +153,22 @@ mod tests {
             "n1 has slot 3 at 1.1",
             "n1 has learned slot 3",
             "n1 has slot 31 at 1.1",
+            "n3 has slot 3 at 5.3",
             "n1 fails in slot 3.",
         ];
-        let expected = [(0, "n2 first, at 2:1.2."), (2, "then n1"), (4, "the end")];
+        let expected = [(0, "n2 first, at 2:1.2."), (2, "then n1"), (5, "the end")];
         assert_eq!(marked(&steps, &texts), expected.map(|(line, note)| (line, note.into())));
+        assert_eq!(
+            marked(&steps, &texts[1..]),
+            [],
+            "n3 comes too late to be the other node"
+        );
+    }
+
+    #[test]
+    fn a_line_is_given_up_if_the_earlier_steps_do_not_fit_it() {
+        let steps = [("$node votes", "$node"), ("$node forgets", "")];
+        let marks = marked(&steps, &["n1 votes", "n1 forgets", "n2 forgets"]);
+        assert_eq!(marks, [(0, "n1".into()), (1, String::new())]);
     }
 }
