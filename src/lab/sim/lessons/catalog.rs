@@ -478,7 +478,7 @@ pub const LESSONS: [Lesson; 29] = [
             ("VIOLATION *: $node *slot $slot was acknowledged",
              "It does not wait for that, so the read misses the write."),
         ],
-        seed: 7,
+        seed: 74,
         seeds: 200,
         faults: &[Fault::Kill, Fault::Loss],
         fault_seconds: 15,
