@@ -29,6 +29,7 @@
 ##   make fuzz [DURATION=60s] [TARGET=frame] [INPUT=file]   fuzz everything that reads input, or replay one case
 ##   make test-upgrade                                  build each release, and upgrade a cluster from it under load
 ##   make test-clients [REDIS_SERVER=...] [REDIS_CLI=...]   compare replies with Redis, and run real clients and applications; needs sidekiq
+##   make test-async                                    the async client and its example under tokio, across leader kills
 ##   make test-members                                  real nodes change their members under load, also with crashes
 ##   make test-hosts                                    nodes and tools on separate hosts, in network namespaces (root)
 ##   make test-page [CHROMIUM=chromium]                 the web UI in a real browser
@@ -99,7 +100,7 @@ UNIT_TESTS = $(addprefix test-,paxos proto platform client engine redis gateway 
 
 .DEFAULT_GOAL := help
 .PHONY: help help-all c++-compiler build build-lab build-external install install-files run-cluster playground run-workload bench bench-full bench-micro bench-redis-types \
-	$(BENCHES) torture test test-all $(UNIT_TESTS) test-slow test-upgrade test-members test-hosts test-reconnect test-promtool test-prometheus test-page test-clients \
+	$(BENCHES) torture test test-all $(UNIT_TESTS) test-slow test-upgrade test-members test-hosts test-reconnect test-promtool test-prometheus test-page test-async test-clients \
 	soak soak-memory sim lessons lessons-page model fuzz lint check-package check-macos scripts clean-data clean deb deb-file test-dist
 
 # The Lua interpreter is written in C++. Without this check, Cargo would fail much later, in a long message.
@@ -191,7 +192,7 @@ test:
 	@CARGO="$(CARGO)" tests/run
 
 test-all: test
-	$(MAKE) -j1 test-slow test-lab test-members test-hosts test-promtool test-prometheus test-page test-clients test-dist
+	$(MAKE) -j1 test-slow test-lab test-members test-hosts test-promtool test-prometheus test-page test-async test-clients test-dist
 	$(MAKE) -j2 lessons model fuzz soak SEEDS=200
 	@if [ "$$(git rev-parse --is-shallow-repository)" = false ]; then $(MAKE) test-upgrade; \
 	else echo "skipped: make test-upgrade, which needs the history of the repository" >&2; fi
@@ -235,6 +236,9 @@ build-external:
 test-page: build-external
 	CHROMIUM=$(CHROMIUM) $(TEST) --workspace --test external page::
 	$(TEST) --test all playground:: -- --ignored
+
+test-async: build-external
+	$(TEST) --workspace --test external tokio_client::
 
 test-clients: $(REDIS_CLIENTS)/installed build-external
 	$(TEST) --workspace --test external redis_rs::

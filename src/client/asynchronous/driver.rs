@@ -1,7 +1,9 @@
 //! The thread of an async client: one [`Pool`], which takes its work from the [`Mailbox`] and wakes the futures.
 //!
-//! Calls and watches have a client machine each, and so a connection each. A long list of changes then delays no call.
+//! Calls, watches and jobs have a client machine each, and so a connection each. A long list of changes then delays no
+//! call, and a flood of calls delays no renewal of a lock.
 
+use super::jobs::Jobs;
 use super::mailbox::{Command, Mailbox, Queued, Reply, Request, abandon, answer, closed, now};
 use super::signal::Signal;
 use super::watch::Backlog;
@@ -18,6 +20,7 @@ use synod_proto::wire::{RequestOp, Served};
 /// The clients of the pool.
 const CALLS: usize = 0;
 const WATCHES: usize = 1;
+const JOBS: usize = 2;
 
 struct Driver {
     pool: Pool,
@@ -25,6 +28,8 @@ struct Driver {
     /// The open operations, by token.
     calls: BTreeMap<u64, Reply>,
     watches: BTreeMap<u64, Signal<Backlog>>,
+    job_calls: BTreeMap<u64, Reply>,
+    jobs: Jobs,
     /// The error that has ended the thread.
     error: Option<io::Error>,
 }
@@ -32,8 +37,9 @@ struct Driver {
 /// Starts the thread.
 pub(super) fn spawn(endpoints: &[String], options: &Options, security: Security) -> io::Result<Arc<Mailbox>> {
     let mut pool = Pool::with_security(security)?;
-    for _ in [CALLS, WATCHES] {
-        pool.add(ClientMachine::new(endpoints.to_vec(), with_own_ids(options.clone())?));
+    let machine = || with_own_ids(options.clone()).map(|options| ClientMachine::new(endpoints.to_vec(), options));
+    for machine in [machine()?, machine()?, machine()?.eager_for_members()] {
+        pool.add(machine);
     }
     let mailbox = Arc::new(Mailbox::new(pool.waker()?, options.timeout));
     let mut driver = Driver {
@@ -41,6 +47,8 @@ pub(super) fn spawn(endpoints: &[String], options: &Options, security: Security)
         mailbox: mailbox.clone(),
         calls: BTreeMap::new(),
         watches: BTreeMap::new(),
+        job_calls: BTreeMap::new(),
+        jobs: Jobs::default(),
         error: None,
     };
     let run = move || driver.error = driver.run().err();
@@ -50,15 +58,19 @@ pub(super) fn spawn(endpoints: &[String], options: &Options, security: Security)
 
 impl Driver {
     fn run(&mut self) -> io::Result<()> {
-        let mut completions = Vec::new();
+        let (mut completions, mut was_closing) = (Vec::new(), false);
         loop {
             let (commands, is_closing) = self.mailbox.take_commands();
             commands.into_iter().for_each(|command| self.on_command(command));
             self.admit_calls();
-            if is_closing && self.calls.is_empty() {
+            if is_closing && !mem::replace(&mut was_closing, true) {
+                self.jobs.wake_all();
+            }
+            if is_closing && self.calls.is_empty() && self.jobs.is_empty() {
                 break;
             }
-            let wait = self.mailbox.first_deadline().map(|until| until.since(now()));
+            let deadlines = [self.mailbox.first_deadline(), self.jobs.fire_timers(now())];
+            let wait = deadlines.into_iter().flatten().min().map(|until| until.since(now()));
             self.pool
                 .turn(wait.map(|wait| self.pool.now() + wait), &mut completions)?;
             completions.drain(..).for_each(|ended| self.on_completion(ended));
@@ -97,8 +109,9 @@ impl Driver {
     fn on_command(&mut self, command: Command) {
         match command {
             Command::Watch { token, range, backlog } => {
-                // `after` is a revision of the cluster that has answered the calls.
+                // `after` is a revision of the cluster that has answered the calls or the jobs.
                 self.pool.share_cluster(CALLS, WATCHES);
+                self.pool.share_cluster(JOBS, WATCHES);
                 let after = backlog.with(|backlog| backlog.received());
                 self.watches.insert(token, backlog);
                 let op = RequestOp::Watch { range, after };
@@ -108,6 +121,21 @@ impl Driver {
             Command::Outage { token, reply } => {
                 let outage = self.pool.machine(WATCHES).outage(self.pool.now(), token);
                 reply.update(|reply| *reply = Some(outage));
+            }
+            Command::Spawn { token, job } => {
+                self.pool.share_cluster(CALLS, JOBS);
+                self.jobs.spawn(token, job, self.mailbox.clone());
+            }
+            Command::Poll { token } => self.jobs.poll(token),
+            Command::WakeAt { at, token, waker } => self.jobs.wake_at(at, token, waker),
+            Command::Run {
+                token,
+                op,
+                timeout,
+                reply,
+            } => {
+                self.job_calls.insert(token, reply);
+                self.pool.submit(self.pool.now(), JOBS, token, op, timeout);
             }
         }
     }
@@ -119,7 +147,7 @@ impl Driver {
     }
 
     fn on_completion(&mut self, Completion { client, token, end, .. }: Completion) {
-        if let Some(reply) = self.calls.remove(&token) {
+        if let Some(reply) = self.calls.remove(&token).or_else(|| self.job_calls.remove(&token)) {
             let is_unknown = matches!(end, End::Unknown(_));
             let write = is_unknown.then(|| self.pool.unknown_write(client, token));
             return answer(&reply, end, write.flatten());
@@ -147,8 +175,13 @@ impl Drop for Driver {
         for command in self.mailbox.stop() {
             match command {
                 Command::Watch { backlog, .. } => watches.push(backlog),
-                Command::Unwatch { .. } => {}
                 Command::Outage { reply, .. } => reply.update(|reply| *reply = Some(None)),
+                // Nobody waits for these but jobs, which end their guards' waits when they are dropped.
+                Command::Unwatch { .. }
+                | Command::Spawn { .. }
+                | Command::Poll { .. }
+                | Command::WakeAt { .. }
+                | Command::Run { .. } => {}
             }
         }
         for backlog in watches {
@@ -158,6 +191,7 @@ impl Drop for Driver {
         for reply in self.calls.values() {
             abandon(reply, why.as_deref().unwrap_or("the client's thread has panicked"));
         }
+        self.jobs = Jobs::default();
         self.mailbox.has_ended.update(|has_ended| *has_ended = true);
     }
 }

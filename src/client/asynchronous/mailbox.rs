@@ -4,6 +4,7 @@
 //! mailbox holds no more than the program does.
 
 use super::Error;
+use super::jobs::Job;
 use super::signal::{Signal, lock};
 use super::watch::Backlog;
 use crate::outcome::{Cause, End, Failure, Outage};
@@ -11,7 +12,7 @@ use crate::{WriteId, calls};
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 use std::{io, mem, process};
 use synod_paxos::time::Time;
@@ -54,6 +55,28 @@ pub(super) enum Command {
     Outage {
         token: u64,
         reply: Signal<Option<Option<Outage>>>,
+    },
+    /// Starts a job.
+    Spawn {
+        token: u64,
+        job: Job,
+    },
+    /// Continues a job.
+    Poll {
+        token: u64,
+    },
+    /// Sets a timer for a job.
+    WakeAt {
+        at: Time,
+        token: u64,
+        waker: Waker,
+    },
+    /// Begins an operation for a job.
+    Run {
+        token: u64,
+        op: RequestOp,
+        timeout: Duration,
+        reply: Reply,
     },
 }
 
@@ -163,6 +186,18 @@ impl Mailbox {
             mail.commands.push(command(mail.last_token));
             Ok(mail.last_token)
         })
+    }
+
+    /// Starts a job, unless the client is closing.
+    pub(super) fn spawn(&self, job: Job) -> Result<(), Failure> {
+        if self.is_own() && self.is_closing() {
+            return Err(closed());
+        }
+        self.command(|token| Command::Spawn { token, job }).map(drop)
+    }
+
+    pub(super) fn is_closing(&self) -> bool {
+        lock(&self.mail).is_closing
     }
 
     /// Refuses further calls, and lets the thread end once the earlier ones have.

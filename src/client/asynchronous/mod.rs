@@ -26,7 +26,8 @@
 //! outcome**: it may even take effect after a later write of the same task. To learn the outcome, set
 //! [`Options::timeout`] instead of wrapping the call in a timeout of the runtime.
 //!
-//! `mailbox`: what handles pass to the thread. `driver`: the thread. `signal`: how it wakes futures.
+//! `mailbox`: what handles pass to the thread. `driver`: the thread. `signal`: how it wakes futures. `jobs`, `guard`:
+//! locks and leases on that thread.
 
 use crate::calls::{self, Call};
 use crate::tasks::lookup::Lookup;
@@ -40,12 +41,18 @@ use synod_proto::kv::{Expect, Ttl, Txn, Versioned};
 use synod_proto::wire::{Code, RequestOp, Served};
 
 mod driver;
+mod guard;
+mod jobs;
+mod lease;
+mod lock;
 mod mailbox;
 mod ranges;
 mod signal;
 mod watch;
 
-pub use crate::blocking::{Cas, Error, Settled, Snapshot, TxnDone};
+pub use crate::blocking::{Cas, Error, LockOptions, Settled, Snapshot, TxnDone};
+pub use lease::Lease;
+pub use lock::{Lock, Once};
 pub use ranges::Entries;
 pub use watch::Watch;
 
@@ -208,8 +215,9 @@ impl Client {
         self.mailbox().submit(Request::Run(op)).await
     }
 
-    /// Closes the client with all its clones, and waits for the calls that have started. Later calls and all watches end
-    /// with [`Cause::Closed`].
+    /// Closes the client with all its clones, and waits for the calls that have started and for the release of dropped
+    /// locks and leases. Later calls and all watches end with [`Cause::Closed`]. A lock or lease that is still held is
+    /// reported as lost, and expires.
     pub async fn close(&self) {
         let mailbox = self.mailbox();
         if mailbox.is_own() {

@@ -5,6 +5,7 @@ use super::{Client, Error, Watch};
 use crate::lock::claim::{Claim, Step};
 use crate::lock::hold::{Hold, loss_of};
 use crate::lock::{TTL_DEFAULT, TTL_MIN, key_of};
+use crate::options::LEAVE_TIMEOUT;
 use crate::{Cause, Failure};
 use bytes::Bytes;
 use std::ops::Deref;
@@ -17,8 +18,6 @@ use synod_proto::wire::{Code, RequestOp};
 
 /// Longest wait for another holder between two looks at the clock and at the flag that interrupts the client.
 const WAIT_MAX: Duration = Duration::from_millis(200);
-/// Time limit for leaving the queue, which also follows an interruption. Without an answer, the place expires.
-const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How to get a lock, and for how long.
 #[derive(Clone, Debug)]

@@ -2,7 +2,7 @@
 
 use super::blocking::{cluster_of_version, options};
 use super::node::FakeNode;
-use crate::asynchronous::{BACKLOG_BYTES_MAX, CALLS_MAX, Cas, Client, Entries, Error, Settled, Watch};
+use crate::asynchronous::{BACKLOG_BYTES_MAX, CALLS_MAX, Cas, Client, Entries, Error, Lease, Lock, Settled, Watch};
 use crate::{Cause, Options};
 use futures_core::FusedStream;
 use std::pin::{Pin, pin};
@@ -83,6 +83,8 @@ fn handles_and_streams_can_move_between_threads() {
     is_shared::<Client>();
     is_shared::<Watch>();
     is_shared::<Entries>();
+    is_shared::<Lock>();
+    is_shared::<Lease>();
     let no_endpoints: [&str; 0] = [];
     assert!(Client::connect(&no_endpoints, options()).is_err());
 }

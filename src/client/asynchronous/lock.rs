@@ -1,0 +1,201 @@
+//! Locks that are renewed in the background.
+
+use super::guard::{Guard, Keeper};
+use super::mailbox::{closed, now};
+use super::watch::Subscription;
+use super::{Client, Error, LockOptions};
+use crate::lock::claim::{Claim, Step};
+use crate::lock::hold::{Hold, loss_of};
+use crate::options::LEAVE_TIMEOUT;
+use crate::{Failure, Options, calls};
+use bytes::Bytes;
+use std::task::{Context, Poll};
+use std::time::Duration;
+use synod_paxos::time::Time;
+use synod_proto::kv::{Condition, Range};
+
+/// A lock that this process holds: [`Client::lock`]. The client's thread renews it until it is dropped or lost.
+///
+/// Dropping it releases the lock in the background. A program that is about to exit awaits [`Lock::release`] or
+/// [`Client::close`], or the lock stays taken until its TTL has passed.
+#[derive(Debug)]
+pub struct Lock {
+    guard: Guard,
+    /// As it was at the start.
+    hold: Box<Hold>,
+}
+
+/// The result of [`Client::lock_once`].
+#[derive(Debug)]
+pub enum Once {
+    /// This process has the lock. It does the work, and then calls [`Lock::keep_for`].
+    Held(Lock),
+    /// Another has done the work.
+    Done,
+    /// Another was still at work when the wait ended.
+    Busy,
+}
+
+/// How a wait for a lock ends.
+enum Contest {
+    Won(Box<Hold>),
+    Done,
+    Busy,
+}
+
+impl Client {
+    /// Gets the lock `name`, which is the key `lock/NAME`. Waiters get it in the order of their arrival. `None`: another
+    /// still has it after [`LockOptions::wait`].
+    ///
+    /// Dropping this future leaves the queue, or releases the lock if it was just granted.
+    ///
+    /// # Errors
+    /// [`Error::NotDone`] also for wrong options. After [`Error::Unknown`], the lock may exist without a holder until it
+    /// expires.
+    pub async fn lock(&self, name: impl AsRef<[u8]>, options: &LockOptions) -> Result<Option<Lock>, Error> {
+        Ok(match self.contend(name, options, |_| false).await? {
+            Once::Held(lock) => Some(lock),
+            Once::Done | Once::Busy => None,
+        })
+    }
+
+    /// As [`Client::lock`], for work that only one contender is to do. The wait also ends when a holder has done the work
+    /// and called [`Lock::keep_for`].
+    pub async fn lock_once(&self, name: impl AsRef<[u8]>, options: &LockOptions) -> Result<Once, Error> {
+        self.contend(name, options, Claim::is_kept).await
+    }
+
+    async fn contend(
+        &self,
+        name: impl AsRef<[u8]>,
+        options: &LockOptions,
+        is_done: fn(&Claim) -> bool,
+    ) -> Result<Once, Error> {
+        let id = Options::random().map_err(Error::Io)?.seed;
+        let claim = options.claim(name.as_ref(), id).map_err(Error::NotDone)?;
+        let until = now() + options.wait;
+        let (guard, contest) = Guard::acquire(self, |keeper| run(keeper, claim, until, is_done)).await?;
+        Ok(match contest {
+            Contest::Won(hold) => Once::Held(Lock { guard, hold }),
+            Contest::Done => Once::Done,
+            Contest::Busy => Once::Busy,
+        })
+    }
+}
+
+/// The job of one lock, from the first claim to the release.
+async fn run(keeper: Keeper<Contest>, mut claim: Claim, until: Time, is_done: fn(&Claim) -> bool) {
+    match wait_for_lock(&keeper, &mut claim, until, is_done).await {
+        Ok(Some(hold)) => {
+            let (renewal, release) = (hold.to_renewal(), hold.release());
+            keeper.keep(Contest::Won(hold.into()), renewal, release, loss_of).await;
+        }
+        Ok(None) => {
+            if let Some(leave) = claim.leave() {
+                keeper.run(leave, LEAVE_TIMEOUT).await;
+            }
+            keeper.report(match is_done(&claim) {
+                true => Ok(Contest::Done),
+                false if keeper.must_stop() => Err(Error::NotDone(closed())),
+                false => Ok(Contest::Busy),
+            });
+        }
+        Err(error) => keeper.report(Err(error)),
+    }
+}
+
+async fn wait_for_lock(
+    keeper: &Keeper<Contest>,
+    claim: &mut Claim,
+    until: Time,
+    is_done: fn(&Claim) -> bool,
+) -> Result<Option<Hold>, Error> {
+    let (mut watch, mut tried_at) = (None, Time::ZERO);
+    while !is_done(claim) {
+        match claim.next(now()) {
+            Step::Run(op) => {
+                let sent = now();
+                let end = keeper.run(op, Duration::MAX).await;
+                tried_at = now();
+                if let Err(end) = claim.receive(sent, tried_at, end) {
+                    calls::result(end, None)?;
+                }
+            }
+            Step::Done(hold) => return Ok(Some(hold)),
+            Step::Wait { .. } if tried_at >= until || keeper.must_stop() => break,
+            // A silent watch does not prove that the lock is still held: its node may be cut off.
+            Step::Wait { .. } if now() >= until => claim.retry(),
+            Step::Wait { after, until: at } => wait_for_change(keeper, claim, &mut watch, after, until.min(at)).await,
+        }
+    }
+    Ok(None)
+}
+
+/// `watch`: the open watch, with its key.
+async fn wait_for_change(
+    keeper: &Keeper<Contest>,
+    claim: &mut Claim,
+    watch: &mut Option<(Bytes, Subscription)>,
+    after: Option<u64>,
+    until: Time,
+) {
+    let key = claim.watched().clone();
+    watch.take_if(|(watched, _)| *watched != key || after.is_none());
+    if let (None, Some(after)) = (&watch, after) {
+        let changes = Subscription::new(keeper.mailbox.clone(), Range::of_key(key.clone()), after);
+        *watch = Some((key, changes));
+    }
+    let next = |context: &Context<'_>| match watch {
+        Some((_, changes)) => changes.poll_next(context),
+        None => Poll::Pending,
+    };
+    match keeper.wait(until, next).await {
+        None => {}
+        Some(Some(Ok(change))) => claim.on_change(&change),
+        Some(Some(Err(_)) | None) => {
+            *watch = None;
+            claim.on_watch_ended(now());
+        }
+    }
+}
+
+impl Lock {
+    /// The fencing token: each holder of a lock has a higher one than all holders before it.
+    pub fn token(&self) -> u64 {
+        self.hold.token()
+    }
+
+    /// The value of the lock's key, which no other holder ever has.
+    pub fn value(&self) -> Bytes {
+        self.hold.value().clone()
+    }
+
+    /// The condition that this holder has the lock. A transaction with it takes effect only then, however late it runs.
+    pub fn condition(&self) -> Condition {
+        self.hold.condition()
+    }
+
+    /// How long the lock is certain to be held without another renewal. Zero: another may have it.
+    pub fn time_left(&self) -> Duration {
+        self.guard.time_left()
+    }
+
+    /// Completes when the work under the lock must end, and says why.
+    ///
+    /// If renewals fail, that is a fifth of the TTL before [`Lock::time_left`] reaches zero. If somebody deletes the
+    /// lock's key, it is at the next renewal. The future also completes when the lock is dropped or the client is closed.
+    pub fn lost(&self) -> impl Future<Output = Failure> + Send + use<> {
+        self.guard.lost()
+    }
+
+    /// Releases the lock, and returns whether it was held until then. After an error, the lock expires.
+    pub async fn release(self) -> Result<bool, Error> {
+        self.guard.end(None).await
+    }
+
+    /// Marks the work as done, and leaves the lock taken for `time` instead of releasing it. Meanwhile
+    /// [`Client::lock_once`] answers [`Once::Done`]. Returns whether the lock was held until then.
+    pub async fn keep_for(self, time: Duration) -> Result<bool, Error> {
+        self.guard.end(Some(self.hold.keep_for(time))).await
+    }
+}
