@@ -4,12 +4,11 @@
 use super::redis::replies;
 use super::store::{NOW, Store, UNIX_MS};
 use super::wire::frames;
-use crate::support::{TestCluster, client, launch_in, start_cluster};
+use crate::support::{TestCluster, client, start_cluster, start_from_fixture};
 use bytes::{Bytes, BytesMut};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::Path;
 use std::time::Duration;
 use synod::cluster::local::REDIS_ADDRESS;
 use synod::kv::command::VALUE_BYTES_MAX;
@@ -264,29 +263,6 @@ fn a_cluster_serves_and_restarts_after_boundary_values() {
     }
     assert_eq!(get(&cluster, "k"), Some("v".into()));
     cluster.rest(Duration::from_millis(1)); // fails if a node has ended
-}
-
-/// Starts the node whose data directory is in `tests/fixtures/NAME`. Version 0.2.0 wrote it, and stops at every start.
-fn start_from_fixture(name: &str) -> TestCluster {
-    let directory = tempfile::tempdir().expect("a directory");
-    let data = directory.path().join("1");
-    std::fs::create_dir(&data).expect("a directory");
-    let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures").join(name);
-    for file in ["IDENTITY", "wal-0000000001.log"] {
-        // Offsets and bytes in hex, without lines of zeros. The last offset is the length.
-        let text = std::fs::read_to_string(fixture.join(format!("{file}.hex"))).expect("the fixture");
-        let mut bytes = Vec::new();
-        for line in text.lines() {
-            let (offset, hex) = line.split_once(' ').unwrap_or((line, ""));
-            bytes.resize(usize::from_str_radix(offset, 16).expect("an offset"), 0);
-            let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).expect("a byte");
-            bytes.extend((0..hex.len()).step_by(2).map(byte));
-        }
-        std::fs::write(data.join(file), bytes).expect("the file is written");
-    }
-    let mut cluster = launch_in(directory, 1, &[]);
-    cluster.wait_for_leader();
-    cluster
 }
 
 #[test]

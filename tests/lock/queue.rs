@@ -1,7 +1,7 @@
 //! The order of waiters, elections, and jobs that run once.
 
 use super::{PATIENCE, end, start, wait_for};
-use crate::support::{TestCluster, client, start_cluster};
+use crate::support::{TestCluster, client, start_cluster, start_from_fixture};
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
@@ -83,6 +83,31 @@ fn waiters_get_the_lock_in_order_although_one_is_killed_and_a_redis_client_compe
     }
     assert_eq!(winners, ["db0:5432", "db1:5432", "db3:5432", "db4:5432"]);
     assert_eq!(client.leases(Range::default()).expect("a list"), []);
+}
+
+#[test]
+fn locks_work_without_leases_and_across_the_end_of_an_upgrade() {
+    let cluster = start_from_fixture("number-above-limit");
+    let mut client = client(&cluster.addresses(), PATIENCE);
+    let first = client.lock("job", &LockOptions::default()).expect("an answer");
+    let mut children = Vec::new();
+    for is_upgraded in [false, true] {
+        if is_upgraded {
+            assert_eq!(client.finish_upgrade().expect("an answer"), 3);
+        }
+        children.push(start(&cluster, "lock job --", "echo $SYNOD_TOKEN"));
+        wait_for("it waits", || waiters(&mut client, "job") == children.len());
+    }
+    let leases = client.leases(Range::default()).expect("a list");
+    assert_eq!(leases.len(), 1, "only the last waiter has one");
+    let first = first.expect("it was free");
+    let mut tokens = vec![first.token()];
+    assert!(first.release().expect("an answer"));
+    for (code, stdout, stderr) in children.into_iter().map(end) {
+        assert_eq!(code, Some(0), "{stderr}");
+        tokens.push(stdout.trim().parse().expect("a token"));
+    }
+    assert!(tokens.is_sorted_by(|earlier, later| earlier < later), "{tokens:?}");
 }
 
 #[test]

@@ -93,6 +93,30 @@ fn start_founders(synodd: &Path, nodes: (u16, u16), flags: &[&str]) -> TestClust
     panic!("no free ports in {TRIES} tries")
 }
 
+/// Starts the node whose data directory is in `tests/fixtures/NAME`. Version 0.2.0 wrote it, so the cluster runs protocol
+/// version 2. That build stops at every start with it.
+pub fn start_from_fixture(name: &str) -> TestCluster {
+    let directory = tempfile::tempdir().expect("a directory");
+    let data = directory.path().join("1");
+    std::fs::create_dir(&data).expect("a directory");
+    let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures").join(name);
+    for file in ["IDENTITY", "wal-0000000001.log"] {
+        // Offsets and bytes in hex, without lines of zeros. The last offset is the length.
+        let text = std::fs::read_to_string(fixture.join(format!("{file}.hex"))).expect("the fixture");
+        let mut bytes = Vec::new();
+        for line in text.lines() {
+            let (offset, hex) = line.split_once(' ').unwrap_or((line, ""));
+            bytes.resize(usize::from_str_radix(offset, 16).expect("an offset"), 0);
+            let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).expect("a byte");
+            bytes.extend((0..hex.len()).step_by(2).map(byte));
+        }
+        std::fs::write(data.join(file), bytes).expect("the file is written");
+    }
+    let mut cluster = launch_in(directory, 1, &[]);
+    cluster.wait_for_leader();
+    cluster
+}
+
 /// Starts a cluster without waiting for a leader.
 pub fn launch(nodes: u16, flags: &[&str]) -> TestCluster {
     launch_in(directory(), nodes, flags)
