@@ -27,7 +27,7 @@ pub struct CompletionsArgs {
 /// Print a manual page, or write all of them to a directory
 #[derive(Args, Clone, Debug)]
 pub struct ManArgs {
-    /// `synod`, `synodd` or a command such as `put`; view the output with `man -l -`
+    /// `synod`, `synodd` or a command such as `put` or `lease-run`; view the output with `man -l -`
     #[arg(value_name = "PAGE", default_value = "synod")]
     pub page: String,
     /// Write all pages to this directory, which is created if it does not exist
@@ -76,12 +76,15 @@ pub fn man(args: &ManArgs) -> io::Result<u8> {
 fn definitions() -> Vec<Command> {
     let mut synod = Cli::command().disable_help_subcommand(true);
     synod.build();
-    let commands: Vec<Command> = synod
-        .get_subcommands()
-        .filter(|command| !command.is_hide_set())
-        .cloned()
-        .collect();
+    let commands = descendants(&synod);
     [synod, Flags::command()].into_iter().chain(commands).collect()
+}
+
+/// The commands below this one, at any depth: a page refers to those of its subcommands, such as `synod-lease-run`.
+fn descendants(parent: &Command) -> Vec<Command> {
+    let shown = parent.get_subcommands().filter(|command| !command.is_hide_set());
+    let with_own = |command: &Command| [vec![command.clone()], descendants(command)].concat();
+    shown.flat_map(with_own).collect()
 }
 
 /// The name of the page: `synod-put`.
@@ -163,6 +166,7 @@ mod tests {
             let page = read(&format!("synod-{}.1", command.get_name()));
             assert!(page.contains(".SH SYNOPSIS"), "{page}");
         }
+        assert!(read("synod-lease-keep-alive.1").contains("once"));
         let page = read("synod.1");
         assert!(page.contains(".SH \"EXIT CODES\"\n.nf\n"), "{page}");
         assert!(read("synodd.1").contains("SYNOD_DATA_DIR"));
