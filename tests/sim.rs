@@ -40,6 +40,10 @@ const EVENTS: &[&str] = &[
     "Redis NOTDONE after EXEC",
     "Redis UNCERTAIN",
     "Redis replies missing",
+    "HTTP events",
+    "HTTP keys reused",
+    "HTTP outcomes unknown",
+    "HTTP writes settled by a retry",
     "configurations",
     "is no member",
     "dials the wrong node",
@@ -94,6 +98,7 @@ fn under_all_faults_of_leadership_a_void_entry_breaks_no_rule() {
         watchers: Some(0),
         lockers: Some(0),
         redis_clients: Some(0),
+        http_clients: Some(0),
         ..Options::new(seed)
     };
     let seed = (282..1500).find(|seed| run(&options(*seed)).counts.marked("void entries") > 0);
@@ -142,11 +147,13 @@ fn without_faults_every_operation_is_done() {
         let report = run(&Options {
             faults: FaultSet::NONE,
             redis_clients: Some(2),
+            http_clients: Some(1),
             ..Options::new(seed)
         });
         assert_eq!((report.counts.unknown, report.counts.undecided), (0, 0), "seed {seed}");
         assert!(report.counts.done > 300, "seed {seed}: {} done", report.counts.done);
         assert!(report.counts.marked("Redis replies") > 300, "seed {seed}");
+        assert!(report.counts.marked("HTTP answers repeated") > 0, "seed {seed}");
         assert_eq!(report.counts.marked("Redis rounds undecided"), 0, "seed {seed}");
         assert!(
             Fault::ALL.into_iter().all(|fault| report.counts.of(fault) == 0),
@@ -163,6 +170,7 @@ fn the_liveness_phase_asks_no_more_than_the_remaining_lanes_can_do() {
         lanes: Some(2),
         watchers: Some(2),
         redis_clients: Some(0),
+        http_clients: Some(0),
         members: Some(false),
         fault_duration: Duration::from_secs(4),
         ..Options::new(1117)
@@ -178,6 +186,7 @@ fn a_failing_run_is_reduced_to_a_small_one_in_the_same_way_each_time() {
             rules,
             read_lease: Some(Duration::ZERO),
             redis_clients: Some(0),
+            http_clients: Some(0),
             members: Some(false),
             fault_duration: Duration::from_secs(8),
             ..Options::new(seed)

@@ -83,6 +83,9 @@ pub struct SimArgs {
     /// Number of Redis clients [default: random]
     #[arg(long, value_parser = clap::value_parser!(u16).range(..=sim::REDIS_CLIENTS_MAX as i64))]
     pub redis_clients: Option<u16>,
+    /// Number of clients of the HTTP API [default: random]
+    #[arg(long, value_parser = clap::value_parser!(u16).range(..=16))]
+    pub http_clients: Option<u16>,
     /// Whether clients authenticate as users whose rights change [default: random]
     #[arg(long)]
     pub users: Option<bool>,
@@ -330,6 +333,7 @@ impl SimArgs {
             watchers: self.watchers.map(usize::from),
             lockers: self.lockers.map(usize::from),
             redis_clients: self.redis_clients.map(usize::from),
+            http_clients: self.http_clients.map(usize::from),
             users: self.users,
             leases: self.leases,
             members: self.members,
@@ -500,6 +504,7 @@ mod tests {
                 watchers: Some(0),
                 lockers: Some(2),
                 redis_clients: Some(3),
+                http_clients: Some(1),
                 users: Some(true),
                 leases: Some(true),
                 members: Some(true),

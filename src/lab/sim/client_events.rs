@@ -296,9 +296,9 @@ impl World {
     }
 
     pub(super) fn record_begin(&mut self, client: usize, lane: usize, op: &RequestOp) -> Result<(), Violation> {
-        // The history has no Redis commands, so it cannot explain their keys. The checker still compares such a read with
-        // the log.
-        if !self.redis.is_empty() && may_read_redis_keys(op) {
+        // The history has no Redis commands and HTTP requests, so it cannot explain their keys. The checker still compares
+        // such a read with the log.
+        if !(self.redis.is_empty() && self.http.is_empty()) && may_read_redis_keys(op) {
             return Ok(());
         }
         if self.options.has_leases() && (leases::is_drawn(op) || may_read_redis_keys(op)) {
@@ -334,6 +334,9 @@ impl World {
         self.start_lanes(client);
         self.watch_again(client);
         self.forget_lock(client);
+        if self.http.contains(client) {
+            self.on_http_lost(client);
+        }
         if self.redis.contains(client) {
             return self.end_conversation(client);
         }

@@ -35,9 +35,9 @@ pub(super) struct Connection {
     last: [Time; 2],
     /// End of a stall in each direction. Frames sent before it arrive after it.
     stalled_until: [Time; 2],
-    /// It carries a Redis client's byte stream instead of frames.
-    is_redis: bool,
-    /// In each direction: Redis bytes or a frame to a watching client were lost. As with TCP, nothing later arrives.
+    /// Any port but the binary one carries a byte stream instead of frames.
+    port: Port,
+    /// In each direction: bytes of a stream or a frame to a watching client were lost. As with TCP, nothing later arrives.
     has_gap: [bool; 2],
 }
 
@@ -64,7 +64,11 @@ impl World {
             acceptor,
             last: [Time::ZERO; 2],
             stalled_until: [Time::ZERO; 2],
-            is_redis: matches!(dialler, Host::Client(client) if self.redis.contains(client)),
+            port: match dialler {
+                Host::Client(client) if self.redis.contains(client) => Port::Redis,
+                Host::Client(client) if self.http.contains(client) => Port::Api,
+                Host::Client(_) | Host::Node(_) => Port::Binary,
+            },
             has_gap: [false; 2],
         };
         self.connections.insert(connection, made);
@@ -184,10 +188,7 @@ impl World {
         if !has_power || !self.network.reaches(dialler, Host::Node(acceptor)) {
             return;
         }
-        let port = match self.connections[&connection].is_redis {
-            true => Port::Redis,
-            false => Port::Binary,
-        };
+        let port = self.connections[&connection].port;
         let refused = match &mut self.nodes[acceptor].process {
             Some(process) => {
                 process
@@ -219,6 +220,13 @@ impl World {
                 true => self.close_at(connection, dialler),
                 false => self.continue_conversation(client),
             },
+            Host::Client(client) if self.http.contains(client) => {
+                if refused {
+                    return self.close_at(connection, dialler);
+                }
+                self.send_http_request(client);
+                Ok(())
+            }
             Host::Client(client) => {
                 let Some(endpoint) = self.clients[client].endpoint_of(connection) else {
                     return Ok(());
@@ -242,12 +250,13 @@ impl World {
         let Some((from, to)) = self.ends(connection, to_acceptor) else {
             return Ok(());
         };
-        let Connection { is_redis, has_gap, .. } = self.connections[&connection];
+        let Connection { port, has_gap, .. } = self.connections[&connection];
         let direction = usize::from(!to_acceptor);
         let told = |way| {
-            let text = || match is_redis {
-                true => Some(format!("RESP {}", bytes.escape_ascii())),
-                false => text_of(&bytes),
+            let text = || match port {
+                Port::Redis => Some(format!("RESP {}", bytes.escape_ascii())),
+                Port::Api => Some(format!("HTTP {}", bytes.escape_ascii())),
+                _ => text_of(&bytes),
             };
             self.shared.transcript.message(self.now, (from, to), way, text);
         };
@@ -258,12 +267,12 @@ impl World {
         if !is_heard || has_gap[direction] || !self.network.reaches(from, to) {
             told(Transit::Lost(if is_heard { "cut off" } else { "no power there" }));
             if let Some(link) = self.connections.get_mut(&connection) {
-                link.has_gap[direction] |= is_watcher || is_redis;
+                link.has_gap[direction] |= is_watcher || port != Port::Binary;
             }
             let is_kept = [FrameType::Roster, FrameType::Ping, FrameType::Pong]
                 .iter()
                 .any(|kept| bytes.get(TYPE_AT) == Some(&kept.byte()));
-            if is_kept && !is_redis && self.is_open_at(connection, from) {
+            if is_kept && port == Port::Binary && self.is_open_at(connection, from) {
                 let again = Event::Frame {
                     connection,
                     to_acceptor,
@@ -282,7 +291,8 @@ impl World {
         told(Transit::Arrived(sent));
         match to {
             Host::Node(node) => self.arrive(node, Arrival::Frame(connection, bytes)),
-            Host::Client(client) if is_redis => self.on_redis_bytes(client, &bytes),
+            Host::Client(client) if port == Port::Redis => self.on_redis_bytes(client, &bytes),
+            Host::Client(client) if port == Port::Api => self.on_http_bytes(client, &bytes),
             Host::Client(client) => {
                 for (request_id, frame) in env::decode(bytes) {
                     let Some(endpoint) = self.clients[client].endpoint_of(connection) else {
@@ -326,6 +336,10 @@ impl World {
                 self.clients[client].connections.remove(&endpoint);
                 if self.redis.contains(client) {
                     return self.end_conversation(client);
+                }
+                if self.http.contains(client) {
+                    self.on_http_lost(client);
+                    return Ok(());
                 }
                 let detail = String::new();
                 self.client_input(client, ClientInput::Lost { endpoint, detail })

@@ -58,6 +58,7 @@ impl SimGateway {
             own: None,
         };
         let config = Config {
+            api_listen: Some(String::new()),
             redis_listen: Some(String::new()),
             tls: Some(TlsConfig {
                 files,

@@ -93,6 +93,7 @@ impl Lesson {
             watchers: Some(self.watchers),
             lockers: Some(self.lockers),
             redis_clients: Some(0),
+            http_clients: Some(0),
             users: Some(self.users),
             members: (self.name == "alpha-window").then_some(true),
             faults: self.faults.iter().copied().fold(FaultSet::NONE, FaultSet::with),

@@ -212,7 +212,7 @@ impl World {
             return Ok(false);
         };
         let mut lanes = self.clients.iter().flat_map(|client| &client.last_done);
-        let is_served = lanes.all(|done| *done >= phase.requests) && self.redis.are_served();
+        let is_served = lanes.all(|done| *done >= phase.requests) && self.redis.are_served() && self.http.are_served();
         let is_late = self.now.since(phase.begun) >= 3 * PATIENCE;
         if !is_served && !is_late {
             return Ok(false); // this runs before each event

@@ -19,7 +19,7 @@
 //! | `client`, `operations` | one client, and what it asks for |
 //! | `watchers`, `lockers` | clients that watch a range, or take turns at a lock |
 //! | `leases` | operations on leases |
-//! | `redis_clients` | clients on the Redis port |
+//! | `redis_clients`, `http_clients` | clients on the Redis port, and of the HTTP API |
 //! | `users` | clients as users whose rights change |
 //! | `operator` | changes of members and leaders |
 //! | `network` | loss, delay and cuts |
@@ -46,6 +46,7 @@ mod disk_loss;
 mod env;
 mod faults;
 mod gateway;
+mod http_clients;
 mod leases;
 pub mod lessons;
 mod liveness;

@@ -371,7 +371,7 @@ pub(super) fn note(note: &Note) -> (String, bool) {
 
 /// The invariants that the checker knows (`docs/invariants.md`), and the reason for each. The last two are no
 /// invariants of the store.
-pub const RULES: [(&str, &str); 62] = [
+pub const RULES: [(&str, &str); 64] = [
     (
         "never-accept-below-promise",
         "a new leader relies on the promise: whatever is accepted below it, the leader does not see",
@@ -587,6 +587,14 @@ pub const RULES: [(&str, &str); 62] = [
     (
         "redis-linearizable",
         "a Redis client relies on each command having run once, never or at most once, as its reply says",
+    ),
+    (
+        "keyed-write-runs-once",
+        "an HTTP client repeats a write under its idempotency key at any node, and relies on it running once",
+    ),
+    (
+        "api-error-states-outcome",
+        "an HTTP client repeats a write without an idempotency key only if it certainly was not done",
     ),
     (
         "no-blind-repeat",

@@ -33,6 +33,8 @@ pub struct Options {
     pub lockers: Option<usize>,
     /// Number of Redis clients, at most [`REDIS_CLIENTS_MAX`](super::REDIS_CLIENTS_MAX); `None`: drawn.
     pub redis_clients: Option<usize>,
+    /// Number of HTTP clients; `None`: drawn.
+    pub http_clients: Option<usize>,
     /// Whether clients are users whose rights change; `None`: drawn.
     pub users: Option<bool>,
     /// Whether clients use leases; `None`: drawn.
@@ -80,6 +82,7 @@ impl Options {
             watchers: None,
             lockers: None,
             redis_clients: None,
+            http_clients: None,
             users: None,
             leases: None,
             members: None,
@@ -147,6 +150,7 @@ impl Options {
             ("--watchers", self.watchers),
             ("--lockers", self.lockers),
             ("--redis-clients", self.redis_clients),
+            ("--http-clients", self.http_clients),
         ];
         for (flag, bound) in bounds {
             flags.extend(bound.map(|bound| format!("{flag} {bound}")));

@@ -15,6 +15,8 @@ pub enum Event {
     ClientWake(usize),
     /// The timer of a Redis client fires.
     RedisTimer(usize),
+    /// The timer of an HTTP client fires.
+    HttpTimer(usize),
     /// A lane of a client begins its next operation.
     Submit {
         client: usize,

@@ -350,7 +350,7 @@ impl World {
     }
 
     /// The node's messages still reach its peers, so a write may be chosen without the node learning of it.
-    fn cut_off_from_peers(&mut self, node: usize) {
+    pub(super) fn cut_off_from_peers(&mut self, node: usize) {
         let kind = Fault::CutOneWay;
         if self.liveness_phase.is_some() || !self.options.faults.has(kind) || self.options.mute.has(kind) {
             return;

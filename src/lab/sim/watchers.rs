@@ -287,6 +287,7 @@ mod tests {
                 watchers: Some(1),
                 lockers: Some(0),
                 redis_clients: Some(0),
+                http_clients: Some(0),
                 users: Some(false),
                 read_lease: Some(Duration::ZERO),
                 ..Options::new(seed)

@@ -11,6 +11,7 @@ use super::clock::{Clock, WALL_CLOCK_ERROR_MS};
 use super::connections::Connection;
 use super::env::Shared;
 use super::faults::Fault;
+use super::http_clients::{self, HttpClients};
 use super::liveness::LivenessPhase;
 use super::lockers::{self, Lockers};
 use super::nemesis::Nemesis;
@@ -71,6 +72,7 @@ pub struct World {
     pub(super) watches: Watches,
     pub(super) lockers: Lockers,
     pub(super) redis: RedisClients,
+    pub(super) http: HttpClients,
     /// `None`: nodes have no users file, and every client may do everything.
     pub(super) users: Option<ChangingUsers>,
     /// `None`: the members never change.
@@ -89,10 +91,13 @@ impl World {
         clients.extend(lockers::clients(options, prng));
         let first_redis_client = clients.len();
         clients.extend(redis_clients::hosts(options, prng));
+        let first_http_client = clients.len();
+        clients.extend(http_clients::hosts(options, prng));
         let mut world = World::with_clients(options, transcript, clients);
         world.begin_watches(first_watcher..first_locker);
         world.begin_locks(first_locker..first_redis_client);
-        world.begin_redis_clients(first_redis_client..world.clients.len());
+        world.begin_redis_clients(first_redis_client..first_http_client);
+        world.begin_http_clients(first_http_client..world.clients.len());
         world.begin_users();
         world.begin_operator();
         world
@@ -132,6 +137,7 @@ impl World {
             watches: Watches::default(),
             lockers: Lockers::default(),
             redis: RedisClients::new(prng),
+            http: HttpClients::default(),
             users: None,
             operator: None,
             digest: Digest::default(),
@@ -277,6 +283,7 @@ impl World {
             Event::Wake(node) if self.nodes[node].wake_at != Some(self.now) => return Ok(()),
             Event::ClientWake(client) if self.clients[client].wake_at != Some(self.now) => return Ok(()),
             Event::RedisTimer(client) if !self.is_redis_timer_due(client) => return Ok(()),
+            Event::HttpTimer(client) if !self.http.is_due(client, self.now) => return Ok(()),
             _ => {}
         }
         self.shared.counts.borrow_mut().events += 1;
@@ -300,6 +307,10 @@ impl World {
             } if self.clients[client].generation == generation => self.submit(client, lane),
             Event::Submit { .. } => Ok(()),
             Event::RedisTimer(client) => self.on_redis_timer(client),
+            Event::HttpTimer(client) => {
+                self.on_http_timer(client);
+                Ok(())
+            }
             Event::Connect(connection) => {
                 self.on_connect(connection);
                 Ok(())
@@ -480,6 +491,7 @@ fn text_of(event: &Event) -> (u64, u64) {
         Event::UsersChange => (19, 0),
         Event::TakeUsers(node) => (20, *node as u64),
         Event::RedisTimer(client) => (21, *client as u64),
+        Event::HttpTimer(client) => (30, *client as u64),
         Event::LateCopy { node, bytes } => (16, (*node as u64) << 32 | crc(bytes)),
     }
 }

@@ -7,7 +7,7 @@ use crate::sim::report::Violation;
 use std::collections::btree_map::Entry;
 use std::time::Duration;
 use synod_paxos::time::Time;
-use synod_paxos::{NodeId, Slot};
+use synod_paxos::{LogTime, NodeId, Slot};
 use synod_proto::kv::{Answer, Applied, Command, Done, Writer};
 use synod_proto::wire::{Code, Outcome, Request, RequestOp, Served};
 
@@ -49,7 +49,7 @@ pub(super) fn check_runs_once(
         return Ok(false); // OPEN and CLOSE: what they answer may change
     }
     let number = command.number;
-    match done.entry(name_of(command.writer, number)) {
+    match done.entry(name_of(sender(command.writer, command.is_keyed()), number)) {
         Entry::Vacant(first) => {
             first.insert(now.clone());
             Ok(true)
@@ -62,6 +62,17 @@ pub(super) fn check_runs_once(
                 first.get()
             ),
         }),
+    }
+}
+
+/// What all copies of a write have in common. Those of a keyed write differ in their time.
+fn sender(writer: Writer, is_keyed: bool) -> Writer {
+    match writer {
+        Writer::Client { id, .. } if is_keyed => Writer::Client {
+            id,
+            valid_until: LogTime(0),
+        },
+        _ => writer,
     }
 }
 
@@ -115,7 +126,7 @@ impl Checks {
                 })
             }
             _ if request.number > 0 => {
-                let writer = request.writer()?;
+                let writer = sender(request.writer()?, request.is_keyed());
                 Some(ExpectedReply::Write(writer, request.number))
             }
             _ => None,
@@ -203,7 +214,8 @@ impl Checks {
 
     fn check_write(&mut self, node: NodeId, writer: Writer, number: u64, done: &Done) -> CheckResult {
         let is_there = self.slot(done.slot).is_some_and(|disk| {
-            let of = |command: &Command| command.writer == writer && command.number == number;
+            let of =
+                |command: &Command| sender(command.writer, command.is_keyed()) == writer && command.number == number;
             disk.chosen.is_some() && disk.content.commands().iter().any(of)
         });
         if !is_there {

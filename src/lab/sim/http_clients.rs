@@ -1,0 +1,242 @@
+//! HTTP clients: each counts up a key of its own through the nodes' JSON API, reads it, and follows it as server-sent events.
+//!
+//! A write under an idempotency key is repeated at other nodes until it has an answer, and now and then once more after
+//! that. Some writes cut their node off from its peers, so that they are chosen while the node cannot learn it.
+//!
+//! Not here: the bytes of requests and the check of responses (`counter`).
+
+mod counter;
+
+use super::client::{Mix, SimClient};
+use super::network::Host;
+use super::options::{OpId, Options};
+use super::prng::{Prng, Stream};
+use super::queue::Event;
+use super::report::Violation;
+use super::world::World;
+use counter::{Counter, Verdict};
+use fastrand::Rng;
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+use synod_paxos::time::Time;
+
+/// The client number in the [`OpId`]s of the first HTTP client.
+const FIRST_NAME: usize = 200;
+/// Range of the pause before a request, milliseconds.
+const PAUSE_MS: Range<u64> = 5..300;
+/// Longest wait for a connection.
+const DIAL_TIMEOUT: Duration = Duration::from_millis(500);
+/// Longest wait for a response. It exceeds the node's own timeout.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(6);
+/// Some clients give up sooner, so that their repeat races with the first request.
+const IMPATIENT_TIMEOUT: Duration = Duration::from_millis(300);
+/// A write is repeated for this long, well within the minute for which its key is remembered.
+const REPEAT_TIME: Duration = Duration::from_secs(30);
+/// Percentage of writes that cut their node off.
+const CUT_PERCENT: u8 = 3;
+/// Operations of each client that must be served after the faults have ended.
+const LAST_OPERATIONS: u32 = 3;
+
+/// All HTTP clients of a run, by their index in the world.
+#[derive(Debug, Default)]
+pub(super) struct HttpClients(BTreeMap<usize, HttpClient>);
+
+#[derive(Debug)]
+struct HttpClient {
+    name: usize,
+    counter: Counter,
+    /// The node that it uses, or tries next.
+    node: usize,
+    /// Number of operations so far, including those that were left out.
+    operations: u32,
+    /// When the present operation began, and whether the faults had ended by then.
+    begun: Option<(Time, bool)>,
+    /// Number of operations that must still be served after the faults have ended.
+    owed: u32,
+    /// Whether a connection or a response is awaited. Otherwise the timer ends a pause.
+    is_waiting: bool,
+    timer: Option<Time>,
+    rng: Rng,
+}
+
+/// The hosts of a seed's HTTP clients. A third of all seeds have some.
+pub(super) fn hosts(options: &Options, prng: Prng) -> Vec<SimClient> {
+    let mut rng = prng.stream(Stream::Shape, 2, 0);
+    let count = options.http_clients.unwrap_or([0, 0, 2][rng.usize(0..3)]);
+    let mix = Mix::draw(1, &mut rng); // it is never used
+    let host = |name| SimClient::new(name, 0, options.size(), mix.clone(), prng);
+    (FIRST_NAME..FIRST_NAME + count).map(host).collect()
+}
+
+impl HttpClients {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn contains(&self, client: usize) -> bool {
+        self.0.contains_key(&client)
+    }
+
+    /// Whether every client was served after the faults had ended.
+    pub(super) fn are_served(&self) -> bool {
+        self.0.values().all(|client| client.owed == 0)
+    }
+
+    /// Whether a client's timer is still set for this moment.
+    pub(super) fn is_due(&self, client: usize, now: Time) -> bool {
+        self.0[&client].timer == Some(now)
+    }
+
+    fn get(&mut self, client: usize) -> &mut HttpClient {
+        self.0.get_mut(&client).expect("the caller knows its kind")
+    }
+}
+
+impl World {
+    /// These clients speak HTTP.
+    pub(super) fn begin_http_clients(&mut self, clients: Range<usize>) {
+        for (name, client) in (FIRST_NAME..).zip(clients) {
+            let mut rng = self.prng.stream(Stream::Client, name as u64, u64::MAX - 1);
+            let state = HttpClient {
+                name,
+                counter: Counter::new(name),
+                node: rng.usize(..) % self.nodes.len(),
+                operations: 0,
+                begun: None,
+                owed: self.options.keep_ops.as_ref().map_or(LAST_OPERATIONS, |_| 1),
+                is_waiting: false,
+                timer: None,
+                rng,
+            };
+            self.http.0.insert(client, state);
+            self.pause_http_client(client);
+        }
+    }
+
+    pub(super) fn on_http_timer(&mut self, client: usize) {
+        if self.http.get(client).is_waiting {
+            return self.on_http_lost(client);
+        }
+        if !self.has_http_operation(client) {
+            return self.pause_http_client(client);
+        }
+        if !self.clients[client].connections.is_empty() {
+            return self.send_http_request(client);
+        }
+        let (node, connection) = (self.http.get(client).node, self.shared.numbers.get() + 1);
+        self.shared.numbers.set(connection);
+        self.clients[client].connections.insert(node, connection);
+        self.dial(connection, Host::Client(client), node, self.now);
+        self.set_http_timer(client, DIAL_TIMEOUT, true);
+    }
+
+    /// Continues the client's operation, or begins the next one. Returns `false` if that one is left out.
+    fn has_http_operation(&mut self, client: usize) -> bool {
+        let (now, is_calm, state) = (self.now, self.liveness_phase.is_some(), self.http.get(client));
+        if state.begun.is_some_and(|(at, _)| now.since(at) < REPEAT_TIME) {
+            return true;
+        }
+        let id = OpId {
+            client: state.name as u32,
+            lane: 0,
+            number: state.operations,
+        };
+        (state.operations, state.begun) = (state.operations + 1, None);
+        if !is_calm && !self.options.keeps_op(id) {
+            return false;
+        }
+        let (mut rng, state) = (self.clients[client].stream(id), self.http.get(client));
+        state.counter.begin(id.number, &mut rng);
+        state.begun = Some((now, is_calm));
+        self.shared.transcript.operation_begun(id);
+        true
+    }
+
+    /// The client's connection is open. It sends the request of its operation, in two parts.
+    pub(super) fn send_http_request(&mut self, client: usize) {
+        let Some(connection) = self.clients[client].connections.values().next().copied() else {
+            return;
+        };
+        let (is_calm, state) = (self.liveness_phase.is_some(), self.http.get(client));
+        let mut rest = state.counter.request();
+        let first = rest.split_to(state.rng.usize(1..rest.len()));
+        let is_impatient = !is_calm && state.rng.u8(..4) == 0;
+        if state.counter.is_writing() && state.rng.u8(..100) < CUT_PERCENT {
+            let node = state.node;
+            self.cut_off_from_peers(node);
+        }
+        for part in [first, rest] {
+            self.send(connection, Host::Client(client), part, self.now);
+        }
+        self.set_http_timer(
+            client,
+            if is_impatient {
+                IMPATIENT_TIMEOUT
+            } else {
+                RESPONSE_TIMEOUT
+            },
+            true,
+        );
+    }
+
+    /// Bytes arrive from the node.
+    pub(super) fn on_http_bytes(&mut self, client: usize, bytes: &[u8]) -> Result<(), Violation> {
+        let (version, state) = (self.shared.checks.borrow().version(), self.http.get(client));
+        let verdict = state.counter.receive(bytes, version, &mut state.rng);
+        for mark in state.counter.marks.drain(..).collect::<Vec<_>>() {
+            self.shared.counts.borrow_mut().mark(mark);
+        }
+        match verdict {
+            Ok(None) => {}
+            Ok(Some(verdict)) => self.end_http_request(client, verdict),
+            Err(violation) => {
+                self.shared.checks.borrow().unless_ignored(Err(violation))?;
+                self.end_http_request(client, Verdict::Failed);
+            }
+        }
+        Ok(())
+    }
+
+    /// The client's connection is gone, or it has waited long enough.
+    pub(super) fn on_http_lost(&mut self, client: usize) {
+        let state = self.http.get(client);
+        if state.is_waiting {
+            let verdict = state.counter.on_lost();
+            self.end_http_request(client, verdict);
+        }
+    }
+
+    fn end_http_request(&mut self, client: usize, verdict: Verdict) {
+        let (nodes, healthy, state) = (self.nodes.len(), self.majority(), self.http.get(client));
+        if verdict != Verdict::Again
+            && let Some((_, true)) = state.begun.take()
+            && verdict != Verdict::Failed
+        {
+            state.owed = state.owed.saturating_sub(1);
+        }
+        if verdict != Verdict::Served {
+            // After the faults, the other nodes would only delay the end of the run.
+            state.node = state.rng.choice(healthy).unwrap_or((state.node + 1) % nodes);
+            if let Some((_, connection)) = self.clients[client].connections.pop_first() {
+                self.close_connection(connection, Host::Client(client), self.now);
+            }
+        }
+        self.pause_http_client(client);
+    }
+
+    fn pause_http_client(&mut self, client: usize) {
+        let state = self.http.get(client);
+        (state.is_waiting, state.timer) = (false, None);
+        if state.owed > 0 {
+            let pause = Duration::from_millis(state.rng.u64(PAUSE_MS));
+            self.set_http_timer(client, pause, false);
+        }
+    }
+
+    fn set_http_timer(&mut self, client: usize, after: Duration, is_waiting: bool) {
+        let (at, state) = (self.now + after, self.http.get(client));
+        (state.timer, state.is_waiting) = (Some(at), is_waiting);
+        self.queue.push(at, Event::HttpTimer(client));
+    }
+}
