@@ -62,6 +62,7 @@
 ##   make bench-page [PAIRS=40] [EVENTS=400]            the cost of an open web UI
 ##   make bench-redis [REDIS_SERVER=...] [REDIS_BENCHMARK=...] [PAIRS=10]   against a Redis that syncs every write
 ##   make bench-redis-types [TABLES="commands hot-key bullmq memory stalls"]   the same for collections and scripts
+##   make bench-http [ETCD=etcd] [WRK=wrk] [PAIRS=5]    the HTTP API against etcd's JSON gateway
 ##   make bench-compare [ETCD=etcd] [TABLES="disks links slow-leader failover"]   Synod, etcd and Redis; needs strace
 ##   make bench-instructions [SYNOD_RELEASE_DIR=dir]    instructions and system calls per operation; needs valgrind, strace
 ##   make bench-expiry [KEYS=1000000]                   keys that all expire within one second
@@ -95,7 +96,7 @@ CHROMIUM ?= chromium
 REDIS_BENCHMARK ?= redis-benchmark
 # Redis clients for Python and Node.js.
 REDIS_CLIENTS = $(CURDIR)/target/clients
-BENCHES = $(addprefix bench-,targets plot failover members memory overload scale disk scan watch page expiry leases redis compare instructions tls release one-put limits)
+BENCHES = $(addprefix bench-,targets plot failover members memory overload scale disk scan watch page expiry leases redis http compare instructions tls release one-put limits)
 UNIT_TESTS = $(addprefix test-,paxos proto platform client engine redis gateway node lab)
 
 .DEFAULT_GOAL := help

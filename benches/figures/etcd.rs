@@ -97,6 +97,12 @@ impl Etcd {
         panic!("{} is missing, or elects no leader", program.display());
     }
 
+    /// Where the leader serves clients, with gRPC and with JSON.
+    pub(crate) fn leader_address(&self) -> SocketAddr {
+        let leads = |address: &SocketAddr| Client::connect(*address).is_some_and(|mut client| client.leads());
+        self.addresses.into_iter().find(leads).expect("etcd has a leader")
+    }
+
     /// A client of a node that has this role.
     pub(crate) fn client(&self, role: Role) -> Option<Client> {
         let mut clients = self.addresses.into_iter().filter_map(Client::connect);

@@ -15,7 +15,7 @@
 //! * `scan`: many keys read beside writes, also from etcd. `one_put`: a process for each put, against an older build.
 //! * `watch`: watches beside puts. `expiry`: many keys that expire together. `leases`: renewals across failovers.
 //! * `tls`: what encryption costs. `page`: what an open page costs. `redis`: clients of Redis, also at its own server.
-//! * `redis-types`: the same for collections, scripts and transactions.
+//! * `redis-types`: the same for collections, scripts and transactions. `http`: the JSON API beside etcd's.
 //! * `disk`: snapshots of large data, and a node that receives one. `chart`: draws charts.
 //!
 //! Run them with `make bench…`. Not here: benchmarks of single components (micro.rs).
@@ -30,6 +30,7 @@ mod failover;
 mod figure;
 mod generator;
 mod hold;
+mod http;
 mod instructions;
 mod leases;
 mod lockstep;
@@ -103,6 +104,8 @@ enum Command {
     RedisTypes(redis_types::Args),
     /// Clients of Redis, by turns at three nodes and at a server of Redis that syncs every write
     Redis(redis::Args),
+    /// The HTTP API and etcd's JSON gateway in turn, by wrk
+    Http(http::Args),
     /// Synod, etcd and Redis in turn, with slow disks and long links; a slow leader; failover
     Compare(compare::Args),
     /// Instructions and system calls per put and get, whatever else the machine does
@@ -143,6 +146,7 @@ fn main() {
         Command::Watch(args) => watch::run(&args),
         Command::RedisTypes(args) => redis_types::run(&args),
         Command::Redis(args) => redis::run(&args),
+        Command::Http(args) => http::run(&args),
         Command::Compare(args) => compare::run(&args),
         Command::Instructions(args) => instructions::run(&args),
         Command::Expiry(args) => expiry::run(&args),
