@@ -96,7 +96,7 @@ pub mod wire {
 pub mod node {
     pub use synod_engine::{connections, damage, env, fatal, input, recover, scrub, snapshots, turn};
     pub use synod_gateway::monitor::{event_log, metrics, readiness, status};
-    pub use synod_gateway::{Port, faults, http};
+    pub use synod_gateway::{Port, check_api_request, faults, http};
     pub use synod_node::*;
 }
 

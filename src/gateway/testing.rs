@@ -134,8 +134,14 @@ impl Bench {
 
     /// Takes the requests that have reached the machine.
     pub(crate) fn requests(&mut self) -> Vec<(RequestId, RequestOp)> {
+        let all = self.whole_requests().into_iter();
+        all.map(|(id, request)| (id, request.op)).collect()
+    }
+
+    /// The same with the names of writes.
+    pub(crate) fn whole_requests(&mut self) -> Vec<(RequestId, Request)> {
         let request = |input| match input {
-            TurnInput::Machine(Input::Client { id, request }) => Some((id, request.op)),
+            TurnInput::Machine(Input::Client { id, request }) => Some((id, request)),
             _ => None,
         };
         self.gateway.inputs().drain(..).filter_map(request).collect()

@@ -4,6 +4,7 @@ use super::driver::{Target, fuzz};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use synod::command::{self, DataCommand, FaultCommand};
+use synod::node::check_api_request;
 use synod::node::cluster_list::ClusterList;
 use synod::node::http::{self, Hosts, Response, Site};
 use synod::time::Time;
@@ -172,6 +173,71 @@ fn fuzzed_http_requests_get_one_response_however_their_bytes_arrive() {
         let (head, body) = response.split_once("\r\n\r\n").expect("a head and a body");
         assert!(head.ends_with("\r\nConnection: close"), "{response}");
         format!("{} {body}", head.lines().next().unwrap_or_default())
+    });
+}
+
+#[test]
+fn fuzzed_api_requests_are_accepted_or_refused_the_same_however_they_arrive() {
+    const WORDS: [&str; 16] = [
+        "/v1/keys/",
+        "/v1/leases/",
+        "?limit=18446744073709551616&",
+        "%ff",
+        "Content-Length: 3\r\n",
+        "Transfer-Encoding: chunked\r\n",
+        "If-None-Match: W/\"1\", *\r\n",
+        "Authorization: Bearer x\r\n",
+        "Origin: null\r\n",
+        "ffffffffffffffff\r\n",
+        "0\r\n\r\n",
+        "\r\n",
+        "\"value_base64\":\"/w==\",",
+        "\"lease\":\"l\",",
+        "\\ud800",
+        "-9223372036854775808",
+    ];
+    let txn = r#"{"if":[{"key":"k","number":{">":0}}],"then":[{"op":"incr","key":"k","by":-1}]}"#;
+    let post = format!(
+        "POST /v1/txn HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{txn}",
+        txn.len()
+    );
+    let seeds = words_of(&[
+        "GET /v1/keys?prefix=a%2F&delimiter=/&limit=5 HTTP/1.1\r\nHost: localhost\r\n\r\n",
+        "GET /v1/watch?key=k HTTP/1.1\r\nHost: localhost\r\nLast-Event-ID: 7\r\n\r\n",
+        "PUT /v1/keys/k?ttl_ms=5 HTTP/1.1\r\nHost: localhost\r\nIf-Match: \"3\"\r\nIdempotency-Key: a\r\nContent-Length: 1\r\n\r\nv",
+        "PUT /v1/keys/k HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n2;a=b\r\nab\r\n1\r\nc\r\n0\r\nT: t\r\n\r\n",
+        &post,
+    ]);
+    let target = Target {
+        words: &WORDS,
+        ..Target::new("api", seeds, 10_000)
+    };
+    fuzz(&target, |input| {
+        let whole = check_api_request(input);
+        for end in [input.len() / 3, input.len() / 2, input.len().saturating_sub(1)] {
+            let early = check_api_request(&input[..end]);
+            assert!(
+                early == Ok(None) || early == whole,
+                "after {end} bytes {early:?}, at last {whole:?}"
+            );
+        }
+        let refusal = match whole {
+            Ok(None) => return "incomplete".into(),
+            Ok(Some(bytes)) => {
+                assert_eq!(
+                    check_api_request(&input[..bytes]),
+                    whole,
+                    "the request ends where it says"
+                );
+                return "accepted".into();
+            }
+            Err(refusal) => String::from_utf8(refusal.into()).expect("a refusal is text"),
+        };
+        let (_, body) = refusal.split_once("\r\n\r\n").expect("a head and a body");
+        let error: serde_json::Value = serde_json::from_str(body).expect("no input breaks the JSON");
+        assert_eq!(error["outcome"], "not_done");
+        let message = error["message"].as_str().expect("a message");
+        message.split(' ').take(2).collect()
     });
 }
 

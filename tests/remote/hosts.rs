@@ -143,3 +143,22 @@ fn behind_a_firewall_an_admin_reaches_all_nodes_through_one() {
     admin.expect("status", 1, &["(2 of 3)"]);
     admin.expect("verify", 1, &["DIFFERENT", "NOT COMPARED: n2"]);
 }
+
+#[test]
+#[ignore = "needs network namespaces and curl: make test-hosts"]
+fn curl_on_a_laptop_gets_the_same_answer_from_every_machine() {
+    let Some(mut site) = Site::create() else { return };
+    site.start("--api-listen 0.0.0.0:7501");
+    let increment = |node: u8| {
+        let mut curl = site.laptop.command("curl");
+        curl.args("-fs --noproxy * --retry 20 --retry-delay 1 --retry-all-errors -H Idempotency-Key:1".split(' '));
+        curl.args(["--json", r#"{"then":[{"op":"incr","key":"n"}]}"#]);
+        let output = curl.arg(format!("10.0.0.{node}:7501/v1/txn")).output();
+        String::from_utf8_lossy(&output.expect("curl runs").stdout).into_owned()
+    };
+    let answers = [1, 2, 3].map(increment);
+    assert!(
+        answers.iter().all(|answer| answer.contains(r#""number":1}"#)),
+        "{answers:?}"
+    );
+}

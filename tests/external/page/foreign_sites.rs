@@ -8,6 +8,7 @@ use crate::support::{TestCluster, start_cluster};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
+use synod::cluster::local::API_ADDRESS;
 
 /// The host of the other site, and a host name of a stranger that leads to the node.
 const SITE: &str = "site.example";
@@ -49,6 +50,9 @@ const ATTEMPTS: &str = r#"(async (node) => {
     fetch("${http}/do", { method: "POST", mode: "no-cors", body: "${body}" })
       .then(() => fetch("${http}/trace.json")).then((response) => response.text()).then(tell, () => tell(null));`;
   const sandboxed = new Promise((resolve) => addEventListener("message", (event) => resolve(event.data)));
+  const txn = JSON.stringify({ then: [{ op: "put", key: "foreign", value: "1" }] });
+  const loads = (path) => new Promise((resolve) => document.body.append(Object.assign(document.createElement("script"),
+    { src: http + path, onload: () => resolve("loaded"), onerror: () => resolve(null) })));
   await frame({ name: "answer" });
   return {
     trace: await text("/trace.json"),
@@ -60,6 +64,10 @@ const ATTEMPTS: &str = r#"(async (node) => {
     framed: await within({ src: `${http}/` }),
     sandboxed: (await frame({ sandbox: "allow-scripts allow-forms", srcdoc: `<script>${script}</` + "script>" }), await sandboxed),
     socket: await socket(),
+    key: await text("/v1/keys/script"),
+    put: await text("/v1/keys/foreign", { method: "PUT", body: "1" }),
+    txn: (await text("/v1/txn", { method: "POST", mode: "no-cors", body: txn })) || null,
+    script: await loads("/v1/keys/script?raw"),
     secure: await fetch(`https://${node}/trace.json`).then(() => "answered", () => null),
   };
 })"#;
@@ -100,7 +108,8 @@ fn responses(cluster: &mut TestCluster) -> u64 {
 
 #[test]
 fn another_site_reads_nothing_and_changes_nothing() {
-    let mut cluster = start_cluster(1, &["--allow-faults"]);
+    let mut cluster = start_cluster(1, &["--allow-faults", "--api-listen", API_ADDRESS]);
+    ask(&mut cluster, "put script 1");
     let node = cluster.nodes.debug_address(1);
     let site = serve_site();
     let mut browser = Browser::start(&[SITE, REBOUND]);
@@ -110,7 +119,7 @@ fn another_site_reads_nothing_and_changes_nothing() {
     browser.wait_for("document.title === 'site'");
     let read = browser.eval(&format!("{ATTEMPTS}({:?})", node.to_string()));
     let attempts = read.as_object().expect("one result for each attempt");
-    assert!(attempts.len() == 10 && attempts.values().all(Value::is_null), "{read}");
+    assert!(attempts.len() == 14 && attempts.values().all(Value::is_null), "{read}");
     assert!(responses(&mut cluster) > before + 8, "the attempts reach the node");
     // A frame of yet another site shows that frames can be seen here at all.
     browser.eval(&format!(
@@ -128,11 +137,11 @@ fn another_site_reads_nothing_and_changes_nothing() {
     browser.open(&format!("http://{REBOUND}:{}/", node.port()));
     browser.wait_for("document.body.innerText.includes('--http-host')");
     let refused = browser.eval(
-        r#"Promise.all([fetch("/trace.json"), fetch("/metrics"),
+        r#"Promise.all([fetch("/trace.json"), fetch("/metrics"), fetch("/v1/keys/script"),
             fetch("/do", { method: "POST", headers: { "X-Synod": "page" }, body: "1 put foreign 1" })])
             .then((responses) => responses.map((response) => response.status))"#,
     );
-    assert_eq!(refused, json!([403, 403, 403]));
+    assert_eq!(refused, json!([403, 403, 403, 403]));
 
     let answer = ask(&mut cluster, "get foreign");
     assert!(answer.contains("ERR not_found"), "{answer}");

@@ -21,6 +21,8 @@ mod list;
 mod request;
 mod response;
 mod routes;
+#[cfg(test)]
+mod tests;
 mod txn;
 mod watch;
 
@@ -53,7 +55,7 @@ use request::Head;
 use response::{ApiError, Delivery, Response};
 use std::time::Duration;
 use synod_paxos::time::Time;
-use synod_proto::kv::{Query, Range};
+use synod_proto::kv::{LeaseQuery, Query, Range, RangeContent};
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Served};
 use watch::Stream;
@@ -431,20 +433,21 @@ fn cluster_view(context: &Context<'_>, node: &Node<'_>, name: Option<WriteName>)
     }
 }
 
-/// The memory to reserve for the reply to an operation. For one key that is its present size, unless there is plenty.
+/// The memory to reserve for the reply to an operation. Most reads are far smaller than the largest page.
 fn reply_bytes(context: &Context<'_>, node: Option<&Node<'_>>, op: &RequestOp) -> usize {
-    let (RequestOp::Query(Query::Keys(keys))
-    | RequestOp::QueryStale {
-        query: Query::Keys(keys),
-        ..
-    }) = op
-    else {
-        return answer_size(op).bytes_max();
+    let query = match op {
+        RequestOp::Query(query) | RequestOp::QueryStale { query, .. } => Some(query),
+        _ => None,
     };
-    match (node, &keys[..]) {
-        (Some(node), [key]) if !context.shared.budget.has_plenty_for(ANSWER_BYTES_MAX) => {
-            ANSWER_HEAD_BYTES + key.len() + node.machine.state().value_bytes(key)
+    match (query, node) {
+        // Reserving the largest value saves a lookup.
+        (Some(Query::Keys(_)), _) if context.shared.budget.has_plenty_for(ANSWER_BYTES_MAX) => ANSWER_BYTES_MAX,
+        (Some(Query::Keys(keys)), Some(node)) => {
+            let entry_bytes = |key: &Bytes| ANSWER_HEAD_BYTES + key.len() + node.machine.state().value_bytes(key);
+            keys.iter().map(entry_bytes).sum()
         }
-        _ => ANSWER_BYTES_MAX,
+        (Some(Query::Range(range)), _) if range.content == RangeContent::Count => SMALL_ANSWER_BYTES,
+        (Some(Query::Leases(LeaseQuery::OfKeys(keys))), _) => keys.len() * SMALL_ANSWER_BYTES,
+        _ => answer_size(op).bytes_max(),
     }
 }

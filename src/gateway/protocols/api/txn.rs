@@ -56,21 +56,21 @@ struct ConditionBody {
     lease_base64: Option<String>,
 }
 
-/// An object with one operator.
 #[derive(Debug, Deserialize)]
-enum NumberTest {
+#[serde(deny_unknown_fields, expecting = "an object with one comparison")]
+struct NumberTest {
     #[serde(rename = "<")]
-    Less(i64),
+    less: Option<i64>,
     #[serde(rename = "<=")]
-    LessOrEqual(i64),
+    less_or_equal: Option<i64>,
     #[serde(rename = "==", alias = "=")]
-    Equal(i64),
+    equal: Option<i64>,
     #[serde(rename = "!=")]
-    NotEqual(i64),
+    not_equal: Option<i64>,
     #[serde(rename = ">=")]
-    GreaterOrEqual(i64),
+    greater_or_equal: Option<i64>,
     #[serde(rename = ">")]
-    Greater(i64),
+    greater: Option<i64>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -124,7 +124,7 @@ impl ConditionBody {
                 .map(|exists| if exists { Test::Exists } else { Test::Absent }),
             bytes_field("value", self.value, self.value_base64)?.map(Test::Value),
             self.version.map(Test::Version),
-            self.number.map(NumberTest::into_test),
+            self.number.map(NumberTest::into_test).transpose()?,
         ];
         let mut tests = tests.into_iter().flatten();
         let key = bytes_field("key", self.key, self.key_base64)?;
@@ -139,16 +139,22 @@ impl ConditionBody {
 }
 
 impl NumberTest {
-    fn into_test(self) -> Test {
-        let (comparison, value) = match self {
-            NumberTest::Less(value) => (Comparison::Less, value),
-            NumberTest::LessOrEqual(value) => (Comparison::LessOrEqual, value),
-            NumberTest::Equal(value) => (Comparison::Equal, value),
-            NumberTest::NotEqual(value) => (Comparison::NotEqual, value),
-            NumberTest::GreaterOrEqual(value) => (Comparison::GreaterOrEqual, value),
-            NumberTest::Greater(value) => (Comparison::Greater, value),
-        };
-        Test::Number { comparison, value }
+    fn into_test(self) -> Result<Test, &'static str> {
+        let all = [
+            (Comparison::Less, self.less),
+            (Comparison::LessOrEqual, self.less_or_equal),
+            (Comparison::Equal, self.equal),
+            (Comparison::NotEqual, self.not_equal),
+            (Comparison::GreaterOrEqual, self.greater_or_equal),
+            (Comparison::Greater, self.greater),
+        ];
+        let mut given = all
+            .into_iter()
+            .filter_map(|(comparison, value)| Some((comparison, value?)));
+        match (given.next(), given.next()) {
+            (Some((comparison, value)), None) => Ok(Test::Number { comparison, value }),
+            _ => Err("number takes one comparison; use two conditions for a range"),
+        }
     }
 }
 

@@ -1,0 +1,120 @@
+//! An HTTP client that checks every exchange against the OpenAPI file.
+
+use super::schema::Document;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::time::Duration;
+
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// One connection, which all requests share.
+pub(super) struct Api<'a> {
+    stream: BufReader<TcpStream>,
+    document: &'a Document,
+}
+
+#[derive(Debug, PartialEq)]
+pub(super) struct Response {
+    pub(super) status: u16,
+    /// By their names in lower case.
+    pub(super) headers: BTreeMap<String, String>,
+    pub(super) body: Vec<u8>,
+}
+
+impl Response {
+    pub(super) fn json(&self) -> Value {
+        serde_json::from_slice(&self.body).unwrap()
+    }
+
+    /// The body of a successful response.
+    #[track_caller]
+    pub(super) fn ok(&self) -> Value {
+        assert!(matches!(self.status, 200 | 201), "{}: {}", self.status, self.json());
+        self.json()
+    }
+
+    /// The status and the code of an error.
+    pub(super) fn error(&self) -> String {
+        format!("{} {}", self.status, self.json()["error"].as_str().unwrap_or_default())
+    }
+}
+
+impl<'a> Api<'a> {
+    pub(super) fn connect(address: SocketAddr, document: &'a Document) -> Api<'a> {
+        let stream = TcpStream::connect(address).unwrap();
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        let stream = BufReader::new(stream);
+        Api { stream, document }
+    }
+
+    pub(super) fn get(&mut self, target: &str) -> Response {
+        self.send(&format!("GET {target}"), &[], "")
+    }
+
+    pub(super) fn put(&mut self, target: &str, value: impl AsRef<[u8]>) -> Response {
+        self.send(&format!("PUT {target}"), &[], value)
+    }
+
+    pub(super) fn post(&mut self, target: &str, headers: &[&str], body: &Value) -> Response {
+        let headers = [headers, &["Content-Type: application/json"]].concat();
+        self.send(&format!("POST {target}"), &headers, body.to_string())
+    }
+
+    /// `line`: the method and the target. Of a watch, it reads only the head.
+    pub(super) fn send(&mut self, line: &str, headers: &[&str], body: impl AsRef<[u8]>) -> Response {
+        let (body, lines) = (body.as_ref(), headers.iter().map(|header| format!("{header}\r\n")));
+        let head = format!(
+            "{line} HTTP/1.1\r\nHost: localhost\r\n{}Content-Length: {}\r\n\r\n",
+            lines.collect::<String>(),
+            body.len()
+        );
+        let request = [head.as_bytes(), body].concat();
+        self.stream.get_mut().write_all(&request).unwrap();
+        let status = self.line()[9..12].parse().unwrap();
+        let lines = std::iter::repeat_with(|| self.line()).take_while(|line| !line.is_empty());
+        let field = |line: String| line.split_once(": ").map(|(a, b)| (a.to_lowercase(), b.to_string()));
+        let fields: BTreeMap<String, String> = lines.filter_map(field).collect();
+        let mut received = vec![0; fields.get("content-length").map_or(0, |bytes| bytes.parse().unwrap())];
+        self.stream.read_exact(&mut received).unwrap();
+        let response = Response {
+            status,
+            headers: fields,
+            body: received,
+        };
+        self.document.check((line, headers, body), &response);
+        response
+    }
+
+    /// The events in the next chunk of a watch: name, id and data.
+    pub(super) fn events(&mut self) -> Vec<(String, Option<u64>, Value)> {
+        let mut chunk = vec![0; usize::from_str_radix(&self.line(), 16).unwrap() + 2];
+        self.stream.read_exact(&mut chunk).unwrap();
+        let event = |text: &str| {
+            let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name));
+            let (name, data) = (field("event: ").unwrap(), field("data: ").unwrap());
+            let data = serde_json::from_str(data).unwrap();
+            self.document.check_event(name, &data);
+            (name.to_string(), field("id: ").map(|id| id.parse().unwrap()), data)
+        };
+        let text = String::from_utf8(chunk).unwrap();
+        text.trim_end().split("\n\n").map(event).collect()
+    }
+
+    /// The next `count` events of a watch that report changes: id and changes.
+    pub(super) fn changes(&mut self, count: usize) -> Vec<(u64, Value)> {
+        let mut changes = Vec::new();
+        while changes.len() < count {
+            let events = self.events().into_iter().filter(|(name, ..)| name != "progress");
+            changes.extend(events.map(|(_, id, data)| (id.unwrap(), data["changes"].clone())));
+        }
+        changes
+    }
+
+    fn line(&mut self) -> String {
+        let mut line = String::new();
+        self.stream.read_line(&mut line).unwrap();
+        line.strip_suffix("\r\n").expect("the connection is open").into()
+    }
+}

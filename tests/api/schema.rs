@@ -1,0 +1,167 @@
+//! Holds requests and responses to the OpenAPI file. It knows the part of OpenAPI that the file uses, and fails on any other.
+
+use super::client::Response;
+use serde_json::Value;
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
+const OPENAPI: &str = include_str!("../../src/gateway/protocols/api/openapi.json");
+
+/// The file, and what of it was seen.
+pub(super) struct Document {
+    pub(super) root: Value,
+    /// `OPERATION STATUS`, `OPERATION PARAMETER`, and `SCHEMA.FIELD`.
+    seen: RefCell<BTreeSet<String>>,
+}
+
+impl Document {
+    pub(super) fn new() -> Document {
+        Document {
+            root: serde_json::from_str(OPENAPI).unwrap(),
+            seen: RefCell::default(),
+        }
+    }
+
+    /// The response must be a documented one. Unless it calls the request bad, that must be documented too.
+    pub(super) fn check(&self, (line, headers, body): (&str, &[&str], &[u8]), response: &Response) {
+        let (method, target) = line.split_once(' ').unwrap();
+        let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        let fits = |template: &str| {
+            template
+                .split_once('{')
+                .map_or(template == path, |it| path.starts_with(it.0))
+        };
+        let (_, item) = entries(&self.root["paths"])
+            .find(|(template, _)| fits(template))
+            .expect(line);
+        let operation = &item[method.to_lowercase()];
+        let (id, status) = (
+            operation["operationId"].as_str().expect(line),
+            response.status.to_string(),
+        );
+        let has_own = operation["responses"].get(&status).is_some();
+        let described = self.resolve(&operation["responses"][if has_own { status.as_str() } else { "default" }]);
+        assert!(
+            has_own || described["description"].as_str().unwrap().contains(&status),
+            "{line}: status {status} is not documented"
+        );
+        self.see(format!("{id} {status}"));
+        for (name, _) in entries(&described["headers"]) {
+            assert!(response.headers.contains_key(&name.to_lowercase()), "{line}: no {name}");
+        }
+        match response.headers.get("content-type").map(String::as_str) {
+            Some(json @ "application/json") => {
+                self.validate(&described["content"][json]["schema"], &response.json(), id)
+            }
+            Some(other) => assert!(described["content"].get(other).is_some(), "{line}: {other}"),
+            None => assert!(described["content"].is_null(), "{line}: no body"),
+        }
+        if response.status == 400 {
+            return;
+        }
+        let parameters = query.split('&').filter_map(|part| part.split('=').next());
+        let headers = headers.iter().filter_map(|header| header.split(':').next());
+        for name in parameters
+            .chain(headers)
+            .filter(|name| !matches!(*name, "" | "Content-Type"))
+        {
+            assert!(self.parameters(operation).any(|known| known == name), "{line}: {name}");
+            self.see(format!("{id} {name}"));
+        }
+        if let Some(json) = operation["requestBody"]["content"].get("application/json") {
+            self.validate(&json["schema"], &serde_json::from_slice(body).unwrap(), id);
+        }
+    }
+
+    pub(super) fn check_event(&self, name: &str, data: &Value) {
+        let schema = match name {
+            "progress" => "ProgressEvent",
+            "change" => "ChangeEvent",
+            "end" => "Error",
+            other => panic!("the event {other} is not documented"),
+        };
+        self.validate(&self.root["components"]["schemas"][schema], data, schema);
+    }
+
+    /// The successful responses, parameters and fields of the file that no exchange has shown.
+    pub(super) fn unseen(&self) -> Vec<String> {
+        let mut all = Vec::new();
+        for (_, operation) in entries(&self.root["paths"]).flat_map(|(_, item)| entries(item)) {
+            let statuses = entries(&operation["responses"]).map(|(status, _)| status.as_str());
+            let names = statuses
+                .filter(|status| *status < "400")
+                .chain(self.parameters(operation));
+            all.extend(names.map(|name| format!("{} {name}", operation["operationId"].as_str().unwrap())));
+        }
+        for (name, schema) in entries(&self.root["components"]["schemas"]) {
+            let fields = entries(&schema["properties"]).filter(|(field, _)| !field.ends_with("_base64"));
+            all.extend(fields.map(|(field, _)| format!("{name}.{field}")));
+        }
+        all.retain(|item| !self.seen.borrow().contains(item));
+        all
+    }
+
+    /// The names of an operation's query parameters and headers.
+    fn parameters<'a>(&'a self, operation: &'a Value) -> impl Iterator<Item = &'a str> {
+        let all = operation["parameters"].as_array().into_iter().flatten();
+        let all = all.map(|parameter| self.resolve(parameter));
+        all.filter(|it| it["in"] != "path")
+            .map(|it| it["name"].as_str().unwrap())
+    }
+
+    fn resolve<'a>(&'a self, value: &'a Value) -> &'a Value {
+        let reference = value["$ref"].as_str();
+        reference.map_or(value, |reference| self.root.pointer(&reference[1..]).expect(reference))
+    }
+
+    fn see(&self, item: String) {
+        self.seen.borrow_mut().insert(item);
+    }
+
+    fn validate(&self, schema: &Value, value: &Value, at: &str) {
+        let at = schema["$ref"]
+            .as_str()
+            .and_then(|it| it.rsplit('/').next())
+            .unwrap_or(at);
+        let schema = self.resolve(schema);
+        assert!(schema["type"].is_string(), "{at} has no schema");
+        for (keyword, rule) in entries(schema) {
+            let list = || rule.as_array().unwrap();
+            let holds = match keyword.as_str() {
+                "type" if value.is_null() => schema["nullable"] == true,
+                "type" => rule == type_of(value),
+                "enum" => list().contains(value),
+                "required" => list().iter().all(|name| value.get(name.as_str().unwrap()).is_some()),
+                "additionalProperties" => entries(value).all(|(name, _)| schema["properties"].get(name).is_some()),
+                "minimum" => value.as_i64() >= rule.as_i64(),
+                "maxItems" => value.as_array().map(|items| items.len() as u64) <= rule.as_u64(),
+                "properties" | "items" | "description" | "format" | "default" | "nullable" => true,
+                other => panic!("{at}: this test does not know {other}"),
+            };
+            assert!(holds, "{at}: {value} breaks {keyword}: {rule}");
+        }
+        for (name, field) in entries(value).filter(|_| schema["properties"].is_object()) {
+            self.see(format!("{at}.{name}"));
+            self.validate(&schema["properties"][name], field, &format!("{at}.{name}"));
+        }
+        for item in value.as_array().into_iter().flatten() {
+            self.validate(&schema["items"], item, at);
+        }
+    }
+}
+
+fn entries(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    object.as_object().into_iter().flatten()
+}
+
+fn type_of(value: &Value) -> &'static str {
+    match value {
+        Value::Null => "null",
+        Value::Bool(_) => "boolean",
+        Value::Number(number) if number.is_f64() => "number",
+        Value::Number(_) => "integer",
+        Value::String(_) => "string",
+        Value::Array(_) => "array",
+        Value::Object(_) => "object",
+    }
+}
