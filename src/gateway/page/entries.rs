@@ -12,6 +12,9 @@ use synod_proto::wire::body;
 
 /// Maximum number of writes that are described for one entry.
 const WRITES_MAX: usize = 3;
+/// Older entries are left out after this many bytes. A command may be a large transaction, and the node serves nobody
+/// while it decodes one.
+const READ_BYTES_MAX: usize = 2 << 20;
 /// Bytes of a key or value that are shown.
 const SHOWN_BYTES: usize = 48;
 
@@ -19,16 +22,22 @@ const SHOWN_BYTES: usize = 48;
 pub(crate) fn newest(machine: &Machine, count: usize, shows_values: bool) -> Value {
     let from = machine.last_slot().0.saturating_sub(count as u64) + 1;
     let slots = machine.slots(Slot(from), count);
-    let rows = slots.iter().filter_map(|view| {
-        let entry = view.entry.as_ref()?;
-        Some(json!({
+    let mut rows = Vec::new();
+    let mut bytes = 0;
+    for view in slots.iter().rev() {
+        let Some(entry) = &view.entry else { continue };
+        rows.push(json!({
             "slot": view.slot.0,
             "checksum": entry.crc,
             "commands": body::command_count(entry),
             "writes": writes(entry, shows_values),
-        }))
-    });
-    rows.collect()
+        }));
+        bytes += entry.body.len();
+        if bytes >= READ_BYTES_MAX {
+            break;
+        }
+    }
+    rows.into_iter().rev().collect()
 }
 
 fn writes(entry: &Entry, shows_values: bool) -> Vec<String> {

@@ -34,8 +34,8 @@ const SHARED: Parts<'static> = Parts {
 /// The page of a node. It contains nothing about the node or its data.
 pub(crate) static LIVE: LazyLock<Document> = LazyLock::new(|| {
     Document::new(&Parts {
-        body: include_str!("live/live.html"),
-        style: include_str!("live/live.css"),
+        body: concat!(include_str!("live/live.html"), include_str!("keys/keys.html")),
+        style: concat!(include_str!("live/live.css"), include_str!("keys/keys.css")),
         script: concat!(
             include_str!("live/session.js"),
             include_str!("live/history.js"),
@@ -46,6 +46,13 @@ pub(crate) static LIVE: LazyLock<Document> = LazyLock::new(|| {
             include_str!("live/steps.js"),
             include_str!("live/tour.js"),
             include_str!("live/poll.js"),
+            include_str!("keys/bytes.js"),
+            include_str!("keys/api.js"),
+            include_str!("keys/listing.js"),
+            include_str!("keys/tree.js"),
+            include_str!("keys/editor.js"),
+            include_str!("keys/holders.js"),
+            include_str!("keys/browser.js"),
             include_str!("live/main.js"),
         ),
     })

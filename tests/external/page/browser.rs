@@ -128,6 +128,30 @@ impl Browser {
         self.call("Page.navigate", json!({ "url": url }));
     }
 
+    /// Sets the size of the window's content. A narrow one is that of a phone.
+    pub(super) fn resize(&mut self, width: u32, height: u32) {
+        let metrics = json!({ "width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 500 });
+        self.call("Emulation.setDeviceMetricsOverride", metrics);
+    }
+
+    /// Presses and releases a key, such as `ArrowUp`, in the element that has the focus.
+    pub(super) fn press_key(&mut self, key: &str) {
+        for kind in ["keyDown", "keyUp"] {
+            self.call(
+                "Input.dispatchKeyEvent",
+                json!({ "type": kind, "key": key, "code": key }),
+            );
+        }
+    }
+
+    /// Replaces the text of the field with this id, as typing does.
+    pub(super) fn type_into(&mut self, id: &str, text: &str) {
+        let field = format!("document.getElementById({id:?})");
+        self.wait_for(&format!("{field}.checkVisibility() && !{field}.readOnly"));
+        self.eval(&format!("{field}.focus(); {field}.select()"));
+        self.call("Input.insertText", json!({ "text": text }));
+    }
+
     /// The value of an expression in the page. A promise is awaited.
     pub(super) fn eval(&mut self, expression: &str) -> Value {
         self.try_eval(expression)

@@ -36,9 +36,11 @@ const ATTEMPTS: &str = r#"(async (node) => {
     Object.assign(field, { name: "1 put foreign 1 #", value: "" });
     form.append(field);
     document.body.append(form);
+    const answer = document.querySelector(`iframe[name=${target}]`);
+    const loaded = new Promise((resolve) => (answer.onload = resolve));
     form.submit();
-    await later(1000);
-    return document.querySelector(`iframe[name=${target}]`).contentDocument?.body.innerText ?? null;
+    await Promise.race([loaded, later(10000)]);
+    return answer.contentDocument?.body.innerText ?? null;
   };
   const socket = () => new Promise((resolve) => {
     const socket = new WebSocket(`ws://${node}/`);

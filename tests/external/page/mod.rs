@@ -2,9 +2,11 @@
 
 mod browser;
 mod foreign_sites;
+mod keys;
+mod login;
 mod playground;
 
-use crate::support::{TLS, TestCluster, start_cluster};
+use crate::support::{TestCluster, start_cluster};
 use browser::Browser;
 use serde_json::{Value, json};
 use std::process::Command;
@@ -12,6 +14,9 @@ use std::time::Duration;
 
 /// A key that would change the title of the page if it were read as HTML.
 const KEY: &str = "<img src=x onerror=document.title='broken'>";
+
+/// The second lines of all labels in the diagram.
+const VALUES: &str = "[...document.querySelectorAll('#drawing .pill-text.value')].map((line) => line.textContent)";
 
 fn open(browser: &mut Browser, cluster: &TestCluster, node: u16) {
     browser.open(&format!("http://{}/", cluster.nodes.debug_address(node)));
@@ -27,12 +32,13 @@ fn ask(cluster: &mut TestCluster, line: &str) -> String {
     reply.expect("the node answers")
 }
 
-/// Presses a button of the tour.
-fn press(browser: &mut Browser, name: &str) {
-    let button =
-        format!("[...document.querySelectorAll('#try button')].find((button) => button.textContent === {name:?})");
-    browser.wait_for(&format!("{button}.checkVisibility() && !{button}.disabled"));
-    browser.eval(&format!("{button}.click()"));
+/// Opens a step of the tour, counted from 1, and presses its first button.
+fn press(browser: &mut Browser, step: usize) {
+    let step = format!("document.querySelector('#steps > li:nth-child({step}) details')");
+    browser.wait_for(&format!(
+        "{step}.checkVisibility() && !{step}.querySelector('button').disabled"
+    ));
+    browser.eval(&format!("{step}.open = true; {step}.querySelector('button').click()"));
 }
 
 #[test]
@@ -48,13 +54,13 @@ fn the_page_shows_the_leader_and_follows_a_write_and_a_dead_node() {
 
     // The write goes from the client to a follower, to the leader, and to all others.
     browser.eval(&format!("document.getElementById('field-0-key').value = {KEY:?}"));
-    press(&mut browser, "Write");
+    press(&mut browser, 1);
     browser.wait_for(&format!(
-        "document.querySelector('#detail h3').textContent === {:?}",
+        "document.querySelector('#detail h2').textContent === {:?}",
         format!("put {KEY}")
     ));
     let drawn = browser.eval(
-        "[...document.querySelectorAll('#drawing .choice:not(.dim) .pill-text')]
+        "[...document.querySelectorAll('#drawing .choice:not(.dim) .pill-text:not(.value)')]
             .sort((a, b) => a.getBoundingClientRect().y - b.getBoundingClientRect().y)
             .map((label) => label.textContent.split(' ')[0])",
     );
@@ -75,6 +81,13 @@ fn the_page_shows_the_leader_and_follows_a_write_and_a_dead_node() {
     );
     assert_eq!(browser.complaints(), [""; 0]);
 
+    // The diagram leaves the write for an election, here that of a node which misses the leader.
+    assert!(cluster.nodes.ask(node, "fault isolate 60s").is_ok());
+    browser.wait_for("document.querySelector('#detail h2') === null");
+    browser.wait_for(&format!(
+        "document.querySelector('[data-node=\"{node}\"].warning .role').textContent === 'cut off'"
+    ));
+
     cluster.nodes.kill_node(node);
     let address = browser.wait_for("document.querySelector('#gone:not([hidden]) a').href");
     browser.open(address.as_str().expect("a link"));
@@ -86,8 +99,7 @@ fn the_page_shows_the_leader_and_follows_a_write_and_a_dead_node() {
 fn the_page_fits_a_phone_and_the_keyboard_and_changes_nothing_without_permission() {
     let mut cluster = start_cluster(3, &[]);
     let mut browser = Browser::start(&[]);
-    let phone = json!({ "width": 360, "height": 740, "deviceScaleFactor": 2, "mobile": true });
-    browser.call("Emulation.setDeviceMetricsOverride", phone);
+    browser.resize(360, 740);
     open(&mut browser, &cluster, 1);
     browser.wait_for("document.querySelector('#no-faults:not([hidden])').textContent.includes('--allow-faults')");
     assert_eq!(
@@ -98,54 +110,56 @@ fn the_page_fits_a_phone_and_the_keyboard_and_changes_nothing_without_permission
 
     ask(&mut cluster, "put color blue");
     browser.wait_for("document.querySelector('#requests option[value=\"0\"]')");
+    browser.wait_for(&format!("{VALUES}.some((text) => text.endsWith('put color'))"));
+    let has_value = "fetch('/trace.json').then((response) => response.text()).then((text) => text.includes('blue'))";
+    assert_eq!(browser.eval(has_value), false, "no flag lets this page read values");
+
     browser.eval("document.getElementById('diagram').focus()");
-    for kind in ["keyDown", "keyUp"] {
-        browser.call(
-            "Input.dispatchKeyEvent",
-            json!({ "type": kind, "key": "ArrowUp", "code": "ArrowUp" }),
-        );
-    }
-    browser.wait_for("document.querySelector('#detail h3').textContent");
+    browser.press_key("ArrowUp");
+    browser.wait_for("document.querySelector('#detail h2').textContent");
     let chosen = browser.eval("document.querySelector('#chosen[role=option]').getAttribute('aria-label')");
-    assert_eq!(chosen, browser.eval("document.querySelector('#detail h3').textContent"));
+    assert_eq!(chosen, browser.eval("document.querySelector('#detail h2').textContent"));
 }
 
 #[test]
-fn with_users_the_page_asks_for_an_admin_and_keeps_the_secret_to_itself() {
-    let directory = tempfile::tempdir().expect("the system has room for a directory");
-    let users = directory.path().join("users");
-    let add = |words: &[&str]| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
-        let output = command
-            .args(["user", "add"])
-            .args(words)
-            .arg("--users")
-            .arg(&users)
-            .output();
-        let output = output.expect("synod runs");
-        assert!(output.status.success(), "{output:?}");
-        String::from_utf8(output.stdout).expect("text").trim().to_owned()
-    };
-    add(&["--no-secret", "admin", "admin"]);
-    let (shop, ops) = (add(&["shop", "write=shop/"]), add(&["ops", "admin"]));
-    let cluster = start_cluster(1, &[TLS, "--users", users.to_str().expect("a path in text")]);
+fn five_nodes_fit_a_laptop_and_the_tour_rescues_an_accepted_write() {
+    let mut cluster = start_cluster(5, &["--allow-faults", "--election-timeout", "700ms"]);
+    let leader = cluster.wait_for_leader();
     let mut browser = Browser::start(&[]);
-    open(&mut browser, &cluster, 1);
-    let mut enter = |secret: &str, then: &str| {
-        browser.wait_for("document.getElementById('secret').checkVisibility()");
-        assert_eq!(browser.eval("document.getElementById('main').hidden"), true);
-        browser.eval(&format!("document.getElementById('secret').value = {secret:?}"));
-        browser.eval("document.querySelector('#door button').click()");
-        browser.wait_for(then);
+    browser.resize(1366, 768);
+    open(&mut browser, &cluster, leader % 5 + 1);
+    browser.wait_for("document.getElementById('map-caption').textContent.includes('leads at')");
+    let size = "[document.documentElement.scrollWidth, document.documentElement.scrollHeight]";
+    assert_eq!(browser.eval(size), json!([1366, 768]));
+    let height = browser.eval("document.getElementById('diagram').clientHeight");
+    assert!(height.as_u64() >= Some(320), "{height} pixels of the diagram");
+
+    press(&mut browser, 5);
+    let buttons = "document.querySelectorAll('#steps details[open] .show:not([hidden])')";
+    browser.wait_for(&format!("{buttons}.length === 3"));
+    let mut show = |line: usize, kind: &str| {
+        browser.eval(&format!("{buttons}[{line}].click()"));
+        browser.wait_for(&format!(
+            "document.querySelector('#detail h2').textContent.startsWith('{kind} ')"
+        ));
+        let fields = browser.eval("[...document.querySelectorAll('#detail dd')].map((field) => field.textContent)");
+        serde_json::from_value::<Vec<String>>(fields).expect("texts")
     };
-    enter(
-        &shop,
-        "document.getElementById('door-problem').textContent.includes('admin')",
-    );
-    enter(&ops, "!document.getElementById('main').hidden");
-    browser.wait_for("document.getElementById('map-caption').textContent.startsWith('Node 1 leads')");
-    let kept = "[localStorage.length, sessionStorage.length, document.cookie, location.href.includes('syn_')]";
-    assert_eq!(browser.eval(kept), json!([0, 0, "", false]));
+    let [lost, promise, accept] = [show(0, "ACCEPTED"), show(1, "PROMISE"), show(2, "ACCEPT")];
+    let (old_ballot, slot) = (&lost[0], &lost[1]);
+    assert_eq!(promise[1], format!("color=green in slot {slot} at ballot {old_ballot}"));
+    assert_eq!(accept[1..], [slot, "color=green"]);
+    assert_ne!(&accept[0], old_ballot);
+
+    let label = browser.eval(&format!("{VALUES}.includes('color=green at {old_ballot}')"));
+    assert_eq!(label, true, "the arrow of the promise shows what it reports");
+    let overlaps = "[...document.querySelectorAll('#drawing text.pill-text, #drawing text.note')]
+        .map((text) => [text.textContent, text.getBoundingClientRect()])
+        .flatMap(([name, a], at, all) => all.slice(0, at)
+            .filter(([, b]) => a.left < b.right && b.left < a.right && a.top + 3 < b.bottom && b.top + 3 < a.bottom)
+            .map(([other]) => [name, other]))";
+    assert_eq!(browser.eval(overlaps), json!([]));
+    assert_eq!(browser.complaints(), [""; 0]);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 // Starts the parts, and opens the view that the address names.
 
-const TABS = { "#cluster": clusterTab };
+const TABS = { "#cluster": clusterTab, "#keys": keysTab };
 
 function openNamedTab() {
   const name = location.hash in TABS ? location.hash : "#cluster";
@@ -12,5 +12,6 @@ startSession();
 startPolling();
 startLog();
 startTour();
+startKeys();
 addEventListener("hashchange", openNamedTab);
 openNamedTab();

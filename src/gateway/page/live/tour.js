@@ -29,11 +29,21 @@ function answerOf(reply) {
 
 function startTour() {
   byId("steps").replaceChildren(...TOUR.map(stepOf));
+  // The detail panel takes space from the guide, which must go on showing the open step.
+  new ResizeObserver(revealStep).observe(byId("guide"));
+  byId("steps").addEventListener("toggle", revealStep, true);
   const clear = { commands: () => seen.trace.nodes.filter(({ up }) => up).map(({ id }) => [id, "fault clear"]) };
   byId("clear").addEventListener("click", () => {
     for (const output of byId("steps").querySelectorAll("output")) say(output, "");
     carryOut(clear, {}, byId("clear").nextElementSibling);
   });
+}
+
+function revealStep() {
+  const guide = byId("guide");
+  const step = byId("steps").querySelector("details[open]")?.getBoundingClientRect();
+  const { top, bottom } = guide.getBoundingClientRect();
+  if (step && step.bottom > bottom) guide.scrollTop += Math.min(step.bottom - bottom, step.top - top);
 }
 
 function stepOf(step, number) {

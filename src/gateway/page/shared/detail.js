@@ -104,7 +104,7 @@ function requestDetail({ requests, to }) {
   const more = others.length > 0 && make("details", {},
     make("summary", {}, `${plural(others.length, "other request")} of the same batch`),
     make("div", { class: "actions" }, ...others.slice(0, 50).map((other) => followButton(other))));
-  return [`${request.outcome} in ${duration(request.took_us)}. ${slot}${asked}`, waterfall(request), more];
+  return [`${sentence(request.outcome)} in ${duration(request.took_us)}. ${slot}${asked}`, waterfall(request), more];
 }
 
 /** A row for each step. Its bar begins with the step that it waited for. */

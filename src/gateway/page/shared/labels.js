@@ -46,6 +46,15 @@ function messageText(message, room) {
   return [kindAndBallot(message), both.length > room + 2 && value ? value : both];
 }
 
+/** The label of a message in flight, on its receiver's lifeline: as much as fits, and the value rather than the ballot. */
+function tokenOf(message, columns) {
+  const { kind, from, to, value } = message;
+  const room = Math.floor((Math.max(columns.step, 132) - 14) / LETTER_WIDTH);
+  const names = value ? [`${kindAndBallot(message)} ${value}`, `${kind} ${value}`] : [kindAndBallot(message), kind];
+  const texts = names.map((name) => `${from === CLIENTS ? "" : `${from}→`}${name}`);
+  return pillLabel([texts.find((text) => text.length <= room) ?? shorten(texts[1], room + 3)], columns.x.get(to), columns);
+}
+
 function requestText(requests) {
   const [first] = requests;
   return [first.op, requests.length > 1 ? `×${requests.length}` : requestName(first).slice(first.op.length + 1)];

@@ -136,10 +136,7 @@ function placeUnfinished(items, bottom, columns) {
   const taken = [];
   for (const item of items) {
     if (item.message?.state === "flying") {
-      const { kind, from, to } = item.message;
-      const names = [kindAndBallot(item.message), kind].map((name) => `${from === CLIENTS ? "" : `${from}→`}${name}`);
-      const name = names.find((text) => text.length * LETTER_WIDTH + 14 <= columns.step) ?? names[1];
-      item.token = pillLabel([name], columns.x.get(to), columns);
+      item.token = tokenOf(item.message, columns);
       item.y2 = take(taken, bottom + 18, item.token, 9, TOKEN_HEIGHT - 9);
     }
     item.y2 ??= item.sync ? bottom : item.y1 + 12;

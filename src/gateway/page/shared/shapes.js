@@ -24,10 +24,11 @@ const painters = {
   note(item, { labels }, columns, choice) {
     const x = columns.x.get(item.column);
     const tone = item.note.tone ?? "";
-    const { lines = [], isLeft } = item.label ?? {};
+    const { lines = [], isLeft, left, right } = item.label ?? {};
     const texts = lines.map((line, at) =>
       draw("text", { class: `note ${tone}`, x: x + (isLeft ? -8 : 8), y: item.y1 + 4 + at * LINE_HEIGHT, "text-anchor": isLeft ? "end" : "start" }, line));
-    labels.push(choice(item, draw("circle", { class: `note-dot ${tone}`, cx: x, cy: item.y1, r: 3.5 }), ...texts));
+    const paper = item.label && draw("rect", { class: "note-paper", x: left, y: item.y1 - 7, width: right - left, height: 1 + lines.length * LINE_HEIGHT, rx: 4 });
+    labels.push(choice(item, paper, draw("circle", { class: `note-dot ${tone}`, cx: x, cy: item.y1, r: 3.5 }), ...texts));
   },
 
   sync(item, { bars }, columns, choice) {

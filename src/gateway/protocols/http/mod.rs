@@ -225,16 +225,14 @@ fn trace_form(context: &Context<'_>, node: &Node<'_>) -> TraceForm {
     let (config, members) = (&context.shared.config, node.machine.node_list(context.now).nodes);
     let own = members.iter().find(|member| member.node == config.node);
     let address = |member: &NodeRecord| Some((member.node, page_address(member, own?)?.to_string()));
+    let shows_values = config.allow_faults || config.api_listen.is_some();
     TraceForm::Page {
         pages: members.iter().filter_map(address).collect(),
         more: vec![
             ("cluster_name", config.cluster_name.as_str().into()),
             ("allow_faults", config.allow_faults.into()),
             ("words", words::to_json()),
-            (
-                "entries",
-                page::entries::newest(node.machine, PAGE_SLOTS, config.allow_faults),
-            ),
+            ("entries", page::entries::newest(node.machine, PAGE_SLOTS, shows_values)),
         ],
     }
 }

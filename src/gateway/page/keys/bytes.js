@@ -1,0 +1,61 @@
+// Keys and values are bytes. Here they are strings with one character for each byte, which sort as the store sorts them.
+// They become text only to be shown, and nothing is lost on the way there and back.
+
+const toArray = (bytes) => Uint8Array.from(bytes, (byte) => byte.charCodeAt(0));
+
+const fromText = (text) => Array.from(new TextEncoder().encode(text), (byte) => String.fromCharCode(byte)).join("");
+
+/** The text in `bytes`, or null if they are not UTF-8. */
+function toText(bytes) {
+  if (!/[\x80-\xff]/.test(bytes)) return bytes;
+  try {
+    return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(toArray(bytes));
+  } catch {
+    return null;
+  }
+}
+
+/** A field of the API, which has bytes under `name` or under `name_base64`. Undefined if it has neither. */
+function bytesOf(object, name) {
+  if (object[name] !== undefined) return fromText(object[name]);
+  return object[`${name}_base64`] === undefined ? undefined : atob(object[`${name}_base64`]);
+}
+
+const hexOf = (byte) => byte.charCodeAt(0).toString(16).padStart(2, "0");
+
+const percentEncoded = (bytes) => bytes.replace(/[^\w.~-]/g, (byte) => `%${hexOf(byte)}`);
+
+/** Controls, and characters that are invisible or change the direction of text. */
+const UNPRINTABLE = /[\p{Cc}\u200b\u200e\u200f\u2028-\u202e\u2066-\u2069\ufeff]/u;
+/** A backslash, a byte that is not printable ASCII, or what may be one character of UTF-8. */
+const SPECIAL = /[\xc2-\xdf][\x80-\xbf]|[\xe0-\xef][\x80-\xbf]{2}|[\xf0-\xf4][\x80-\xbf]{3}|[^ -[\]-~]/g;
+
+/** Text in which `\xNN` stands for a byte that is not printable, and `\\` for a backslash. `keepsLines`: except newlines. */
+const escaped = (bytes, keepsLines = false) =>
+  bytes.replace(SPECIAL, (part) => {
+    if (part === "\\") return "\\\\";
+    if (part === "\n" && keepsLines) return part;
+    const text = toText(part);
+    return text !== null && !UNPRINTABLE.test(text) ? text : part.replace(/[^]/g, (byte) => `\\x${hexOf(byte)}`);
+  });
+
+/** The reverse of `escaped`. Throws an error for any other backslash. */
+const unescaped = (text) =>
+  fromText(text).replace(/\\(\\|x[\da-fA-F]{2})?/g, (_, rest) => {
+    if (rest === undefined) throw new Error("A backslash must begin \\xNN, which is a byte, or \\\\, which is a backslash.");
+    return rest === "\\" ? rest : String.fromCharCode(parseInt(rest.slice(1), 16));
+  });
+
+/** Whether a text area shows these bytes truly and gives them back unchanged. It would drop a carriage return. */
+function isPlain(bytes) {
+  const text = toText(bytes);
+  return text !== null && !UNPRINTABLE.test(text.replace(/[\n\t]/g, ""));
+}
+
+/** The two largest units: 45s, 9m59s, 3d4h. */
+function timeLeft(ms) {
+  const seconds = Math.max(0, Math.ceil(ms / 1000));
+  const parts = [[Math.floor(seconds / 86_400), "d"], [Math.floor(seconds / 3600) % 24, "h"], [Math.floor(seconds / 60) % 60, "m"], [seconds % 60, "s"]];
+  const first = parts.findIndex(([count]) => count > 0);
+  return first < 0 ? "0s" : parts.slice(first, first + 2).filter(([count]) => count > 0).flat().join("");
+}

@@ -1,0 +1,114 @@
+// Who holds each lock, who waits for it, and the leases.
+//
+// A lock is the key `lock/NAME`, and its lease is `lock/NAME/HEX`. A waiter is the key `lock-queue/NAME/HEX`, with a lease
+// of the same name. The value of each says who it is. Waiters are served in the order in which their keys were created.
+
+const LOCKS = "lock/";
+const WAITERS = "lock-queue/";
+const HOLDERS_MAX = 100;
+const WAITERS_MAX = 1_000;
+const WAITERS_SHOWN = 10;
+
+/** `inspected`: the id of the lease that the inspector shows. `problems`: why a list is not shown. */
+const holders = { locks: null, waiters: null, leases: null, problems: {}, inspected: null };
+
+/** The name of a lock, from the key of a waiter or from the id of a holder's lease. */
+const lockNameIn = (id, prefix) => id.slice(prefix.length, id.lastIndexOf("/"));
+
+/** Without the random id that makes each claim unique. */
+const holderIn = (entry) => shorten(escaped((entry.value ?? "").slice(0, 400)).replace(/,?id=[\da-f]{16}-\d*/, ""), 100) || "an unnamed client";
+
+async function loadHolders() {
+  const lists = {
+    locks: () => listKeys({ prefix: LOCKS, limit: HOLDERS_MAX }),
+    waiters: () => listKeys({ prefix: WAITERS, limit: WAITERS_MAX }),
+    leases: () => listLeases({ prefix: listing.prefix, limit: HOLDERS_MAX }),
+  };
+  for (const [name, load] of Object.entries(lists)) {
+    try {
+      [holders[name], holders.problems[name]] = [await load(), null];
+    } catch (error) {
+      if (!(error instanceof ApiError) || error.code === "no_answer") throw error;
+      [holders[name], holders.problems[name]] = [null, error.message];
+    }
+  }
+  if (holders.inspected !== null) await loadLease();
+}
+
+const titleOf = (link, expiresAt) =>
+  make("div", { class: "title" }, link, make("span", {}, expiresAt ? `${timeLeft(expiresAt - performance.now())} left` : ""));
+
+function lockItems() {
+  const locks = new Map(holders.locks.entries.map((entry) => [entry.key.slice(LOCKS.length), { entry, waiters: [] }]));
+  for (const waiter of [...(holders.waiters?.entries ?? [])].sort((a, b) => a.created - b.created)) {
+    const name = lockNameIn(waiter.key, WAITERS);
+    if (!locks.has(name) && holders.locks.next === undefined) locks.set(name, { entry: null, waiters: [] });
+    locks.get(name)?.waiters.push(waiter);
+  }
+  return [...locks].map(([name, { entry, waiters }]) => {
+    const isKept = entry?.value?.endsWith(",done");
+    const state = entry ? `${isKept ? "Kept after the work of" : "Held by"} ${holderIn(entry).replace(/,done$/, "")}, token ${entry.created}` : "Free";
+    const lines = waiters.slice(0, WAITERS_SHOWN).map((waiter, at) => `${at + 1}. ${holderIn(waiter)} waits`);
+    if (waiters.length > WAITERS_SHOWN) lines.push(`and ${waiters.length - WAITERS_SHOWN} more`);
+    return make("li", {}, titleOf(linkTo(name, () => inspectKey(LOCKS + name)), entry?.expiresAt), make("p", {}, state),
+      ...lines.map((line) => make("p", { class: "about" }, line)));
+  });
+}
+
+/** A lease has no owner but its id, unless it belongs to a lock. */
+function holderOfLease({ id, keyCount }) {
+  const waiter = holders.waiters?.entries.find((entry) => entry.key === id);
+  if (waiter) return `${holderIn(waiter)}, who waits`;
+  const lock = id.startsWith(LOCKS) && keyCount > 0 && holders.locks?.entries.find((entry) => entry.key === LOCKS + lockNameIn(id, LOCKS));
+  return lock ? holderIn(lock) : null;
+}
+
+const leaseItems = () =>
+  holders.leases.leases.map((lease) => make("li", {},
+    titleOf(linkTo(lease.id, () => inspectLease(lease.id)), lease.expiresAt),
+    make("p", { class: "about" }, [holderOfLease(lease), plural(lease.keyCount, "key"), `TTL ${timeLeft(lease.ttlMs)}`].filter(Boolean).join(", "))));
+
+function showHolders() {
+  const { locks, waiters, leases, problems } = holders;
+  const fillList = (id, items, notes) => update(byId(id), [...items, ...notes.filter(Boolean).map((note) => make("li", { class: "about" }, note))]);
+  const lockList = locks ? lockItems() : [];
+  fillList("locks", lockList, [
+    problems.locks,
+    locks && lockList.length === 0 && "No lock is held.",
+    locks?.next !== undefined && `These are the first ${locks.entries.length}. The folder ${LOCKS} has all.`,
+    locks && problems.waiters && `Waiters are not shown: ${problems.waiters}`,
+    waiters?.next !== undefined && `Some waiters are not shown. The folder ${WAITERS} has all.`,
+  ]);
+  fillList("leases", leases ? leaseItems() : [], [
+    problems.leases,
+    leases?.leases.length === 0 && (listing.prefix === "" ? "There are no leases." : "No lease has this prefix."),
+    leases?.hasMore && `These are the first ${leases.leases.length}. Enter a prefix to see others.`,
+  ]);
+}
+
+async function inspectLease(id) {
+  holders.inspected = id;
+  byId("lease").replaceChildren();
+  showInspector("lease");
+  await guarded(loadLease);
+  byId("inspector").scrollIntoView({ block: "nearest" });
+}
+
+async function loadLease() {
+  const id = holders.inspected;
+  let parts;
+  try {
+    const lease = await getLease(id);
+    const keys = lease.keys.slice(0, HOLDERS_MAX);
+    const holder = holderOfLease(lease);
+    parts = [
+      fieldList([...(holder ? [["holder", holder]] : []), ["TTL", timeLeft(lease.ttlMs)], ["left", timeLeft(lease.expiresAt - performance.now())], ["keys", lease.keyCount]]),
+      make("ul", {}, ...keys.map((key) => make("li", {}, linkTo(key, () => inspectKey(key))))),
+      make("p", { class: "about" }, `${lease.keyCount > keys.length ? `These are the first ${keys.length}. ` : ""}The keys are removed when the lease ends.`),
+    ];
+  } catch (error) {
+    if (error.code !== "no_lease" && error.code !== "forbidden") throw error;
+    parts = [make("p", { class: "about" }, error.code === "no_lease" ? "This lease has ended." : error.message)];
+  }
+  if (holders.inspected === id) update(byId("lease"), [make("h2", {}, `Lease ${escaped(id)}`), ...parts]);
+}

@@ -1,0 +1,209 @@
+//! The key browser.
+
+use super::browser::Browser;
+use super::{KEY, ask};
+use crate::support::{TestCluster, client, start_cluster};
+use serde_json::json;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+use synod::cluster::local::API_ADDRESS;
+
+pub(super) const API: [&str; 2] = ["--api-listen", API_ADDRESS];
+const ROWS: &str = "[...document.querySelectorAll('#tree .name')].map((name) => name.textContent)";
+
+fn start(flags: &[&str]) -> (TestCluster, Browser) {
+    let cluster = start_cluster(1, flags);
+    let mut browser = Browser::start(&[]);
+    browser.open(&format!("http://{}/#keys", cluster.nodes.debug_address(1)));
+    browser.wait_for("document.getElementById('keys').checkVisibility()");
+    (cluster, browser)
+}
+
+/// An expression that is true when the tree has exactly these rows.
+pub(super) fn rows_are(names: &[&str]) -> String {
+    format!("JSON.stringify({ROWS}) === JSON.stringify({})", json!(names))
+}
+
+fn click_row(browser: &mut Browser, name: &str) {
+    let row =
+        format!("[...document.querySelectorAll('#tree .name')].find((name) => name.textContent.startsWith({name:?}))");
+    browser.wait_for(&format!("{row} !== undefined"));
+    browser.eval(&format!("{row}.click()"));
+}
+
+fn click(browser: &mut Browser, id: &str) {
+    let button = format!("document.getElementById({id:?})");
+    browser.wait_for(&format!("{button}.checkVisibility() && !{button}.disabled"));
+    browser.eval(&format!("{button}.click()"));
+}
+
+fn wait_for_text(browser: &mut Browser, id: &str, text: &str) {
+    let element = format!("document.getElementById({id:?})");
+    browser.wait_for(&format!(
+        "{element}.checkVisibility() && ({element}.value ?? {element}.innerText).includes({text:?})"
+    ));
+}
+
+#[test]
+fn without_the_api_it_names_the_flag() {
+    let (_cluster, mut browser) = start(&[]);
+    wait_for_text(&mut browser, "api-off", "--api-listen");
+    assert_eq!(browser.eval("document.getElementById('tree').checkVisibility()"), false);
+}
+
+#[test]
+fn a_key_is_found_by_keyboard_and_changed_only_in_the_version_that_was_seen() {
+    let (mut cluster, mut browser) = start(&API);
+    for line in ["put app/db/host one --ttl 1h", "put app/mode fast", "put zone 1"] {
+        ask(&mut cluster, line);
+    }
+    browser.wait_for(&rows_are(&["app/", "zone"]));
+    browser.eval("document.getElementById('tree').focus()");
+    browser.press_key("ArrowRight");
+    browser.wait_for(&rows_are(&["app/", "db/", "mode", "zone"]));
+    browser.press_key("ArrowDown");
+    browser.press_key("ArrowRight");
+    browser.wait_for(&rows_are(&["app/", "db/", "host", "mode", "zone"]));
+    browser.press_key("ArrowDown");
+    browser.press_key("Enter");
+    wait_for_text(&mut browser, "value", "one");
+    wait_for_text(&mut browser, "key-facts", "string, 3 bytes");
+
+    // The stored value follows another writer, and a draft does not.
+    ask(&mut cluster, "put app/db/host two --ttl 1h");
+    wait_for_text(&mut browser, "value", "two");
+    browser.type_into("value", "mine");
+    ask(&mut cluster, "put app/db/host theirs --ttl 1h");
+    browser.eval("document.getElementById('save').click()");
+    wait_for_text(&mut browser, "conflict", "theirs");
+    assert!(ask(&mut cluster, "get app/db/host").contains("theirs"));
+    click(&mut browser, "overwrite");
+    wait_for_text(&mut browser, "outcome", "Saved");
+    assert!(ask(&mut cluster, "get app/db/host").contains("mine"));
+    wait_for_text(&mut browser, "key-facts", "59m");
+
+    click(&mut browser, "delete");
+    click(&mut browser, "confirm-no");
+    click(&mut browser, "delete");
+    ask(&mut cluster, "put app/db/host newer");
+    click(&mut browser, "confirm-yes");
+    wait_for_text(&mut browser, "outcome", "Not deleted");
+    wait_for_text(&mut browser, "value", "newer");
+    click(&mut browser, "delete");
+    click(&mut browser, "confirm-yes");
+    browser.wait_for(&rows_are(&["app/", "mode", "zone"]));
+
+    click(&mut browser, "new-key");
+    browser.type_into("key-input", "zone");
+    browser.type_into("value", "2");
+    click(&mut browser, "save");
+    wait_for_text(&mut browser, "outcome", "exists already");
+    browser.type_into("key-input", "..");
+    click(&mut browser, "save");
+    browser.wait_for(&rows_are(&["app/", "mode", "..", "zone"]));
+
+    browser.resize(360, 740);
+    assert_eq!(browser.eval("document.documentElement.scrollWidth"), 360);
+}
+
+#[test]
+fn keys_and_values_stay_text_and_keep_their_bytes() {
+    let (cluster, mut browser) = start(&API);
+    let mut client = client(&cluster.addresses(), Duration::from_secs(20));
+    let binary_key = b"\xff\x00?a=%2f+\\\xe2\x80\xae".as_slice();
+    let all_bytes: Vec<u8> = (0..=255).chain(*b"\xef\xbb\xbf\r\n\\x41").collect();
+    client.put(KEY, KEY).expect("it is written");
+    client.put(binary_key, all_bytes.clone()).expect("it is written");
+    browser.wait_for(&rows_are(&[KEY, r"\xff\x00?a=%2f+\\\xe2\x80\xae"]));
+
+    click_row(&mut browser, "<img");
+    wait_for_text(&mut browser, "value", KEY);
+    click(&mut browser, "delete");
+    wait_for_text(&mut browser, "confirm-key", KEY);
+    click(&mut browser, "confirm-no");
+    assert_eq!(
+        browser.eval("[document.title, document.images.length]"),
+        json!(["Synod", 0])
+    );
+
+    click_row(&mut browser, r"\xff");
+    wait_for_text(&mut browser, "value", r"\x00\x01");
+    let shown = browser.eval("document.getElementById('value').value");
+    let shown = shown.as_str().expect("text");
+    browser.type_into("value", &format!("{shown}\\q"));
+    click(&mut browser, "save");
+    wait_for_text(&mut browser, "outcome", "A backslash must");
+    browser.type_into("value", &format!("{shown}é\\x00"));
+    click(&mut browser, "save");
+    wait_for_text(&mut browser, "outcome", "Saved");
+    let stored = client.get(binary_key).expect("it is read").expect("it exists");
+    assert_eq!(stored.value, [&all_bytes[..], "é\0".as_bytes()].concat());
+    assert_eq!(browser.complaints(), [""; 0]);
+}
+
+#[test]
+fn many_keys_come_in_pages_and_a_burst_costs_a_few_reads() {
+    let (mut cluster, mut browser) = start(&API);
+    browser.type_into("prefix", "k/");
+    wait_for_text(&mut browser, "tree-note", "No key");
+
+    // 6,000 keys in 120 revisions.
+    browser.eval("window.calls = 0; const plain = fetch; window.fetch = (...call) => (calls += 1, plain(...call))");
+    let began = crate::support::now();
+    for batch in 0..120 {
+        let puts: Vec<String> = (0..50).map(|at| format!("put k/{:04} v", batch * 50 + at)).collect();
+        ask(&mut cluster, &format!("txn {}", puts.join("; ")));
+    }
+    browser.wait_for(&format!("{ROWS}.length === 101"));
+    let calls = browser.eval("calls").as_u64().expect("a number");
+    let seconds = (crate::support::now() - began).as_secs() + 2;
+    assert!(calls <= 6 * seconds, "{calls} requests in {seconds} s");
+
+    click_row(&mut browser, "Page 2");
+    browser.wait_for(&format!("{ROWS}.length === 102 && {ROWS}[1] === '0100'"));
+    ask(&mut cluster, "del k/0100");
+    browser.wait_for(&format!("{ROWS}[1] === '0101'"));
+    click_row(&mut browser, "← Back");
+    browser.wait_for(&format!("{ROWS}[0] === '0000'"));
+
+    browser.type_into("contains", "999");
+    browser.wait_for(&rows_are(&["k/0999", "k/1999", "k/2999", "k/3999", "k/4999", "k/5999"]));
+    wait_for_text(&mut browser, "tree-note", "6 found in all 5,999 keys");
+}
+
+#[test]
+fn it_shows_who_holds_a_lock_who_waits_and_the_keys_of_a_lease() {
+    let (mut cluster, mut browser) = start(&API);
+    let mut contenders = Vec::new();
+    for (holder, shown) in [("ann", "Held by ann"), ("zoe", "1. zoe waits"), ("bob", "2. bob waits")] {
+        // Each ends when its input does, even if this test fails.
+        let mut synod = Command::new(env!("CARGO_BIN_EXE_synod"));
+        synod.args(["lock", "jobs/nightly", "--holder", holder, "--wait", "60s", "--", "cat"]);
+        contenders.push(
+            synod
+                .envs(cluster.variables())
+                .stdin(Stdio::piped())
+                .spawn()
+                .expect("synod runs"),
+        );
+        wait_for_text(&mut browser, "locks", shown);
+    }
+    wait_for_text(&mut browser, "leases", "ann, 1 key");
+    wait_for_text(&mut browser, "leases", "zoe, who waits");
+    for (mut contender, next) in contenders
+        .into_iter()
+        .zip(["Held by zoe", "Held by bob", "No lock is held"])
+    {
+        assert!(contender.wait().expect("it ends").success());
+        wait_for_text(&mut browser, "locks", next);
+    }
+
+    ask(&mut cluster, "lease grant 1h --id web/1");
+    ask(&mut cluster, "put address 10.0.0.1 --lease web/1");
+    click_row(&mut browser, "address");
+    wait_for_text(&mut browser, "key-facts", "web/1");
+    browser.eval("document.querySelector('#key-facts button').click()");
+    wait_for_text(&mut browser, "lease", "address");
+    ask(&mut cluster, "lease revoke web/1");
+    wait_for_text(&mut browser, "lease", "has ended");
+}
