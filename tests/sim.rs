@@ -108,6 +108,27 @@ fn under_all_faults_of_leadership_a_void_entry_breaks_no_rule() {
     );
 }
 
+/// The search begins at a seed that shows it.
+#[test]
+fn lost_entries_show_that_effects_need_their_base() {
+    let options = |seed| Options {
+        faults: FaultSet::NONE.with(Fault::Loss),
+        fault_duration: Duration::from_secs(8),
+        nodes: Some(3),
+        clients: Some(1),
+        watchers: Some(0),
+        lockers: Some(0),
+        redis_clients: Some(3),
+        rules: Rules::KEPT.without("effects-need-their-base").expect("a rule's name"),
+        ..Options::new(seed)
+    };
+    let violation = (1..60).find_map(|seed| Some((seed, sim::run(&options(seed), &Transcript::default()).err()?)));
+    let (seed, violation) = violation.expect("no seed shows it");
+    eprintln!("the search should begin at seed {seed}");
+    // The checker's own state keeps the rule, so the node differs from it.
+    assert_eq!(violation.rule, "same-log-same-state", "seed {seed}: {violation}");
+}
+
 fn missing(total: &Counts) -> Vec<&'static str> {
     let faults = Fault::ALL.into_iter().filter(|fault| total.of(*fault) == 0);
     let events = EVENTS.iter().copied().filter(|event| total.marked(event) == 0);

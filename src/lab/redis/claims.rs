@@ -100,7 +100,7 @@ pub(super) fn of(conversation: &Conversation) -> Result<Claims, WrongReply> {
 
 impl Action {
     /// Whether the replies prove that a key was changed.
-    fn has_written(&self) -> bool {
+    pub(super) fn has_written(&self) -> bool {
         match self {
             Action::Run(command, reply) => proves_write(command, reply),
             Action::Commit(commands) => commands.iter().any(|(command, reply)| proves_write(command, reply)),

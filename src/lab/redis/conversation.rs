@@ -164,6 +164,13 @@ impl Conversation {
         execs.any(|exec| matches!(exec.reply, Some((Reply::Array(_), _))))
     }
 
+    /// When its first command was sent, if a reply proves that it has changed a key.
+    pub fn has_written_since(&self) -> Option<Time> {
+        let claims = super::claims::of(self).ok()?;
+        let has_written = claims.steps.iter().any(|step| step.action.has_written());
+        self.requests.first()?.sent.filter(|_| has_written)
+    }
+
     /// Whether all bytes have been sent.
     pub fn is_sent(&self) -> bool {
         self.chunks.is_empty()

@@ -4,6 +4,7 @@
 //! connection which the other side does not know gets a reset. In all other cases the pings of the nodes time out.
 
 use super::env::{self, Arrival};
+use super::faults::Fault;
 use super::network::Host;
 use super::queue::Event;
 use super::report::Violation;
@@ -112,7 +113,13 @@ impl World {
             return;
         };
         let counts = &mut self.shared.counts.borrow_mut();
-        let delivery = self.network.delivery((from, to), frame_type, counts);
+        let mut delivery = self.network.delivery((from, to), frame_type, counts);
+        if let (Host::Node(sender), None) = (from, &self.liveness_phase)
+            && self.redis.gap.loses(sender, &bytes, at)
+        {
+            counts.fault(Fault::Loss);
+            delivery.delays = [None, None];
+        }
         let [first, second] = delivery.delays;
         if first.is_none() {
             self.shared

@@ -20,6 +20,7 @@
 //! | `watchers`, `lockers` | clients that watch a range, or take turns at a lock |
 //! | `leases` | operations on leases |
 //! | `redis_clients`, `http_clients` | clients on the Redis port, and of the HTTP API |
+//! | `gap` | a fault that loses the entry before the effects of a program |
 //! | `users` | clients as users whose rights change |
 //! | `operator` | changes of members and leaders |
 //! | `network` | loss, delay and cuts |
@@ -45,6 +46,7 @@ mod connections;
 mod disk_loss;
 mod env;
 mod faults;
+mod gap;
 mod gateway;
 mod http_clients;
 mod leases;

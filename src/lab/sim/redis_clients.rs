@@ -2,12 +2,13 @@
 //!
 //! They are hosts of the network and users like other clients, so they are cut off, killed and lose their rights too.
 //! The plan of faults rarely hits the millisecond in which a command runs. So some conversations bring a fault of their own:
-//! their node stops hearing its peers just before the last bytes arrive.
+//! their node stops hearing its peers just before the last bytes arrive, or the leader leaves a [`Gap`].
 //!
 //! Not here: their commands and the check of their replies ([`crate::redis`]).
 
 use super::client::{Mix, SimClient};
 use super::faults::Fault;
+use super::gap::Gap;
 use super::network::Host;
 use super::options::{OpId, Options};
 use super::prng::{Prng, Stream};
@@ -44,6 +45,8 @@ const CUT_PERCENT: u8 = 1;
 const CUT_AFTER_EXEC_PERCENT: u8 = 40;
 /// Length of such a cut. It outlasts the node's retries.
 const CUT_TIME: Duration = Duration::from_secs(2);
+/// Percentage of conversations that start a [`Gap`].
+const GAP_PERCENT: u8 = 2;
 /// Conversations of each client that must be served after the faults have ended.
 const LAST_CONVERSATIONS: u32 = 3;
 
@@ -54,6 +57,7 @@ pub(super) struct RedisClients {
     clients: BTreeMap<usize, RedisClient>,
     history: History,
     beat: Duration,
+    pub(super) gap: Gap,
     /// The TTL of a key that the first client is asked to set.
     wanted_ttl: Option<Duration>,
     /// That key, once it is set. The clients then stay silent.
@@ -102,6 +106,7 @@ impl RedisClients {
             clients: BTreeMap::new(),
             history: History::new(KEY_PREFIX),
             beat: Duration::from_millis(prng.stream(Stream::Shape, 0, 9).u64(BEAT_MS)),
+            gap: Gap::default(),
             wanted_ttl: None,
             expiring_key: None,
         }
@@ -252,8 +257,9 @@ impl World {
         }
         self.log_at(Host::Client(client), || format!("ends {conversation}"));
         self.wait_for_beat(client);
-        let checked = self.redis.history.end(conversation, self.now);
-        self.shared.checks.borrow().unless_ignored(checked.map_err(Into::into))
+        let permitted = self.check_redis_rights(client, &conversation);
+        let checked = self.redis.history.end(conversation, self.now).map_err(Into::into);
+        self.shared.checks.borrow().unless_ignored(permitted.and(checked))
     }
 
     /// Has a Redis client set a new key with a TTL, after all clients were served. Returns the key as soon as the reply
@@ -342,6 +348,9 @@ impl World {
         }
         let conversation = history.begin(index, id.number, stall_max, &mut rng);
         state.cut_draw = Some(rng.u8(..100));
+        if rng.u8(..100) < GAP_PERCENT && self.injects(Fault::Loss) {
+            self.redis.gap.arm();
+        }
         self.shared.transcript.operation_begun(id);
         self.log_at(Host::Client(client), || {
             format!("begins operation {id} as Redis client {index}: {conversation}")
@@ -352,13 +361,17 @@ impl World {
     /// The node's messages still reach its peers, so a write may be chosen without the node learning of it.
     pub(super) fn cut_off_from_peers(&mut self, node: usize) {
         let kind = Fault::CutOneWay;
-        if self.liveness_phase.is_some() || !self.options.faults.has(kind) || self.options.mute.has(kind) {
+        if !self.injects(kind) {
             return;
         }
         for peer in (0..self.nodes.len()).filter(|peer| *peer != node) {
             self.fault(kind);
             self.cut(peer, node, self.now + CUT_TIME);
         }
+    }
+
+    fn injects(&self, kind: Fault) -> bool {
+        self.liveness_phase.is_none() && self.options.faults.has(kind) && !self.options.mute.has(kind)
     }
 
     fn redis_connection(&self, client: usize) -> Option<u64> {

@@ -11,10 +11,14 @@ use super::queue::Event;
 use super::report::Violation;
 use super::sockets::certificate;
 use super::world::World;
+use crate::redis::Conversation;
 use fastrand::Rng;
+use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::time::Duration;
 use synod_engine::connections::Channel;
 use synod_gateway::access::Users;
+use synod_paxos::time::Time;
 use synod_proto::kv::{Op, Query};
 use synod_proto::name::{Name, Who};
 use synod_proto::wire::RequestOp;
@@ -37,6 +41,8 @@ enum Permission {
     /// The user has no rights to keys.
     Nothing,
     Read,
+    /// To read everything, and to write only keys that nobody uses. That admits a script, which must then check each key.
+    WriteElsewhere,
     Write,
     Everything,
 }
@@ -53,6 +59,8 @@ pub(super) struct UsersVersion {
 #[derive(Debug)]
 pub(super) struct ChangingUsers {
     present: Rc<UsersVersion>,
+    /// The clients that may not write, and from when every node knows that.
+    barred: BTreeMap<usize, Time>,
     rng: Rng,
 }
 
@@ -76,6 +84,7 @@ impl Permission {
             Permission::Gone => None,
             Permission::Nothing => Some("no-secret"),
             Permission::Read => Some("no-secret read"),
+            Permission::WriteElsewhere => Some("no-secret read write=elsewhere/"),
             Permission::Write => Some("no-secret write"),
             Permission::Everything => Some("no-secret admin"),
         }
@@ -97,17 +106,18 @@ impl Permission {
         match self {
             Permission::Gone => false,
             Permission::Everything => true,
-            // It carries the rights that its user had when the command began, and checks them when it runs.
+            // It carries the rights that its user had when the command began. See `World::check_redis_rights`.
             _ if matches!(op, RequestOp::ReadProgram(_)) || matches!(op.write(), Some(Op::Program(_))) => true,
             _ if *op == RequestOp::FinishUpgrade => false,
             Permission::Nothing => names_nothing,
             Permission::Read => names_nothing || only_reads,
+            Permission::WriteElsewhere => names_nothing || only_reads || op.write() == Some(&Op::Settle),
             Permission::Write => true,
         }
     }
 
     fn may_read(self) -> bool {
-        matches!(self, Permission::Read | Permission::Write | Permission::Everything)
+        !matches!(self, Permission::Gone | Permission::Nothing)
     }
 }
 
@@ -187,6 +197,7 @@ impl World {
         let everybody = vec![Permission::Everything; self.clients.len()];
         self.users = Some(ChangingUsers {
             present: Rc::new(UsersVersion::new(everybody)),
+            barred: BTreeMap::new(),
             rng: self.prng.stream(Stream::Shape, 0, 7),
         });
         self.queue.push(self.now, Event::UsersChange);
@@ -200,10 +211,19 @@ impl World {
         };
         let mut permissions = users.present.permissions.clone();
         let client = users.rng.usize(0..permissions.len());
-        let permission = permissions[client].next(&mut users.rng);
+        let permission = match permissions[client].next(&mut users.rng) {
+            Permission::Nothing | Permission::Read if self.redis.contains(client) && users.rng.bool() => {
+                Permission::WriteElsewhere
+            }
+            permission => permission,
+        };
+        match permission {
+            Permission::Write | Permission::Everything => users.barred.remove(&client),
+            _ => users.barred.insert(client, now + Duration::from_micros(TAKE_US)),
+        };
         permissions[client] = permission;
         users.present = Rc::new(UsersVersion::new(permissions));
-        let mut within = |most_us| now + std::time::Duration::from_micros(users.rng.u64(0..most_us));
+        let mut within = |most_us| now + Duration::from_micros(users.rng.u64(0..most_us));
         for node in 0..nodes {
             self.queue.push(within(TAKE_US), Event::TakeUsers(node));
         }
@@ -220,11 +240,24 @@ impl World {
         self.arrive(node, Arrival::Users(present))
     }
 
+    /// Checks that a Redis client without the right to write has changed no key, also not through a script.
+    pub(super) fn check_redis_rights(&self, client: usize, conversation: &Conversation) -> Result<(), Violation> {
+        let barred = self.users.as_ref().and_then(|users| users.barred.get(&client));
+        match barred {
+            Some(since) if conversation.has_written_since().is_some_and(|begun| begun > *since) => Err(Violation {
+                rule: "permit-every-key",
+                text: format!("client {client} may not write since {since}, and has written: {conversation}"),
+            }),
+            _ => Ok(()),
+        }
+    }
+
     /// At the end, every request must be served.
     pub(super) fn permit_everything(&mut self) -> Result<(), Violation> {
         let Some(users) = &mut self.users else { return Ok(()) };
         let everybody = vec![Permission::Everything; users.present.permissions.len()];
         users.present = Rc::new(UsersVersion::new(everybody));
+        users.barred.clear();
         (0..self.nodes.len()).try_for_each(|node| self.take_users(node))
     }
 }
