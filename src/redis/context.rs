@@ -330,10 +330,19 @@ impl Context<'_> {
                 _ => effect.changed_key().map_or(Ok(()), |key| user.may_write(key))?,
             }
         }
+        let created = match effect {
+            _ if !self.options.subscribers.wants_new_keys() => None,
+            Effect::Copy { to, .. } => Some(to), // also if it replaces a key, as in Redis
+            Effect::Put { key, .. } | Effect::Write { key, .. } | Effect::Create { key, .. } => {
+                self.get(&Key(Bytes::copy_from_slice(key)))?.is_none().then_some(key)
+            }
+            _ => None,
+        };
         match self.view.emit(effect) {
             Ok(()) => {
                 self.has_emitted = true;
-                Ok(())
+                let code = Event::New as u8;
+                created.map_or(Ok(()), |key| self.emit(Effect::Event { key, code }))
             }
             Err(stop @ (Stop::Invalid(_) | Stop::ReadOnly)) => Err(Halt::from(stop).error()),
             Err(stop) => Err(self.halt(stop.into())),

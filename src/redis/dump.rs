@@ -2,9 +2,19 @@
 
 use crate::layout::stream::{self, Counters, Group, Id, Pending};
 use crate::layout::{Kind, list, sorted_set};
+use bytes::Bytes;
 use synod_engine::kv::Tree;
 use synod_proto::kv::command::VALUE_BYTES_MAX;
 use synod_proto::kv::effect::ELEMENT_BYTES_MAX;
+
+/// The value of a key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Content {
+    /// A string.
+    String(Bytes),
+    /// The stored elements of a collection.
+    Collection(Kind, Tree),
+}
 
 /// One part of a collection.
 #[derive(Clone, Debug, PartialEq)]
@@ -28,6 +38,18 @@ pub enum Element<'a> {
 }
 
 impl<'a> Element<'a> {
+    /// The length of its strings.
+    pub fn bytes(&self) -> usize {
+        match self {
+            Element::Counters(_) => 0,
+            Element::Item(word) | Element::Scored(word, _) | Element::Group(word, _) => word.len(),
+            Element::Field(one, other)
+            | Element::Consumer(one, other, _)
+            | Element::Pending(one, _, Pending { owner: other, .. }) => one.len() + other.len(),
+            Element::Entry(_, words) => words.iter().map(|word| word.len()).sum(),
+        }
+    }
+
     /// What a stored subkey and value mean. `None`: they belong to an index, which [`Builder`] makes again.
     pub fn read(kind: Kind, subkey: &'a [u8], value: &'a [u8]) -> Option<Element<'a>> {
         let in_group = |rest: &'a [u8]| {
@@ -57,6 +79,35 @@ impl<'a> Element<'a> {
             (Kind::SortedSet | Kind::Stream, _) => return None,
         })
     }
+}
+
+/// A subkey and its value, with the subkey that indexes it, if there is one. That subkey's value is empty.
+pub type Indexed<'a> = (&'a [u8], &'a [u8], Option<Vec<u8>>);
+
+/// The stored elements, without the first `skipped` of the result. Every beginning of the result is a valid collection,
+/// so one that is written in parts in this order can be used at any time.
+pub fn in_write_order(kind: Kind, elements: &Tree, skipped: usize) -> impl ExactSizeIterator<Item = Indexed<'_>> {
+    let index_begins = match kind {
+        Kind::Hash | Kind::Set | Kind::List => elements.len(),
+        Kind::SortedSet => elements.len() / 2,
+        Kind::Stream => elements.rank(&[stream::OWNED]),
+    };
+    elements.ranks(skipped..index_begins).map(move |(subkey, value)| {
+        let index = match (kind, subkey) {
+            (Kind::SortedSet, _) => {
+                let (member, score) = sorted_set::decode((subkey, value));
+                Some(sorted_set::score_subkey(score, member))
+            }
+            (Kind::Stream, [stream::PENDING, ..]) => match Element::read(kind, subkey, value) {
+                Some(Element::Pending(group, id, pending)) => {
+                    Some(id.subkey(&stream::owned_prefix(group, pending.owner)))
+                }
+                _ => None,
+            },
+            _ => None,
+        };
+        (subkey, value, index)
+    })
 }
 
 /// Makes the stored form of a collection. The result has the invariants that the commands rely on, whatever was added.
@@ -138,6 +189,8 @@ impl Builder {
         {
             self.add(&Element::Consumer(group, pending.owner, pending.delivered_ms))?;
         }
+        // Import writes this element together with its index.
+        word(&[group, pending.owner].concat())?;
         self.insert(&subkey, &pending.encode())?;
         self.insert(&id.subkey(&stream::owned_prefix(group, pending.owner)), b"")
     }

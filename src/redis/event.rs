@@ -59,6 +59,8 @@ pub enum Event {
     XgroupDestroy = 52,
     XgroupCreateconsumer = 53,
     XgroupDelconsumer = 54,
+    New = 55,
+    Restore = 56,
 }
 
 /// Each event with its name and its class in `notify-keyspace-events`, in the order of the codes.
@@ -117,6 +119,8 @@ const EVENTS: &[(Event, &str, u8)] = &[
     (Event::XgroupDestroy, "xgroup-destroy", b't'),
     (Event::XgroupCreateconsumer, "xgroup-createconsumer", b't'),
     (Event::XgroupDelconsumer, "xgroup-delconsumer", b't'),
+    (Event::New, "new", b'n'),
+    (Event::Restore, "restore", b'g'),
 ];
 
 impl Event {

@@ -143,7 +143,7 @@ fn run_transaction(cx: &mut Context<'_>, commands: &[Vec<Bytes>]) -> Outcome {
     let mut replies = Vec::with_capacity(commands.len());
     let mut bytes = 0;
     for words in commands {
-        let reply = encode(cx.call(words), cx.program().protocol);
+        let reply = encode(cx.call(words), cx.protocol); // HELLO may have changed it
         bytes += reply.len();
         if bytes > UNIT_REPLY_BYTES_MAX {
             cx.halt(Halt::Failed(error::REPLY_TOO_LONG));

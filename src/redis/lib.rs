@@ -10,7 +10,8 @@
 //! 1. [`program`]: units, their outcomes, and the encoding of both. [`executor`] runs them.
 //! 2. [`context`]: what a command can do. It applies the [`database`] prefix, the user's [`rights`] and the budget.
 //! 3. [`table`] finds a command, and `commands` implements them, one module for each type. [`lua`] runs scripts.
-//! 4. [`layout`]: how each type is stored in an ordered map. This is a data format. [`dump`] hides it from `export` and `import`.
+//! 4. [`layout`]: how each type is stored in an ordered map. This is a data format. [`dump`] hides it from `export` and
+//!    `import`, and [`rdb`] reads and writes values in the format of Redis.
 //! 5. [`reply`], [`error`], [`event`], [`number`] and [`glob`]: replies, error texts, keyspace notifications, numbers and
 //!    patterns, all as in Redis 7.0.
 //!
@@ -32,6 +33,7 @@ pub mod layout;
 pub mod lua;
 pub mod number;
 pub mod program;
+pub mod rdb;
 pub mod reply;
 pub mod rights;
 pub mod subscribers;
@@ -41,7 +43,7 @@ pub mod testing;
 #[cfg(test)]
 mod tests;
 
-pub use commands::expiry::TimeUnit;
+pub use commands::expiry::{DATE_MS_MAX, TimeUnit};
 pub use commands::keyspace::{ScanOptions, check_flush, cursor_after};
 pub use commands::strings::{SetCondition, SetOptions};
 pub use executor::Executor;

@@ -172,7 +172,7 @@ pub fn find(words: &[Bytes]) -> Result<&'static Spec, Error> {
 }
 
 /// Redis features that Synod does not have, and their commands.
-const UNSUPPORTED: [(&str, &str); 4] = [
+const UNSUPPORTED: &[(&str, &str)] = &[
     (
         "geospatial indexes",
         "geoadd geodist geohash geopos georadius georadius_ro georadiusbymember georadiusbymember_ro geosearch geosearchstore",
@@ -180,6 +180,25 @@ const UNSUPPORTED: [(&str, &str); 4] = [
     ("HyperLogLog", "pfadd pfcount pfdebug pfmerge pfselftest"),
     ("Redis functions (use EVAL)", "fcall fcall_ro function"),
     ("Redis modules", "module"),
+    ("swapping databases, which are key prefixes", "swapdb"),
+    (
+        "MIGRATE (use DUMP and RESTORE, or synod export)",
+        "migrate restore-asking",
+    ),
+    ("Redis ACLs (use the users file)", "acl"),
+    (
+        "Redis persistence (every write is on disk; use synod backup)",
+        "bgrewriteaof bgsave lastsave save",
+    ),
+    (
+        "Redis replication (use synod backup or synod export)",
+        "failover psync replconf replicaof slaveof sync",
+    ),
+    (
+        "the diagnostics of Redis (use INFO, or the metrics)",
+        "debug latency monitor slowlog",
+    ),
+    ("stopping a node by command (send it SIGTERM)", "shutdown"),
 ];
 
 fn unknown(words: &[Bytes]) -> Error {

@@ -2,18 +2,18 @@
 
 use super::foreign::{self, Foreign, base64};
 use crate::cli::collection_lines;
+use crate::kv::Ttl;
 use crate::kv::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::kv::txn::TTL_MS_MAX;
-use crate::kv::{Tree, Ttl};
 use bytes::Bytes;
 use serde_json::{Map, Value};
 use std::time::{SystemTime, UNIX_EPOCH};
-use synod_redis::dump::Builder;
+use synod_redis::dump::{Builder, Content};
 use synod_redis::layout::Kind;
 
 const EXAMPLE: &str = r#"{"key":"color","value":"blue"}"#;
 /// Longest TTL in an export. It exceeds that of a write, because EXPIREAT takes any date.
-const EXPORTED_TTL_MS_MAX: u64 = 1 << 51;
+const EXPORTED_TTL_MS_MAX: u64 = 1 << 53;
 const NAME_TWICE: &str = "a name appears twice in the object";
 /// Names that `list --output json` adds. A key gets new revisions.
 const IGNORED: [&str; 2] = ["version", "created"];
@@ -24,13 +24,6 @@ pub(super) struct Entry {
     pub(super) key: Bytes,
     pub(super) content: Content,
     pub(super) ttl: Ttl,
-}
-
-/// The value of a key.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Content {
-    String(Bytes),
-    Collection(Kind, Tree),
 }
 
 /// A collection of which further lines must follow.

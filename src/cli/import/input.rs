@@ -38,11 +38,11 @@ pub(super) struct Input {
 }
 
 impl Input {
-    /// Begins to read.
+    /// Begins to read. `skips_unsupported`: leaves out the keys of a Redis dump that Synod cannot store.
     ///
     /// # Errors
     /// The input cannot be read, or is a file of another kind; the cause.
-    pub(super) fn new(mut file: File) -> Result<Input, String> {
+    pub(super) fn new(mut file: File, skips_unsupported: bool) -> Result<Input, String> {
         let source = file.try_clone().map_err(|error| error.to_string())?.into();
         let mut head = Vec::new();
         let read = file.by_ref().take(HEAD_BYTES).read_to_end(&mut head);
@@ -54,7 +54,7 @@ impl Input {
         let input = Cursor::new(head).chain(file);
         Ok(Input {
             format: match is_dump {
-                true => Format::Dump(Dump::new(Reader::new(Box::new(input)), unix_ms())?),
+                true => Format::Dump(Dump::new(Reader::new(Box::new(input)), unix_ms(), skips_unsupported)?),
                 false => Format::of(input).map_err(|error| error.to_string())?,
             },
             source,
@@ -188,9 +188,9 @@ fn as_text(number: u64, bytes: &[u8]) -> Result<&str, String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::entry::Content;
     use super::*;
     use std::io::{Seek, Write};
+    use synod_redis::dump::Content;
 
     /// As etcdctl 3.4 prints it. The second key has an empty value, and the third a lease.
     const ETCD: &str = r#"{"header":{"cluster_id":14841639068965178418,"member_id":10276657743932975437,"revision":4,"raft_term":2},"kvs":[{"key":"YQ==","create_revision":2,"mod_revision":2,"version":1},{"key":"Yg==","create_revision":3,"mod_revision":3,"version":1,"value":"Ymx1ZQ=="},{"key":"/w==","create_revision":4,"mod_revision":4,"version":1,"value":"AAE=","lease":7587}],"count":3}"#;
@@ -201,7 +201,7 @@ mod tests {
         let mut file = tempfile::tempfile().unwrap();
         file.write_all(bytes.as_ref()).unwrap();
         file.rewind().unwrap();
-        let mut input = Input::new(file)?;
+        let mut input = Input::new(file, false)?;
         let mut found = Vec::new();
         while let Some((number, Entry { key, content, .. })) = input.next(1)? {
             let value = match content {

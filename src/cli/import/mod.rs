@@ -45,6 +45,9 @@ pub struct ImportArgs {
     /// Do not overwrite existing keys
     #[arg(long)]
     if_absent: bool,
+    /// Leave out the keys of a Redis dump that Synod cannot store, such as values above 1 MiB, and name them
+    #[arg(long)]
+    skip_unsupported: bool,
     /// Resume an interrupted import at this line (for Redis, etcd and Consul, at this key number)
     #[arg(long, value_name = "N", default_value_t = 1, hide_default_value = true, value_parser = clap::value_parser!(u64).range(1..))]
     from_line: u64,
@@ -80,7 +83,7 @@ pub fn run(global: &Global, args: &ImportArgs) -> io::Result<u8> {
     };
     let mut total = None;
     if args.file != Path::new("-") && file.metadata()?.is_file() {
-        let checked = check(file.try_clone()?, args.from_line, &mut progress);
+        let checked = check(file.try_clone()?, args, &mut progress);
         progress.end();
         match checked {
             Ok(entries) => total = Some(entries),
@@ -88,7 +91,7 @@ pub fn run(global: &Global, args: &ImportArgs) -> io::Result<u8> {
         }
         file.rewind()?;
     }
-    let mut input = match Input::new(file) {
+    let mut input = match Input::new(file, args.skip_unsupported) {
         Ok(input) => input,
         Err(why) => return refuse(&why),
     };
@@ -127,12 +130,12 @@ fn open(path: &Path) -> io::Result<File> {
     }
 }
 
-/// Reads a whole file. Returns the number of entries from this line on.
-fn check(file: File, from_line: u64, progress: &mut Progress) -> Result<u64, String> {
-    let mut input = Input::new(file)?;
+/// Reads a whole file. Returns the number of entries that are to be written.
+fn check(file: File, args: &ImportArgs, progress: &mut Progress) -> Result<u64, String> {
+    let mut input = Input::new(file, args.skip_unsupported)?;
     let mut entries = 0;
     while let Some((number, _)) = input.next(1)? {
-        entries += u64::from(number >= from_line);
+        entries += u64::from(number >= args.from_line);
         progress.show(|| format!("checked {}", counted(number, input.unit())));
     }
     Ok(entries)
@@ -262,7 +265,8 @@ struct Continuation {
 impl Continuation {
     fn new(global: &Global, args: &ImportArgs) -> Continuation {
         let if_absent = args.if_absent.then(|| "--if-absent".to_owned());
-        let flags = cluster_flags(global).into_iter().chain(if_absent);
+        let skips = args.skip_unsupported.then(|| "--skip-unsupported".to_owned());
+        let flags = cluster_flags(global).into_iter().chain(if_absent).chain(skips);
         let name = args.file.to_string_lossy();
         Continuation {
             flags: flags.map(|flag| flag + " ").collect(),

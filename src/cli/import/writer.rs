@@ -3,9 +3,10 @@
 //! Transactions that are in flight together may run in any order, so no two of them have a key in common: the last entry
 //! of a key counts, or with `--if-absent` the first.
 //!
-//! A collection is written alone, and a large one in several parts, one after another.
+//! A collection is written alone, and a large one in several parts, one after another. Other clients see a valid
+//! collection after each part.
 
-use super::entry::{Content, Entry};
+use super::entry::Entry;
 use crate::cli::Global;
 use crate::client::options::CLOSE_TIMEOUT;
 use crate::client::{Cause, ClientMachine, Completion, End, Failure, Pool};
@@ -17,6 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
 use std::time::Duration;
+use synod_redis::dump::{Content, in_write_order};
 
 /// Bytes of keys and values in a transaction. A single entry may be larger.
 const BATCH_BYTES: usize = 256 << 10;
@@ -30,7 +32,7 @@ struct Batch {
     line: u64,
     entries: Vec<Entry>,
     bytes: usize,
-    /// Of a collection: the ranks of the elements that are in flight. Those before them are written.
+    /// Of a collection: the elements that are in flight, counted [`in_write_order`]. Those before them are written.
     ranks: Range<usize>,
     /// The outcome of its transaction is unknown, and being settled.
     is_unknown: bool,
@@ -83,7 +85,7 @@ impl Batch {
     /// The number of elements, if it is a collection.
     fn elements(&self) -> Option<usize> {
         match &self.entries.first()?.content {
-            Content::Collection(_, elements) => Some(elements.len()),
+            Content::Collection(kind, elements) => Some(in_write_order(*kind, elements, 0).len()),
             Content::String(_) => None,
         }
     }
@@ -101,14 +103,16 @@ impl Batch {
             return Op::Txn(Box::new(Txn::when(conditions).then(puts)));
         };
         let (mut elements, mut bytes) = (Vec::new(), 0);
-        for (subkey, value) in tree.ranks(start..start + ELEMENTS_MAX) {
-            bytes += subkey.len() + value.len();
-            if bytes > BATCH_BYTES && !elements.is_empty() {
+        self.ranks.end = start;
+        for (subkey, value, index) in in_write_order(*kind, tree, start) {
+            bytes += subkey.len() + value.len() + index.as_ref().map_or(0, Vec::len);
+            if bytes > BATCH_BYTES && !elements.is_empty() || elements.len() + 2 > ELEMENTS_MAX {
                 break;
             }
             elements.push((Bytes::copy_from_slice(subkey), Bytes::copy_from_slice(value)));
+            elements.extend(index.map(|index| (index.into(), Bytes::new())));
+            self.ranks.end += 1;
         }
-        self.ranks.end = start + elements.len();
         Op::Load(Box::new(Load {
             key: entry.key.clone(),
             kind: *kind as u8,
@@ -314,6 +318,62 @@ impl Writer {
         let line = batch.line;
         if self.failed.as_ref().is_none_or(|(first, _)| line < *first) {
             self.failed = Some((line, end));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kv::Tree;
+    use synod_redis::dump::{Builder, Element};
+    use synod_redis::layout::Kind;
+    use synod_redis::layout::stream::{Group, Id, Pending};
+
+    fn built<'a>(kind: Kind, elements: impl Iterator<Item = Element<'a>>) -> Tree {
+        let mut builder = Builder::new(kind);
+        elements.for_each(|element| builder.add(&element).unwrap());
+        builder.finish().unwrap()
+    }
+
+    #[test]
+    fn a_collection_is_valid_after_each_of_its_parts() {
+        let names = [vec![b'a'; 100_000], vec![b'b'; 100_000], vec![b'c'; 1 << 20]];
+        let members = names.iter().map(|name| Element::Scored(name, -f64::from(name[0])));
+        let pending = (1..6).map(|id| {
+            let (delivered_ms, deliveries, owner) = (1, 1, &names[id % 2][..]);
+            Element::Pending(
+                b"g",
+                Id(id as u128),
+                Pending {
+                    delivered_ms,
+                    deliveries,
+                    owner,
+                },
+            )
+        });
+        let stream = std::iter::once(Element::Group(b"g", Group::default())).chain(pending);
+        for (kind, whole) in [
+            (Kind::SortedSet, built(Kind::SortedSet, members)),
+            (Kind::Stream, built(Kind::Stream, stream)),
+        ] {
+            let (key, content, ttl) = ("k".into(), Content::Collection(kind, whole.clone()), Ttl::Never);
+            let (mut batch, mut written) = (Batch::default(), Tree::default());
+            batch.entries.push(Entry { key, content, ttl });
+            while Some(batch.ranks.end) != batch.elements() {
+                batch.ranks.start = batch.ranks.end;
+                let op = RequestOp::Write(batch.next_op(false));
+                assert_eq!(op.check(), Ok(()));
+                let RequestOp::Write(Op::Load(load)) = op else { panic!() };
+                for (subkey, value) in &load.elements {
+                    written.insert(subkey, value);
+                }
+                let read = written
+                    .iter()
+                    .filter_map(|(subkey, value)| Element::read(kind, subkey, value));
+                assert!(built(kind, read) == written, "{kind:?} {:?}", batch.ranks);
+            }
+            assert!(written == whole && batch.ranks.start > 1);
         }
     }
 }

@@ -24,6 +24,7 @@ pub struct Recorded {
     value: Option<Bytes>,
     has_expired: bool,
     is_by_program: bool,
+    is_creation: bool,
 }
 
 /// Recent changes in the order of their revisions.
@@ -79,6 +80,11 @@ impl Recorded {
         self.is_by_program
     }
 
+    /// Whether the key did not exist before.
+    pub fn is_creation(&self) -> bool {
+        self.is_creation
+    }
+
     /// Its memory without the value.
     fn head_bytes(&self) -> usize {
         size_of::<Recorded>() + self.key.len()
@@ -113,6 +119,7 @@ impl Changes {
             value,
             has_expired: false,
             is_by_program: false,
+            is_creation: false,
         };
         self.bytes += change.head_bytes();
         self.recent.push_back(change);
@@ -125,6 +132,13 @@ impl Changes {
     pub(super) fn note_expiry(&mut self) {
         if let Some(last) = self.recent.back_mut() {
             last.has_expired = true;
+        }
+    }
+
+    /// The last change has added its key.
+    pub(super) fn note_creation(&mut self) {
+        if let Some(last) = self.recent.back_mut() {
+            last.is_creation = true;
         }
     }
 

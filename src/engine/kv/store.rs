@@ -475,6 +475,7 @@ impl Store {
             self.totals.add(key, &stored);
             let key = Key::from(key);
             self.recent.push(version, key.clone(), Some(value));
+            self.recent.note_creation();
             let place = self.map.insert(key, stored);
             if let Some(expiry) = expiry {
                 self.expiries.set(expiry, version, place);

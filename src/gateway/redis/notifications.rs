@@ -43,7 +43,7 @@ impl Flags {
         Flags(self.0 | other.0)
     }
 
-    fn has(self, letter: u8) -> bool {
+    pub(super) fn has(self, letter: u8) -> bool {
         Flags::parse(&[letter]).is_some_and(|wanted| self.0 & wanted.0 == wanted.0)
     }
 
@@ -81,6 +81,10 @@ impl Event {
     pub(super) const DEL: Event = Event {
         name: "del",
         class: b'g',
+    };
+    pub(super) const NEW: Event = Event {
+        name: "new",
+        class: b'n',
     };
     pub(super) const EXPIRED: Event = Event {
         name: "expired",

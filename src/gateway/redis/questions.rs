@@ -80,7 +80,7 @@ impl Question {
         match self {
             Question::Script(hash) => answer.extend_from_slice(&scripts.get(hash).unwrap_or_default()),
             Question::FlushScripts => *scripts = Scripts::default(),
-            Question::Notify(flags) => subscribers.flags = Some(*flags),
+            Question::Notify(flags) => subscribers.set_flags(*flags),
             Question::Channels(_) | Question::Subscribers(_) | Question::Patterns => {
                 let Some(counts) = self.own_counts(subscribers) else {
                     return TOO_LONG.into();

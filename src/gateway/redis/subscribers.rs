@@ -100,6 +100,12 @@ impl Subscribers {
         self.shared_counts.clone()
     }
 
+    /// Sets notify-keyspace-events.
+    pub(super) fn set_flags(&mut self, flags: Flags) {
+        self.flags = Some(flags);
+        self.shared_counts.want_new_keys(flags.has(Event::NEW.class));
+    }
+
     /// All connections that have a subscription.
     pub(super) fn connections(&self) -> BTreeSet<u64> {
         let all = self.channels.values().chain(self.patterns.values());
@@ -210,6 +216,9 @@ impl Subscribers {
             Some(_) => Event::SET,
             None => Event::DEL,
         };
+        if change.is_creation() {
+            self.notify(Event::NEW, change.key(), &is_new);
+        }
         self.notify(event, change.key(), &is_new);
         if !has_publish && event != Event::SET {
             let release = |lock: &Channel| Some((lock.clone(), lock.release_channel(change.key())?));

@@ -7,8 +7,9 @@ use bytes::Bytes;
 
 /// Maximum number of elements in one [`Load`] or [`ElementPage`].
 pub const ELEMENTS_MAX: usize = 10_000;
-/// Maximum bytes of the subkeys and values in one [`Load`] or [`ElementPage`]. Any element fits.
-pub const ELEMENTS_BYTES_MAX: usize = super::effect::ELEMENT_BYTES_MAX;
+/// Maximum bytes of the subkeys and values in one [`Load`] or [`ElementPage`]. Any element fits, and so does a member
+/// of a sorted set together with its index.
+pub const ELEMENTS_BYTES_MAX: usize = super::effect::ELEMENT_BYTES_MAX + 128;
 
 /// A write that adds elements to a collection. `B`: as in [`Command`](super::Command).
 #[derive(Clone, Debug, PartialEq, Eq)]

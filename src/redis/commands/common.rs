@@ -13,6 +13,9 @@ use std::ops::Range;
 use synod_engine::kv::Tree;
 use synod_engine::program::BYTES_PER_STEP;
 
+/// Steps for printing a score.
+pub(super) const SCORE_STEPS: u64 = 20;
+
 /// One of the two ends of a list or a sorted set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum End {
@@ -38,6 +41,12 @@ impl End {
             End::First => ranks.start..ranks.start + count,
             End::Last => ranks.end - count..ranks.end,
         }
+    }
+
+    /// The ranks without `count` of them at this end.
+    pub(super) fn skip(self, ranks: Range<usize>, count: usize) -> Range<usize> {
+        let other = if self == End::First { End::Last } else { End::First };
+        other.take(ranks.clone(), ranks.len().saturating_sub(count))
     }
 
     /// The elements with these ranks, beginning at this end.

@@ -16,7 +16,7 @@ use synod_proto::kv::{Deadline, Effect, Ttl};
 /// Redis adds the current Unix time in milliseconds to a duration, and refuses those that overflow.
 const DURATION_MS_MAX: i64 = i64::MAX - (1 << 41);
 /// The latest date in Unix milliseconds, about the year 37,000. Its deadline is below [`DEADLINE_MAX`].
-const DATE_MS_MAX: u64 = (1 << 50) - 1;
+pub const DATE_MS_MAX: u64 = (1 << 50) - 1;
 
 #[rustfmt::skip]
 pub(crate) static COMMANDS: &[Spec] = &[

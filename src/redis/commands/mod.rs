@@ -9,6 +9,7 @@ pub(crate) mod keyspace;
 mod lcs;
 mod lists;
 mod scan;
+mod serialize;
 mod server;
 mod sets;
 mod sort;
@@ -25,6 +26,7 @@ pub(crate) static FAMILIES: &[(&str, &[Spec])] = &[
     ("generic", expiry::COMMANDS),
     ("generic", keys::COMMANDS),
     ("generic", keyspace::COMMANDS),
+    ("generic", serialize::COMMANDS),
     ("generic", sort::COMMANDS),
     ("hash", hashes::COMMANDS),
     ("list", lists::COMMANDS),

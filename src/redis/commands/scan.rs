@@ -59,7 +59,10 @@ pub(super) fn collection(cx: &mut Context<'_>, args: &[Bytes], kind: Kind) -> Re
             items.push(cx.bulk(name)?);
             match kind {
                 Kind::Hash => items.push(cx.bulk(value)?),
-                Kind::SortedSet => items.push(cx.bulk(number::format_double(score).as_bytes())?),
+                Kind::SortedSet => {
+                    cx.spend(common::SCORE_STEPS)?;
+                    items.push(cx.bulk(number::format_double(score).as_bytes())?);
+                }
                 _ => {}
             }
         }

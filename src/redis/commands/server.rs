@@ -1,10 +1,10 @@
-//! PUBLISH, and the connection commands that scripts may call.
+//! PUBLISH, and the connection commands that scripts may call or that change how the rest of a transaction runs.
 
 use crate::context::Context;
 use crate::database;
 use crate::error::Error;
-use crate::reply::{OK, Reply};
-use crate::table::{NO_KEY, READ, Spec, WRITE, spec};
+use crate::reply::{OK, Protocol, Reply};
+use crate::table::{NO_KEY, NO_SCRIPT, READ, Spec, WRITE, spec};
 use bytes::Bytes;
 use synod_proto::kv::Effect;
 
@@ -29,6 +29,7 @@ pub(crate) static COMMANDS: &[Spec] = &[
         |cx, args| cx.bulk(&args[0]),
         "Returns its argument",
     ),
+    spec("hello", 2, NO_SCRIPT, NO_KEY, hello, "Chooses the protocol version"),
     spec("ping", -1, READ, NO_KEY, ping, "Returns PONG"),
     spec("select", 2, READ, NO_KEY, select, "Selects a database"),
     spec("time", 1, READ, NO_KEY, time, "Returns the current time"),
@@ -44,6 +45,16 @@ fn publish(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     cx.spend(cx.options.subscribers.patterns() as u64 * (1 + channel.len() as u64 / 8))?;
     cx.emit(Effect::Publish { channel, message })?;
     Ok(Reply::count(cx.options.subscribers.receivers(channel)))
+}
+
+/// The gateway has checked the version, and gives the real reply.
+fn hello(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    cx.protocol = if args[0] == "3" {
+        Protocol::Resp3
+    } else {
+        Protocol::Resp2
+    };
+    Ok(OK)
 }
 
 fn ping(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {

@@ -102,7 +102,7 @@ fn smembers(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 }
 
 /// All members, within the budget.
-pub(super) fn members<'t>(cx: &mut Context<'_>, set: &'t Tree) -> Result<Vec<&'t [u8]>, Error> {
+fn members<'t>(cx: &mut Context<'_>, set: &'t Tree) -> Result<Vec<&'t [u8]>, Error> {
     cx.spend(set.len() as u64)?;
     Ok(set.iter().map(|(member, _)| member).collect())
 }

@@ -1,6 +1,7 @@
 //! SORT and SORT_RO.
 
-use super::{common, sets};
+use super::common::{self, End};
+use super::sets;
 use crate::context::Context;
 use crate::error::{self, Error};
 use crate::event::Event;
@@ -70,37 +71,17 @@ fn sort(cx: &mut Context<'_>, args: &[Bytes], may_store: bool) -> Result<Reply, 
         Some(Value::Collection { kind, elements }) => (Kind::from_tag(kind), elements.clone()),
         Some(Value::String(_)) => return Err(error::WRONG_TYPE),
     };
-    cx.spend(elements.len() as u64)?;
-    let mut items: Vec<&[u8]> = match kind {
-        Some(Kind::List) => elements.iter().map(|(_, value)| value).collect(),
-        Some(Kind::Set) => sets::members(cx, &elements)?,
-        Some(Kind::SortedSet) => elements
-            .iter()
-            .skip(elements.len() / 2)
-            .map(|element| sorted_set::decode(element).0)
-            .collect(),
+    let items = match kind {
+        Some(kind @ (Kind::List | Kind::Set | Kind::SortedSet)) => page(cx, kind, &elements, &options)?,
         _ => return Err(error::WRONG_TYPE),
     };
-    let is_set = kind == Some(Kind::Set);
-    if !options.is_unsorted {
-        items = sorted(cx, items, &options)?;
-    } else if is_set && options.target.is_none() {
-        sets::order_for_reply(&mut items);
-    } else if options.is_descending {
-        items.reverse();
-    }
-
     let patterns = if options.get.is_empty() {
         &[&b"#"[..]][..]
     } else {
         &options.get
     };
     let mut values = Vec::new();
-    for item in items
-        .into_iter()
-        .skip(options.offset)
-        .take(options.limit.unwrap_or(usize::MAX))
-    {
+    for item in items {
         for pattern in patterns {
             values.push(resolve(cx, pattern, item)?);
         }
@@ -119,6 +100,37 @@ fn sort(cx: &mut Context<'_>, args: &[Bytes], may_store: bool) -> Result<Reply, 
                 .try_for_each(|(index, value)| cx.insert(key, &list::nth(index), value.as_deref().unwrap_or_default()))
         },
     )
+}
+
+/// The items within LIMIT, in order.
+fn page<'t>(
+    cx: &mut Context<'_>,
+    kind: Kind,
+    elements: &'t Tree,
+    options: &Options<'_>,
+) -> Result<Vec<&'t [u8]>, Error> {
+    let item = |element: (&'t [u8], &'t [u8])| match kind {
+        Kind::List => element.1,
+        Kind::SortedSet => sorted_set::decode(element).0,
+        _ => element.0,
+    };
+    let all = elements.len() - kind.length(elements)..elements.len();
+    let limit = options.limit.unwrap_or(usize::MAX);
+    // Applications page through large collections with `BY nosort`, so that must not read the rest.
+    if options.is_unsorted && (kind != Kind::Set || options.target.is_some()) {
+        let from = if options.is_descending { End::Last } else { End::First };
+        let ranks = from.take(from.skip(all, options.offset), limit);
+        cx.spend(ranks.len() as u64)?;
+        return Ok(from.walk(elements, ranks).map(item).collect());
+    }
+    cx.spend(all.len() as u64)?;
+    let mut items: Vec<&[u8]> = elements.ranks(all).map(item).collect();
+    if options.is_unsorted {
+        sets::order_for_reply(&mut items);
+    } else {
+        items = sorted(cx, items, options)?;
+    }
+    Ok(items.into_iter().skip(options.offset).take(limit).collect())
 }
 
 fn sorted<'t>(cx: &mut Context<'_>, items: Vec<&'t [u8]>, options: &Options<'_>) -> Result<Vec<&'t [u8]>, Error> {

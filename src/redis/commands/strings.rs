@@ -32,9 +32,9 @@ pub(crate) static COMMANDS: &[Spec] = &[
     spec("mget", -2, READ, ALL_KEYS, mget, "Returns several strings"),
     spec("mset", -3, WRITE, PAIRS, mset, "Sets several strings"),
     spec("msetnx", -3, WRITE, PAIRS, msetnx, "Sets several strings if none of the keys exists"),
-    spec("psetex", 4, WRITE, ONE_KEY, psetex, "Sets a string with a TTL in milliseconds"),
+    spec("psetex", 4, WRITE, ONE_KEY, |cx, args| set_expiring(cx, args, TimeUnit::Px, "psetex"), "Sets a string with a TTL in milliseconds"),
     spec("set", -3, WRITE, ONE_KEY, set, "Sets a string"),
-    spec("setex", 4, WRITE, ONE_KEY, setex, "Sets a string with a TTL in seconds"),
+    spec("setex", 4, WRITE, ONE_KEY, |cx, args| set_expiring(cx, args, TimeUnit::Ex, "setex"), "Sets a string with a TTL in seconds"),
     spec("setnx", 3, WRITE, ONE_KEY, setnx, "Sets a string if the key does not exist"),
     spec("setrange", 4, WRITE, ONE_KEY, setrange, "Overwrites a part of a string"),
     spec("strlen", 2, READ, ONE_KEY, |cx, args| Ok(Reply::count(length(cx, &cx.key(&args[0])?)?)), "Returns the length of a string"),
@@ -181,30 +181,13 @@ fn setnx(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     store(cx, &cx.key(&args[0])?, &args[1], &options).map(Reply::yes)
 }
 
-fn setex(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
-    let ttl = TimeUnit::Ex.positive(&args[1], "setex")?;
-    set_with(
-        cx,
-        &args[0],
-        &args[2],
-        &SetOptions {
-            ttl,
-            ..SetOptions::PLAIN
-        },
-    )
-}
-
-fn psetex(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
-    let ttl = TimeUnit::Px.positive(&args[1], "psetex")?;
-    set_with(
-        cx,
-        &args[0],
-        &args[2],
-        &SetOptions {
-            ttl,
-            ..SetOptions::PLAIN
-        },
-    )
+/// SETEX and PSETEX.
+fn set_expiring(cx: &mut Context<'_>, args: &[Bytes], unit: TimeUnit, command: &str) -> Result<Reply, Error> {
+    let options = SetOptions {
+        ttl: unit.positive(&args[1], command)?,
+        ..SetOptions::PLAIN
+    };
+    set_with(cx, &args[0], &args[2], &options)
 }
 
 fn pairs<'a>(cx: &Context<'_>, args: &'a [Bytes], command: &str) -> Result<Vec<(Key, &'a Bytes)>, Error> {

@@ -22,7 +22,7 @@ pub const ENTRY: u8 = b'e';
 pub const GROUP: u8 = b'g';
 pub(crate) const CONSUMER: u8 = b'k';
 pub(crate) const PENDING: u8 = b'p';
-const OWNED: u8 = b'q';
+pub(crate) const OWNED: u8 = b'q';
 
 /// The id of an entry: milliseconds in the upper half, and a sequence number in the lower.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

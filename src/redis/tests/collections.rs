@@ -160,3 +160,17 @@ fn random_members_are_distinct_and_all_get_their_turn() {
     all.sort();
     assert_eq!(all, Vec::from_iter(seen));
 }
+
+#[test]
+fn a_page_of_sort_without_sorting_costs_no_more_in_a_large_collection() {
+    let steps = |length| {
+        let mut store = Store::default();
+        store.ask(&format!("RPUSH l {}", numbered(length, |index| index.to_string())));
+        assert_eq!(store.call(words("SORT_RO l BY nosort LIMIT 1 2")).strings(), ["1", "2"]);
+        store.log.run(|view| {
+            store.executor.run_program(&store.program, view); // the same again
+            view.steps_left()
+        })
+    };
+    assert_eq!(steps(5), steps(500));
+}

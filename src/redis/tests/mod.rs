@@ -2,4 +2,5 @@
 
 mod against_redis;
 mod collections;
+mod serialize;
 mod units;

@@ -1,25 +1,21 @@
-//! The keys of a Redis dump (RDB), up to format 12 of Redis 7.4.
+//! The keys of a dump (RDB) of Redis or Valkey.
 //!
-//! The `rdb` crate is not used because it skips streams.
-//!
-//! * `source`: lengths, strings and the checksum. `packed`: the compact encodings of small collections. `values`: the
-//!   types.
+//! Not here: the encodings of values ([`synod_redis::rdb`]).
 
-mod packed;
-mod source;
 #[cfg(test)]
 mod tests;
-mod values;
 
-use super::entry::{Content, Entry};
+use super::entry::Entry;
 use crate::command::render::quote;
 use crate::console::counted;
 use crate::kv::Ttl;
-use source::Source;
 use std::io::BufRead;
-use synod_redis::database;
+use synod_redis::dump::Content;
+use synod_redis::rdb::{self, Source};
+use synod_redis::{DATE_MS_MAX, database};
 
-const VERSION_MAX: u32 = 12;
+/// Maximum number of unsupported keys that the warnings name.
+const NAMED_MAX: usize = 1000;
 /// The first format with a checksum.
 const CHECKSUM_VERSION: u32 = 5;
 
@@ -37,42 +33,45 @@ const END: u8 = 0xff;
 
 /// Whether a file with these first bytes is a dump.
 pub(super) fn begins_with(head: &[u8]) -> bool {
-    matches!(head, [b'R', b'E', b'D', b'I', b'S', b'0'..=b'9', b'0'..=b'9', ..])
+    matches!(head, [b'R', b'E', b'D', b'I', b'S', b'0'..=b'9', b'0'..=b'9', ..]) || head.starts_with(b"VALKEY0")
 }
 
 pub(super) struct Dump<R> {
     source: Source<R>,
     version: u32,
-    db: u8,
+    db: u64,
     /// The number of the last key, counting those that have expired.
     number: u64,
     now_unix_ms: u64,
     expired: u64,
     functions: u64,
+    modules: u64,
+    skips_unsupported: bool,
+    /// The number of keys that were left out as unsupported, and a warning for each of the first ones.
+    skipped: (u64, Vec<String>),
     has_ended: bool,
 }
 
 impl<R: BufRead> Dump<R> {
-    /// Keys that have expired at `now_unix_ms` are left out.
-    pub(super) fn new(reader: R, now_unix_ms: u64) -> Result<Dump<R>, String> {
-        let mut source = Source::new(reader);
+    /// Keys that have expired at `now_unix_ms` are left out, and with `skips_unsupported` those that Synod cannot store.
+    pub(super) fn new(reader: R, now_unix_ms: u64, skips_unsupported: bool) -> Result<Dump<R>, String> {
+        let mut source = Source::new(reader, u64::MAX);
         let head: [u8; 9] = source.array()?;
-        let version = str::from_utf8(&head[5..]).ok().and_then(|digits| digits.parse().ok());
-        match version.ok_or_else(|| source::damaged("its version is not a number"))? {
-            version @ ..=VERSION_MAX => Ok(Dump {
-                source,
-                version,
-                db: 0,
-                number: 0,
-                now_unix_ms,
-                expired: 0,
-                functions: 0,
-                has_ended: false,
-            }),
-            version => Err(format!(
-                "this Redis dump has format {version}; import reads those up to {VERSION_MAX} (Redis 7.4)"
-            )),
-        }
+        let digits = head.strip_prefix(b"VALKEY").unwrap_or(&head[5..]);
+        let version = str::from_utf8(digits).ok().and_then(|digits| digits.parse().ok());
+        Ok(Dump {
+            source,
+            version: version.ok_or_else(|| rdb::damaged("its version is not a number"))?,
+            db: 0,
+            number: 0,
+            now_unix_ms,
+            expired: 0,
+            functions: 0,
+            modules: 0,
+            skips_unsupported,
+            skipped: (0, Vec::new()),
+            has_ended: false,
+        })
     }
 
     pub(super) fn get_ref(&self) -> &R {
@@ -83,11 +82,12 @@ impl<R: BufRead> Dump<R> {
         let left_out = [
             (self.expired, "key", "had expired"),
             (self.functions, "Redis function set", "cannot run here"),
+            (self.modules, "record", "Redis modules had saved"),
+            (self.skipped.0, "key", "Synod cannot store"),
         ];
         let left_out = left_out.into_iter().filter(|(count, ..)| *count > 0);
-        left_out
-            .map(|(count, what, why)| format!("left out {} that {why}", counted(count, what)))
-            .collect()
+        let left_out = left_out.map(|(count, what, why)| format!("left out {} that {why}", counted(count, what)));
+        self.skipped.1.iter().cloned().chain(left_out).collect()
     }
 
     /// The next key and its number; `None` at the end, once the checksum is verified.
@@ -102,20 +102,38 @@ impl<R: BufRead> Dump<R> {
                 .string()
                 .map_err(|why| format!("key {}: {why}", self.number))?;
             let failed = |why: String| format!("key {} ({}): {why}", self.number, quote(&name[..name.len().min(100)]));
-            let content: Content = values::read(&mut self.source, tag).map_err(failed)?;
+            let content = rdb::read_value(&mut self.source, tag).map_err(failed)?;
             if expires_ms.is_some_and(|time| time <= self.now_unix_ms) {
                 self.expired += 1;
                 continue;
             }
-            let key = [database::prefix(self.db), &name].concat().into();
-            let entry = Entry {
-                key,
-                content,
-                ttl: expires_ms.map_or(Ttl::Never, Ttl::At),
-            };
-            return entry.check().map_err(failed).map(|()| Some((self.number, entry)));
+            match content.and_then(|content| self.entry(&name, content, expires_ms)) {
+                Ok(entry) => return Ok(Some((self.number, entry))),
+                Err(why) if self.skips_unsupported => {
+                    self.skipped.0 += 1;
+                    if self.skipped.1.len() < NAMED_MAX {
+                        self.skipped.1.push(format!("left out {}", failed(why)));
+                    }
+                }
+                Err(why) => return Err(failed(why) + "; --skip-unsupported leaves out such keys"),
+            }
         }
         Ok(None)
+    }
+
+    /// The error says why Synod cannot store the key.
+    fn entry(&self, name: &[u8], content: Content, expires_ms: Option<u64>) -> Result<Entry, String> {
+        let db = u8::try_from(self.db).ok().filter(|db| *db < database::COUNT);
+        let db = db.ok_or_else(|| format!("it is in database {}, and Synod has {}", self.db, database::COUNT))?;
+        let entry = Entry {
+            // An empty name is refused, and must not become the prefix of its database.
+            key: [if name.is_empty() { b"" } else { database::prefix(db) }, name]
+                .concat()
+                .into(),
+            content,
+            ttl: expires_ms.map_or(Ttl::Never, |time| Ttl::At(time.min(DATE_MS_MAX))),
+        };
+        entry.check().map(|()| entry)
     }
 
     /// Reads up to the next key. Returns the tag of its type, and when it expires.
@@ -126,21 +144,14 @@ impl<R: BufRead> Dump<R> {
             match source.byte()? {
                 EXPIRES_MS => expires_ms = Some(source.time_ms()?),
                 EXPIRES_SECONDS => expires_ms = Some(1000 * u64::from(u32::from_le_bytes(source.array()?))),
-                SELECT => {
-                    let db = source.length()?;
-                    let too_high = || format!("the dump uses database {db}, and Synod has {}", database::COUNT);
-                    self.db = u8::try_from(db)
-                        .ok()
-                        .filter(|db| *db < database::COUNT)
-                        .ok_or_else(too_high)?;
-                }
+                SELECT => self.db = source.length()?,
                 IDLE_TIME => source.skip_lengths(1)?,
                 TABLE_SIZES => source.skip_lengths(2)?,
                 SLOT_INFO => source.skip_lengths(3)?,
                 FREQUENCY => _ = source.byte()?,
                 METADATA => _ = (source.string()?, source.string()?),
                 FUNCTION => self.functions += source.string().map(|_| 1)?,
-                MODULE_DATA => return Err(values::MODULE.into()),
+                MODULE_DATA => self.modules += rdb::skip_module_data(source).map(|()| 1)?,
                 END => {
                     source.finish(self.version >= CHECKSUM_VERSION)?;
                     self.has_ended = true;

@@ -1,16 +1,21 @@
 //! A dump that Redis 7.0.15 wrote, and synthetic ones in the encodings of other versions.
 
-use super::super::entry::{Content, Entry};
+use super::super::entry::Entry;
 use super::Dump;
 use crate::cli::collection_lines::Lines;
 use crate::kv::Ttl;
 use std::collections::BTreeMap;
+use synod_redis::dump::Content;
 
 const DUMP: &[u8] = include_bytes!("../../../../tests/fixtures/redis-7.0.rdb");
 const YEAR_2100_MS: u64 = 4_102_444_800_000;
 
 fn entries(bytes: &[u8], now_unix_ms: u64) -> Result<(Vec<Entry>, Vec<String>), String> {
-    let (mut dump, mut entries) = (Dump::new(bytes, now_unix_ms)?, Vec::new());
+    read_all(Dump::new(bytes, now_unix_ms, false)?)
+}
+
+fn read_all(mut dump: Dump<&[u8]>) -> Result<(Vec<Entry>, Vec<String>), String> {
+    let mut entries = Vec::new();
     while let Some((_, entry)) = dump.next()? {
         entries.push(entry);
     }
@@ -95,12 +100,26 @@ fn keys_keep_their_dates_unless_those_have_passed() {
 fn encodings_of_other_versions_are_read() {
     let ziplist = b"\x16\0\0\0\0\0\0\0\0\0\0\x00\x01a\x03\xf3\x02\x01b\x03\xfe\x80\xff";
     let stream = b"\x15\x01k\x00\x00\x05\x00\x00\x00\x00\x00\x07\x01\x01g\x05\x00\x07\x00\x01\x01c\x09\0\0\0\0\0\0\0\x08\0\0\0\0\0\0\0\x00";
+    // Redis 8.8, with an entry that XNACK has released, and a producer of IDMP.
+    let id = b"\0\0\0\0\0\0\0\x05\0\0\0\0\0\0\0\x01";
+    let newest = [
+        &b"\x1b\x01k\x00\x00\x05\x01\x00\x00\x00\x00\x01\x01\x01g\x05\x01\x01\x01"[..],
+        id,
+        b"\0\0\0\0\0\0\0\0\x02\x00\x01",
+        id,
+        b"\x40\x64\x40\x64\x01\x01p\x01\x01i\x05\x01\x01\x00",
+    ];
     for (body, expected) in [
         (&b"\x14\x01k\x0c\0\0\0\0\0\0\x81a\x02\x05\x01\xff"[..], "set [5,a]"),
         (&[b"\x0d\x01k", &ziplist[..]].concat(), "hash [[a,2],[b,-128]]"),
         (&[b"\x0c\x01k", &ziplist[..]].concat(), "zset [[b,-128],[a,2]]"),
         (&[b"\x0e\x01k\x01", &ziplist[..]].concat(), "list [a,2,b,-128]"),
         (b"\x03\x01k\x02\x01a\x031.5\x01b\xff", "zset [[b,-inf],[a,1.5]]"),
+        (
+            &newest.concat(),
+            "stream [{last_id:5-1,max_deleted_id:0-0,entries_added:1},{group:g,last_id:5-1,entries_read:1},\
+             {group:g,consumer:,seen_ms:0},{group:g,consumer:,pending:5-1,delivered_ms:0,deliveries:2}]",
+        ),
         (
             stream,
             "stream [{last_id:5-0,max_deleted_id:0-0,entries_added:7},{group:g,last_id:5-0,entries_read:7},{group:g,consumer:c,seen_ms:9}]",
@@ -113,16 +132,13 @@ fn encodings_of_other_versions_are_read() {
 #[test]
 fn what_cannot_be_imported_is_named() {
     for (bytes, expected) in [
-        (dump_of(b"\xfe\x10"), "database 16"),
         (
-            dump_of(b"\x07\x04json"),
-            "key 1 (\"json\"): the dump has data of a Redis module",
+            dump_of(b"\x06\x04json"),
+            "key 1 (\"json\"): the value belongs to a Redis module",
         ),
-        (dump_of(b"\x18\x01k"), "HPERSIST"),
-        (dump_of(b"\x00\x00\x01v"), "the key is empty"),
         (dump_of(b"\x00\x01k\x80\xff\xff\xff\xff"), "4294967295 bytes"),
         ([DUMP, b"*2\r\n"].concat(), "append-only file"),
-        (b"REDIS0099\xff".to_vec(), "format 99"),
+        (b"REDIS0099\x63\x01k".to_vec(), "a type that Synod does not know (99)"),
     ] {
         let said = entries(&bytes, 0).unwrap_err();
         assert!(said.contains(expected), "{said}");
@@ -139,4 +155,62 @@ fn a_cut_or_a_changed_byte_is_noticed() {
             assert!(entries(&changed, 0).is_err(), "{at}");
         }
     }
+}
+
+#[test]
+fn keys_that_synod_cannot_store_are_refused_or_skipped() {
+    let long = [&b"\x80\0\x10\0\x01"[..], &vec![b'x'; (1 << 20) + 1]].concat();
+    for (key, expected) in [
+        (&b"\xfe\x10\x00\x01k\x01v"[..], "database 16"),
+        (b"\x00\x00\x01v", "the key is empty"),
+        (b"\xfe\x01\x00\x00\x01v", "the key is empty"),
+        (&[b"\x00\x01k", &long[..]].concat(), "the value has 1048577 bytes"),
+        (
+            &[b"\x01\x01k\x02", &long[..], b"\x01b"].concat(),
+            "an element has 1048577 bytes",
+        ),
+        (b"\x00\x01k\xc3\x01\x80\x20\0\0\0x", "a string has 536870912 bytes"),
+        (b"\x02\x01k\x00", "no elements"),
+        (b"\x07\x01k\x09\x02\x01\x05\x01x\x03abcd\x00", "Redis module"),
+        (b"\x16\x01k\x01\x01f\x01v\0\0\0\0\0\0\0\0", "HPERSIST"),
+        (b"\x18\x01k\0\0\0\0\0\0\0\0\x01\x01\x01f\x01v", "HPERSIST"),
+        (b"\x19\x01k\0\0\0\0\0\0\0\0\x01x", "HPERSIST"),
+    ] {
+        let dump = dump_of(&[key, b"\xfe\x00\x00\x04next\x01v"].concat());
+        let said = entries(&dump, 0).unwrap_err();
+        assert!(said.contains(expected) && said.contains("--skip-unsupported"), "{said}");
+        let (kept, warnings) = read_all(Dump::new(&dump[..], 0, true).unwrap()).unwrap();
+        assert!(kept.len() == 1 && kept[0].key == "next", "{expected}");
+        assert!(warnings[0].contains(expected), "{warnings:?}");
+        assert_eq!(warnings[1], "left out 1 key that Synod cannot store");
+        // Nobody misses a key that has expired.
+        if key[0] != 0xfe {
+            let expired = dump_of(&[b"\xfc\x01\0\0\0\0\0\0\0", key].concat());
+            assert_eq!(entries(&expired, 2).unwrap().1, ["left out 1 key that had expired"]);
+        }
+    }
+}
+
+#[test]
+fn dumps_of_pipes_of_valkey_and_of_servers_with_modules_are_read() {
+    let key = b"\x00\x01k\x01v";
+    let of_module = dump_of(&[b"\xf7\x09\x02\x02\x05\x01x\x00", &key[..]].concat());
+    for dump in [
+        &[dump_of(key), b"0123456789abcdef".repeat(3)[..40].to_vec()].concat(),
+        &[b"VALKEY080", &dump_of(key)[9..]].concat(),
+        &of_module,
+    ] {
+        assert!(super::begins_with(dump));
+        assert_eq!(shown(dump)["k"], "v");
+    }
+    assert_eq!(
+        entries(&of_module, 0).unwrap().1,
+        ["left out 1 record that Redis modules had saved"]
+    );
+}
+
+#[test]
+fn the_latest_date_of_redis_is_clamped() {
+    let dump = dump_of(&[b"\xfc", &i64::MAX.to_le_bytes()[..], b"\x00\x01k\x01v"].concat());
+    assert_eq!(entries(&dump, 0).unwrap().0[0].ttl, Ttl::At((1 << 50) - 1));
 }

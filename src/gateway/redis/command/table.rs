@@ -172,9 +172,9 @@ const fn spec(
 /// # Errors
 /// The command is unknown, or has too few or too many words. That also ends a transaction.
 pub fn parse(words: Vec<Bytes>) -> Parsed<Request> {
-    // A few commands are in the other table only for scripts.
+    // A few commands are in the other table only for scripts and transactions.
     let not_data = match data::find(&words) {
-        Ok(spec) if !matches!(spec.name, "echo" | "ping" | "select" | "time") => {
+        Ok(spec) if !matches!(spec.name, "echo" | "hello" | "ping" | "select" | "time") => {
             return Ok(Request::Data(DataCommand {
                 spec,
                 words,

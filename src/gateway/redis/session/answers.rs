@@ -230,6 +230,15 @@ impl Session {
     }
 }
 
+/// Whether HELLO would accept a client that gives this login.
+pub(super) fn is_accepted(login: Option<&Login>, context: &Context<'_>) -> bool {
+    match (login, context.node.users()) {
+        (None, _) => !context.needs_login(),
+        (Some(login), Some(users)) => identity(users, login).is_some(),
+        (Some(login), None) => login.user.as_ref().is_some_and(|user| user == DEFAULT_USER),
+    }
+}
+
 /// The user with this secret as the password. Another name than that user's own is refused.
 fn identity(users: &Users, login: &Login) -> Option<Identity> {
     let secret = std::str::from_utf8(&login.password).ok()?.parse().ok()?;

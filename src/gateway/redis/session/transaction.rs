@@ -1,7 +1,7 @@
 //! MULTI, EXEC and WATCH.
 
 use super::data::{self, Pending};
-use super::{Ask, Context, OUTPUT_BYTES_MAX, Session, TIMEOUT, Work};
+use super::{Ask, Context, OUTPUT_BYTES_MAX, Session, TIMEOUT, Work, answers};
 use crate::redis::command::{ConnectionCommand, TransactionCommand};
 use crate::redis::error::{self, Error};
 use crate::redis::resp::reply::{OK, Reply};
@@ -40,8 +40,8 @@ pub(super) enum Slot {
     Data,
     /// As [`Pending::Publish`].
     Publish(Bytes),
-    /// SELECT, which runs both in the unit and in the session.
-    Select(u8),
+    /// SELECT or HELLO, which runs both in the unit and in the session.
+    Both(Box<ConnectionCommand>),
     /// The node answers it after the unit has run.
     Local(Box<ConnectionCommand>),
 }
@@ -63,11 +63,22 @@ impl Transaction {
             return self.refuse(Error::new("ERR a transaction has at most 4 MiB"));
         }
         if !self.is_broken {
-            self.has_local_commands |= matches!(slot, Slot::Select(_) | Slot::Local(_));
+            self.has_local_commands |= matches!(slot, Slot::Both(_) | Slot::Local(_));
             self.slots.push(slot);
             self.commands.extend(command);
         }
         Reply::Status("QUEUED")
+    }
+
+    /// Keeps a command of the connection that also concerns the later data commands. The unit gets it in a short form.
+    fn queue_both(&mut self, command: ConnectionCommand, (name, argument): (&'static str, i64), bytes: usize) -> Reply {
+        let words = vec![Bytes::from(name), argument.to_string().into()];
+        let in_unit = synod_redis::table::find(&words).ok().map(|spec| DataCommand {
+            spec,
+            words,
+            script: None,
+        });
+        self.queue(Slot::Both(Box::new(command)), in_unit, bytes)
     }
 
     /// Number of commands.
@@ -120,13 +131,14 @@ impl Session {
             ConnectionCommand::Select(1..) if !context.node.has_programs() => transaction.refuse(UPGRADE_NEEDED),
             ConnectionCommand::Select(db) if context.node.has_programs() => {
                 transaction.db = Some(db);
-                let words = vec![Bytes::from("select"), db.to_string().into()];
-                let command = synod_redis::table::find(&words).ok().map(|spec| DataCommand {
-                    spec,
-                    words,
-                    script: None,
-                });
-                transaction.queue(Slot::Select(db), command, self.request_bytes)
+                transaction.queue_both(command, ("select", db.into()), self.request_bytes)
+            }
+            ConnectionCommand::Hello {
+                protocol: Some(protocol),
+                ref login,
+                ..
+            } if answers::is_accepted(login.as_ref(), context) => {
+                transaction.queue_both(command, ("hello", protocol.number()), self.request_bytes)
             }
             // Later commands of the transaction may call the script.
             ConnectionCommand::ScriptLoad { ref text } => {
@@ -307,7 +319,7 @@ impl Session {
         } else if self.is_watch_broken || self.has_failed_watch {
             // A client that watches keys expects a null reply and starts over. Any other might overlook it.
             self.reply(&Reply::NullArray, context);
-        } else if commands.is_empty() && !is_watching {
+        } else if !is_watching && slots.iter().all(|slot| matches!(slot, Slot::Both(_) | Slot::Local(_))) {
             let reply = self.committed(slots, Vec::new(), context);
             self.reply(&reply, context);
         } else {
@@ -335,9 +347,8 @@ impl Session {
                 Slot::Publish(channel) => encoded
                     .as_ref()
                     .and_then(|reply| data::receivers(&channel, reply, context)),
-                Slot::Select(db) => Some(self.answer(ConnectionCommand::Select(db), context)),
                 Slot::Local(_) if items.len() > OUTPUT_BYTES_MAX => Some(error::REPLY_TOO_LONG.into()),
-                Slot::Local(command) => Some(self.answer(*command, context)),
+                Slot::Both(command) | Slot::Local(command) => Some(self.answer(*command, context)),
             };
             match (local, encoded) {
                 (None, Some(encoded)) => items.extend_from_slice(&encoded),

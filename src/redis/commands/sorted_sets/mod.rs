@@ -5,7 +5,7 @@ mod algebra;
 mod ranges;
 
 use super::common::End::{self, First, Last};
-use super::common::{self, MultiPop, element, lookup};
+use super::common::{self, MultiPop, SCORE_STEPS, element, lookup};
 use super::scan;
 use crate::context::{Context, Key, LOOKUP_STEPS};
 use crate::error::{self, Error};
@@ -22,8 +22,6 @@ use std::ops::Range;
 use synod_engine::kv::Tree;
 
 const ENDS: [&str; 2] = ["min", "max"];
-/// Steps for printing a score.
-const SCORE_STEPS: u64 = 20;
 
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[Spec] = &[
@@ -281,6 +279,7 @@ fn zscore(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 
 fn zmscore(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (_, members) = Members::open(cx, &args[0])?;
+    cx.spend(SCORE_STEPS * (args.len() as u64 - 1))?;
     let scores = args[1..]
         .iter()
         .map(|member| Ok(members.score(cx, member)?.map_or(Reply::Null, Reply::Double)));

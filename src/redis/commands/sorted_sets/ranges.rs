@@ -162,9 +162,7 @@ impl<'a> Query<'a> {
         let ranks = self.bounds.ranks(cx, members, self.from)?;
         // A negative offset skips everything, and a negative limit takes everything.
         let [skipped, taken] = [self.offset, self.limit].map(|count| usize::try_from(count).unwrap_or(usize::MAX));
-        let other_end = if self.from == End::First { End::Last } else { End::First };
-        let rest = other_end.take(ranks.clone(), ranks.len().saturating_sub(skipped));
-        Ok(self.from.take(rest, taken))
+        Ok(self.from.take(self.from.skip(ranks, skipped), taken))
     }
 }
 

@@ -6,6 +6,7 @@ mod replies;
 mod requests;
 
 use crate::event::Event;
+use crate::executor::{Executor, Options};
 use crate::program::{Body, Outcome};
 use crate::reply::Protocol;
 use crate::testing::{Connection, Server, Store, Value, words};
@@ -57,9 +58,13 @@ impl Sequence {
     fn new(server: &Server, protocol: Protocol) -> Sequence {
         let (mut store, mut redis, mut events) = (Store::default(), server.connect(), server.connect());
         store.program.protocol = protocol;
+        let options = Options::default();
+        options.subscribers.want_new_keys(true);
+        store.executor = Executor::new(options);
         for line in [
             "FLUSHALL",
-            "CONFIG SET notify-keyspace-events KA",
+            "CONFIG SET sanitize-dump-payload yes",
+            "CONFIG SET notify-keyspace-events KAn",
             &format!("HELLO {}", protocol.number()),
         ] {
             redis.call(&words(line));
@@ -222,8 +227,23 @@ impl Sequence {
                 _ => format!("GET {key}"),
             };
             self.step(&read)?;
+            self.exchange_dumps(&key)?;
+            self.step(&read)?;
         }
         Ok(())
+    }
+
+    /// Each side replaces a key by the other's DUMP of it.
+    fn exchange_dumps(&mut self, key: &str) -> Result<(), End> {
+        let (dump, restore) = (words(&format!("DUMP {key}")), format!("RESTORE {key} 0"));
+        let request = |payload: Value| [words(&restore), payload.strings(), words("REPLACE")].concat();
+        let (of_redis, of_synod) = (request(self.redis.call(&dump)), request(self.store.call(dump)));
+        let replies = [self.redis.call(&of_synod), self.store.call(of_redis)].map(|reply| reply.to_string());
+        self.history.push(restore);
+        self.take_events();
+        (replies == ["+OK"; 2])
+            .then_some(())
+            .ok_or(End::Difference(format!("{replies:?}")))
     }
 }
 

@@ -167,6 +167,7 @@ const GENERIC: &str = "TYPE|DEL|EXISTS|PERSIST|GET|STRLEN|INCR %K
      EXPIRE %K 100000
      RENAME|RENAMENX|COPY %K %K
      SET %K 1 [ NX|GET ]
+     RESTORE %K %i %v [ REPLACE ] [ ABSTTL ] [ IDLETIME|FREQ %i ] [ FREQ %i ]
      MGET %K %K";
 
 /// A request of one family, as a line.

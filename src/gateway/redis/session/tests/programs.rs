@@ -223,3 +223,27 @@ fn wrong_arguments_have_the_errors_of_redis() {
         assert!(reply.starts_with(error), "{line}: {reply}");
     }
 }
+
+#[test]
+fn hello_in_a_transaction_changes_the_encoding_of_the_replies_after_it() {
+    for mut store in [Store::new(), Store::version2()] {
+        let lines =
+            "MULTI | GET k | HELLO 3 AUTH nobody x | GET k | HELLO 3 | GET k | SET l 1 | HELLO 2 | GET k | EXEC";
+        let replies = Client::new().talk(&mut store, lines);
+        let words = replies
+            .split(' ')
+            .filter(|word| ["$-1", "_", "%7", "*14", "-WRONGPASS"].contains(word));
+        assert_eq!(
+            words.collect::<Vec<_>>(),
+            ["$-1", "-WRONGPASS", "$-1", "%7", "_", "*14", "$-1"]
+        );
+
+        let requests = store.requests;
+        assert!(
+            Client::new()
+                .talk(&mut store, "MULTI | HELLO 3 | EXEC")
+                .contains("*1 %7")
+        );
+        assert_eq!(store.requests, requests, "it needs no leader");
+    }
+}

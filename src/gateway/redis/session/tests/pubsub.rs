@@ -103,6 +103,7 @@ fn notifications_have_the_names_of_redis_once_they_are_configured() {
             "set incrby expire rename_from rpush lpop del set expire expired",
         ),
         ("CONFIG SET notify-keyspace-events Klx", "rpush lpop expired"),
+        ("CONFIG SET notify-keyspace-events Kn$", "new set incrby new new set"),
         ("CONFIG SET notify-keyspace-events EA", ""),
     ] {
         writer.talk(&mut store, setting);

@@ -126,15 +126,6 @@ impl Sequence {
             if let (Value::Many('*', expected), Value::Many('*', found)) = (&expected, &found)
                 && expected.len() == found.len()
             {
-                // A transaction's data commands all answer in the protocol that it began with. Redis switches at HELLO.
-                let switches = |command: &String| {
-                    ["HELLO 2", "HELLO 3"]
-                        .iter()
-                        .any(|hello| command.to_uppercase().starts_with(hello))
-                };
-                if queued.iter().any(switches) && expected != found {
-                    return Err(End::Intended);
-                }
                 let pairs = expected.iter().zip(found);
                 return queued
                     .iter()

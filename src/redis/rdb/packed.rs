@@ -56,17 +56,58 @@ pub(super) fn listpack(mut bytes: &[u8]) -> Option<Words> {
             0xf1..=0xf4 => integer(rest, [2, 3, 4, 8][tag as usize - 0xf1])?,
             _ => return None,
         });
-        // The length follows again, seven bits a byte, for reading backwards.
-        let length = before - rest.len();
-        take(
-            rest,
-            1 + [128, 16_383, 2_097_151, 268_435_455]
-                .iter()
-                .filter(|limit| length >= **limit)
-                .count(),
-        )?;
+        take(rest, trailer_bytes(before - rest.len()))?;
     }
     Some(words)
+}
+
+/// In a listpack, a word's length follows it again, seven bits a byte, for reading backwards.
+fn trailer_bytes(length: usize) -> usize {
+    1 + [128, 16_383, 2_097_151, 268_435_455].partition_point(|limit| length >= *limit)
+}
+
+/// A listpack that is being written.
+#[derive(Default)]
+pub(super) struct Listpack {
+    words: Vec<u8>,
+    count: u16,
+}
+
+impl Listpack {
+    pub(super) fn number(&mut self, number: i64) {
+        match number {
+            0..0x80 => self.push(&[number as u8], b""),
+            _ => self.push(&[0xf4], &number.to_le_bytes()),
+        }
+    }
+
+    pub(super) fn text(&mut self, text: &[u8]) {
+        match text.len() {
+            short @ ..0x40 => self.push(&[0x80 | short as u8], text),
+            long => self.push(&[&[0xf0][..], &(long as u32).to_le_bytes()].concat(), text),
+        }
+    }
+
+    fn push(&mut self, head: &[u8], rest: &[u8]) {
+        self.words.extend_from_slice(head);
+        self.words.extend_from_slice(rest);
+        let length = head.len() + rest.len();
+        let last = trailer_bytes(length) - 1;
+        let part = |index| (length >> (7 * (last - index))) as u8 & 0x7f | u8::from(index > 0) << 7;
+        self.words.extend((0..=last).map(part));
+        self.count = self.count.saturating_add(1); // the highest count means unknown
+    }
+
+    pub(super) fn finish(self) -> Vec<u8> {
+        let length = self.words.len() as u32 + 7;
+        [
+            &length.to_le_bytes()[..],
+            &self.count.to_le_bytes(),
+            &self.words,
+            &[END],
+        ]
+        .concat()
+    }
 }
 
 /// The encoding before Redis 7.

@@ -1,16 +1,22 @@
 //! The value of one key in a Redis dump, in each of the encodings of its type.
 
-use super::super::entry::Content;
 use super::packed::{self, Words};
 use super::source::{Source, damaged};
+use crate::dump::{Builder, Content, Element};
+use crate::layout::Kind;
+use crate::layout::stream::{Counters, Group, Id, Pending};
 use std::collections::BTreeMap;
 use std::io::BufRead;
 use std::str::FromStr;
-use synod_redis::dump::{Builder, Element};
-use synod_redis::layout::Kind;
-use synod_redis::layout::stream::{Counters, Group, Id, Pending};
+use synod_proto::kv::command::VALUE_BYTES_MAX;
 
-pub(super) const MODULE: &str = "the dump has data of a Redis module, which Synod does not support";
+const MODULE: &str = "the value belongs to a Redis module, which Synod does not support";
+const FIELD_TTLS: &str = "fields of the hash have TTLs, which Synod does not support; HPERSIST removes them";
+
+/// Steps for each byte of a packed string, in which a word has at least two.
+const PACKED_BYTE_STEPS: usize = 4;
+/// Steps for adding an element, beside those for its bytes.
+const ELEMENT_STEPS: usize = 40;
 
 /// Flags of a stream's entry.
 const DELETED: u64 = 1;
@@ -29,19 +35,70 @@ enum Encoding {
     Packed(Unpack),
     /// A count of packed strings. From Redis 7 on, each follows its kind.
     Nodes { has_kinds: bool },
-    /// A stream of Redis 5 (1), 7.0 (2) or 7.2 (3).
+    /// A stream of Redis 5 (1), 7.0 (2), 7.2 (3), 8.6 (4) or 8.8 (5).
     Stream { version: u8 },
 }
 
-/// Reads a value with this tag.
-pub(super) fn read<R: BufRead>(source: &mut Source<R>, tag: u8) -> Result<Content, String> {
+/// Reads a value with this tag. The inner error says why Synod cannot store it; the source is then at its end.
+pub fn read_value<R: BufRead>(source: &mut Source<R>, tag: u8) -> Result<Result<Content, String>, String> {
+    let content = match tag {
+        0 => Ok(Content::String(source.string()?.into())),
+        6 => return Err(MODULE.into()), // only the module knows where it ends
+        7 => skip_module_data(source).map(|()| Err(MODULE.into()))?,
+        22 | 24 | 25 => skip_expiring_fields(source, tag).map(|()| Err(FIELD_TTLS.into()))?,
+        _ => read_collection(source, tag)?,
+    };
+    Ok(match (source.take_unsupported(), content) {
+        (Some(why), _) => Err(why),
+        (_, Ok(Content::String(value))) if value.len() > VALUE_BYTES_MAX => Err(format!(
+            "the value has {} bytes, at most {VALUE_BYTES_MAX}",
+            value.len()
+        )),
+        (_, content) => content,
+    })
+}
+
+/// Reads past a module's id and what it has saved.
+pub fn skip_module_data<R: BufRead>(source: &mut Source<R>) -> Result<(), String> {
+    source.skip_lengths(1)?;
+    loop {
+        match source.length()? {
+            0 => break,
+            1 | 2 => source.skip_lengths(1)?,
+            3 => _ = source.array::<4>()?,
+            4 => _ = source.array::<8>()?,
+            5 => _ = source.string()?,
+            _ => return Err(damaged("the data of a module is malformed")),
+        }
+    }
+    source.take_unsupported();
+    Ok(())
+}
+
+/// Reads past a hash of Valkey 9 (22) or Redis 7.4 (24, 25) whose fields have TTLs.
+fn skip_expiring_fields<R: BufRead>(source: &mut Source<R>, tag: u8) -> Result<(), String> {
+    if tag != 22 {
+        source.time_ms()?; // the earliest expiry
+    }
+    if tag == 25 {
+        return source.string().map(drop);
+    }
+    for _ in 0..source.length()? {
+        source.skip_lengths(usize::from(tag == 24))?;
+        _ = (source.string()?, source.string()?);
+        if tag == 22 {
+            source.time_ms()?;
+        }
+    }
+    Ok(())
+}
+
+fn read_collection<R: BufRead>(source: &mut Source<R>, tag: u8) -> Result<Result<Content, String>, String> {
     let (kind, encoding) = match tag {
-        0 => return Ok(Content::String(source.string()?.into())),
         1 => (Kind::List, Encoding::Plain),
         2 => (Kind::Set, Encoding::Plain),
         3 | 5 => (Kind::SortedSet, Encoding::Scores { is_binary: tag == 5 }),
         4 => (Kind::Hash, Encoding::Plain),
-        6 | 7 => return Err(MODULE.into()),
         10 => (Kind::List, Encoding::Packed(packed::ziplist)),
         11 => (Kind::Set, Encoding::Packed(packed::intset)),
         12 => (Kind::SortedSet, Encoding::Packed(packed::ziplist)),
@@ -53,36 +110,46 @@ pub(super) fn read<R: BufRead>(source: &mut Source<R>, tag: u8) -> Result<Conten
         19 => (Kind::Stream, Encoding::Stream { version: 2 }),
         20 => (Kind::Set, Encoding::Packed(packed::listpack)),
         21 => (Kind::Stream, Encoding::Stream { version: 3 }),
-        22..=25 => {
-            return Err("fields of the hash have TTLs, which Synod does not support; remove them with HPERSIST".into());
-        }
+        26 => (Kind::Stream, Encoding::Stream { version: 4 }),
+        27 => (Kind::Stream, Encoding::Stream { version: 5 }),
         _ => {
             return Err(format!(
-                "the Redis dump is damaged, or has a type that is unknown here ({tag})"
+                "the Redis dump is damaged, or has a type that Synod does not know ({tag})"
             ));
         }
     };
     let mut builder = Builder::new(kind);
     match encoding {
-        Encoding::Packed(unpack) => add_words(&mut builder, &words(source, unpack)?)?,
+        Encoding::Packed(unpack) => words(source, unpack).and_then(|words| add_words(source, &mut builder, &words))?,
         Encoding::Stream { version } => read_stream(source, version, &mut builder)?,
         counted => (0..source.length()?).try_for_each(|_| read_part(source, &counted, &mut builder))?,
     }
-    Ok(Content::Collection(kind, builder.finish()?))
+    Ok(builder.finish().map(|elements| Content::Collection(kind, elements)))
+}
+
+fn add<R: BufRead>(source: &mut Source<R>, builder: &mut Builder, element: &Element<'_>) -> Result<(), String> {
+    source.spend(ELEMENT_STEPS + element.bytes() / 4)?;
+    if !source.is_unsupported()
+        && let Err(why) = builder.add(element)
+    {
+        source.note_unsupported(why);
+    }
+    Ok(())
 }
 
 fn read_part<R: BufRead>(source: &mut Source<R>, encoding: &Encoding, builder: &mut Builder) -> Result<(), String> {
     let words = match *encoding {
         Encoding::Scores { is_binary } => {
             let member = source.string()?;
-            return builder.add(&Element::Scored(&member, read_score(source, is_binary)?));
+            let score = read_score(source, is_binary)?;
+            return add(source, builder, &Element::Scored(&member, score));
         }
         Encoding::Nodes { has_kinds: false } => words(source, packed::ziplist)?,
         Encoding::Nodes { has_kinds: true } if source.length()? != PLAIN_NODE => words(source, packed::listpack)?,
         _ if builder.kind() == Kind::Hash => vec![source.string()?, source.string()?],
         _ => vec![source.string()?],
     };
-    add_words(builder, &words)
+    add_words(source, builder, &words)
 }
 
 fn read_score<R: BufRead>(source: &mut Source<R>, is_binary: bool) -> Result<f64, String> {
@@ -98,7 +165,12 @@ fn read_score<R: BufRead>(source: &mut Source<R>, is_binary: bool) -> Result<f64
 }
 
 fn words<R: BufRead>(source: &mut Source<R>, unpack: Unpack) -> Result<Words, String> {
-    unpack(&source.string()?).ok_or_else(|| damaged("a packed collection is malformed"))
+    let packed = source.string()?;
+    if source.is_unsupported() {
+        return Ok(Words::new());
+    }
+    source.spend(PACKED_BYTE_STEPS * packed.len())?;
+    unpack(&packed).ok_or_else(|| damaged("a packed collection is malformed"))
 }
 
 fn number<T: FromStr>(word: Option<&Vec<u8>>) -> Result<T, String> {
@@ -106,7 +178,7 @@ fn number<T: FromStr>(word: Option<&Vec<u8>>) -> Result<T, String> {
     parsed.ok_or_else(|| damaged("a number is missing"))
 }
 
-fn add_words(builder: &mut Builder, words: &[Vec<u8>]) -> Result<(), String> {
+fn add_words<R: BufRead>(source: &mut Source<R>, builder: &mut Builder, words: &[Vec<u8>]) -> Result<(), String> {
     let kind = builder.kind();
     let mut elements = words.chunks(if matches!(kind, Kind::Hash | Kind::SortedSet) {
         2
@@ -114,10 +186,10 @@ fn add_words(builder: &mut Builder, words: &[Vec<u8>]) -> Result<(), String> {
         1
     });
     elements.try_for_each(|words| match (kind, words) {
-        (Kind::SortedSet, _) => builder.add(&Element::Scored(&words[0], number(words.get(1))?)),
-        (Kind::Hash, [field, value]) => builder.add(&Element::Field(field, value)),
+        (Kind::SortedSet, _) => add(source, builder, &Element::Scored(&words[0], number(words.get(1))?)),
+        (Kind::Hash, [field, value]) => add(source, builder, &Element::Field(field, value)),
         (Kind::Hash, _) => Err(damaged("a field has no value")),
-        _ => builder.add(&Element::Item(&words[0])),
+        _ => add(source, builder, &Element::Item(&words[0])),
     })
 }
 
@@ -131,11 +203,10 @@ fn read_stream<R: BufRead>(source: &mut Source<R>, version: u8, builder: &mut Bu
             .string()?
             .try_into()
             .map_err(|_| damaged("an id has the wrong length"))?;
-        add_entries(
-            builder,
-            Id(u128::from_be_bytes(base)),
-            &words(source, packed::listpack)?,
-        )?;
+        let words = words(source, packed::listpack)?;
+        if !source.is_unsupported() {
+            add_entries(source, builder, Id(u128::from_be_bytes(base)), &words)?;
+        }
     }
     source.skip_lengths(1)?; // the number of entries
     let mut counters = Counters {
@@ -146,12 +217,31 @@ fn read_stream<R: BufRead>(source: &mut Source<R>, version: u8, builder: &mut Bu
         source.skip_lengths(2)?; // the first id
         (counters.max_deleted_id, counters.entries_added) = (read_id(source)?, source.length()?);
     }
-    builder.add(&Element::Counters(counters))?;
-    (0..source.length()?).try_for_each(|_| read_group(source, version, builder))
+    add(source, builder, &Element::Counters(counters))?;
+    (0..source.length()?).try_for_each(|_| read_group(source, version, builder))?;
+    if version >= 4 {
+        skip_producers(source)?;
+    }
+    Ok(())
+}
+
+/// Reads past what a stream remembers for the option IDMP of XADD, which Synod does not have.
+fn skip_producers<R: BufRead>(source: &mut Source<R>) -> Result<(), String> {
+    source.skip_lengths(2)?; // the limits
+    for _ in 0..source.length()? {
+        source.string()?;
+        (0..source.length()?).try_for_each(|_| source.string().and_then(|_| read_id(source)).map(drop))?;
+    }
+    source.skip_lengths(2) // the counters
 }
 
 /// Adds the entries of one node. It begins with the fields that its entries may share, and their ids are relative.
-fn add_entries(builder: &mut Builder, base: Id, mut words: &[Vec<u8>]) -> Result<(), String> {
+fn add_entries<R: BufRead>(
+    source: &mut Source<R>,
+    builder: &mut Builder,
+    base: Id,
+    mut words: &[Vec<u8>],
+) -> Result<(), String> {
     let mut take = |count: usize| {
         words
             .split_off(..count)
@@ -181,7 +271,7 @@ fn add_entries(builder: &mut Builder, base: Id, mut words: &[Vec<u8>]) -> Result
         };
         take(1)?; // the number of the entry's words
         if flags & DELETED == 0 {
-            builder.add(&Element::Entry(id, fields))?;
+            add(source, builder, &Element::Entry(id, fields))?;
         }
     }
     Ok(())
@@ -193,7 +283,7 @@ fn read_group<R: BufRead>(source: &mut Source<R>, version: u8, builder: &mut Bui
         .then(|| source.length())
         .transpose()?
         .filter(|read| *read != u64::MAX);
-    builder.add(&Element::Group(&name, Group { last_id, entries_read }))?;
+    add(source, builder, &Element::Group(&name, Group { last_id, entries_read }))?;
     let mut unowned = BTreeMap::new();
     for _ in 0..source.length()? {
         unowned.insert(
@@ -201,27 +291,33 @@ fn read_group<R: BufRead>(source: &mut Source<R>, version: u8, builder: &mut Bui
             (source.time_ms()?, source.length()?),
         );
     }
-    for _ in 0..source.length()? {
-        let owner = &source.string()?;
-        builder.add(&Element::Consumer(&name, owner, source.time_ms()?))?;
-        if version >= 3 {
-            source.time_ms()?; // when it was last active
-        }
-        for _ in 0..source.length()? {
+    let mut read_owned = |source: &mut Source<R>, builder: &mut Builder, owner: &[u8]| {
+        (0..source.length()?).try_for_each(|_| {
             let id = Id(u128::from_be_bytes(source.array()?));
             let (delivered_ms, deliveries) = unowned
                 .remove(&id)
                 .ok_or_else(|| damaged("a consumer has an unknown entry"))?;
-            builder.add(&Element::Pending(
-                &name,
-                id,
-                Pending {
-                    delivered_ms,
-                    deliveries,
-                    owner,
-                },
-            ))?;
+            let pending = Pending {
+                delivered_ms,
+                deliveries,
+                owner,
+            };
+            add(source, builder, &Element::Pending(&name, id, pending))
+        })
+    };
+    for _ in 0..source.length()? {
+        let (owner, seen_ms) = (source.string()?, source.time_ms()?);
+        add(source, builder, &Element::Consumer(&name, &owner, seen_ms))?;
+        if version >= 3 {
+            source.time_ms()?; // when it was last active
         }
+        read_owned(source, builder, &owner)?;
     }
-    Ok(())
+    if version >= 5 {
+        read_owned(source, builder, b"")?; // XNACK has released them, and any consumer can claim them
+    }
+    unowned
+        .is_empty()
+        .then_some(())
+        .ok_or_else(|| damaged("a pending entry has no consumer"))
 }

@@ -1,0 +1,104 @@
+//! DUMP and RESTORE. Their payloads are those of Redis, so keys can move in both directions.
+
+use super::expiry::{self, TimeUnit};
+use crate::context::{Context, Key};
+use crate::dump::Content;
+use crate::error::{self, Error};
+use crate::event::Event;
+use crate::number::integer;
+use crate::rdb::{self, Source};
+use crate::reply::{OK, Reply};
+use crate::table::{ONE_KEY, READ, Spec, WRITE, is, spec};
+use bytes::Bytes;
+use synod_engine::program::Value;
+use synod_proto::kv::{Deadline, Effect, Ttl};
+
+/// Bytes that are written and added to the checksum in one step.
+const BYTES_PER_STEP: u64 = 3;
+const ELEMENT_STEPS: u64 = 10;
+
+#[rustfmt::skip]
+pub(super) static COMMANDS: &[Spec] = &[
+    spec("dump", 2, READ, ONE_KEY, dump, "Returns a value in the binary format of Redis"),
+    spec("restore", -4, WRITE, ONE_KEY, restore, "Creates a key from a reply of DUMP"),
+];
+
+fn dump(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let key = cx.key(&args[0])?;
+    let (bytes, count) = match cx.get(&key)?.map(|found| found.value) {
+        None => return Ok(Reply::Null),
+        Some(Value::String(value)) => (value.len() as u64, 0),
+        Some(Value::Collection { elements, .. }) => (elements.bytes(), elements.len() as u64),
+    };
+    cx.spend(bytes / BYTES_PER_STEP + count * ELEMENT_STEPS)?;
+    let payload = cx.get(&key)?.and_then(|found| rdb::payload(found.value));
+    let payload = payload.ok_or(error::WRONG_TYPE)?;
+    cx.spend_reply(payload.len()).map(|()| Reply::Bulk(payload.into()))
+}
+
+/// Returns REPLACE, and the unit of the TTL. Accesses are not tracked, so IDLETIME and FREQ are only checked.
+fn options(mut words: &[Bytes]) -> Result<(bool, TimeUnit), Error> {
+    let (mut replaces, mut unit, mut has_idle_time, mut has_frequency) = (false, TimeUnit::Px, false, false);
+    loop {
+        match words {
+            [] => return Ok((replaces, unit)),
+            [name, rest @ ..] if is(name, "replace") => (replaces, words) = (true, rest),
+            [name, rest @ ..] if is(name, "absttl") => (unit, words) = (TimeUnit::Pxat, rest),
+            [name, value, rest @ ..] if is(name, "idletime") && !has_frequency => match integer(value)? {
+                0.. => (has_idle_time, words) = (true, rest),
+                _ => return Err(error::fixed("ERR Invalid IDLETIME value, must be >= 0")),
+            },
+            [name, value, rest @ ..] if is(name, "freq") && !has_idle_time => match integer(value)? {
+                0..=255 => (has_frequency, words) = (true, rest),
+                _ => return Err(error::fixed("ERR Invalid FREQ value, must be >= 0 and <= 255")),
+            },
+            _ => return Err(error::SYNTAX),
+        }
+    }
+}
+
+fn restore(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    let (replaces, unit) = options(&args[3..])?;
+    let key = cx.key(&args[0])?;
+    let exists = cx.get(&key)?.is_some();
+    if exists && !replaces {
+        return Err(error::fixed("BUSYKEY Target key name already exists."));
+    }
+    let ttl = match integer(&args[1])? {
+        ..0 => return Err(error::fixed("ERR Invalid TTL value, must be >= 0")),
+        0 => Ttl::Never,
+        _ => unit.ttl(&args[1], "restore")?,
+    };
+    let content = read(cx, &args[2])?;
+    let deadline = expiry::deadline(cx, ttl);
+    if matches!(deadline, Deadline::At(time) if time <= cx.now()) {
+        return if exists { cx.delete(&key).map(|()| OK) } else { Ok(OK) };
+    }
+    if exists {
+        cx.emit(Effect::Remove { key: &key })?;
+    }
+    write(cx, &key, &content, deadline)?;
+    cx.notify(&key, Event::Restore).map(|()| OK)
+}
+
+fn read(cx: &mut Context<'_>, payload: &[u8]) -> Result<Content, Error> {
+    cx.spend(2 * payload.len() as u64 / BYTES_PER_STEP)?;
+    let value = rdb::verified(payload).ok_or(error::fixed("ERR DUMP payload version or checksum are wrong"))?;
+    let mut source = Source::new(value, cx.steps_left());
+    let content = source.byte().and_then(|tag| rdb::read_value(&mut source, tag));
+    cx.spend(source.steps())?;
+    let content = content.map_err(|_| error::fixed("ERR Bad data format"))?;
+    content.map_err(|why| Error::new(format!("ERR nothing was done: {why}")))
+}
+
+fn write(cx: &mut Context<'_>, key: &Key, content: &Content, deadline: Deadline) -> Result<(), Error> {
+    let (kind, elements) = match content {
+        Content::String(value) => return cx.put(key, value, deadline),
+        Content::Collection(kind, elements) => (*kind, elements),
+    };
+    cx.create(key, kind)?;
+    elements
+        .iter()
+        .try_for_each(|(subkey, value)| cx.insert(key, subkey, value))?;
+    cx.emit(Effect::SetDeadline { key, deadline })
+}

@@ -1,0 +1,29 @@
+//! Values in the binary format of Redis (RDB), as dump files, DUMP and RESTORE have them.
+//!
+//! Any version is read, because a new one only adds tags, and an unknown tag is refused. The `rdb` crate is not used
+//! because it skips streams.
+//!
+//! * `source`: lengths, strings and the checksum. `packed`: the compact encodings of small collections.
+//! * `values`: reads each type. `write`: writes it.
+//!
+//! Not here: the rest of a dump file (`synod import`).
+
+mod packed;
+mod source;
+mod values;
+mod write;
+
+pub use source::{Source, damaged};
+pub use values::{read_value, skip_module_data};
+pub(crate) use write::payload;
+
+use crc::{CRC_64_REDIS, Crc};
+
+static CHECKSUM: Crc<u64> = Crc::<u64>::new(&CRC_64_REDIS);
+
+/// The type and value in a reply of DUMP. `None`: its checksum is wrong.
+pub(crate) fn verified(payload: &[u8]) -> Option<&[u8]> {
+    let (summed, checksum) = payload.split_last_chunk()?;
+    let (value, _version) = summed.split_last_chunk::<2>()?;
+    (CHECKSUM.checksum(summed) == u64::from_le_bytes(*checksum)).then_some(value)
+}

@@ -1,0 +1,112 @@
+//! DUMP and RESTORE. The comparison with `redis-server` shows that each side reads the other's payloads.
+
+use crate::testing::{Store, words};
+use bytes::Bytes;
+
+fn restore(store: &mut Store, head: &str, payload: &Bytes, options: &[&str]) -> String {
+    let options = options.iter().flat_map(|option| words(option)).collect();
+    store
+        .call([words(head), vec![payload.clone()], options].concat())
+        .to_string()
+}
+
+/// A payload with this type and value, and a correct checksum.
+fn sealed(value: &[u8]) -> Bytes {
+    let summed = [value, b"\x0a\0"].concat();
+    let checksum = crc::Crc::<u64>::new(&crc::CRC_64_REDIS).checksum(&summed);
+    [&summed[..], &checksum.to_le_bytes()].concat().into()
+}
+
+/// One key of each type, and the command that reads it.
+fn samples() -> (Store, [(&'static str, &'static str); 6]) {
+    let (mut store, long) = (Store::default(), "x".repeat(200));
+    for line in [
+        "SET t 12",
+        "HSET h a 1 '' b",
+        "RPUSH l b a b",
+        "SADD s 1 a",
+        "ZADD z -inf b 0.1 a",
+        &format!("XADD x 1-18446744073709551615 f {long}"),
+        "XADD x 18446744073709551615-0 a 1 b 2",
+        "XGROUP CREATE x g 0",
+        "XREADGROUP GROUP g ann COUNT 1 STREAMS x >",
+    ] {
+        assert!(!store.ask(line).starts_with('-'), "{line}");
+    }
+    let reads = [
+        ("t", "GET KEY"),
+        ("h", "HGETALL KEY"),
+        ("l", "LRANGE KEY 0 -1"),
+        ("s", "SMEMBERS KEY"),
+        ("z", "ZRANGE KEY 0 -1 WITHSCORES"),
+        ("x", "XINFO STREAM KEY FULL"),
+    ];
+    (store, reads)
+}
+
+#[test]
+fn each_type_is_restored_as_it_was_dumped() {
+    let (mut store, reads) = samples();
+    assert_eq!(store.ask("DUMP none"), "$-1");
+    for (key, read) in reads {
+        let payload = &store.call(words(&format!("DUMP {key}"))).strings()[0];
+        assert!(restore(&mut store, "RESTORE t 0", payload, &[]).starts_with("-BUSYKEY"));
+        assert_eq!(restore(&mut store, "RESTORE copy 5000", payload, &["REPLACE"]), "+OK");
+        assert_eq!(
+            store.ask(&read.replace("KEY", "copy")),
+            store.ask(&read.replace("KEY", key))
+        );
+        assert_eq!(store.ask("PTTL copy"), ":5000");
+    }
+    assert_eq!(
+        restore(&mut store, "RESTORE copy 1", &sealed(b"\0\x01v"), &["REPLACE ABSTTL"]),
+        "+OK"
+    );
+    assert_eq!(store.ask("EXISTS copy"), ":0");
+}
+
+#[test]
+fn a_damaged_payload_is_refused_or_gives_a_valid_key() {
+    let (mut store, reads) = samples();
+    for (key, read) in reads {
+        let payload = store.call(words(&format!("DUMP {key}"))).strings().remove(0);
+        let reply = restore(
+            &mut store,
+            "RESTORE copy 0",
+            &payload.slice(..payload.len() - 1),
+            &["REPLACE"],
+        );
+        assert_eq!(reply, "-ERR DUMP payload version or checksum are wrong");
+        for at in (1..payload.len() - 10).filter(|at| payload[*at] != b'x') {
+            for byte in [0, 0x7f, 0x81, 0xff] {
+                let mut value = payload[..payload.len() - 10].to_vec();
+                value[at] = byte;
+                let mut reply = restore(&mut store, "RESTORE copy 0", &sealed(&value), &["REPLACE"]);
+                if reply == "+OK" {
+                    reply = store.ask(&read.replace("KEY", "copy"));
+                }
+                assert!(!reply.contains("internal error"), "{key} {at} {byte}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_small_payload_cannot_stand_for_unlimited_work() {
+    let mut store = Store::default();
+    // A set whose only member claims to be 48 MiB when it is decompressed.
+    let reply = restore(
+        &mut store,
+        "RESTORE k 0",
+        &sealed(b"\x02\x01\xc3\x01\x80\x03\0\0\0x"),
+        &[],
+    );
+    assert!(reply.contains("--redis-steps"), "{reply}");
+    let reply = restore(
+        &mut store,
+        "RESTORE k 0",
+        &sealed(b"\x02\x81\xff\xff\xff\xff\xff\xff\xff\xff"),
+        &[],
+    );
+    assert_eq!((&*reply, &*store.ask("EXISTS k")), ("-ERR Bad data format", ":0"));
+}
