@@ -56,14 +56,16 @@ pub(super) fn listpack(mut bytes: &[u8]) -> Option<Words> {
             0xf1..=0xf4 => integer(rest, [2, 3, 4, 8][tag as usize - 0xf1])?,
             _ => return None,
         });
-        take(rest, trailer_bytes(before - rest.len()))?;
+        let is_padded = rest.first() == Some(&0);
+        take(rest, trailer_bytes(before - rest.len()) + usize::from(is_padded))?;
     }
     Some(words)
 }
 
-/// In a listpack, a word's length follows it again, seven bits a byte, for reading backwards.
+/// In a listpack, a word's length follows it again, seven bits a byte, for reading backwards. Redis 7.0 puts a zero
+/// before the highest length of two, three and four bytes. Redis 8.8 does not, and neither reads the other's form.
 fn trailer_bytes(length: usize) -> usize {
-    1 + [128, 16_383, 2_097_151, 268_435_455].partition_point(|limit| length >= *limit)
+    1 + length.ilog2() as usize / 7
 }
 
 /// A listpack that is being written.
@@ -92,7 +94,7 @@ impl Listpack {
         self.words.extend_from_slice(head);
         self.words.extend_from_slice(rest);
         let length = head.len() + rest.len();
-        let last = trailer_bytes(length) - 1;
+        let last = trailer_bytes(length + usize::from(length > 127)) - 1; // as Redis 7.0
         let part = |index| (length >> (7 * (last - index))) as u8 & 0x7f | u8::from(index > 0) << 7;
         self.words.extend((0..=last).map(part));
         self.count = self.count.saturating_add(1); // the highest count means unknown

@@ -130,6 +130,22 @@ fn encodings_of_other_versions_are_read() {
 }
 
 #[test]
+fn both_forms_of_the_trailer_of_a_listpack_word_are_read() {
+    let word = "x".repeat(16_378);
+    for trailer in [&b"\x00\xff\xff"[..], b"\x7f\xff"] {
+        let pack = [
+            b"\0\0\0\0\0\0\xf0\xfa\x3f\0\0",
+            word.as_bytes(),
+            trailer,
+            b"\x05\x01\xff",
+        ]
+        .concat();
+        let body = [&b"\x14\x01k\x80"[..], &(pack.len() as u32).to_be_bytes(), &pack].concat();
+        assert_eq!(shown(&dump_of(&body))["k"], format!("set [5,{word}]"));
+    }
+}
+
+#[test]
 fn what_cannot_be_imported_is_named() {
     for (bytes, expected) in [
         (
