@@ -288,7 +288,7 @@ impl RequestOp {
     pub fn version(&self) -> u16 {
         match self {
             _ if matches!(self.write(), Some(Op::Program(_) | Op::Effects(_) | Op::Load(_))) => 3,
-            RequestOp::WriteOnce { op: Op::Txn(txn), .. } => txn.version(),
+            RequestOp::Write(Op::Txn(txn)) | RequestOp::WriteOnce { op: Op::Txn(txn), .. } => txn.version(),
             RequestOp::Query(Query::Leases(_))
             | RequestOp::QueryStale {
                 query: Query::Leases(_),
@@ -304,7 +304,7 @@ impl RequestOp {
             {
                 3
             }
-            RequestOp::Write(Op::Txn(_) | Op::Settle) => 2,
+            RequestOp::Write(Op::Settle) => 2,
             RequestOp::Write(_) | RequestOp::Get { .. } | RequestOp::GetStale { .. } | RequestOp::Status => 1,
             RequestOp::WriteOnce { .. }
             | RequestOp::Query(_)
@@ -687,6 +687,13 @@ fn check_value(value: &Bytes) -> Result<(), (Code, String)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// A client decides by the version whether a node knows the write, before it gives the write a number.
+    #[test]
+    fn a_lease_needs_version_3_before_its_write_has_a_number() {
+        let version = |action| RequestOp::Write(Op::Txn(Box::new(Txn::of(action)))).version();
+        assert_eq!([Action::get("k"), Action::keep_alive("l")].map(version), [2, 3]);
+    }
 
     #[test]
     fn an_invalid_request_is_refused_before_it_is_proposed() {
