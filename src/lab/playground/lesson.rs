@@ -60,7 +60,7 @@ pub(super) fn scene(lesson: &Lesson, run: &SmallestRun) -> Value {
     }
     json!({
         "nodes": Vec::from_iter(1..=last_node), "messages": messages, "notes": notes, "steps": steps,
-        "omitted": all.len() - lines.len(), "violation": run.violation.to_string(),
+        "omitted": all.len() - lines.len(),
     })
 }
 

@@ -19,7 +19,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, TryLockError};
 use std::thread;
 use std::time::{Duration, Instant};
 use synod_gateway::http::standalone::{self, PageRequest};
@@ -130,17 +130,22 @@ impl Site {
             return Response::bad_request("there is no such lesson; `synod lesson` lists them");
         };
         let lessons = || self.lessons.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = || lessons().get(lesson.name).cloned();
-        let search = || {
-            let _turn = self.search.lock().unwrap_or_else(PoisonError::into_inner);
-            let run = known().or_else(|| Some(lesson::scene(lesson, &lesson.run(&mut |_| {})?).to_string()))?;
-            lessons().insert(lesson.name, run.clone());
-            Some(run)
-        };
-        match known().or_else(search) {
-            Some(run) => Response::json(run),
-            None => Response::unavailable("the simulator found no run that shows this lesson"),
+        if let Some(run) = lessons().get(lesson.name) {
+            return Response::json(run.clone());
         }
+        // Requests do not queue, or they would use up the connections. The page asks again.
+        let _turn = match self.search.try_lock() {
+            Err(TryLockError::WouldBlock) => {
+                return Response::unavailable("the simulator is busy with a lesson; try again");
+            }
+            turn => turn,
+        };
+        let Some(run) = lesson.run(&mut |_| {}) else {
+            return Response::timeout("the simulator found no run that shows this lesson");
+        };
+        let scene = lesson::scene(lesson, &run).to_string();
+        lessons().insert(lesson.name, scene.clone());
+        Response::json(scene)
     }
 }
 

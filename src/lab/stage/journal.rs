@@ -205,7 +205,7 @@ impl Stage {
                 Outcome::NotDone { code, .. } => ("not done", code.name()),
                 Outcome::Unknown { code } => ("unknown", code.name()),
             };
-            let value = value.trim_end_matches(" version");
+            let value = value.trim_end_matches(" version").trim_start_matches("written");
             journal.exchange(id, OUTSIDE, kind, value, vec![("reply".into(), text.clone())]);
         }
     }

@@ -242,7 +242,7 @@ fn the_keyboard_steps_explains_and_takes_another_course_also_on_a_phone() {
 
 #[test]
 fn a_lesson_opens_with_its_decisive_steps_marked() {
-    let mut playground = Playground::start(&["--lesson", "sync-before-own-vote"]);
+    let mut playground = Playground::start(&["--lesson", "majority"]);
     playground
         .browser
         .wait_for("document.querySelectorAll('#decisive button').length > 1");

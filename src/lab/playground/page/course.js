@@ -3,6 +3,7 @@
 // The server has no state. It replays the commands up to the current step for each request, and returns the scene.
 
 const PLAY_MS = 900;
+const RETRY_MS = 1_000;
 
 /**
  * scenario  { kind, id, title, intro, setup, plan: [{ command, comment }], conclusion }; a lesson has `lesson` instead
@@ -17,7 +18,7 @@ async function post(path, body) {
   const response = await fetch(path, options).catch(() => {
     throw new Error("The playground does not answer. Start it again with `synod playground`; your run is kept in this tab.");
   });
-  if (!response.ok) throw new Error((await response.text()).trim());
+  if (!response.ok) throw Object.assign(new Error((await response.text()).trim()), { status: response.status });
   return response.json();
 }
 
@@ -52,7 +53,7 @@ async function change(changes, explain = (text) => text) {
   byId("main").ariaBusy = "true";
   let problem = null;
   try {
-    const run = next.scenario.lesson ? await lessonRun(next) : await post("/run", scriptOf(next));
+    const run = next.scenario.lesson ? await lessonRun(next, ticket) : await post("/run", scriptOf(next));
     if (ticket !== course.ticket) return false;
     const { scenario, commands, at, isGuided } = next;
     Object.assign(course, { scenario, commands, at, isGuided, run });
@@ -67,9 +68,15 @@ async function change(changes, explain = (text) => text) {
 }
 
 /** A lesson is fetched once, and opens at its end. Its scene at a step is the part that has happened by then. */
-async function lessonRun(next) {
+async function lessonRun(next, ticket) {
   const { scenario } = next;
-  scenario.whole ??= await post("/lesson", scenario.lesson.name);
+  while (!scenario.whole) {
+    scenario.whole = await post("/lesson", scenario.lesson.name).catch(async (error) => {
+      // The server looks for one lesson's run at a time.
+      await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
+      if (error.status !== 503 || ticket !== course.ticket) throw error;
+    });
+  }
   next.commands = scenario.whole.steps.map((step) => step.text);
   next.at = Math.min(next.at, next.commands.length);
   const sent = scenario.whole.messages.filter((message) => message.sent_us <= next.at);

@@ -20,7 +20,8 @@ function showGuide() {
   // After the first step, an exercise needs the space for its instructions.
   const isBrief = scenario.kind === "exercise" && course.at > 0;
   const isOpen = scenario.kind === "challenge" && !run.conflict;
-  const intro = [...(isBrief ? [] : scenario.intro), isOpen && GOAL, isOpen && guide.showsHint && scenario.hint];
+  const omitted = scenario.whole?.omitted > 0 && `${plural(scenario.whole.omitted, "earlier line")} of the run are left out.`;
+  const intro = [...(isBrief ? [] : scenario.intro), omitted, isOpen && GOAL, isOpen && guide.showsHint && scenario.hint];
   byId("intro").replaceChildren(...intro.filter(Boolean).map(paragraph));
   showText("verdict", run.conflict && `${scenario.kind === "challenge" ? "Solved" : "Agreement is broken"}: ${run.conflict}`);
   showHappened();
@@ -73,8 +74,9 @@ function showDecisive() {
   const { scenario } = course;
   if (list.scenario !== scenario) {
     const steps = (scenario.whole?.steps ?? []).map((step, at) => ({ ...step, number: at + 1 })).filter((step) => step.decisive !== null);
+    const visit = async (number) => (await goTo(number)) && showRecord({ id: number });
     const button = ({ number, text, decisive }) =>
-      make("button", { type: "button", "data-step": number, onclick: byHand(() => goTo(number)) },
+      make("button", { type: "button", "data-step": number, onclick: byHand(() => visit(number)) },
         make("strong", {}, `Step ${number}. `), decisive, make("code", {}, shorten(text.replace(/^[\s\d.]+s\s+/, ""), 120)));
     list.replaceChildren(...steps.map((step) => make("li", {}, button(step))));
     list.scenario = scenario;
@@ -85,7 +87,9 @@ function showDecisive() {
 /** Opens a scenario at its start, and a lesson at its end. */
 async function open(scenario) {
   pause();
-  if (scenario.lesson && !scenario.whole) showState("playground", "The simulator looks for the smallest failing run. That can take a minute…", "live");
+  if (scenario.lesson && !scenario.whole) {
+    showText("problem", `The simulator is looking for the smallest run that fails without ${scenario.title}. That can take a minute…`, "notice");
+  }
   guide.showsHint = false;
   byId("write").value = "x=1";
   choose(null);
