@@ -56,7 +56,7 @@ function detailOf(item) {
 }
 
 const fieldList = (fields) =>
-  make("dl", { class: "fields" }, ...fields.flatMap(([name, text]) => [make("dt", {}, name), make("dd", {}, String(text))]));
+  make("dl", { class: "fields" }, ...fields.flatMap(([name, text]) => [make("dt", {}, name), make("dd", {}, text ?? "–")]));
 
 const fieldsOf = ({ ballot, slot, last_slot: last, value }) =>
   [["ballot", ballot], ["slot", last ? `${slot} to ${last}` : slot], ["says", value]].filter(([, text]) => text !== null && text !== undefined);
