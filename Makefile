@@ -31,6 +31,7 @@
 ##   make test-clients [REDIS_SERVER=...] [REDIS_CLI=...]   compare replies with Redis, and run real clients and applications; needs sidekiq
 ##   make test-async                                    the async client and its example under tokio, across leader kills
 ##   make test-members                                  real nodes change their members under load, also with crashes
+##   make test-recipes [PYTHON=python3]                 the Python programs of docs/recipes.md, while a leader is killed
 ##   make test-hosts                                    nodes and tools on separate hosts, in network namespaces (root)
 ##   make test-page [CHROMIUM=chromium]                 the web UI in a real browser
 ##   make test-dist [BUILT=dir] [FILTER=word]           the package, image, Compose file and Helm chart; needs root
@@ -101,7 +102,7 @@ UNIT_TESTS = $(addprefix test-,paxos proto platform client engine redis gateway 
 
 .DEFAULT_GOAL := help
 .PHONY: help help-all c++-compiler build build-lab build-external install install-files run-cluster playground run-workload bench bench-full bench-micro bench-redis-types \
-	$(BENCHES) torture test test-all $(UNIT_TESTS) test-slow test-upgrade test-members test-hosts test-reconnect test-promtool test-prometheus test-page test-async test-clients \
+	$(BENCHES) torture test test-all $(UNIT_TESTS) test-slow test-upgrade test-members test-recipes test-hosts test-reconnect test-promtool test-prometheus test-page test-async test-clients \
 	soak soak-memory sim lessons lessons-page model fuzz lint check-package check-macos scripts clean-data clean deb deb-file test-dist
 
 # The Lua interpreter is written in C++. Without this check, Cargo would fail much later, in a long message.
@@ -193,7 +194,7 @@ test:
 	@CARGO="$(CARGO)" tests/run
 
 test-all: test
-	$(MAKE) -j1 test-slow test-lab test-members test-hosts test-promtool test-prometheus test-page test-async test-clients test-dist
+	$(MAKE) -j1 test-slow test-lab test-members test-recipes test-hosts test-promtool test-prometheus test-page test-async test-clients test-dist
 	$(MAKE) -j2 lessons model fuzz soak SEEDS=200
 	@if [ "$$(git rev-parse --is-shallow-repository)" = false ]; then $(MAKE) test-upgrade; \
 	else echo "skipped: make test-upgrade, which needs the history of the repository" >&2; fi
@@ -213,6 +214,9 @@ test-upgrade:
 
 test-members:
 	$(TEST) --test all members:: -- --ignored --test-threads=3
+
+test-recipes:
+	$(TEST) --test all recipes:: -- --ignored --test-threads=4
 
 test-hosts:
 	$(TEST) --test all hosts:: -- --ignored --nocapture

@@ -28,6 +28,7 @@ mod procedures;
 mod prometheus;
 mod protocol_md;
 mod quota;
+mod recipes;
 mod redis;
 mod remote;
 mod salvage;
