@@ -75,6 +75,10 @@ impl Scene {
 
     /// Starts a recipe's program with its arguments, and returns its number.
     fn start(&mut self, line: &str) -> usize {
+        self.start_with(line, &[])
+    }
+
+    fn start_with(&mut self, line: &str, variables: &[(&str, &str)]) -> usize {
         let (interpreter, extension) = match self.language {
             Language::Shell => ("sh".into(), "sh"),
             Language::Python => (std::env::var("PYTHON").unwrap_or("python3".into()), "py"),
@@ -96,6 +100,7 @@ impl Scene {
             .envs(self.cluster.variables())
             .env("SYNOD_URLS", ids.into_iter().map(url).collect::<Vec<_>>().join(","))
             .envs([("PATH", path.as_str()), ("no_proxy", "*")])
+            .envs(variables.iter().copied())
             .stdin(Stdio::null())
             .stdout(output("out"))
             .stderr(output("err"))
@@ -253,6 +258,16 @@ fn election(language: Language) {
     scene.client().del("lock/primary").expect("the cluster answers");
     let second = wait_for_leader(&mut scene, 2);
     assert_ne!(scene.wait_for_exit(first), Some(0), "a deposed leader stops");
+
+    if matches!(language, Language::Shell) {
+        // `synod lock` may have ended the job before its next write. A job that was suspended would still try.
+        let token = scene.numbers(first)[0][0].to_string();
+        let resumed = scene.start_with("lead", &[("SYNOD_TOKEN", &token)]);
+        assert_eq!(
+            (scene.wait_for_exit(resumed), scene.output(resumed)),
+            (Some(1), String::new())
+        );
+    }
 
     scene.signal(second, Signal::KILL);
     wait_for_leader(&mut scene, 3);
