@@ -44,16 +44,30 @@ impl Collection {
     }
 
     pub(super) fn insert(&mut self, subkey: &[u8], value: &[u8]) {
+        self.insert_with(subkey, value, |_| {});
+    }
+
+    /// Shows the replaced value to `replaced`, and returns whether the subkey is new.
+    pub(super) fn insert_with(&mut self, subkey: &[u8], value: &[u8], mut replaced: impl FnMut(&[u8])) -> bool {
         let sum = &mut self.sum;
         *sum = sum.wrapping_add(digest::of_element(subkey, value));
-        let replaced = |old: &[u8]| *sum = sum.wrapping_sub(digest::of_element(subkey, old));
-        self.elements.insert_with(subkey, value, replaced);
+        self.elements.insert_with(subkey, value, |old| {
+            *sum = sum.wrapping_sub(digest::of_element(subkey, old));
+            replaced(old);
+        })
     }
 
     pub(super) fn cut(&mut self, rank: usize, count: usize) {
+        self.cut_with(rank, count, |_, _| {});
+    }
+
+    /// Shows each removed element to `removed`.
+    pub(super) fn cut_with(&mut self, rank: usize, count: usize, mut removed: impl FnMut(&[u8], &[u8])) {
         let sum = &mut self.sum;
-        let removed = |subkey: &[u8], value: &[u8]| *sum = sum.wrapping_sub(digest::of_element(subkey, value));
-        self.elements.cut(rank, count, removed);
+        self.elements.cut(rank, count, |subkey, value| {
+            *sum = sum.wrapping_sub(digest::of_element(subkey, value));
+            removed(subkey, value);
+        });
     }
 
     /// Drops it, or leaves that to `garbage` if it is large.

@@ -40,6 +40,22 @@ pub(super) trait Drafts {
 
     /// Replaces or removes a key.
     fn set(&mut self, key: &[u8], draft: Option<Draft>);
+
+    /// Sets an element of a collection that [`Drafts::find`] finds.
+    fn insert(&mut self, key: &[u8], subkey: &[u8], value: &[u8]) {
+        edit_collection(self, key, |collection| collection.insert(subkey, value));
+    }
+
+    /// Removes elements that exist in such a collection.
+    fn cut(&mut self, key: &[u8], rank: usize, count: usize) {
+        edit_collection(self, key, |collection| collection.cut(rank, count));
+    }
+}
+
+pub(super) fn edit_collection(keys: &mut (impl Drafts + ?Sized), key: &[u8], change: impl FnOnce(&mut Collection)) {
+    if let Some(Content::Collection(collection)) = keys.edit(key).map(|draft| &mut draft.content) {
+        change(collection);
+    }
 }
 
 /// Applies `effect`, which has passed [`Effect::check`].
@@ -81,17 +97,11 @@ pub(super) fn apply(effect: Effect<'_>, keys: &mut dyn Drafts) {
             }
         }
         (Effect::Create { kind, .. }, _) => keys.set(key, new(Content::Collection(Collection::new(kind)), None)),
-        (Effect::Insert { subkey, value, .. }, Some(Value::Collection { .. })) => {
-            if let Some(Content::Collection(collection)) = keys.edit(key).map(|draft| &mut draft.content) {
-                collection.insert(subkey, value);
-            }
-        }
+        (Effect::Insert { subkey, value, .. }, Some(Value::Collection { .. })) => keys.insert(key, subkey, value),
         (Effect::Cut { rank, count, .. }, Some(Value::Collection { elements, .. })) => {
             let count = count.min((elements.len() as u64).saturating_sub(rank));
-            if count > 0
-                && let Some(Content::Collection(collection)) = keys.edit(key).map(|draft| &mut draft.content)
-            {
-                collection.cut(rank as usize, count as usize);
+            if count > 0 {
+                keys.cut(key, rank as usize, count as usize);
             }
         }
         (

@@ -11,7 +11,8 @@
 //! * `leases`: one deadline for many keys. `lease_actions`: what transactions do to them.
 //! * `draft`: what effects do to a key. `staged`: how they enter the map. `notices`: their messages and events.
 //!   `collection`: a value with elements.
-//! * `overlay`: the effects of a leader's open entries. `run`: the view of a program.
+//! * `overlay`: the effects of a leader's open entries. `run`: the view of a program. `unit_keys`: its changes, and
+//!   how they are undone.
 //! * [`clients`]: writes that run exactly once. [`session`]: the same for version 1 of the protocol. `records`: the
 //!   table that both are. `replies`: the numbers and kept replies of one client.
 //! * [`state`]: all of this, applied entry by entry.
@@ -50,6 +51,7 @@ mod store;
 mod stored;
 mod timeline;
 mod tree;
+mod unit_keys;
 mod usage;
 
 #[cfg(test)]

@@ -219,6 +219,36 @@ fn the_overlay_predicts_the_state_whatever_the_effects() {
 }
 
 #[test]
+fn a_unit_that_changed_a_collection_in_place_is_undone_whole() {
+    let (mut rng, mut log, key) = (Rng::with_seed(1), Programs::new(), b"k");
+    let mut run = Run::new(&log.state, Overlay::default(), Terms::after(&log.state, log.now, 0));
+    for _ in 0..300 {
+        run.begin_unit().unwrap();
+        fill(&mut run, key, 0..12);
+        run.end_unit().unwrap();
+        let before = dump(&mut run);
+        run.begin_unit().unwrap();
+        for _ in 0..6 {
+            let (subkey, value) = (&rng.u32(..20).to_be_bytes(), &[rng.u8(..)]);
+            let (rank, count, deadline) = (rng.u64(..12), rng.u64(..11), Deadline::Never);
+            let effect = match rng.u8(..12) {
+                0 => Effect::Create { key, kind: 7 },
+                1 => Effect::SetDeadline { key, deadline },
+                2..6 => Effect::Cut { key, rank, count },
+                _ => Effect::Insert { key, subkey, value },
+            };
+            run.emit(effect).unwrap();
+        }
+        run.undo_unit();
+        assert_eq!(dump(&mut run), before);
+    }
+    let (predicted, ran) = (dump(&mut run), run.finish());
+    let effects = ran.effects(log.state.applied(), None);
+    log.write(Op::Effects(effects.into()));
+    assert_eq!(log.run(dump), predicted);
+}
+
+#[test]
 fn effects_decode_as_they_were_encoded_and_damaged_ones_never_panic() {
     let mut rng = Rng::with_seed(1);
     for _ in 0..200 {

@@ -4,12 +4,12 @@
 //!   such a bound, every later call fails too, so no script can catch the error and go on.
 
 use super::command::Command;
-use super::draft::{self, Draft, Drafts};
+use super::draft::{self, Drafts};
 use super::effect::{EFFECTS_BYTES_MAX, Effect, Effects};
 use super::key::Key;
-use super::overlay::{Overlay, Pending};
+use super::overlay::Overlay;
 use super::state::State;
-use super::usage::key_usage;
+use super::unit_keys::UnitKeys;
 use crate::program::{BYTES_PER_STEP, Found, Stop, UNIT_STEPS, Value, View, Visitor};
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -61,7 +61,7 @@ pub enum Access<'a> {
 
 /// The [`View`] of one program.
 pub struct Run<'a> {
-    keys: Keys<'a>,
+    keys: UnitKeys<'a>,
     terms: Terms<'a>,
     meter: Meter,
     random: fastrand::Rng,
@@ -87,17 +87,6 @@ pub struct Ran {
     pub steps: u64,
     /// If it stopped with [`Stop::Later`]: it need not run again before this slot is applied.
     pub waits_for: Slot,
-}
-
-/// The keys of the state and of the overlay.
-struct Keys<'a> {
-    state: &'a State,
-    overlay: Overlay,
-    slot: Slot,
-    /// Keys that are due at this time are absent.
-    absent_by: LogTime,
-    /// The keys that this unit has changed, and what the overlay had for them before.
-    undo: BTreeMap<Key, Option<Pending>>,
 }
 
 /// Counts steps, and remembers why a unit must end.
@@ -153,13 +142,7 @@ impl<'a> Run<'a> {
             Access::Read { .. } => (LogTime(0), None),
         };
         Run {
-            keys: Keys {
-                state,
-                overlay,
-                slot: terms.slot,
-                absent_by,
-                undo: BTreeMap::new(),
-            },
+            keys: UnitKeys::new(state, overlay, terms.slot, absent_by),
             terms,
             meter: Meter {
                 unit_steps: terms.unit_steps,
@@ -209,7 +192,7 @@ impl<'a> Run<'a> {
             Some(Value::String(value)) => 2 * steps_for(value.len()),
             _ => 0,
         };
-        let is_first = !self.keys.undo.contains_key(key);
+        let is_first = !self.keys.has_changed(key);
         let work = match effect {
             Effect::Copy { from, .. } => string_steps(from),
             Effect::Write { offset, .. } if is_first => string_steps(key).max(2 * steps_for(offset as usize)),
@@ -226,25 +209,6 @@ impl<'a> Run<'a> {
             _ => 0,
         };
         work + if is_first { CHANGED_KEY_COST } else { 0 }
-    }
-
-    /// By how many bytes this unit has raised the usage.
-    fn unit_growth(&self) -> u64 {
-        let Keys { state, overlay, .. } = &self.keys;
-        let usage = |key: &[u8], pending: Option<&Pending>| {
-            let found = match pending {
-                Some(pending) => pending.draft.as_ref().map(|draft| draft.found(state.store().leases())),
-                None => state.store().get(key).map(|stored| state.store().found(stored)),
-            };
-            let found = found.filter(|found| !found.is_due(self.keys.absent_by));
-            found.map_or(0, |found| key_usage(key, found.value))
-        };
-        let (mut before, mut after) = (0, 0);
-        for (key, old) in &self.keys.undo {
-            before += usage(key, old.as_ref());
-            after += usage(key, overlay.keys.get(key));
-        }
-        after.saturating_sub(before)
     }
 
     /// Whether one of the absent keys was removed after its revision. They take one pass over the recent changes.
@@ -400,7 +364,7 @@ impl View for Run<'_> {
     }
 
     fn end_unit(&mut self) -> Result<(), Stop> {
-        let growth = self.unit_growth();
+        let growth = self.keys.growth();
         let checked = match (&self.meter.stopped, self.terms.access) {
             (Some(stop), _) => Err(stop.clone()),
             (None, Access::Write(has_space)) if growth > 0 => has_space(self.growth + growth),
@@ -409,7 +373,7 @@ impl View for Run<'_> {
         if checked.is_ok() {
             self.growth += growth;
             self.unit_start = self.effects.as_bytes().len();
-            self.keys.undo.clear();
+            self.keys.commit();
         }
         self.undo_unit();
         checked
@@ -419,50 +383,7 @@ impl View for Run<'_> {
         if self.effects.as_bytes().len() > self.unit_start {
             self.effects.truncate(self.unit_start);
         }
-        let Keys { overlay, undo, .. } = &mut self.keys;
-        while let Some((key, before)) = undo.pop_first() {
-            match before {
-                Some(pending) => overlay.keys.insert(key, pending),
-                None => overlay.keys.remove(&key),
-            };
-        }
-    }
-}
-
-impl Keys<'_> {
-    /// The key, even if it is due.
-    fn stored(&self, key: &[u8]) -> Option<Found<'_>> {
-        let store = self.state.store();
-        match self.overlay.keys.get(key) {
-            Some(pending) => pending.draft.as_ref().map(|draft| draft.found(store.leases())),
-            None => store.get(key).map(|stored| store.found(stored)),
-        }
-    }
-}
-
-impl Drafts for Keys<'_> {
-    fn find(&self, key: &[u8]) -> Option<Found<'_>> {
-        self.stored(key).filter(|found| !found.is_due(self.absent_by))
-    }
-
-    fn copy(&self, key: &[u8]) -> Option<Draft> {
-        match self.overlay.keys.get(key) {
-            Some(pending) => pending.draft.clone(),
-            None => self.state.store().get(key).map(Draft::of),
-        }
-    }
-
-    fn edit(&mut self, key: &[u8]) -> Option<&mut Draft> {
-        if !self.undo.contains_key(key) {
-            self.set(key, self.copy(key));
-        }
-        self.overlay.keys.get_mut(key)?.draft.as_mut()
-    }
-
-    fn set(&mut self, key: &[u8], draft: Option<Draft>) {
-        let (key, slot) = (Key::from(key), self.slot);
-        let before = self.overlay.insert(key.clone(), Pending { draft, slot });
-        self.undo.entry(key).or_insert(before);
+        self.keys.undo();
     }
 }
 
