@@ -43,7 +43,7 @@ pub(crate) const EXPIRED_KEYS_MAX: u64 = 500;
 const EXPIRED_BYTES_MAX: usize = 16 << 20;
 
 /// Nodes of the trees of removed collections that a turn frees: about a millisecond.
-const FREED_NODES_MAX: usize = 4096;
+const FREED_NODES_MAX: usize = 512;
 
 /// A snapshot that is being read.
 #[derive(Clone, Debug)]

@@ -16,7 +16,7 @@ const CLONES_MAX: usize = 16;
 /// A clone is dropped after this time without a request.
 const CLONE_IDLE: Duration = Duration::from_secs(30);
 /// Nodes of the trees of dropped clones that a turn frees.
-const FREED_NODES_MAX: usize = 1024;
+const FREED_NODES_MAX: usize = 512;
 
 /// The collections that clients are reading.
 #[derive(Debug, Default)]
