@@ -123,6 +123,8 @@ impl Args {
     /// Commands per second, as `redis-benchmark` reports them. `words` select a test or are a command.
     pub(crate) fn measure(&self, address: SocketAddr, name: &str, pipeline: usize, words: &[&str]) -> f64 {
         let requests = self.requests * if pipeline > 1 { 4 } else { 1 };
+        // Adding a member again is no write for Redis, which then does not sync.
+        let keys = if name == "SADD" { 1_000_000_000 } else { KEYS };
         let options = [
             ("-h", address.ip().to_string()),
             ("-p", address.port().to_string()),
@@ -130,7 +132,7 @@ impl Args {
             ("-d", self.value_bytes.to_string()),
             ("-n", requests.to_string()),
             ("-P", pipeline.to_string()),
-            ("-r", KEYS.to_string()),
+            ("-r", keys.to_string()),
         ];
         let options = options.iter().flat_map(|(name, value)| [*name, value]);
         let program = &self.redis_benchmark;
