@@ -157,7 +157,7 @@ fn run_transaction(cx: &mut Context<'_>, commands: &[Vec<Bytes>]) -> Outcome {
 }
 
 fn encode(reply: Result<Reply, Error>, protocol: Protocol) -> Bytes {
-    let mut bytes = Vec::new();
+    let mut bytes = Vec::with_capacity(32);
     reply.unwrap_or_else(Reply::Error).write(protocol, &mut bytes);
     bytes.into()
 }

@@ -28,7 +28,8 @@ const REVISION_BYTES_MAX: usize = 2 * VALUE_BYTES_MAX;
 struct Staged<'s> {
     store: &'s mut Store,
     now: LogTime,
-    keys: BTreeMap<Key, Staging>,
+    /// Boxed, because a node of the map would otherwise be too large for the allocator's fast path.
+    keys: BTreeMap<Key, Box<Staging>>,
 }
 
 #[derive(Default)]
@@ -48,7 +49,8 @@ impl Store {
         };
         effects.iter().for_each(|effect| draft::apply(effect, &mut staged));
         let (mut index, mut bytes, mut latest) = (0, 0, None);
-        for (key, Staging { draft, was_removed }) in staged.keys {
+        for (key, staging) in staged.keys {
+            let Staging { draft, was_removed } = *staging;
             let size = key.len()
                 + match draft.as_ref().map(|draft| &draft.content) {
                     Some(Content::String(value)) => value.len(),
@@ -131,7 +133,7 @@ impl Drafts for Staged<'_> {
     fn edit(&mut self, key: &[u8]) -> Option<&mut Draft> {
         if !self.keys.contains_key(key) {
             let (draft, was_removed) = (self.store.lend(key), false);
-            self.keys.insert(key.into(), Staging { draft, was_removed });
+            self.keys.insert(key.into(), Box::new(Staging { draft, was_removed }));
         }
         self.keys.get_mut(key)?.draft.as_mut()
     }

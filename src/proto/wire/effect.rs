@@ -22,6 +22,9 @@ const TAG_CUT: u8 = 8;
 const TAG_PUBLISH: u8 = 9;
 const TAG_EVENT: u8 = 10;
 
+/// Space for the effects of most commands, so that their buffer is allocated once.
+const TYPICAL_BYTES: usize = 512;
+
 const DEADLINE_NEVER: u8 = 0;
 const DEADLINE_AT: u8 = 1;
 const DEADLINE_KEEP: u8 = 2;
@@ -97,6 +100,9 @@ impl EffectWriter {
     }
 
     fn begin(&mut self, tag: u8, key: &[u8]) -> Writer<'_> {
+        if self.bytes.is_empty() {
+            self.bytes.reserve(TYPICAL_BYTES);
+        }
         let is_repeated = self.bytes[self.last_key.clone()] == *key;
         if !is_repeated {
             let start = self.bytes.len() + 1 + 2;

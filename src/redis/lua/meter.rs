@@ -13,7 +13,7 @@ const STEP_NANOS_MAX: u64 = 25;
 /// After that time, a script is ended once it has had the CPU for one part in this many of it. On a busy machine, a long
 /// script must not cost the leadership, and a short one must not fail because other processes ran.
 const CPU_SHARE: u32 = 10;
-/// A shorter time is not worth a second reading of the CPU clock.
+/// A shorter time is not worth another reading of the CPU clock.
 const SHORT: Duration = Duration::from_millis(1);
 
 /// The clocks of a real node.
@@ -43,6 +43,8 @@ pub(super) struct Meter {
     halt: Cell<Option<Halt>>,
     /// The wall and CPU times at the start.
     started: Cell<(Duration, Duration)>,
+    /// The wall time at which the CPU clock was last read for a start, and that reading.
+    cpu_reading: Cell<Option<(Duration, Duration)>>,
     /// The budget cannot run out of time before this wall time.
     due: Cell<Duration>,
 }
@@ -60,7 +62,12 @@ impl Meter {
         self.spent.set(0);
         self.halt.set(None);
         if let Some(clocks) = self.clocks {
-            self.started.set(((clocks.wall)(), (clocks.cpu)()));
+            // The CPU clock takes a system call. An old reading charges the script too much, but by less than its age.
+            let now = (clocks.wall)();
+            let recent = self.cpu_reading.get().filter(|(at, _)| now.saturating_sub(*at) < SHORT);
+            let reading = recent.unwrap_or_else(|| (now, (clocks.cpu)()));
+            self.cpu_reading.set(Some(reading));
+            self.started.set((now, reading.1));
             self.due.set(self.started.get().0.saturating_add(self.time_max()));
         }
     }
