@@ -277,6 +277,18 @@ fn watches<'a>(api: &mut Api<'a>, connect: impl Fn() -> Api<'a>) {
 }
 
 #[test]
+fn a_retry_gets_the_first_answer_after_that_write_has_filled_the_quota() {
+    let flags = [&FLAGS[..2], &["--quota", "1MiB"]].concat();
+    let (cluster, document) = (start_cluster(1, &flags), Document::new());
+    let mut api = Api::connect(cluster.api_address(1), &document);
+    let value = "x".repeat(600_000);
+    let first = api.send("PUT /v1/keys/a", &["Idempotency-Key: a"], &value).ok();
+    let other = api.send("PUT /v1/keys/b", &["Idempotency-Key: b"], &value);
+    assert_eq!(other.error(), "507 no_space");
+    assert_eq!(api.send("PUT /v1/keys/a", &["Idempotency-Key: a"], &value).ok(), first);
+}
+
+#[test]
 fn a_retry_and_a_watch_continue_at_another_node_after_the_leader_is_killed() {
     let flags = [&FLAGS[..2], &["--request-timeout", "2s"]].concat();
     let (mut cluster, document) = (start_cluster(3, &flags), Document::new());

@@ -6,8 +6,8 @@
 //!
 //! Not here: how the HTTP API derives the id and the number (`synod_gateway`).
 
-use super::{CLIENTS_MAX, Client, Clients, REPLIES_BYTES_MAX, late, move_group};
-use crate::kv::command::Refusal;
+use super::{CLIENTS_MAX, Client, Clients, GRACE_MS, REPLIES_BYTES_MAX, late, move_group};
+use crate::kv::command::{Command, Refusal, Writer};
 use crate::kv::records::Record;
 use crate::kv::replies::{Mark, Replies};
 use crate::kv::session::{Admission, Admitted, changed};
@@ -26,6 +26,15 @@ impl Client {
 }
 
 impl Clients {
+    /// Whether `command` is a keyed write that can never run, because its key is used and outlasts its time limit.
+    pub(crate) fn is_key_used<B>(&self, command: &Command<B>) -> bool {
+        let Writer::Client { id, valid_until } = command.writer else {
+            return false;
+        };
+        let outlasts = |client: &Client| client.is_keyed() && valid_until.0 <= client.until.0.saturating_add(GRACE_MS);
+        command.is_keyed() && self.records.get(id).is_some_and(outlasts)
+    }
+
     /// Decides whether a keyed write is new, a repeat, or refused.
     pub(super) fn admit_keyed(
         &mut self,
@@ -76,9 +85,9 @@ impl Clients {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{GRACE_MS, GROUP_MS};
+    use super::super::GROUP_MS;
     use super::*;
-    use crate::kv::command::{Applied, Command, Op, Writer};
+    use crate::kv::command::{Applied, Op};
     use crate::kv::testing::{ClientLog, put};
 
     const REUSED: Applied = Applied::Refused(Refusal::NumberReused);

@@ -354,7 +354,12 @@ impl Forming<'_> {
                 self.large_replies.insert(self.waiters.len(), reply);
             }
         } else {
-            let growth = self.next.quota.admit(&command.op, pending).map_err(over_quota)?;
+            let growth = match self.next.quota.admit(&command.op, pending) {
+                Ok(growth) => growth,
+                // A repeat adds nothing, and must get the first reply even if that write has filled the quota.
+                Err(_) if self.next.quota.state.clients().is_key_used(command) => 0,
+                Err(detail) => return Err(over_quota(detail)),
+            };
             programs.on_native_write(&self.batch);
             self.batch.try_push(command).map_err(undecodable)?;
             self.growth += growth;
