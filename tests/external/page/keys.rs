@@ -138,6 +138,12 @@ fn keys_and_values_stay_text_and_keep_their_bytes() {
     wait_for_text(&mut browser, "outcome", "Saved");
     let stored = client.get(binary_key).expect("it is read").expect("it exists");
     assert_eq!(stored.value, [&all_bytes[..], "é\0".as_bytes()].concat());
+
+    client
+        .put(vec![b'k'; 1024], b"longest".to_vec())
+        .expect("it is written");
+    click_row(&mut browser, "kkkk");
+    wait_for_text(&mut browser, "value", "longest");
     assert_eq!(browser.complaints(), [""; 0]);
 }
 

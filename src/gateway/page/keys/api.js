@@ -1,6 +1,7 @@
 // The HTTP API, as the key browser uses it. Keys, values and ids are bytes, as in `bytes.js`.
 
 const API_TIMEOUT_MS = 15_000;
+const KEY_BYTES_MAX = 1_024;
 
 /** An error of the API. `code`: its name there. `isUnknown`: a write may have run. */
 class ApiError extends Error {
@@ -45,7 +46,8 @@ async function listKeys(parameters) {
   return { entries: page.entries.map(entryOf), folders, next: bytesOf(page, "next"), revision: page.revision };
 }
 
-const rangeOfKey = (key) => ({ start: key, end: `${key}\0` });
+/** A bound may not be longer than a key. No other key begins with one of the maximum length. */
+const rangeOfKey = (key) => (key.length < KEY_BYTES_MAX ? { start: key, end: `${key}\0` } : { prefix: key });
 
 /** The entry without its value, or null. */
 const peekKey = async (key) => (await listKeys({ ...rangeOfKey(key), keys_only: true })).entries[0] ?? null;
