@@ -1,6 +1,8 @@
 // The HTTP API, as the key browser uses it. Keys, values and ids are bytes, as in `bytes.js`.
 
 const API_TIMEOUT_MS = 15_000;
+/** A watch without any event for this long is dead. */
+const WATCH_SILENCE_MS = 30_000;
 const KEY_BYTES_MAX = 1_024;
 
 /** An error of the API. `code`: its name there. `isUnknown`: a write may have run. */
@@ -91,15 +93,26 @@ async function listLeases(parameters) {
 const getLease = async (id) => leaseOf(await call(`/leases/${percentEncoded(id)}`));
 
 /**
- * Resolves when a key with this prefix changes after the revision, when the watch ends, or at the `signal`. The watch is
- * closed at its first change, so a burst costs the node and this page no more than a single write.
+ * Resolves when a key with this prefix changes after the revision, or when the watch ends. Fails at the `signal`, and when
+ * the connection is dead. The watch is closed at its first change, so a burst costs the node and this page no more than a
+ * single write.
  */
 async function nextChange(prefix, after, signal) {
-  const response = await send(`/watch?prefix=${percentEncoded(prefix)}&after=${after}&keys_only`, {}, { signal });
-  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
-  for (let tail = ""; ; ) {
-    const { done, value } = await reader.read();
-    if (done || /event: ?(change|end)/.test(tail + value)) return reader.cancel();
-    tail = value.slice(-16);
+  const silence = new AbortController();
+  const awaitEvent = () => setTimeout(() => silence.abort(), WATCH_SILENCE_MS);
+  let timer = awaitEvent();
+  try {
+    const options = { signal: AbortSignal.any([signal, silence.signal]) };
+    const response = await send(`/watch?prefix=${percentEncoded(prefix)}&after=${after}&keys_only`, {}, options);
+    const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
+    for (let tail = ""; ; ) {
+      const { done, value } = await reader.read();
+      if (done || /event: ?(change|end)/.test(tail + value)) return reader.cancel();
+      tail = value.slice(-16);
+      clearTimeout(timer);
+      timer = awaitEvent();
+    }
+  } finally {
+    clearTimeout(timer);
   }
 }
