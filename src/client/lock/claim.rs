@@ -27,6 +27,8 @@ const PAUSE: Duration = Duration::from_millis(500);
 const EXPIRY_GRACE: Duration = Duration::from_secs(1);
 /// The same for a key that never expires, which is no lock. Also the longest time between two renewals of a waiter.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
+/// Maximum TTL of a place in the queue, which is three renewals. A dead waiter blocks a free lock for this long.
+const PLACE_TTL_MAX: Duration = Duration::from_secs(30);
 
 /// A lock that one process wants to have.
 #[derive(Clone, Debug)]
@@ -125,7 +127,7 @@ impl Claim {
     /// sends [`Claim::leave`].
     #[must_use]
     pub fn queued(mut self) -> Claim {
-        self.place = queue::place(&self.lock.key, self.id, self.lock.ttl);
+        self.place = queue::place(&self.lock.key, self.id, self.lock.ttl.min(PLACE_TTL_MAX));
         self.begin();
         self
     }

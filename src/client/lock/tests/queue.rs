@@ -140,6 +140,19 @@ fn a_waiter_that_leaves_delays_nobody_and_a_silent_one_loses_its_place() {
 }
 
 #[test]
+fn a_dead_waiter_with_a_long_ttl_blocks_the_lock_for_half_a_minute() {
+    for version in [2, 3] {
+        let mut line = Line::of(0, version);
+        (0..3).for_each(|id| line.add(Claim::new(key(), "", id, Duration::from_secs(3_600)).queued()));
+        line.pass(Duration::from_secs(60));
+        line.claims[1] = None;
+        assert_eq!(line.drain(), [0]);
+        line.pass(Duration::from_secs(32));
+        assert_eq!(line.drain(), [2]);
+    }
+}
+
+#[test]
 fn a_first_waiter_whose_place_has_expired_does_not_overtake() {
     let mut line = Line::of(3, 3);
     let silent = line.claims[1].take();
