@@ -1,7 +1,8 @@
 //! The order of waiters, elections, and jobs that run once.
 
-use super::{PATIENCE, end, start, wait_for};
+use super::{PATIENCE, end, pid_in, start, wait_for};
 use crate::support::{TestCluster, client, start_cluster, start_from_fixture};
+use rustix::process::{Pid, Signal, kill_process};
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
@@ -136,7 +137,26 @@ fn a_scheduled_job_runs_until_it_has_succeeded_once() {
     let kept = client.entries(Range::of_key("lock/nightly")).next().expect("the key");
     assert!(kept.expect("an answer").ttl_ms.map(Duration::from_millis) > Some(Duration::from_secs(3_000)));
     assert_eq!(end(start(&cluster, "lock nightly --wait 0s --", "true")).0, Some(1));
+    an_interrupted_job_is_not_done(&cluster);
     wrong_flags_are_refused(&cluster);
+}
+
+fn an_interrupted_job_is_not_done(cluster: &TestCluster) {
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = directory.path().join("pid");
+    let script = format!(
+        "trap 'exit 0' TERM; echo $$ > {}; while :; do sleep 0.05; done",
+        file.display()
+    );
+    let first = start(cluster, "lock weekly --keep 1h --", &script);
+    pid_in(&file);
+    kill_process(Pid::from_child(&first), Signal::TERM).expect("it runs");
+    let (code, _, stderr) = end(first);
+    assert!(code == Some(0) && stderr.contains("the lock is not kept"), "{stderr}");
+    assert_eq!(
+        end(start(cluster, "lock weekly --keep 1h --", "echo again")).1,
+        "again\n"
+    );
 }
 
 fn wrong_flags_are_refused(cluster: &TestCluster) {

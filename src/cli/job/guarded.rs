@@ -32,6 +32,8 @@ pub(in crate::cli) struct Guarded {
     pub(in crate::cli) signals: Catcher,
     /// While signals are caught, nothing may wait for output.
     pub(in crate::cli) notes: Notes,
+    /// Whether SIGINT or SIGTERM was forwarded to the command.
+    pub(in crate::cli) was_interrupted: bool,
 }
 
 impl Guarded {
@@ -43,7 +45,11 @@ impl Guarded {
         }
         let notes = Notes::new()?;
         signals.catch(true);
-        Ok(Guarded { signals, notes })
+        Ok(Guarded {
+            signals,
+            notes,
+            was_interrupted: false,
+        })
     }
 
     /// The exit code for a signal that was caught since the last look.
@@ -71,6 +77,7 @@ impl Guarded {
         let ended = super::run(command, io::stdin(), &mut self.signals, |progress| {
             let now = boottime(); // read first, so that a pause makes the limit earlier and not later
             let limit = limit(held, ttl, progress, now);
+            self.was_interrupted = progress.is_interrupted;
             if !is_lost && (progress.is_overdue || limit.term_at <= now) {
                 is_lost = true;
                 self.notes.print_error(loss(held, limit.kill_at - now));

@@ -66,6 +66,8 @@ impl Limit {
 pub(super) struct Progress {
     /// The first signal that was forwarded to it.
     pub(super) signal: Option<i32>,
+    /// SIGINT or SIGTERM was forwarded to it, so it may exit with 0 before its work is done.
+    pub(super) is_interrupted: bool,
     /// It has reached its limit. A later limit no longer helps.
     pub(super) is_overdue: bool,
     /// How the command ended. Other processes of the job may still run.
@@ -157,6 +159,7 @@ impl Job {
             // After the report: a Ctrl-C that has ended the command is pending by now.
             for caught in signals.take() {
                 self.progress.signal.get_or_insert(caught.signal);
+                self.progress.is_interrupted |= [Signal::INT.as_raw(), Signal::TERM.as_raw()].contains(&caught.signal);
                 let is_key = was_started && is_key(caught);
                 self.order(Order::Signal(caught.signal, is_key));
             }

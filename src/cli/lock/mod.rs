@@ -155,7 +155,12 @@ fn hold(mut lock: Lock, global: &Global, args: &LockArgs, guarded: &mut Guarded)
         .env("SYNOD_TOKEN", lock.token().to_string())
         .env("SYNOD_OWNER", String::from_utf8_lossy(&lock.value()).as_ref());
     let code = lock.run(|held| guarded.run(&command, held, args.ttl))?;
-    let (ended, otherwise) = match args.keep.filter(|_| code == Some(exit::DONE)) {
+    let mut keep = args.keep.filter(|_| code == Some(exit::DONE));
+    if guarded.was_interrupted && keep.take().is_some() {
+        let note = "the command was interrupted, so the lock is not kept and the command may run again";
+        guarded.notes.print_error(note);
+    }
+    let (ended, otherwise) = match keep {
         Some(time) => (lock.keep_for(time), "may not be kept, so the command may run again"),
         None => (lock.release(), "was not released, and will expire"),
     };
