@@ -53,7 +53,8 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
         Ok(Ok(())) => {
             let output = match global.output {
                 Output::Json => super::line(&json!({ "outcome": "done", "answer": "removed", "count": removed })),
-                Output::Text => format!("removed {}\n", counted(removed, "key")).into_bytes(),
+                // Also for one key: scripts match this line.
+                Output::Text => format!("removed {removed} keys\n").into_bytes(),
             };
             report(&output);
             if removed == 0 && prefix.contains(&b'*') {
