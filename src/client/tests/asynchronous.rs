@@ -157,8 +157,10 @@ fn a_call_that_waits_for_its_whole_timeout_is_refused() {
     let timeout = Duration::from_millis(300);
     let (node, client) = connect(Options { timeout, ..options() });
     node.conduct.is_deaf.store(true, SeqCst);
-    let mut calls: Vec<_> = (0..3 * CALLS_MAX).map(|_| start(client.get("k"))).collect();
-    assert_eq!(cause(block_on(calls.pop().unwrap())), Cause::TooManyOperations);
+    // Which calls get a place depends on when the thread runs. All cannot, because each keeps it for the timeout.
+    let calls: Vec<_> = (0..16 * CALLS_MAX).map(|_| start(client.get("k"))).collect();
+    let causes: Vec<_> = calls.into_iter().map(|call| cause(block_on(call))).collect();
+    assert!(causes.contains(&Cause::TooManyOperations), "{causes:?}");
 }
 
 #[test]

@@ -85,17 +85,14 @@ fn places_of(node: &OneNode, what: Event) -> impl Iterator<Item = Option<Place>>
 fn both_sides_give_a_frame_the_same_number() {
     let (node, listener) = node_with_a_played_peer();
     let mut dialled = take_dialled(&node, &listener);
-    let answer = |round| {
-        let [ballot, promised] = [1, round].map(|round| Ballot { round, node: NodeId(2) });
-        Frame::Paxos(Message::Nack { ballot, promised })
-    };
+    let [ballot, promised] = [1, 2].map(|round| Ballot { round, node: NodeId(2) });
+    let answer = Frame::Paxos(Message::Nack { ballot, promised });
     // HELLO was the first frame in both directions.
-    for number in [2, 3] {
-        dialled.send(0, &answer(number));
-    }
+    dialled.send(0, &answer);
+    dialled.send(0, &answer);
     dialled.send(0, &Frame::Ping { nonce: 5 });
     while dialled.receive().expect("a PONG").1 != (Frame::Pong { nonce: 5 }) {}
-    let received = Event::Received(NodeId(2), FrameSummary::of(&answer(2), 0));
+    let received = Event::Received(NodeId(2), FrameSummary::of(&answer, 0));
     let places: Vec<Option<Place>> = places_of(&node, received).collect();
     let expected = [2, 3].map(|number| {
         Some(Place {
