@@ -38,7 +38,8 @@ struct Begun {
 }
 
 impl Rounds {
-    /// Begins a round and returns its number, for the heartbeats that are sent next. `clock`: see [`super::lease`].
+    /// Begins a round and returns its number, for the heartbeats that are sent next.
+    /// `clock`: see [`super::read_lease`].
     pub(crate) fn begin(&mut self, now: Time, clock: Option<Boottime>) -> u64 {
         self.last += 1;
         self.begun.push_back((self.last, Begun { at: now, clock }));
