@@ -225,6 +225,12 @@ impl Garbage {
 
     /// Frees up to `nodes_max` nodes of at most 64 elements each, and returns whether any are left.
     pub fn free(&mut self, nodes_max: usize) -> bool {
+        if self.is_empty() {
+            return false;
+        }
+        // glibc merges small freed blocks only at the next large allocation. Without one in each step, some later turn
+        // would merge those of a whole collection.
+        drop(std::hint::black_box(Vec::<u8>::with_capacity(4096)));
         for _ in 0..nodes_max {
             let Some(node) = self.nodes.pop() else { break };
             if let Some(node) = Arc::into_inner(node) {
