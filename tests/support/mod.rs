@@ -32,7 +32,7 @@ use synod::wire::{Frame, Hello, Outcome, Request, RequestOp};
 
 /// The node of this build.
 pub const SYNODD: &str = env!("CARGO_BIN_EXE_synodd");
-/// First port. Each block has the nodes' ports, their debug ports 100 higher, those for clients of Redis 200,
+/// First port. Each block has the nodes' ports, their debug ports 100 higher, their Redis ports 200,
 /// those like a Sentinel's 300, and those of the HTTP API 500.
 const PORT_MIN: u16 = 10_000;
 /// Number of blocks. On Linux, ephemeral ports begin at 32768.

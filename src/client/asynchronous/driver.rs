@@ -176,7 +176,7 @@ impl Drop for Driver {
             match command {
                 Command::Watch { backlog, .. } => watches.push(backlog),
                 Command::Outage { reply, .. } => reply.update(|reply| *reply = Some(None)),
-                // Nobody waits for these but jobs, which end their guards' waits when they are dropped.
+                // Only jobs wait for these, and they end their guards' waits when they are dropped.
                 Command::Unwatch { .. }
                 | Command::Spawn { .. }
                 | Command::Poll { .. }

@@ -1,6 +1,6 @@
 //! Getting a lock: creates its key if that is absent. Else waits until the key is removed, and tries again.
 //!
-//! A queued claim first joins the lock's queue, and waits until nobody is ahead of it. It watches only the waiter directly
+//! A queued claim first joins the lock's queue, and waits until it is first. It watches only the waiter directly
 //! ahead, so a handover costs the same few requests however many wait.
 //!
 //! A request to create the key may end as unknown, and take effect later. So each one has a value of its own: whoever
@@ -205,7 +205,7 @@ impl Claim {
 
     /// `lock-in-order`: A queued claim creates the key only while it has the place that it found to be the first.
     ///
-    /// It leaves the queue at once. If the holder stayed there, deleting the key of a dead holder would free nobody.
+    /// It leaves the queue at once. If the holder stayed there, deleting the key of a dead holder would not free the lock.
     fn creation(&self) -> Txn {
         let place = self.place.as_ref().zip(self.ticket.as_ref());
         let has_place = place.map(|(place, ticket)| Condition::value(place.key.clone(), ticket.value.clone()));

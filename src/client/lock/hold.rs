@@ -1,4 +1,4 @@
-//! A lock that is held: its renewals, its end, and the time for which nobody else can have it.
+//! A lock that is held: its renewals, its end, and the time for which it is exclusive.
 //!
 //! `change-own-lock-only`: A holder changes the key only on condition that it has the holder's own value.
 //!
@@ -66,7 +66,7 @@ impl Hold {
         self.renewal.clone()
     }
 
-    /// Until then nobody else can have the lock: [`Renewal::until`].
+    /// Until then no other client can have the lock: [`Renewal::until`].
     pub fn until(&self) -> Time {
         self.renewal.until()
     }

@@ -45,7 +45,7 @@ impl Search {
         }
     }
 
-    /// Reads a page, and returns whether it was the last one. Pages may be from different revisions, because nobody can
+    /// Reads a page, and returns whether it was the last one. Pages may be from different revisions, because no waiter can
     /// join ahead of an existing key.
     pub(super) fn receive(&mut self, revision: u64, page: Page) -> bool {
         let next = self.query.after(&page);

@@ -12,7 +12,7 @@ use synod_proto::wire::body;
 
 /// Maximum number of writes that are described for one entry.
 const WRITES_MAX: usize = 3;
-/// Older entries are left out after this many bytes. A command may be a large transaction, and the node serves nobody
+/// Older entries are left out after this many bytes. A command may be a large transaction, and the node serves no client
 /// while it decodes one.
 const READ_BYTES_MAX: usize = 2 << 20;
 /// Bytes of a key or value that are shown.

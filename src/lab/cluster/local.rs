@@ -41,7 +41,7 @@ const DEBUG_TIMEOUT: Duration = Duration::from_millis(500);
 pub struct Options {
     /// Number of nodes, 1..=64.
     pub nodes: u16,
-    /// Port of node 1. Node N has `base_port + N - 1`. Its debug port is 100 higher, a port for clients of Redis 200, one
+    /// Port of node 1. Node N has `base_port + N - 1`. Its debug port is 100 higher, its Redis port 200, one
     /// like that of a Sentinel 300, and the HTTP API 500.
     pub base_port: u16,
     /// Parent of the nodes' data directories.

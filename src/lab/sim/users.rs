@@ -41,7 +41,7 @@ enum Permission {
     /// The user has no rights to keys.
     Nothing,
     Read,
-    /// To read everything, and to write only keys that nobody uses. That admits a script, which must then check each key.
+    /// To read everything, and to write only unused keys. That admits a script, which must then check each key.
     WriteElsewhere,
     Write,
     Everything,

@@ -199,7 +199,7 @@ fn keys_that_synod_cannot_store_are_refused_or_skipped() {
         assert!(kept.len() == 1 && kept[0].key == "next", "{expected}");
         assert!(warnings[0].contains(expected), "{warnings:?}");
         assert_eq!(warnings[1], "left out 1 key that Synod cannot store");
-        // Nobody misses a key that has expired.
+        // An expired key does not count as left out.
         if key[0] != 0xfe {
             let expired = dump_of(&[b"\xfc\x01\0\0\0\0\0\0\0", key].concat());
             assert_eq!(entries(&expired, 2).unwrap().1, ["left out 1 key that had expired"]);

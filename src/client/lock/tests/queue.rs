@@ -87,7 +87,7 @@ impl Line {
         }
     }
 
-    /// Releases the lock until nobody takes it, and returns its holders.
+    /// Releases the lock until no waiter is left, and returns its holders.
     fn drain(&mut self) -> Vec<usize> {
         let mut order = Vec::new();
         while let Some((index, hold)) = self.holder.take() {

@@ -161,7 +161,7 @@ impl Head<'_> {
         matches!(self.path, "/livez" | "/readyz")
     }
 
-    /// Who the bearer token names. Other schemes, as of a login proxy, name nobody. `None`: the token is malformed.
+    /// The bearer token's user. Other schemes, such as a login proxy's, name no user. `None`: the token is malformed.
     pub(super) fn identity(&self) -> Option<Identity> {
         let authorization = self.headers.authorization.unwrap_or_default();
         let (scheme, token) = authorization.split_once(' ').unwrap_or((authorization, ""));

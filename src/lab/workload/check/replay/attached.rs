@@ -19,7 +19,7 @@ use synod_proto::kv::{LeaseInfo, LeaseQuery, Page, Query};
 #[derive(Debug, Default)]
 pub(super) struct Endings {
     all: Vec<Ending>,
-    /// For each key that nobody has written since: the index of its ending.
+    /// For each key that has not been written since: the index of its ending.
     of_key: BTreeMap<Bytes, usize>,
 }
 

@@ -81,7 +81,7 @@ impl Moment<'_> {
             }
             Step::Revoked { lease, .. } if lease_of(&before) == Some(lease) => vec![before, None],
             Step::Revoked { .. } => vec![before],
-            // Nobody knows whether it has found its lease.
+            // It is unknown whether it has found its lease.
             Step::Ran { action, answer: None } if action.lease().is_some() => {
                 let lease = action.lease().and_then(|lease| self.leases.get(lease));
                 let may_exist = lease.is_some_and(|lease| !lease.is_gone());

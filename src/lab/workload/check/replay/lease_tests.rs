@@ -193,7 +193,7 @@ struct Clients {
     state: State,
     now_ms: u64,
     recorder: Recorder,
-    /// Writes that nobody waits for any more. They may still run.
+    /// Writes that no client waits for any more. They may still run.
     lost: Vec<Txn>,
     writes: u64,
     grants: u64,
