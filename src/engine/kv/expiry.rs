@@ -29,6 +29,9 @@ pub enum Lifetime {
 }
 
 impl LeaseNumber {
+    /// Highest number accepted from a file. It leaves half of the numbers that an [`Expiry`] can hold for later grants.
+    pub(crate) const LOADED_MAX: u64 = u64::MAX >> (INDEX_BITS + 1);
+
     pub(super) fn next(self) -> LeaseNumber {
         LeaseNumber(self.0 + 1)
     }

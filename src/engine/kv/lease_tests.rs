@@ -369,3 +369,20 @@ fn a_key_without_its_lease_is_refused_in_a_snapshot() {
         Err(LoadError::Order)
     );
 }
+
+#[test]
+fn two_leases_with_one_id_are_refused_in_a_snapshot() {
+    let summary = with_lease().state.summary();
+    let (mut loader, mut checker) = (Loader::new(summary, State::new()), Checker::new(summary));
+    for (number, expected) in [(1, Ok(())), (2, Err(LoadError::Order))] {
+        let (id, number, deadline) = (b"id".as_slice().into(), LeaseNumber(number), LogTime(9_000));
+        let head = item::LeaseHead {
+            number,
+            ttl_ms: 5,
+            deadline,
+        };
+        let lease = Item::Lease { id, head };
+        assert_eq!(checker.add(&lease), expected);
+        assert_eq!(loader.add(lease), expected);
+    }
+}

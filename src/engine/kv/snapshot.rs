@@ -21,6 +21,7 @@ use super::session::Sessions;
 use super::state::State;
 use super::store::{Store, stored};
 use super::stored::Stored;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use synod_paxos::ids::LogTime;
@@ -89,6 +90,7 @@ pub struct Checker {
     last_key: Option<Box<[u8]>>,
     /// The numbers of the leases, ascending.
     leases: Vec<LeaseNumber>,
+    lease_ids: BTreeSet<Box<[u8]>>,
     parts: DataParts,
     /// The number of missing elements of the last collection, and its last subkey.
     elements: (u64, Option<Box<[u8]>>),
@@ -320,6 +322,7 @@ impl Checker {
             open: None,
             last_key: None,
             leases: Vec::new(),
+            lease_ids: BTreeSet::new(),
             parts: DataParts::default(),
             elements: (0, None),
         }
@@ -356,7 +359,7 @@ impl Checker {
                 valid_until,
                 done,
             } => self.add_reply(*number, *valid_until, done),
-            Item::Lease { head, .. } => self.add_lease(head.number),
+            Item::Lease { id, head } => self.add_lease(id, head.number),
             Item::Key { key, value, expiry } => {
                 self.add_key(key, value.value.len(), (value.created, value.version)) && self.has_lease_of(*expiry)
             }
@@ -371,10 +374,11 @@ impl Checker {
         is_behind && self.last_key.is_none() && self.leases.is_empty()
     }
 
-    fn add_lease(&mut self, number: LeaseNumber) -> bool {
+    fn add_lease(&mut self, id: &[u8], number: LeaseNumber) -> bool {
         let is_behind = self.leases.last().is_none_or(|last| *last < number);
         self.leases.push(number);
-        is_behind && self.last_key.is_none() && self.open.is_none_or(|(_, left, _)| left == 0)
+        let is_new = self.lease_ids.insert(id.into());
+        is_behind && is_new && self.last_key.is_none() && self.open.is_none_or(|(_, left, _)| left == 0)
     }
 
     fn has_lease_of(&self, expiry: Option<Expiry>) -> bool {

@@ -149,14 +149,7 @@ pub fn take_item(from: &mut Reader<'_>) -> Result<Item, DecodeError> {
         KIND_CLIENT_REPLY => take_reply(from, true),
         KIND_KEY => take_key(from, false),
         KIND_EXPIRING_KEY => take_key(from, true),
-        KIND_LEASE => Ok(Item::Lease {
-            id: take_name(from)?,
-            head: LeaseHead {
-                number: LeaseNumber(from.count("lease number")?),
-                ttl_ms: from.count("lease ttl")?,
-                deadline: LogTime(from.u64("lease deadline")?),
-            },
-        }),
+        KIND_LEASE => take_lease(from),
         KIND_COLLECTION => take_collection(from),
         KIND_ELEMENT => Ok(Item::Element {
             subkey: take_part(from, "subkey")?,
@@ -196,6 +189,20 @@ fn take_name(from: &mut Reader<'_>) -> Result<Box<[u8]>, DecodeError> {
 fn take_part(from: &mut Reader<'_>, field: &'static str) -> Result<Box<[u8]>, DecodeError> {
     let length = from.u32(field)?;
     from.slice(length as usize, field).map(Box::from)
+}
+
+fn take_lease(from: &mut Reader<'_>) -> Result<Item, DecodeError> {
+    let id = take_name(from)?;
+    let field = "lease number";
+    let head = LeaseHead {
+        number: match from.u64(field)? {
+            number @ ..=LeaseNumber::LOADED_MAX => LeaseNumber(number),
+            value => return Err(DecodeError::OutOfRange { field, value }),
+        },
+        ttl_ms: from.count("lease ttl")?,
+        deadline: LogTime(from.u64("lease deadline")?),
+    };
+    Ok(Item::Lease { id, head })
 }
 
 fn take_collection(from: &mut Reader<'_>) -> Result<Item, DecodeError> {
@@ -330,7 +337,38 @@ mod tests {
                 value,
                 expiry: Some(Expiry::new(LogTime(9_000), 3)),
             },
+            lease(LeaseNumber::LOADED_MAX),
+            Item::Collection {
+                key: b"m".as_slice().into(),
+                head: CollectionHead {
+                    kind: 1,
+                    created: 2,
+                    version: 3,
+                    expiry: None,
+                    elements: 1,
+                },
+            },
+            Item::Element {
+                subkey: b"s".as_slice().into(),
+                value: b"v".as_slice().into(),
+            },
         ]
+    }
+
+    fn lease(number: u64) -> Item {
+        let (id, number, deadline) = (b"id".as_slice().into(), LeaseNumber(number), LogTime(9_000));
+        let head = LeaseHead {
+            number,
+            ttl_ms: 5,
+            deadline,
+        };
+        Item::Lease { id, head }
+    }
+
+    #[test]
+    fn a_lease_number_that_keys_could_not_hold_is_refused() {
+        let taken = take_item(&mut Reader::copying(&encoded(&lease(1 << 53))));
+        assert!(matches!(taken, Err(DecodeError::OutOfRange { .. })), "{taken:?}");
     }
 
     fn encoded(item: &Item) -> Vec<u8> {
