@@ -4,7 +4,8 @@
 //! of a key counts, or with `--if-absent` the first.
 //!
 //! A collection is written alone, and a large one in several parts, one after another. Other clients see a valid
-//! collection after each part.
+//! collection after each part. If one of them changes it, the next part fails: it could contradict that change, and leave
+//! a sorted set with two scores for one member.
 
 use super::entry::Entry;
 use crate::cli::Global;
@@ -16,6 +17,7 @@ use crate::wire::{Code, RequestOp, Served};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::num::NonZeroU64;
 use std::ops::Range;
 use std::time::Duration;
 use synod_redis::dump::{Content, in_write_order};
@@ -34,6 +36,8 @@ struct Batch {
     bytes: usize,
     /// Of a collection: the elements that are in flight, counted [`in_write_order`]. Those before them are written.
     ranks: Range<usize>,
+    /// The version that its last part has given the collection.
+    version: Option<NonZeroU64>,
     /// The outcome of its transaction is unknown, and being settled.
     is_unknown: bool,
 }
@@ -116,7 +120,7 @@ impl Batch {
         Op::Load(Box::new(Load {
             key: entry.key.clone(),
             kind: *kind as u8,
-            is_first: start == 0,
+            continues: self.version,
             if_absent: is_if_absent,
             ttl: if start == 0 { entry.ttl } else { Ttl::Keep },
             elements,
@@ -271,9 +275,10 @@ impl Writer {
             End::Done(Served::Done(done)) => match done.answer {
                 Answer::Never => return self.submit(batch),
                 Answer::Txn(answer) if !answer.held => self.kept += batch.entries.len() as u64,
-                Answer::Exists { .. } => self.kept += 1,
-                Answer::NotFound if batch.entries[0].ttl == Ttl::Never => {
-                    let why = "another client has replaced or deleted a collection while it was imported";
+                Answer::Exists { .. } if batch.version.is_none() => self.kept += 1,
+                Answer::NotFound if batch.entries[0].ttl != Ttl::Never => self.written += 1, // it has expired, or was deleted
+                Answer::Exists { .. } | Answer::NotFound => {
+                    let why = "another client has changed a collection while it was imported";
                     self.fail(
                         &batch,
                         End::NotDone(Failure {
@@ -283,9 +288,8 @@ impl Writer {
                         }),
                     );
                 }
-                Answer::NotFound => self.written += 1, // it has expired between its parts
                 _ if batch.elements().is_some_and(|all| batch.ranks.end < all) => {
-                    batch.ranks.start = batch.ranks.end;
+                    (batch.ranks.start, batch.version) = (batch.ranks.end, NonZeroU64::new(done.revision));
                     return self.submit(batch);
                 }
                 _ => self.written += batch.entries.len() as u64,

@@ -356,8 +356,8 @@ impl Digest {
             }
             Op::Settle => self.word(7),
             Op::Load(load) => {
-                let flags = u64::from(load.is_first) | u64::from(load.if_absent) << 1;
-                self.word(10 | flags << 8 | u64::from(load.kind) << 16);
+                self.word(10 | u64::from(load.if_absent) << 8 | u64::from(load.kind) << 16);
+                self.word(load.continues.map_or(0, u64::from));
                 self.bytes(load.key.as_ref());
                 self.ttl(load.ttl);
                 for (subkey, value) in &load.elements {

@@ -8,6 +8,7 @@ use crate::program::{Stop, Value, View};
 use crate::storage::state_codec::{put_item, take_item};
 use bytes::Bytes;
 use fastrand::Rng;
+use std::num::NonZeroU64;
 use std::ops::{Bound, ControlFlow};
 use synod_paxos::{Ballot, LogTime, NodeId, Slot};
 use synod_proto::wire::bytes::Reader;
@@ -453,22 +454,25 @@ fn native_writes_replace_and_expire_a_collection_but_never_read_it() {
 #[test]
 fn a_load_replaces_its_key_and_continues_only_its_own_collection() {
     let mut log = Programs::new();
-    let load = |kind, is_first, subkey: &'static str| {
+    let load = |kind, version, subkey: &'static str| {
         let (key, elements) = ("k".into(), vec![(subkey.into(), "v".into())]);
         Op::Load(Box::new(Load {
             key,
             kind,
-            is_first,
+            continues: NonZeroU64::new(version),
             if_absent: false,
             ttl: Ttl::After(70),
             elements,
         }))
     };
-    log.write(put("k", "string"));
-    assert_eq!(log.write(load(1, false, "a")).answer, Answer::NotFound);
-    log.write(load(1, true, "b"));
-    assert_eq!(log.write(load(2, false, "c")).answer, Answer::NotFound);
-    assert_eq!(log.write(load(1, false, "d")).revision, log.state.revision());
+    let is_refused = |log: &mut Programs, op| matches!(log.write(op).answer, Answer::Exists { .. });
+    assert_eq!(log.write(load(1, 1, "a")).answer, Answer::NotFound);
+    let string = log.write(put("k", "string")).revision;
+    assert!(is_refused(&mut log, load(1, string, "a")));
+    let first = log.write(load(1, 0, "b")).revision;
+    assert!(is_refused(&mut log, load(2, first, "c")));
+    assert_eq!(log.write(load(1, first, "d")).revision, log.state.revision());
+    assert!(is_refused(&mut log, load(1, first, "e")), "the key has changed since");
     let found = log.state.store().found(log.state.visible(b"k").unwrap());
     let elements = &Tree::from_iter([("b", "v"), ("d", "v")]);
     assert_eq!(found.value, Value::Collection { kind: 1, elements });

@@ -72,22 +72,24 @@ impl Store {
 
     /// The answer to `load`. Only [`Answer::Written`] means that it changes its key.
     pub(super) fn decide_load(&self, load: &Load<impl AsRef<[u8]>>) -> Answer {
-        let present = self.get(load.key.as_ref());
-        let is_continued = present
-            .and_then(Stored::collection)
-            .is_some_and(|collection| collection.kind() == load.kind);
-        match present {
-            Some(stored) if load.is_first && load.if_absent => Answer::Exists {
+        let may_change = |stored: &Stored| match load.continues {
+            Some(version) => {
+                stored.version() == version.get() && stored.collection().map(Collection::kind) == Some(load.kind)
+            }
+            None => !load.if_absent,
+        };
+        match self.get(load.key.as_ref()) {
+            Some(stored) if !may_change(stored) => Answer::Exists {
                 current: Versioned {
                     value: bytes::Bytes::new(),
                     created: stored.created(),
                     version: stored.version(),
                 },
             },
-            _ if load.is_first || is_continued => Answer::Written {
+            None if load.continues.is_some() => Answer::NotFound,
+            _ => Answer::Written {
                 previous: Previous::NotAsked,
             },
-            _ => Answer::NotFound,
         }
     }
 
@@ -98,11 +100,7 @@ impl Store {
         let Ok(lifetime) = clock.lifetime(load.ttl, kept) else {
             return self.commit_draft(key, None, false, true);
         };
-        let mut collection = match (!load.is_first)
-            .then(|| self.lend(key))
-            .flatten()
-            .map(|draft| draft.content)
-        {
+        let mut collection = match load.continues.and_then(|_| self.lend(key)).map(|draft| draft.content) {
             Some(Content::Collection(collection)) => collection,
             _ => Collection::new(load.kind),
         };

@@ -81,7 +81,7 @@ fn next_write(last: Option<&Op>) -> Option<Op> {
         Some(Op::Txn(_)) => Op::Load(Box::new(synod_proto::kv::Load {
             key,
             kind: 1,
-            is_first: true,
+            continues: None,
             if_absent: false,
             ttl: Ttl::Never,
             elements: Vec::new(),

@@ -4,6 +4,7 @@
 
 use super::txn::Ttl;
 use bytes::Bytes;
+use std::num::NonZeroU64;
 
 /// Maximum number of elements in one [`Load`] or [`ElementPage`].
 pub const ELEMENTS_MAX: usize = 10_000;
@@ -18,11 +19,11 @@ pub struct Load<B = Bytes> {
     pub key: B,
     /// The collection's type tag.
     pub kind: u8,
-    /// Whether a new collection replaces the key. Otherwise the key must hold a collection of this kind, or the answer is
-    /// [`Answer::NotFound`](super::Answer::NotFound).
-    pub is_first: bool,
-    /// With `is_first`: an existing key is kept, and the answer is [`Answer::Exists`](super::Answer::Exists) with an empty
-    /// value.
+    /// `None`: a new collection replaces the key. Otherwise the version that the key must have, which is the revision of the
+    /// previous part. If the key is absent, the answer is [`Answer::NotFound`](super::Answer::NotFound).
+    pub continues: Option<NonZeroU64>,
+    /// Whether the first part keeps an existing key. The answer is then [`Answer::Exists`](super::Answer::Exists) with an
+    /// empty value, as it is for a later part whose key has another version or type.
     pub if_absent: bool,
     /// When the key expires.
     pub ttl: Ttl,

@@ -5,6 +5,7 @@ use super::command::{put_key, put_value, take_key, take_value};
 use super::txn::{put_ttl, put_ttl_ms, take_ttl, take_ttl_ms, ttl_bytes};
 use crate::kv::elements::{ElementPage, Load, elements_bytes};
 use bytes::Bytes;
+use std::num::NonZeroU64;
 
 /// Bytes of the lengths of a subkey and a value.
 const LENGTHS_BYTES: usize = 4 + 4;
@@ -12,13 +13,13 @@ const LENGTHS_BYTES: usize = 4 + 4;
 /// Bytes of the fields in a command.
 pub(super) fn load_bytes(load: &Load) -> usize {
     let elements = LENGTHS_BYTES * load.elements.len() + elements_bytes(&load.elements);
-    2 + load.key.len() + 1 + 1 + 1 + ttl_bytes(load.ttl) + 4 + elements
+    2 + load.key.len() + 1 + 8 + 1 + ttl_bytes(load.ttl) + 4 + elements
 }
 
 pub(super) fn put_load(load: &Load, out: &mut Writer<'_>) {
     put_key(&load.key, out);
     out.u8(load.kind);
-    out.flag(load.is_first);
+    out.u64(load.continues.map_or(0, NonZeroU64::get));
     out.flag(load.if_absent);
     put_ttl(load.ttl, out);
     put_elements(&load.elements, out);
@@ -28,7 +29,7 @@ pub(super) fn take_load<'a, B: ByteString<'a>>(from: &mut Reader<'a>) -> Result<
     Ok(Load {
         key: take_key(from)?,
         kind: from.u8("kind")?,
-        is_first: from.flag("first")?,
+        continues: NonZeroU64::new(from.u64("version")?),
         if_absent: from.flag("if absent")?,
         ttl: take_ttl(from)?,
         elements: take_elements(from)?,

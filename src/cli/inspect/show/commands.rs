@@ -95,7 +95,7 @@ fn op<B: AsRef<[u8]>>(of: &Op<B>) -> Map<String, Value> {
             }
         }
         Op::Load(load) => fields.extend(as_object(
-            json!({ "kind": load.kind, "first": load.is_first, "elements": load.elements.len() }),
+            json!({ "kind": load.kind, "continues": load.continues, "elements": load.elements.len() }),
         )),
         Op::Txn(txn) => {
             fields.insert("conditions".into(), txn.conditions.iter().map(condition).collect());
