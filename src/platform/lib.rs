@@ -30,13 +30,22 @@ pub mod process;
 pub use system::*;
 
 use rustix::process::{Pid, Resource, getrlimit};
-use rustix::time::clock_gettime;
+use rustix::time::{ClockId, clock_gettime};
 use std::time::Duration;
 
 /// Time since the machine started, including the time it was suspended. All processes of a machine read the same clock,
 /// and it never goes back.
 pub fn boottime() -> Duration {
-    let now = clock_gettime(BOOTTIME);
+    read(BOOTTIME)
+}
+
+/// A monotonic time that may advance only every few milliseconds. It is cheaper to read than [`boottime`].
+pub fn coarse_time() -> Duration {
+    read(COARSE)
+}
+
+fn read(clock: ClockId) -> Duration {
+    let now = clock_gettime(clock);
     Duration::from_secs(now.tv_sec.unsigned_abs()) + Duration::from_nanos(now.tv_nsec.unsigned_abs())
 }
 

@@ -18,6 +18,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 pub(super) const BOOTTIME: ClockId = ClockId::Boottime;
+pub(super) const COARSE: ClockId = ClockId::MonotonicCoarse;
 
 /// A timer that wakes a poll with a precision of microseconds.
 #[derive(Debug)]

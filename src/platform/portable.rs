@@ -11,6 +11,7 @@ use std::{fs, io};
 
 /// On macOS this clock counts during sleep. `std::time::Instant` uses `CLOCK_UPTIME_RAW` there, which does not.
 pub(super) const BOOTTIME: ClockId = ClockId::Monotonic;
+pub(super) const COARSE: ClockId = ClockId::Monotonic;
 
 fn unsupported() -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())

@@ -247,8 +247,11 @@ impl Server {
 
     /// The executor for the machine, with this computer's clocks.
     pub(crate) fn executor(&mut self) -> Box<dyn synod_engine::program::Executor> {
-        let (wall, cpu) = (synod_platform::boottime, synod_platform::process::cpu_time);
-        self.gateway.executor(Some(synod_gateway::redis::Clocks { wall, cpu }))
+        self.gateway.executor(Some(synod_gateway::redis::Clocks {
+            wall: synod_platform::boottime,
+            coarse: synod_platform::coarse_time,
+            cpu: synod_platform::process::cpu_time,
+        }))
     }
 
     /// Whether all output was written.

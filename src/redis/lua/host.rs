@@ -47,7 +47,8 @@ impl Host<'_, '_> {
             Err(error) => Reply::Error(error),
         };
         let is_error = matches!(reply, Reply::Error(_));
-        Ok(vec![convert::to_lua(env, &reply, protocol)?, Value::Boolean(is_error)])
+        let value = env.build(size(&reply), || convert::to_lua(env, &reply, protocol))?;
+        Ok(vec![value, Value::Boolean(is_error)])
     }
 
     /// The script and its commands draw on one budget.
@@ -104,6 +105,15 @@ impl Host<'_, '_> {
             })
         });
         Ok(vec![Value::Boolean(may)])
+    }
+}
+
+/// The bytes of a reply's strings, and at least one for each item.
+fn size(reply: &Reply) -> usize {
+    1 + match reply {
+        Reply::Array(items) | Reply::Set(items) | Reply::Push(items) => items.iter().map(size).sum(),
+        Reply::Map(pairs) => pairs.iter().map(|(key, value)| size(key) + size(value)).sum(),
+        _ => reply.bytes(),
     }
 }
 

@@ -170,7 +170,7 @@ pub(super) fn decode(env: Env<'_>, arguments: &[Value]) -> Result<Vec<Value>, Fa
         is_lenient,
     };
     let first = decoder.token()?;
-    let value = decoder.value(first, 1)?;
+    let value = env.build(text.len(), || decoder.value(first, 1))?;
     match decoder.token()? {
         Token::End => Ok(vec![value]),
         other => Err(decoder.expected("the end", &other)),

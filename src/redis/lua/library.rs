@@ -13,6 +13,9 @@ pub(super) const MEMORY_BYTES_MAX: usize = 64 << 20;
 /// Maximum number of results of one function, as in Lua 5.1.
 pub(super) const RESULTS_MAX: usize = 8000;
 
+/// See [`Env::build`].
+const SMALL_INPUT_BYTES_MAX: usize = 16 << 10;
+
 #[derive(Debug)]
 pub(super) enum Failure {
     /// An error that the script may catch.
@@ -58,6 +61,21 @@ impl Env<'_> {
     pub(super) fn table(self, array_len: usize) -> Result<Table, Failure> {
         self.meter.spend_value(0)?;
         Ok(self.lua.create_table_with_capacity(array_len, 0)?)
+    }
+
+    /// Builds values for a running script from `bytes` of input. If those are few, the memory limit is checked only afterwards: while the
+    /// allocator has a limit, `mlua` wraps each allocation in a protected call, which costs several times as much.
+    pub(super) fn build<T>(self, bytes: usize, build: impl FnOnce() -> Result<T, Failure>) -> Result<T, Failure> {
+        if bytes > SMALL_INPUT_BYTES_MAX {
+            return build();
+        }
+        let limit = self.lua.set_memory_limit(0)?;
+        let built = build();
+        self.lua.set_memory_limit(limit)?;
+        if self.lua.used_memory() > limit {
+            return Err(Halt::Memory.into());
+        }
+        built
     }
 
     /// Charges for a value of this size that is about to be appended to `out`.

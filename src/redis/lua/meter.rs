@@ -19,8 +19,10 @@ const SHORT: Duration = Duration::from_millis(1);
 /// The clocks of a real node.
 #[derive(Clone, Copy, Debug)]
 pub struct Clocks {
-    /// Monotonic time. It is read at every call and loop iteration, so it must be cheap.
+    /// Monotonic time.
     pub wall: fn() -> Duration,
+    /// A time that changes every few milliseconds. It is read at every call and loop iteration, so it must be cheap.
+    pub coarse: fn() -> Duration,
     /// The CPU time of the node.
     pub cpu: fn() -> Duration,
 }
@@ -47,6 +49,8 @@ pub(super) struct Meter {
     cpu_reading: Cell<Option<(Duration, Duration)>>,
     /// The budget cannot run out of time before this wall time.
     due: Cell<Duration>,
+    /// The last reading of the coarse clock.
+    tick: Cell<Duration>,
 }
 
 impl Meter {
@@ -91,6 +95,10 @@ impl Meter {
 
     fn is_overdue(&self) -> bool {
         let Some(clocks) = &self.clocks else { return false };
+        let tick = (clocks.coarse)();
+        if self.tick.replace(tick) == tick {
+            return false;
+        }
         let now = (clocks.wall)();
         if now < self.due.get() {
             return false;

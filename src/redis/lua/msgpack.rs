@@ -110,7 +110,7 @@ pub(super) fn unpack(env: Env<'_>, arguments: &[Value]) -> Result<Vec<Value>, Fa
             let hint = "too many return values at once; use unpack_one or unpack_limit instead.";
             return Err(Failure::Raise(format!("stack overflow ({hint})")));
         }
-        values.push(reader.value(0)?);
+        values.push(env.build(reader.rest.len(), || reader.value(0))?);
     }
     values[0] = Value::Number(if reader.rest.is_empty() {
         -1.0

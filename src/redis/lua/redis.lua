@@ -25,7 +25,10 @@ local function is_text(value)
 end
 
 function redis.call(...)
-  check_count(...)
+  -- Most commands are short, and are spared a function call.
+  if select("#", ...) > 8 then
+    check_count(...)
+  end
   local ok, reply, is_error = host(protocol, ...)
   if is_error or not ok then
     error(reply)

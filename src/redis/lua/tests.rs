@@ -79,6 +79,12 @@ impl Store {
     }
 }
 
+/// A coarse clock that changes at every reading.
+fn tick() -> Duration {
+    static TICKS: AtomicU64 = AtomicU64::new(1);
+    Duration::from_nanos(TICKS.fetch_add(1, Ordering::Relaxed))
+}
+
 #[test]
 fn replies_are_those_of_redis() {
     let mut store = Store::default();
@@ -111,6 +117,11 @@ fn exceed_memory_and_recursion() {
         ("local s = ('x'):rep(2^20):rep(40) return cmsgpack.pack(s, s)", "memory"),
         (
             "local s = ('x'):rep(2^20):rep(40) return redis.call('del', s, s)",
+            "memory",
+        ),
+        (
+            "local s, t = ('x'):rep(2^20):rep(60), {} local packed = '\\220\\48\\0' .. ('\\128'):rep(48 * 256) \
+            for i = 1, 20 do t[i] = cmsgpack.unpack(packed) end return #s",
             "memory",
         ),
         ("local function f() return 1 + f() end f()", "nested calls"),
@@ -184,7 +195,11 @@ fn counted_steps_end_a_script() {
 fn every_long_computation_looks_at_the_clock() {
     static READINGS: AtomicU64 = AtomicU64::new(0);
     let now = || Duration::from_micros(100 * READINGS.fetch_add(1, Ordering::Relaxed));
-    let mut store = Store::timed(Clocks { wall: now, cpu: now });
+    let mut store = Store::timed(Clocks {
+        wall: now,
+        coarse: tick,
+        cpu: now,
+    });
     for script in [
         "while true do end",
         "while true do pcall(function() while true do end end) end",
@@ -214,7 +229,11 @@ fn on_a_busy_machine_long_scripts_end_early_and_short_ones_finish() {
     static CPU: AtomicU64 = AtomicU64::new(0);
     let wall = || Duration::from_secs(WALL.fetch_add(1, Ordering::Relaxed));
     let cpu = || Duration::from_micros(10 * CPU.fetch_add(1, Ordering::Relaxed));
-    let mut store = Store::timed(Clocks { wall, cpu });
+    let mut store = Store::timed(Clocks {
+        wall,
+        coarse: tick,
+        cpu,
+    });
     assert_eq!(store.eval("for i = 1, 100 do end return 1"), ":1");
     store.assert_ends("for i = 1, 5000 do end", "--redis-steps");
 }

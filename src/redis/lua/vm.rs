@@ -120,13 +120,14 @@ impl Vm {
             meter: &self.meter,
         };
         let used = self.lua.used_memory();
-        self.lua.set_memory_limit(used + MEMORY_BYTES_MAX)?;
         let mut call = || {
             let (keys, arguments) = (convert::strings(env, keys)?, convert::strings(env, arguments)?);
             let (is_ok, value, detail): (bool, Value, Option<u32>) = self.lua.scope(|scope| {
                 let host = scope.create_function_mut(|_, request: MultiValue| {
                     library::results(env, host(env, &request.into_vec()))
                 })?;
+                // The keys and arguments count, but the length of a request bounds them.
+                self.lua.set_memory_limit(used + MEMORY_BYTES_MAX)?;
                 self.run.call((script, keys, arguments, seed, host))
             })?;
             if !is_ok {
