@@ -58,7 +58,7 @@ impl Store {
             },
             number: self.writes,
             low: self.writes,
-            op: Op::Effects(Box::new(effects)),
+            op: Op::Effects(effects),
         })
     }
 

@@ -78,12 +78,12 @@ fn effects(stamp: Stamp) -> Entry {
         },
         number: 4,
         low: 3,
-        op: Op::Effects(Box::new(Effects {
+        op: Op::Effects(Effects {
             base: Slot(8),
             is_conditional: false,
             encoded: writer.finish(),
             reply: None,
-        })),
+        }),
     });
     batch.seal()
 }

@@ -7,18 +7,30 @@
 
 use super::digest;
 use super::tree::{Garbage, Tree};
+use synod_paxos::Slot;
 
 /// A collection with more elements is freed over several turns.
 const DROPPED_AT_ONCE_MAX: usize = 1024;
 
 /// A type tag and an ordered map. Clones take constant time.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub struct Collection {
     kind: u8,
     elements: Tree,
     /// The sum of [`digest::of_element`] over all elements.
     sum: u64,
+    /// The slot of the last program that changed its key; zero after a load or a snapshot. Not part of the replicated state
+    /// (`spares-equal-the-state`).
+    pub(super) program_slot: Slot,
 }
+
+impl PartialEq for Collection {
+    fn eq(&self, other: &Collection) -> bool {
+        (self.kind, self.sum, &self.elements) == (other.kind, other.sum, &other.elements)
+    }
+}
+
+impl Eq for Collection {}
 
 impl Collection {
     /// A collection without elements.

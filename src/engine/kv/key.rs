@@ -14,9 +14,9 @@ use std::sync::Arc;
 /// Longest inline key: three words without its length and the tag.
 const SHORT_BYTES_MAX: usize = 22;
 
-/// A key.
+/// A byte string that needs no allocation if it is short.
 #[derive(Clone, Debug)]
-pub(super) struct Key(Repr);
+pub struct Key(Repr);
 
 #[derive(Clone, Debug)]
 enum Repr {
@@ -33,6 +33,34 @@ impl Key {
         let mut bytes = [0; SHORT_BYTES_MAX];
         bytes[..key.len()].copy_from_slice(key);
         Some(Key(Repr::Short { length, bytes }))
+    }
+}
+
+/// A byte string that is about to be compared with many keys.
+pub(super) struct Sought<'a> {
+    pub(super) bytes: &'a [u8],
+    /// As [`words`]. If there are more bytes than a short key has, the length is one above that.
+    words: (u128, u64),
+}
+
+impl<'a> Sought<'a> {
+    pub(super) fn new(bytes: &'a [u8]) -> Sought<'a> {
+        let (mut head, length) = ([0; SHORT_BYTES_MAX], bytes.len().min(SHORT_BYTES_MAX));
+        head[..length].copy_from_slice(&bytes[..length]);
+        let words = words(&head, bytes.len().min(SHORT_BYTES_MAX + 1) as u8);
+        Sought { bytes, words }
+    }
+
+    #[inline]
+    pub(super) fn is_below(&self, key: &Key) -> bool {
+        match &key.0 {
+            Repr::Short { length, bytes } => {
+                // Without branches, which a search could not predict.
+                let (head, tail) = words(bytes, *length);
+                (self.words.0 < head) | (self.words.0 == head) & (self.words.1 < tail)
+            }
+            Repr::Long(bytes) => *self.bytes < **bytes,
+        }
     }
 }
 
@@ -100,12 +128,14 @@ impl Ord for Key {
 #[inline]
 fn words(bytes: &[u8; SHORT_BYTES_MAX], length: u8) -> (u128, u64) {
     let (head, tail) = bytes
-        .split_first_chunk()
-        .expect("a short key has room for sixteen bytes");
-    let mut last = [0; 8];
-    last[..SHORT_BYTES_MAX - 16].copy_from_slice(tail);
-    last[7] = length;
-    (u128::from_be_bytes(*head), u64::from_be_bytes(last))
+        .first_chunk()
+        .zip(bytes.last_chunk())
+        .expect("a short key has more than sixteen bytes");
+    // The shift drops the two bytes that the head has, too.
+    (
+        u128::from_be_bytes(*head),
+        u64::from_be_bytes(*tail) << 16 | u64::from(length),
+    )
 }
 
 #[cfg(test)]
@@ -124,6 +154,7 @@ mod tests {
             assert_eq!(&*Key::from(&a[..]), &a[..]);
             assert_eq!(hasher.hash_one(Key::from(&a[..])), hasher.hash_one(&a[..]));
             for b in &keys {
+                assert_eq!(Sought::new(a).is_below(&b[..].into()), a < b);
                 assert_eq!(
                     Key::from(&a[..]).cmp(&Key::from(&b[..])),
                     a.cmp(b),

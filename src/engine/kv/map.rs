@@ -26,19 +26,23 @@ use std::hash::{BuildHasher, Hash};
 use std::hint::black_box;
 use std::ops::Bound;
 
-/// Shards of the hash table, a power of two. A table that grows moves all its entries at once. With ten million keys,
-/// moving one shard takes a few milliseconds.
-const SHARDS: usize = 512;
+/// Shards of the hash table of a large map, a power of two. A table that grows moves all its entries at once. With ten
+/// million keys, moving one shard takes a few milliseconds.
+const MANY_SHARDS: usize = 512;
 /// Entries that are allocated together. A full chunk never moves.
 const CHUNK: usize = 4096;
 
-/// The place of an entry. It changes when the entry before it is removed ([`OrderedMap::remove`]).
+/// Bytes that a processor loads at once.
+pub(super) const CACHE_LINE_BYTES: usize = 64;
+
+/// The place of an entry. Only that of the last entry changes, when another one is removed ([`OrderedMap::remove`]).
 pub(super) type Place = u32;
 
 /// Keys in order, and their values.
 #[derive(Clone, Debug)]
-pub(super) struct OrderedMap<K, V> {
+pub(super) struct OrderedMap<K, V, const SHARDS: usize = MANY_SHARDS> {
     order: BTreeMap<K, Place>,
+    /// Empty until the first key, so that an empty map has no allocation.
     index: Vec<HashTable<Place>>,
     entries: Entries<K, V>,
     /// Each node draws its own seed, so that nobody can prepare keys that collide. This does not protect against
@@ -55,18 +59,18 @@ struct Entries<K, V> {
     spare: Option<Vec<(K, V)>>,
 }
 
-impl<K, V> Default for OrderedMap<K, V> {
-    fn default() -> OrderedMap<K, V> {
+impl<K, V, const SHARDS: usize> Default for OrderedMap<K, V, SHARDS> {
+    fn default() -> Self {
         OrderedMap::seeded(0)
     }
 }
 
-impl<K, V> OrderedMap<K, V> {
+impl<K, V, const SHARDS: usize> OrderedMap<K, V, SHARDS> {
     /// An empty map that hashes with `seed`.
-    pub(super) fn seeded(seed: u64) -> OrderedMap<K, V> {
+    pub(super) fn seeded(seed: u64) -> Self {
         OrderedMap {
             order: BTreeMap::new(),
-            index: vec![HashTable::new(); SHARDS],
+            index: Vec::new(),
             entries: Entries {
                 chunks: Vec::new(),
                 spare: None,
@@ -76,7 +80,7 @@ impl<K, V> OrderedMap<K, V> {
     }
 }
 
-impl<K: Ord + Hash + Clone, V> OrderedMap<K, V> {
+impl<K: Ord + Hash + Clone, V, const SHARDS: usize> OrderedMap<K, V, SHARDS> {
     /// Number of keys.
     pub(super) fn len(&self) -> usize {
         self.order.len()
@@ -139,6 +143,7 @@ impl<K: Ord + Hash + Clone, V> OrderedMap<K, V> {
     /// Reserves space for `keys` keys in the shard number `part`; no effect after the last shard. A shard that grows on
     /// demand hashes all its keys each time.
     pub(super) fn reserve(&mut self, part: usize, keys: usize) {
+        self.index.resize_with(SHARDS, HashTable::new);
         let entries = &self.entries;
         let hash_at = |place: &Place| self.hasher.hash_one(&entries.at(*place).0);
         if let Some(shard) = self.index.get_mut(part) {
@@ -155,7 +160,7 @@ impl<K: Ord + Hash + Clone, V> OrderedMap<K, V> {
         let hash = self.hasher.hash_one(key);
         let entries = &self.entries;
         let is_key = |place: &Place| entries.at(*place).0.borrow() == key;
-        let found = self.index[shard(hash)].find_entry(hash, is_key).ok()?;
+        let found = self.index.get_mut(Self::shard(hash))?.find_entry(hash, is_key).ok()?;
         let (place, _) = found.remove();
         let (key, value) = self.entries.swap_remove(place);
         let in_order = self.order.remove::<K>(&key);
@@ -173,7 +178,7 @@ impl<K: Ord + Hash + Clone, V> OrderedMap<K, V> {
     pub(super) fn range<'a, Q: Ord + ?Sized>(
         &'a self,
         bounds: (Bound<&Q>, Bound<&Q>),
-    ) -> impl DoubleEndedIterator<Item = (&'a K, &'a V)> + use<'a, K, V, Q>
+    ) -> impl DoubleEndedIterator<Item = (&'a K, &'a V)> + use<'a, K, V, Q, SHARDS>
     where
         K: Borrow<Q>,
     {
@@ -201,7 +206,7 @@ impl<K: Ord + Hash + Clone, V> OrderedMap<K, V> {
         places.extend(keys.filter_map(|key| {
             let hash = self.hasher.hash_one(key);
             // Any key with the same seven bits of hash is accepted, since a comparison would wait for the entry.
-            self.index[shard(hash)].find(hash, |_| true).copied()
+            self.index.get(Self::shard(hash))?.find(hash, |_| true).copied()
         }));
         let entries = || places.iter().map(|place| self.entries.at(*place));
         // The sum forces the compiler to keep the reads. Its value is not used.
@@ -232,9 +237,10 @@ impl<K: Ord + Hash + Clone, V> OrderedMap<K, V> {
     }
 
     fn put_in_table(&mut self, hash: u64, place: Place) {
+        self.index.resize_with(SHARDS, HashTable::new);
         let entries = &self.entries;
         let hash_at = |place: &Place| self.hasher.hash_one(&entries.at(*place).0);
-        self.index[shard(hash)].insert_unique(hash, place, hash_at);
+        self.index[Self::shard(hash)].insert_unique(hash, place, hash_at);
     }
 
     /// The place of `key`.
@@ -244,7 +250,7 @@ impl<K: Ord + Hash + Clone, V> OrderedMap<K, V> {
     {
         let hash = self.hasher.hash_one(key);
         let is_key = |place: &Place| self.entries.at(*place).0.borrow() == key;
-        self.index[shard(hash)].find(hash, is_key).copied()
+        self.index.get(Self::shard(hash))?.find(hash, is_key).copied()
     }
 
     /// Updates the table after the last entry moved to `place`, if one did.
@@ -257,14 +263,14 @@ impl<K: Ord + Hash + Clone, V> OrderedMap<K, V> {
         let hash = self.hasher.hash_one(key);
         let in_order = self.order.get_mut::<K>(key);
         *in_order.expect("map-indexes-agree: what has an entry stands in the tree") = place;
-        let in_index = self.index[shard(hash)].find_mut(hash, |at| *at == before);
+        let in_index = self.index[Self::shard(hash)].find_mut(hash, |at| *at == before);
         *in_index.expect("map-indexes-agree: what has an entry stands in the table") = place;
     }
-}
 
-/// The shard of a hash, from its middle bits. The shard's table uses the lowest and the highest.
-fn shard(hash: u64) -> usize {
-    (hash >> 40) as usize % SHARDS
+    /// The shard of a hash, from its middle bits. The shard's table uses the lowest and the highest.
+    fn shard(hash: u64) -> usize {
+        (hash >> 40) as usize % SHARDS
+    }
 }
 
 impl<K, V> Entries<K, V> {
@@ -391,10 +397,10 @@ mod tests {
 
     #[test]
     fn many_keys_at_once_are_found_and_no_shard_with_room_for_them_grows() {
-        let keys = 40 * SHARDS as u64;
+        let keys = 40 * MANY_SHARDS as u64;
         let mut map = map_of([1, keys + 7].into_iter());
         let room = 2 * keys as usize; // no shard has more than twice its share
-        (0..=SHARDS).for_each(|part| map.reserve(part, room));
+        (0..=MANY_SHARDS).for_each(|part| map.reserve(part, room));
         let capacities = |map: &OrderedMap<u64, u64>| map.index.iter().map(HashTable::capacity).collect::<Vec<_>>();
         let before = capacities(&map);
         assert!(before.iter().all(|capacity| *capacity >= 80), "{before:?}");
@@ -407,8 +413,8 @@ mod tests {
 
     #[test]
     fn keys_are_spread_over_the_table() {
-        let mut map = OrderedMap::default();
-        for number in 0..100 * SHARDS {
+        let mut map: OrderedMap<_, _> = OrderedMap::default();
+        for number in 0..100 * MANY_SHARDS {
             map.insert(Key::from(format!("{number:016}").as_bytes()), ());
         }
         let most = map.index.iter().map(HashTable::len).max();

@@ -11,8 +11,8 @@
 //! * `leases`: one deadline for many keys. `lease_actions`: what transactions do to them.
 //! * `draft`: what effects do to a key. `staged`: how they enter the map. `notices`: their messages and events.
 //!   `collection`: a value with elements.
-//! * `overlay`: the effects of a leader's open entries. `run`: the view of a program. `unit_keys`: its changes, and
-//!   how they are undone.
+//! * `overlay`: the effects of a leader's open entries. `run`: the view of a program. `unit_keys`: its changes.
+//!   `journal`: what they have replaced. `spares`: the overlay's second copies of busy collections.
 //! * [`clients`]: writes that run exactly once. [`session`]: the same for version 1 of the protocol. `records`: the
 //!   table that both are. `replies`: the numbers and kept replies of one client.
 //! * [`state`]: all of this, applied entry by entry.
@@ -33,6 +33,7 @@ pub(crate) mod digest;
 mod draft;
 mod expiry;
 pub mod item;
+mod journal;
 mod key;
 mod lease_actions;
 mod leases;
@@ -45,6 +46,7 @@ mod replies;
 mod run;
 pub mod session;
 pub mod snapshot;
+mod spares;
 mod staged;
 pub mod state;
 mod store;
@@ -68,6 +70,7 @@ mod tests;
 pub use changes::Recorded;
 pub use collection::Collection;
 pub use expiry::{Expiry, LeaseNumber, Lifetime};
+pub use key::Key;
 pub use notices::{Notice, What};
 pub use overlay::Overlay;
 pub(crate) use pages::Filled;

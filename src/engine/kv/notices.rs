@@ -5,6 +5,7 @@
 //! `publish-once`: A notice is added when its effect is applied, and never for a repeat or a copy that was refused.
 
 use super::effect::Effect;
+use super::key::Key;
 use bytes::Bytes;
 use std::collections::VecDeque;
 use synod_paxos::Slot;
@@ -32,7 +33,7 @@ pub enum What {
     /// See [`Effect::Publish`].
     Message { channel: Bytes, message: Bytes },
     /// See [`Effect::Event`].
-    Event { key: Bytes, code: u8 },
+    Event { key: Key, code: u8 },
 }
 
 /// Recent notices in the order of the log.
@@ -40,6 +41,8 @@ pub enum What {
 pub(super) struct Notices {
     recent: VecDeque<Notice>,
     bytes: usize,
+    /// The number of notices of the program that is being applied.
+    unfinished: usize,
     /// All notices after this slot are here.
     complete_after: Slot,
     /// The slot of the newest notice at the beginning of each recent turn.
@@ -54,20 +57,34 @@ impl Notices {
         }
     }
 
-    /// Adds the notice of `effect`, if it has one.
-    pub(super) fn push(&mut self, slot: Slot, revision: u64, effect: Effect<'_>) {
+    /// Adds the notice of `effect`, if it has one. [`Notices::end_program`] must follow.
+    #[inline]
+    pub(super) fn push(&mut self, slot: Slot, effect: Effect<'_>) {
         let copy = Bytes::copy_from_slice;
         let what = match effect {
             Effect::Publish { channel, message } => What::Message {
                 channel: copy(channel),
                 message: copy(message),
             },
-            Effect::Event { key, code } => What::Event { key: copy(key), code },
+            Effect::Event { key, code } => What::Event { key: key.into(), code },
             _ => return,
         };
-        let notice = Notice { slot, revision, what };
+        let notice = Notice {
+            slot,
+            revision: 0,
+            what,
+        };
         self.bytes += notice.bytes();
         self.recent.push_back(notice);
+        self.unfinished += 1;
+    }
+
+    /// Gives the notices of a program their revision, which is known only after its last effect.
+    pub(super) fn end_program(&mut self, revision: u64) {
+        let first = self.recent.len() - std::mem::take(&mut self.unfinished);
+        self.recent
+            .range_mut(first..)
+            .for_each(|notice| notice.revision = revision);
         self.forget(Slot::ZERO);
     }
 

@@ -7,8 +7,12 @@
 //! Not here: a running program ([`super::run`]), and why the expectation holds (`machine::clients::programs`).
 
 use super::command::Op;
-use super::draft::Draft;
+use super::draft::{Content, Draft};
+use super::journal::Journal;
 use super::key::Key;
+use super::map::OrderedMap;
+use super::spares::{Spare, Spares};
+use super::stored::Stored;
 use super::txn::Action;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
@@ -17,7 +21,7 @@ use synod_paxos::Slot;
 /// The expected changes of the entries after the applied state.
 #[derive(Debug, Default)]
 pub struct Overlay {
-    pub(super) keys: BTreeMap<Key, Pending>,
+    pub(super) keys: OrderedMap<Key, Pending, 1>,
     /// Keys that an open native write may change, each with the last slot that has one.
     marks: BTreeMap<Key, Slot>,
     /// The last slot with a native write that may renew or revoke a lease. It marks every key that has a lease.
@@ -25,6 +29,8 @@ pub struct Overlay {
     /// The keys of both maps, with each slot that put them there. Each list is ascending.
     changed: VecDeque<(Slot, Key)>,
     marked: VecDeque<(Slot, Key)>,
+    spares: Spares,
+    pub(super) journal: Journal,
 }
 
 /// A key that a program of an open entry has changed.
@@ -34,9 +40,28 @@ pub(super) struct Pending {
     pub(super) draft: Option<Draft>,
     /// The slot of its last change.
     pub(super) slot: Slot,
+    /// `None`: the running unit has not changed it.
+    pub(super) undo: Option<Undo>,
+}
+
+/// How the running unit would take back its changes of a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Undo {
+    /// It keeps each element that it replaces.
+    ByElement,
+    /// It can restore the whole key, so later changes need no record.
+    Whole,
 }
 
 impl Overlay {
+    /// An empty overlay that hashes keys with `seed`.
+    pub(crate) fn seeded(seed: u64) -> Overlay {
+        Overlay {
+            keys: OrderedMap::seeded(seed),
+            ..Overlay::default()
+        }
+    }
+
     /// Whether nothing is expected.
     pub fn is_empty(&self) -> bool {
         self.keys.is_empty() && self.marks.is_empty() && self.lease_mark.is_none()
@@ -91,22 +116,38 @@ impl Overlay {
         Some((key, *slot))
     }
 
-    /// Sets a key, and returns what the overlay had for it.
-    pub(super) fn insert(&mut self, key: Key, pending: Pending) -> Option<Pending> {
-        let slot = pending.slot;
-        let before = self.keys.insert(key.clone(), pending);
-        if before.as_ref().is_none_or(|before| before.slot != slot) {
-            self.changed.push_back((slot, key));
+    /// A draft of a stored key that the overlay does not have. `floor` is that of the state.
+    pub(super) fn draft_of(&mut self, key: &[u8], stored: &Stored, floor: Slot) -> Draft {
+        match stored.collection() {
+            Some(collection) => Draft {
+                content: Content::Collection(self.spares.copy_of(key, collection, floor)),
+                lifetime: stored.lifetime(),
+            },
+            None => Draft::of(stored),
         }
-        before
+    }
+
+    /// Keeps the changes of the running unit.
+    pub(super) fn commit(&mut self) {
+        for changed in &self.journal.keys {
+            self.keys.at_mut(changed.place).undo = None;
+            let (key, pending) = self.keys.at(changed.place);
+            if changed.slot_before != Some(pending.slot) {
+                self.changed.push_back((pending.slot, key.clone()));
+            }
+        }
+        self.journal.clear();
     }
 
     /// Forgets what the state shows by itself, now that it has applied `applied`.
     pub fn on_applied(&mut self, applied: Slot) {
         self.lease_mark.take_if(|slot| *slot <= applied);
         while let Some(key) = pop_applied(&mut self.changed, applied) {
-            if self.keys.get(&key).is_some_and(|pending| pending.slot <= applied) {
-                self.keys.remove(&key);
+            if self.keys.get(&key).is_some_and(|pending| pending.slot <= applied)
+                && let Some((Pending { draft, slot, .. }, _)) = self.keys.remove(&key)
+                && let Some(Content::Collection(collection)) = draft.map(|draft| draft.content)
+            {
+                self.spares.keep(Spare { key, slot, collection });
             }
         }
         while let Some(key) = pop_applied(&mut self.marked, applied) {

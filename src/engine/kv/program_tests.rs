@@ -143,12 +143,12 @@ fn effects(base: u64, value: &str) -> Op {
             message: value,
         })
         .unwrap();
-    Op::Effects(Box::new(Effects {
+    Op::Effects(Effects {
         base: Slot(base),
         is_conditional: false,
         encoded: writer.finish(),
         reply: Some(Bytes::copy_from_slice(value)),
-    }))
+    })
 }
 
 /// Applies an entry that was created in `round`. Returns whether each command is done.
@@ -206,7 +206,7 @@ fn the_overlay_predicts_the_state_whatever_the_effects() {
             overlay = ran.overlay;
             for (now, effects, predicted) in open.drain(..rng.usize(..=open.len()).min(2)) {
                 log.now = now;
-                log.write(Op::Effects(effects.into()));
+                log.write(Op::Effects(effects));
                 let terms = Terms::after(&log.state, now, 0);
                 assert_eq!(dump(&mut Run::new(&log.state, Overlay::default(), terms)), predicted);
                 overlay.on_applied(log.state.applied());
@@ -245,7 +245,7 @@ fn a_unit_that_changed_a_collection_in_place_is_undone_whole() {
     }
     let (predicted, ran) = (dump(&mut run), run.finish());
     let effects = ran.effects(log.state.applied(), None);
-    log.write(Op::Effects(effects.into()));
+    log.write(Op::Effects(effects));
     assert_eq!(log.run(dump), predicted);
 }
 
@@ -261,12 +261,12 @@ fn effects_decode_as_they_were_encoded_and_damaged_ones_never_panic() {
         let at = rng.usize(..bytes.len().min(64));
         bytes[at] = rng.u8(..12);
         let (encoded, base, reply) = (bytes.into(), Slot(0), None);
-        Programs::new().write(Op::Effects(Box::new(Effects {
+        Programs::new().write(Op::Effects(Effects {
             base,
             is_conditional: true,
             encoded,
             reply,
-        })));
+        }));
     }
 }
 
@@ -449,6 +449,59 @@ fn native_writes_replace_and_expire_a_collection_but_never_read_it() {
     assert_eq!((log.state.ttl_ms(stored, log.now), stored.size()), (Some(50), (27, 3)));
     log.write(txn(&[remove, add]));
     assert_eq!((log.state.get(b"k").unwrap().value, log.state.bytes()), ("1".into(), 2));
+}
+
+#[test]
+fn a_program_sees_the_stored_collection_after_refused_effects_and_after_a_load() {
+    let (mut log, mut overlay) = (Programs::new(), Overlay::default());
+    let load = Op::Load(Box::new(Load {
+        key: "k".into(),
+        kind: 7,
+        continues: None,
+        if_absent: false,
+        ttl: Ttl::Never,
+        elements: vec![("loaded".into(), "v".into())],
+    }));
+    // Each entry has two programs that add an element. In some, the second one is refused or a load follows.
+    for (round, trouble) in (0..).zip(["", "", "refused", "", "", "load", "", ""]) {
+        let (mut ops, mut predicted) = (Vec::new(), Vec::new());
+        for element in 2 * round..2 * round + 2 {
+            let mut run = Run::new(&log.state, overlay, Terms::after(&log.state, log.now, 0));
+            fill(&mut run, b"k", element..element + 1);
+            run.end_unit().unwrap();
+            predicted = dump(&mut run);
+            let ran = run.finish();
+            ops.push(Op::Effects(ran.effects(log.state.applied(), None)));
+            overlay = ran.overlay;
+        }
+        ops.extend((trouble == "load").then(|| load.clone()));
+        let command = |(index, op)| Command {
+            writer: Writer::Client {
+                id: index,
+                valid_until: LogTime(if (index, trouble) == (1, "refused") { 1 } else { 5_000 }),
+            },
+            number: u64::from(round) + 1,
+            low: 1,
+            op,
+        };
+        log.entry(&(0..).zip(ops).map(command).collect::<Vec<_>>());
+        overlay.on_applied(log.state.applied());
+        let terms = Terms::after(&log.state, log.now, 0);
+        let stored = dump(&mut Run::new(&log.state, Overlay::default(), terms));
+        assert_eq!(stored == predicted, trouble.is_empty(), "round {round}");
+    }
+}
+
+#[test]
+fn a_program_may_return_to_any_of_its_many_keys() {
+    let mut log = Programs::new();
+    let predicted = log.run(|view| {
+        for elements in [0..2, 2..3] {
+            (0..40).rev().for_each(|key| fill(view, &[key], elements.clone()));
+        }
+        dump(view)
+    });
+    assert_eq!((log.run(dump), log.state.store().elements()), (predicted, 120));
 }
 
 #[test]

@@ -8,6 +8,7 @@
 use super::command::{Answer, Done, Expect, IN_FLIGHT_MAX, KEY_BYTES_MAX, Op, Refusal, VALUE_BYTES_MAX, Versioned};
 use super::digest;
 use super::txn::{ACTIONS_MAX, ANSWER_BYTES_MAX, ActionAnswer};
+use bytes::Bytes;
 use std::collections::VecDeque;
 use std::num::NonZeroU32;
 use synod_paxos::ids::LogTime;
@@ -239,6 +240,19 @@ impl Mark {
             Mark::ValidUntil(time) => Some(time),
         }
     }
+}
+
+/// A copy of a program's reply that is about to be cloned. A short one takes a single allocation, where `Bytes` would
+/// make a second one for its reference count.
+pub(super) fn shared_copy(reply: &[u8]) -> Bytes {
+    let mut short = [0; 32];
+    let Some(part) = short.get_mut(..reply.len()) else {
+        return Bytes::copy_from_slice(reply);
+    };
+    part.copy_from_slice(reply);
+    let mut copy = Bytes::from_owner(short);
+    copy.truncate(reply.len());
+    copy
 }
 
 /// Whether a client may use `number` while `low` is its lowest outstanding one. The limit applies to the span and not to

@@ -253,7 +253,7 @@ impl View for Run<'_> {
         let mark = keys.overlay.first_mark(bounds);
         let store = keys.state.store();
         let mut stored = store.range(bounds).peekable();
-        let mut pending = keys.overlay.keys.range::<[u8], _>(bounds).peekable();
+        let mut pending = keys.overlay.keys.range::<[u8]>(bounds).peekable();
         loop {
             let is_first = |(key, _): &(&Key, _)| stored.peek().is_none_or(|(other, _)| ***key <= **other);
             let (key, found) = if let Some((key, pending)) = pending.next_if(is_first) {
@@ -293,7 +293,7 @@ impl View for Run<'_> {
             if is_ahead && state.applied().next() < self.terms.slot {
                 return Err(self.meter.wait_for(state.applied().next()));
             }
-            if is_ahead || self.keys.overlay.keys.contains_key(&**key) {
+            if is_ahead || self.keys.overlay.keys.find(&**key).is_some() {
                 return Ok(true);
             }
             match state.store().get(key) {

@@ -11,7 +11,7 @@ use super::collection::Collection;
 use super::command::VALUE_BYTES_MAX;
 use super::command::{Answer, Previous, Versioned};
 use super::draft::{self, Content, Draft, Drafts};
-use super::effect::Effects;
+use super::effect::Effect;
 use super::elements::Load;
 use super::expiry::{Expiry, Lifetime};
 use super::key::Key;
@@ -20,37 +20,55 @@ use super::stored::Stored;
 use super::txn::ACTIONS_MAX;
 use crate::program::Found;
 use std::collections::BTreeMap;
-use synod_paxos::LogTime;
+use synod_paxos::{LogTime, Slot};
 
 /// Maximum bytes of keys and strings in one revision, unless it has one key.
 const REVISION_BYTES_MAX: usize = 2 * VALUE_BYTES_MAX;
 
+/// Up to this many keys are searched one by one.
+const UNINDEXED_KEYS_MAX: usize = 16;
+
 struct Staged<'s> {
     store: &'s mut Store,
     now: LogTime,
-    /// Boxed, because a node of the map would otherwise be too large for the allocator's fast path.
-    keys: BTreeMap<Key, Box<Staging>>,
+    /// In the order of their first changes.
+    keys: Vec<Staging>,
+    /// The indexes of those after the first [`UNINDEXED_KEYS_MAX`].
+    index: BTreeMap<Key, usize>,
 }
 
-#[derive(Default)]
-struct Staging {
+#[derive(Clone, Debug)]
+pub(super) struct Staging {
+    key: Key,
     draft: Option<Draft>,
     /// An effect removed the key, so it counts as created now, also if the store has it.
     was_removed: bool,
 }
 
 impl Store {
-    /// Applies `effects` at log time `now`. Returns the latest own deadline of the keys that they changed.
-    pub(super) fn apply_effects(&mut self, effects: &Effects<impl AsRef<[u8]>>, now: LogTime) -> Option<LogTime> {
+    /// Applies `effects` in `slot`, at log time `now`. Returns the latest own deadline of the keys that they changed.
+    pub(super) fn apply_effects<'e>(
+        &mut self,
+        effects: impl Iterator<Item = Effect<'e>>,
+        slot: Slot,
+        now: LogTime,
+    ) -> Option<LogTime> {
         let mut staged = Staged {
+            keys: std::mem::take(&mut self.staging),
             store: self,
             now,
-            keys: BTreeMap::new(),
+            index: BTreeMap::new(),
         };
-        effects.iter().for_each(|effect| draft::apply(effect, &mut staged));
+        effects.for_each(|effect| draft::apply(effect, &mut staged));
         let (mut index, mut bytes, mut latest) = (0, 0, None);
-        for (key, staging) in staged.keys {
-            let Staging { draft, was_removed } = *staging;
+        let mut keys = staged.keys;
+        keys.sort_unstable_by(|one, other| one.key.cmp(&other.key));
+        for Staging {
+            key,
+            draft,
+            was_removed,
+        } in keys.drain(..)
+        {
             let size = key.len()
                 + match draft.as_ref().map(|draft| &draft.content) {
                     Some(Content::String(value)) => value.len(),
@@ -59,7 +77,10 @@ impl Store {
             if index == ACTIONS_MAX || bytes + size > REVISION_BYTES_MAX {
                 (index, bytes) = (0, 0);
             }
-            let changed = draft.map(|Draft { content, lifetime }| {
+            let changed = draft.map(|Draft { mut content, lifetime }| {
+                if let Content::Collection(collection) = &mut content {
+                    collection.program_slot = slot;
+                }
                 latest = latest.max(lifetime.and_then(Lifetime::own_deadline));
                 (content, lifetime.map(|lifetime| Expiry::of(lifetime, index)))
             });
@@ -67,6 +88,8 @@ impl Store {
             self.note_program();
             (index, bytes) = (index + 1, bytes + size);
         }
+        keys.shrink_to(UNINDEXED_KEYS_MAX);
+        self.staging = keys;
         latest
     }
 
@@ -104,6 +127,7 @@ impl Store {
             Some(Content::Collection(collection)) => collection,
             _ => Collection::new(load.kind),
         };
+        collection.program_slot = Slot::ZERO;
         for (subkey, value) in &load.elements {
             collection.insert(subkey.as_ref(), value.as_ref());
         }
@@ -112,9 +136,38 @@ impl Store {
     }
 }
 
+impl Staged<'_> {
+    fn position(&self, key: &[u8]) -> Option<usize> {
+        let mut unindexed = self.keys.iter().take(UNINDEXED_KEYS_MAX);
+        let position = unindexed.position(|staging| *staging.key == *key);
+        position.or_else(|| self.index.get(key).copied())
+    }
+
+    fn get(&self, key: &[u8]) -> Option<&Staging> {
+        self.position(key).map(|position| &self.keys[position])
+    }
+
+    /// The staged key. If it is new, `first` makes its draft.
+    fn stage(&mut self, key: &[u8], first: impl FnOnce(&mut Store) -> Option<Draft>) -> &mut Staging {
+        let position = self.position(key).unwrap_or(self.keys.len());
+        if position == self.keys.len() {
+            let (key, draft, was_removed) = (Key::from(key), first(self.store), false);
+            if position >= UNINDEXED_KEYS_MAX {
+                self.index.insert(key.clone(), position);
+            }
+            self.keys.push(Staging {
+                key,
+                draft,
+                was_removed,
+            });
+        }
+        &mut self.keys[position]
+    }
+}
+
 impl Drafts for Staged<'_> {
     fn find(&self, key: &[u8]) -> Option<Found<'_>> {
-        let found = match self.keys.get(key) {
+        let found = match self.get(key) {
             Some(staging) => staging.draft.as_ref().map(|draft| draft.found(self.store.leases())),
             None => self.store.get(key).map(|stored| self.store.found(stored)),
         };
@@ -122,22 +175,18 @@ impl Drafts for Staged<'_> {
     }
 
     fn copy(&self, key: &[u8]) -> Option<Draft> {
-        match self.keys.get(key) {
+        match self.get(key) {
             Some(staging) => staging.draft.clone(),
             None => self.store.get(key).map(Draft::of),
         }
     }
 
     fn edit(&mut self, key: &[u8]) -> Option<&mut Draft> {
-        if !self.keys.contains_key(key) {
-            let (draft, was_removed) = (self.store.lend(key), false);
-            self.keys.insert(key.into(), Box::new(Staging { draft, was_removed }));
-        }
-        self.keys.get_mut(key)?.draft.as_mut()
+        self.stage(key, |store| store.lend(key)).draft.as_mut()
     }
 
     fn set(&mut self, key: &[u8], draft: Option<Draft>) {
-        let staging = self.keys.entry(key.into()).or_default();
+        let staging = self.stage(key, |_| None);
         staging.was_removed |= draft.is_none();
         if let Some(Content::Collection(old)) = std::mem::replace(&mut staging.draft, draft).map(|old| old.content) {
             self.store.retire(old);

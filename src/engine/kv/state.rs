@@ -24,6 +24,7 @@ use super::effect::Effects;
 use super::elements::Load;
 use super::item::{ItemRef, Mismatch, Position, Summary};
 use super::notices::{Notice, Notices};
+use super::replies::shared_copy;
 use super::session::{Admission, Admitted, SessionView, Sessions};
 use super::store::{Change, Store};
 use super::stored::Stored;
@@ -703,7 +704,7 @@ impl State {
             slot: at.slot,
             revision: 0,
             answer: match &effects.reply {
-                Some(reply) => Answer::Program(Bytes::copy_from_slice(reply.as_ref())),
+                Some(reply) => Answer::Program(shared_copy(reply.as_ref())),
                 None => Answer::ReplyLost,
             },
         };
@@ -719,7 +720,8 @@ impl State {
                 return applied;
             }
         };
-        let latest = self.store.apply_effects(effects, clock.log_time);
+        let noted = effects.iter().inspect(|effect| self.notices.push(at.slot, *effect));
+        let latest = self.store.apply_effects(noted, at.slot, clock.log_time);
         if let Some(latest) = latest.filter(|_| effects.is_conditional) {
             self.timeline.guard(latest);
         }
@@ -727,9 +729,7 @@ impl State {
         client
             .keep(command.number, &done)
             .expect("there is space for the reply");
-        effects
-            .iter()
-            .for_each(|effect| self.notices.push(at.slot, done.revision, effect));
+        self.notices.end_program(done.revision);
         Applied::Done(done)
     }
 

@@ -25,6 +25,7 @@ use super::item::{CollectionHead, ItemRef, LeaseHead};
 use super::key::Key;
 use super::leases::Leases;
 use super::map::{OrderedMap, Place};
+use super::staged::Staging;
 use super::stored::Stored;
 use super::tree::Garbage;
 use crate::program::Found;
@@ -45,6 +46,8 @@ pub(super) struct Store {
     cut: Option<MapCut>,
     /// Large collections that are no longer used.
     garbage: Garbage,
+    /// Always empty. Each program reuses its allocation.
+    pub(super) staging: Vec<Staging>,
 }
 
 /// Sums over all keys.
@@ -499,8 +502,15 @@ impl Store {
         if let Some(expiry) = expiry {
             self.expiries.set(expiry, version, place);
         }
-        if self.cut.is_none() && collection.is_none() && present.collection().is_none() {
-            present.replace(new, expiry, digest::of_key(key, new, expiry));
+        if self.cut.is_none() && present.collection().is_none() {
+            match collection {
+                Some(collection) => {
+                    let head = CollectionHead::of(&collection, new, expiry);
+                    let digest = digest::of_collection(key, &head, collection.sum());
+                    present.replace_by_collection(collection, &head, digest);
+                }
+                None => present.replace(new, expiry, digest::of_key(key, new, expiry)),
+            }
             return self.totals.add(key, present);
         }
         let old = std::mem::replace(present, stored(key, new, collection, expiry));

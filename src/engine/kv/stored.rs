@@ -13,14 +13,13 @@ use super::collection::Collection;
 use super::command::{ValueRef, Versioned};
 use super::expiry::{Expiry, Lifetime};
 use super::item::{CollectionHead, ItemRef};
+use super::map::CACHE_LINE_BYTES;
 use crate::program::Value;
 use bytes::Bytes;
 use std::fmt;
 
 /// Longest value that a read copies. The frame of the answer copies it again, and sharing it would cost as much.
 const SMALL_BYTES_MAX: usize = 1024;
-/// Bytes that a processor loads at once.
-const CACHE_LINE_BYTES: usize = 64;
 /// Bytes of each number before a small value: its version, and its expiry if it has one. An allocation of 256 bytes
 /// takes no more memory with the version.
 const WORD_BYTES: usize = size_of::<u64>();
@@ -70,12 +69,7 @@ impl Stored {
     /// A key that holds `collection`. `digest`: as in [`Stored::new`].
     pub(super) fn of_collection(collection: Collection, head: &CollectionHead, digest: u64) -> Stored {
         Stored {
-            block: Block::Large(Box::new(Large {
-                version: head.version,
-                expiry: head.expiry.map_or(0, Expiry::word),
-                value: Bytes::new(),
-                collection: Some(collection),
-            })),
+            block: Block::Large(Box::new(Large::of_collection(collection, head))),
             created: with_mark(head.created, head.expiry),
             digest,
         }
@@ -138,6 +132,16 @@ impl Stored {
                 value.copy_from_slice(of.value);
             }
             block => *block = Block::new(of, expiry),
+        }
+    }
+
+    /// Replaces the value like [`Stored::of_collection`], in place if it is large.
+    pub(super) fn replace_by_collection(&mut self, collection: Collection, head: &CollectionHead, digest: u64) {
+        (self.created, self.digest) = (with_mark(head.created, head.expiry), digest);
+        let new = Large::of_collection(collection, head);
+        match &mut self.block {
+            Block::Large(large) => **large = new,
+            block => *block = Block::Large(Box::new(new)),
         }
     }
 
@@ -214,6 +218,17 @@ impl Stored {
                 created: self.created(),
                 version: large.version,
             },
+        }
+    }
+}
+
+impl Large {
+    fn of_collection(collection: Collection, head: &CollectionHead) -> Large {
+        Large {
+            version: head.version,
+            expiry: head.expiry.map_or(0, Expiry::word),
+            value: Bytes::new(),
+            collection: Some(collection),
         }
     }
 }

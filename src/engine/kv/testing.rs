@@ -89,7 +89,7 @@ impl Programs {
         let result = unit(&mut run);
         run.end_unit().ok();
         let effects = run.finish().effects(self.state.applied(), Some(Bytes::new()));
-        self.write(Op::Effects(Box::new(effects)));
+        self.write(Op::Effects(effects));
         result
     }
 }

@@ -16,6 +16,7 @@ mod tests;
 
 pub use range::Range;
 
+use super::key::Sought;
 use node::{Edges, Node};
 use std::fmt;
 use std::ops::{self, Bound};
@@ -51,7 +52,7 @@ impl Tree {
 
     /// The value of `key`.
     pub fn get(&self, key: &[u8]) -> Option<&[u8]> {
-        let leaf = self.root.as_ref()?.leaf_for(key);
+        let leaf = self.root.as_ref()?.leaf_for(&Sought::new(key));
         leaf.find(key).ok().map(|index| leaf.at(index).1)
     }
 
@@ -62,7 +63,7 @@ impl Tree {
 
     /// The rank of `key`, or as the error the rank that it would get.
     pub fn find(&self, key: &[u8]) -> Result<usize, usize> {
-        self.root.as_ref().map_or(Err(0), |root| root.find(key))
+        self.root.as_ref().map_or(Err(0), |root| root.find(&Sought::new(key)))
     }
 
     /// The number of keys below `key`.
@@ -138,19 +139,19 @@ impl Tree {
     }
 
     fn put(&mut self, key: &[u8], value: &[u8], replaced: &mut dyn FnMut(&[u8])) -> bool {
-        let mut old_bytes = None;
+        let mut old_bytes = 0;
         let mut root = self.root.take().unwrap_or_default();
-        let split = Arc::make_mut(&mut root).insert(key, value, Edges::BOTH, &mut |old| {
-            old_bytes = Some(key.len() + old.len());
+        let (is_new, split) = Arc::make_mut(&mut root).insert(&Sought::new(key), value, Edges::BOTH, &mut |old| {
+            old_bytes = key.len() + old.len();
             replaced(old);
         });
         self.root = Some(match split {
             Some(right) => Arc::new(Node::above(root, right)),
             None => root,
         });
-        self.len += usize::from(old_bytes.is_none());
-        self.bytes = self.bytes + (key.len() + value.len()) as u64 - old_bytes.unwrap_or(0) as u64;
-        old_bytes.is_none()
+        self.len += usize::from(is_new);
+        self.bytes = self.bytes + (key.len() + value.len()) as u64 - old_bytes as u64;
+        is_new
     }
 
     /// Removes `key`, and returns whether it was there.

@@ -1,19 +1,18 @@
 //! The keys as a running unit sees them: the state through the overlay, with the unit's own changes, which can be undone.
 //!
-//! A unit normally changes a clone of a key, and keeps the original. But that copies a path of a collection's tree, which
-//! costs more than the change. So if the entry that is being formed has changed the collection already, the unit changes
-//! it in place, and keeps the old elements instead.
+//! Keeping a clone of a collection for the undo would make each change copy a path of its tree, which costs more than the
+//! change. So a unit changes the overlay's collections in place, and keeps the old elements instead.
 //!
 //! Not here: budgets, and keys that a unit must wait for ([`super::run`]).
 
 use super::collection::Collection;
 use super::draft::{self, Content, Draft, Drafts};
-use super::key::Key;
-use super::overlay::{Overlay, Pending};
+use super::journal::{Changed, Replaced};
+use super::map::Place;
+use super::overlay::{Overlay, Pending, Undo};
 use super::state::State;
 use super::usage::key_usage;
 use crate::program::Found;
-use std::collections::BTreeMap;
 use synod_paxos::{LogTime, Slot};
 
 /// Maximum elements that one effect removes in place. For more, a clone is cheaper than keeping each.
@@ -25,26 +24,8 @@ pub(super) struct UnitKeys<'a> {
     /// Keys that are due at this time are absent.
     pub(super) absent_by: LogTime,
     slot: Slot,
-    changed: BTreeMap<Key, Changed>,
-    journal: Journal,
-}
-
-/// Undone from last to first.
-type Journal = Vec<(Key, Before)>;
-
-/// A key that the unit has changed.
-struct Changed {
+    /// The usage of the changed keys before the unit, bytes.
     usage_before: u64,
-    /// The journal has the whole key, so later changes need no record.
-    is_saved: bool,
-}
-
-/// What a change has replaced.
-enum Before {
-    /// What the overlay had for the key.
-    Key(Option<Pending>),
-    /// A subkey, and its value if it had one.
-    Element(Box<[u8]>, Option<Box<[u8]>>),
 }
 
 impl<'a> UnitKeys<'a> {
@@ -55,8 +36,7 @@ impl<'a> UnitKeys<'a> {
             overlay,
             absent_by,
             slot,
-            changed: BTreeMap::new(),
-            journal: Vec::new(),
+            usage_before: 0,
         }
     }
 
@@ -71,74 +51,108 @@ impl<'a> UnitKeys<'a> {
 
     /// Whether this unit has changed `key`.
     pub(super) fn has_changed(&self, key: &[u8]) -> bool {
-        self.changed.contains_key(key)
+        self.overlay.keys.get(key).is_some_and(|pending| pending.undo.is_some())
     }
 
     /// By how many bytes this unit has raised the usage.
     pub(super) fn growth(&self) -> u64 {
-        let before: u64 = self.changed.values().map(|changed| changed.usage_before).sum();
-        let after: u64 = self.changed.keys().map(|key| self.usage(key)).sum();
-        after.saturating_sub(before)
+        let after: u64 = self
+            .overlay
+            .journal
+            .keys
+            .iter()
+            .map(|changed| self.usage_at(changed.place))
+            .sum();
+        after.saturating_sub(self.usage_before)
     }
 
     /// Ends the unit, and keeps its changes.
     pub(super) fn commit(&mut self) {
-        self.changed.clear();
-        self.journal.clear();
+        self.overlay.commit();
+        self.usage_before = 0;
     }
 
     /// Ends the unit, and takes its changes back.
     pub(super) fn undo(&mut self) {
-        self.changed.clear();
-        while let Some((key, before)) = self.journal.pop() {
-            match before {
-                Before::Key(Some(pending)) => _ = self.overlay.keys.insert(key, pending),
-                Before::Key(None) => _ = self.overlay.keys.remove(&key),
-                Before::Element(subkey, value) => {
-                    let collection = collection_of(&mut self.overlay, &key, self.slot);
-                    let collection = collection.expect("units-are-bounded: later changes are undone already");
-                    match (value, collection.elements().find(&subkey)) {
-                        (Some(value), _) => collection.insert(&subkey, &value),
-                        (None, Ok(rank)) => collection.cut(rank, 1),
-                        (None, Err(_)) => unreachable!("units-are-bounded: the unit has inserted this element"),
-                    }
+        let Overlay { keys, journal, .. } = &mut self.overlay;
+        if journal.keys.is_empty() {
+            return;
+        }
+        journal.replay(|place, replaced| match replaced {
+            Replaced::Draft(draft) => keys.at_mut(place).draft = draft,
+            Replaced::Element(subkey, value) => {
+                let collection = keys.at_mut(place).collection();
+                let collection = collection.expect("units-are-bounded: later changes are undone already");
+                match (value, collection.elements().find(subkey)) {
+                    (Some(value), _) => collection.insert(subkey, value),
+                    (None, Ok(rank)) => collection.cut(rank, 1),
+                    (None, Err(_)) => unreachable!("units-are-bounded: the unit has inserted this element"),
                 }
             }
+        });
+        // The key that was added last has the last place, so removing it moves no other.
+        while let Some(Changed { place, slot_before }) = journal.keys.pop() {
+            let pending = keys.at_mut(place);
+            match slot_before {
+                Some(slot) => (pending.slot, pending.undo) = (slot, None),
+                None => _ = keys.remove(&keys.at(place).0.clone()),
+            }
         }
+        journal.clear();
+        self.usage_before = 0;
     }
 
-    fn usage(&self, key: &[u8]) -> u64 {
-        self.find(key).map_or(0, |found| key_usage(key, found.value))
+    fn usage(&self, key: &[u8], found: Option<Found<'_>>) -> u64 {
+        let found = found.filter(|found| !found.is_due(self.absent_by));
+        found.map_or(0, |found| key_usage(key, found.value))
     }
 
-    /// Must precede every change of `key`.
-    fn note_change(&mut self, key: &[u8]) -> &mut Changed {
-        if !self.has_changed(key) {
-            let (usage_before, is_saved) = (self.usage(key), false);
-            self.changed.insert(key.into(), Changed { usage_before, is_saved });
+    fn usage_at(&self, place: Place) -> u64 {
+        let ((key, pending), leases) = (self.overlay.keys.at(place), self.state.store().leases());
+        self.usage(key, pending.draft.as_ref().map(|draft| draft.found(leases)))
+    }
+
+    /// Must precede every change of `key`. `is_replaced`: the change does not need the stored value.
+    fn note_change(&mut self, key: &[u8], is_replaced: bool) -> Place {
+        let slot = self.slot;
+        if let Some(place) = self.overlay.keys.find(key) {
+            let pending = self.overlay.keys.at_mut(place);
+            if pending.undo.is_none() {
+                pending.undo = Some(Undo::ByElement);
+                let slot_before = Some(std::mem::replace(&mut pending.slot, slot));
+                self.overlay.journal.keys.push(Changed { place, slot_before });
+                self.usage_before += self.usage_at(place);
+            }
+            return place;
         }
-        self.changed.get_mut(key).expect("it is there now")
+        let store = self.state.store();
+        let stored = store.get(key);
+        self.usage_before += self.usage(key, stored.map(|stored| store.found(stored)));
+        let draft = stored
+            .filter(|_| !is_replaced)
+            .map(|stored| self.overlay.draft_of(key, stored, self.state.timeline().floor));
+        let (undo, slot_before) = (Some(Undo::Whole), None);
+        let place = self.overlay.keys.insert(key.into(), Pending { draft, slot, undo });
+        self.overlay.journal.keys.push(Changed { place, slot_before });
+        place
     }
 
-    /// The collection at `key` if its elements may change in place, and the journal for what they were.
-    fn in_place(&mut self, key: &[u8]) -> Option<(&mut Collection, &mut Journal)> {
-        if self.note_change(key).is_saved {
-            return None;
+    /// Changes the collection at `key` in place. `change` shows each subkey that it touches, with its old value.
+    fn change_elements(
+        &mut self,
+        key: &[u8],
+        change: impl FnOnce(&mut Collection, &mut dyn FnMut(&[u8], Option<&[u8]>)),
+    ) {
+        let place = self.note_change(key, false);
+        let pending = self.overlay.keys.at_mut(place);
+        let needs_journal = pending.undo == Some(Undo::ByElement);
+        if let Some(collection) = pending.collection() {
+            change(collection, &mut |subkey, old| {
+                if needs_journal {
+                    self.overlay.journal.push(place, Replaced::Element(subkey, old));
+                }
+            });
         }
-        Some((collection_of(&mut self.overlay, key, self.slot)?, &mut self.journal))
-    }
-}
-
-fn element(key: &[u8], subkey: &[u8], value: Option<&[u8]>) -> (Key, Before) {
-    (key.into(), Before::Element(subkey.into(), value.map(Box::from)))
-}
-
-/// The collection at `key`, if the entry of `slot` has changed it.
-fn collection_of<'o>(overlay: &'o mut Overlay, key: &[u8], slot: Slot) -> Option<&'o mut Collection> {
-    let pending = overlay.keys.get_mut(key).filter(|pending| pending.slot == slot)?;
-    match &mut pending.draft.as_mut()?.content {
-        Content::Collection(collection) => Some(collection),
-        Content::String(_) => None,
     }
 }
 
@@ -155,36 +169,46 @@ impl Drafts for UnitKeys<'_> {
     }
 
     fn edit(&mut self, key: &[u8]) -> Option<&mut Draft> {
-        if !self.note_change(key).is_saved {
-            self.set(key, self.copy(key));
+        let place = self.note_change(key, false);
+        let pending = self.overlay.keys.at_mut(place);
+        if pending.undo.replace(Undo::Whole) == Some(Undo::ByElement) {
+            self.overlay.journal.push(place, Replaced::Draft(pending.draft.clone()));
         }
-        self.overlay.keys.get_mut(key)?.draft.as_mut()
+        pending.draft.as_mut()
     }
 
     fn set(&mut self, key: &[u8], draft: Option<Draft>) {
-        let was_saved = std::mem::replace(&mut self.note_change(key).is_saved, true);
-        let before = self.overlay.insert(key.into(), Pending { draft, slot: self.slot });
-        if !was_saved {
-            self.journal.push((key.into(), Before::Key(before)));
+        let place = self.note_change(key, true);
+        let pending = self.overlay.keys.at_mut(place);
+        let old = std::mem::replace(&mut pending.draft, draft);
+        if pending.undo.replace(Undo::Whole) == Some(Undo::ByElement) {
+            self.overlay.journal.push(place, Replaced::Draft(old));
         }
     }
 
     fn insert(&mut self, key: &[u8], subkey: &[u8], value: &[u8]) {
-        if let Some((collection, journal)) = self.in_place(key) {
-            if collection.insert_with(subkey, value, |old| journal.push(element(key, subkey, Some(old)))) {
-                journal.push(element(key, subkey, None));
+        self.change_elements(key, |collection, touched| {
+            if collection.insert_with(subkey, value, |old| touched(subkey, Some(old))) {
+                touched(subkey, None);
             }
-            return;
-        }
-        draft::edit_collection(self, key, |collection| collection.insert(subkey, value));
+        });
     }
 
     fn cut(&mut self, key: &[u8], rank: usize, count: usize) {
-        if count <= CUT_IN_PLACE_MAX
-            && let Some((collection, journal)) = self.in_place(key)
-        {
-            return collection.cut_with(rank, count, |subkey, old| journal.push(element(key, subkey, Some(old))));
+        if count > CUT_IN_PLACE_MAX {
+            return draft::edit_collection(self, key, |collection| collection.cut(rank, count));
         }
-        draft::edit_collection(self, key, |collection| collection.cut(rank, count));
+        self.change_elements(key, |collection, touched| {
+            collection.cut_with(rank, count, |subkey, old| touched(subkey, Some(old)));
+        });
+    }
+}
+
+impl Pending {
+    fn collection(&mut self) -> Option<&mut Collection> {
+        match &mut self.draft.as_mut()?.content {
+            Content::Collection(collection) => Some(collection),
+            Content::String(_) => None,
+        }
     }
 }

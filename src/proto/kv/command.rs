@@ -168,7 +168,7 @@ pub enum Op<B = Bytes> {
     /// Version 3: a program, which the leader runs. Only nodes send one, and the log has [`Op::Effects`] in its place.
     Program(B),
     /// Version 3: what a program did. Only in the log.
-    Effects(Box<Effects<B>>),
+    Effects(Effects<B>),
     /// Version 3: adds elements to a collection.
     Load(Box<Load<B>>),
 }

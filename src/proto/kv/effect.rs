@@ -112,6 +112,7 @@ impl<'a> Effect<'a> {
     }
 
     /// Checks the limits. The encoder and the decoder both do, so whatever is encoded can be decoded.
+    #[inline]
     pub fn check(&self) -> Result<(), EffectError> {
         self.changed_key().map_or(Ok(()), check_key)?;
         match *self {

@@ -119,7 +119,7 @@ fn take_after<'a, B: ByteString<'a>>(head: &Head, from: &mut Reader<'a>) -> Resu
         number: head.number,
         low: head.low,
         op: match byte {
-            _ if byte == OP_OF_CLIENT | OP_EFFECTS => Op::Effects(Box::new(take_effects(from)?)),
+            _ if byte == OP_OF_CLIENT | OP_EFFECTS => Op::Effects(take_effects(from)?),
             _ => take_op(byte, from)?,
         },
     })

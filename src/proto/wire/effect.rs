@@ -124,6 +124,7 @@ impl<'a> EffectReader<'a> {
         }
     }
 
+    #[inline]
     fn take_effect(&mut self) -> Result<Effect<'a>, DecodeError> {
         let from = &mut self.from;
         let tag = from.u8("effect")?;
@@ -187,6 +188,7 @@ impl<'a> EffectReader<'a> {
 impl<'a> Iterator for EffectReader<'a> {
     type Item = Result<Effect<'a>, DecodeError>;
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         (self.from.left() > 0).then(|| self.take_effect().inspect_err(|_| self.from = Reader::copying(b"")))
     }

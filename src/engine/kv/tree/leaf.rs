@@ -1,6 +1,8 @@
-//! A leaf of the tree. Small elements are packed into one buffer, so each costs six bytes and no allocation. A large
+//! A leaf of the tree. Small elements are packed into one buffer, so each costs four bytes and no allocation. A large
 //! one has an allocation of its own, which copies of the leaf share.
 
+use crate::kv::map::CACHE_LINE_BYTES;
+use std::hint::black_box;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -23,13 +25,44 @@ pub(super) struct Leaf {
     large: Vec<Large>,
 }
 
-/// Where an element is. It ends where the next one starts, and is large if that is in a later place of `large`.
+/// Where an element is: the packed bytes and the large elements before it, and the length of its key if it is small. It
+/// ends where the next one starts. The three share a word, so one addition moves an element.
 #[derive(Clone, Copy)]
-struct Slot {
-    packed: u16,
-    large: u16,
-    /// 0 for a large element.
-    key_bytes: u16,
+struct Slot(u32);
+
+const PACKED_BITS: u32 = 13;
+const LARGE_BITS: u32 = 7;
+const _: () = assert!(
+    PACKED_BYTES_MAX + SMALL_BYTES_MAX < 1 << PACKED_BITS
+        && ELEMENTS_MAX + 1 < 1 << LARGE_BITS
+        && SMALL_BYTES_MAX < 1 << (u32::BITS - PACKED_BITS - LARGE_BITS),
+    "the fields of a slot fit, also in a leaf that is too full"
+);
+
+impl Slot {
+    fn new((packed, large): (usize, usize), key_bytes: usize) -> Slot {
+        Slot((packed | large << PACKED_BITS | key_bytes << (PACKED_BITS + LARGE_BITS)) as u32)
+    }
+
+    fn start(self) -> (usize, usize) {
+        let word = self.0 as usize;
+        (word % (1 << PACKED_BITS), (word >> PACKED_BITS) % (1 << LARGE_BITS))
+    }
+
+    fn key_bytes(self) -> usize {
+        self.0 as usize >> (PACKED_BITS + LARGE_BITS)
+    }
+}
+
+/// Moves elements towards the end by numbers of packed bytes and large elements. Without checks, the loop is vectorized.
+fn move_up(slots: &mut [Slot], by: (usize, usize)) {
+    let by = Slot::new(by, 0);
+    slots.iter_mut().for_each(|slot| slot.0 = slot.0.wrapping_add(by.0));
+}
+
+fn move_down(slots: &mut [Slot], by: (usize, usize)) {
+    let by = Slot::new(by, 0);
+    slots.iter_mut().for_each(|slot| slot.0 = slot.0.wrapping_sub(by.0));
 }
 
 #[derive(Clone)]
@@ -46,27 +79,41 @@ impl Leaf {
     /// The numbers of packed bytes and of large elements before the element `index`, which may be the end.
     fn start(&self, index: usize) -> (usize, usize) {
         match self.slots.get(index) {
-            Some(slot) => (slot.packed.into(), slot.large.into()),
+            Some(slot) => slot.start(),
             None => (self.packed.len(), self.large.len()),
         }
     }
 
     pub(super) fn at(&self, index: usize) -> (&[u8], &[u8]) {
         let (slot, (packed_end, large_end)) = (self.slots[index], self.start(index + 1));
-        if large_end > slot.large.into() {
+        let (packed_start, large_start) = slot.start();
+        if large_end > large_start {
             let large = &self.large[large_end - 1];
             large.key_and_value.split_at(large.key_bytes)
         } else {
-            self.packed[slot.packed.into()..packed_end].split_at(slot.key_bytes.into())
+            self.packed[packed_start..packed_end].split_at(slot.key_bytes())
+        }
+    }
+
+    #[inline]
+    fn key_at(&self, index: usize) -> &[u8] {
+        match self.slots[index] {
+            slot if slot.key_bytes() > 0 => &self.packed[slot.start().0..][..slot.key_bytes()],
+            _ => self.at(index).0,
         }
     }
 
     /// The index of `key`, or as the error the index that it would get.
     pub(super) fn find(&self, key: &[u8]) -> Result<usize, usize> {
+        // Each step of the search would wait for memory. These reads do not depend on each other, so they wait together.
+        let stride = CACHE_LINE_BYTES.max(self.packed.len() / self.len().max(1));
+        let slots = self.slots.iter().step_by(CACHE_LINE_BYTES / size_of::<Slot>());
+        black_box(slots.fold(0, |sum, slot| sum ^ slot.0));
+        black_box(self.packed.iter().step_by(stride).fold(0, |sum, byte| sum ^ byte));
         let (mut low, mut high) = (0, self.len());
         while low < high {
             let middle = low.midpoint(high);
-            match self.at(middle).0.cmp(key) {
+            match self.key_at(middle).cmp(key) {
                 std::cmp::Ordering::Less => low = middle + 1,
                 std::cmp::Ordering::Equal => return Ok(middle),
                 std::cmp::Ordering::Greater => high = middle,
@@ -79,7 +126,7 @@ impl Leaf {
     pub(super) fn insert(&mut self, index: usize, key: &[u8], value: &[u8]) {
         let (packed, large) = self.start(index);
         let bytes = key.len() + value.len();
-        let (added_bytes, added_large, key_bytes) = if bytes <= SMALL_BYTES_MAX {
+        let (added, key_bytes) = if bytes <= SMALL_BYTES_MAX {
             let old_len = self.packed.len();
             if self.packed.capacity() < old_len + bytes {
                 self.packed.reserve_exact(bytes + old_len.min(GROWTH_BYTES));
@@ -91,35 +138,35 @@ impl Leaf {
                 self.packed[packed..][..key.len()].copy_from_slice(key);
                 self.packed[packed + key.len()..][..value.len()].copy_from_slice(value);
             }
-            (bytes as u16, 0, key.len() as u16)
+            ((bytes, 0), key.len())
         } else {
             let element = Large {
                 key_and_value: [key, value].concat().into(),
                 key_bytes: key.len(),
             };
             self.large.insert(large, element);
-            (0, 1, 0)
+            ((0, 1), 0)
         };
-        for slot in &mut self.slots[index..] {
-            slot.packed += added_bytes;
-            slot.large += added_large;
+        move_up(&mut self.slots[index..], added);
+        self.slots.insert(index, Slot::new((packed, large), key_bytes));
+    }
+
+    /// Sets the value of the element `index`, whose key is `key`. The leaf may be too full afterwards.
+    pub(super) fn replace(&mut self, index: usize, key: &[u8], value: &[u8]) {
+        let (start, end) = (self.start(index), self.start(index + 1));
+        if start.1 == end.1 && end.0 - start.0 == key.len() + value.len() {
+            self.packed[start.0 + key.len()..end.0].copy_from_slice(value);
+        } else {
+            self.remove(index..index + 1);
+            self.insert(index, key, value);
         }
-        let slot = Slot {
-            packed: packed as u16,
-            large: large as u16,
-            key_bytes,
-        };
-        self.slots.insert(index, slot);
     }
 
     pub(super) fn remove(&mut self, indexes: Range<usize>) {
         let (start, end) = (self.start(indexes.start), self.start(indexes.end));
         self.packed.drain(start.0..end.0);
         self.large.drain(start.1..end.1);
-        for slot in &mut self.slots[indexes.end..] {
-            slot.packed -= (end.0 - start.0) as u16;
-            slot.large -= (end.1 - start.1) as u16;
-        }
+        move_down(&mut self.slots[indexes.end..], (end.0 - start.0, end.1 - start.1));
         self.slots.drain(indexes);
         if self.packed.capacity() > 2 * (self.packed.len() + GROWTH_BYTES) {
             self.shrink();
@@ -130,13 +177,17 @@ impl Leaf {
         self.len() > ELEMENTS_MAX || self.packed.len() > PACKED_BYTES_MAX
     }
 
+    pub(super) fn is_half_empty(&self) -> bool {
+        self.len() <= ELEMENTS_MAX / 2 && self.packed.len() <= PACKED_BYTES_MAX / 2
+    }
+
     /// An index that divides a leaf that is too full into two that are not.
     pub(super) fn middle(&self) -> usize {
         if self.packed.len() <= PACKED_BYTES_MAX {
             return self.len() / 2;
         }
         let half = self.packed.len() / 2;
-        self.slots.partition_point(|slot| usize::from(slot.packed) < half)
+        self.slots.partition_point(|slot| slot.start().0 < half)
     }
 
     /// Moves the elements from `index` on to a new leaf.
@@ -147,10 +198,7 @@ impl Leaf {
             packed: self.packed.split_off(packed),
             large: self.large.split_off(large),
         };
-        for slot in &mut right.slots {
-            slot.packed -= packed as u16;
-            slot.large -= large as u16;
-        }
+        move_down(&mut right.slots, (packed, large));
         self.shrink();
         right
     }
@@ -162,12 +210,9 @@ impl Leaf {
     }
 
     pub(super) fn append(&mut self, right: &Leaf) {
-        let (packed, large) = self.start(self.len());
-        self.slots.extend(right.slots.iter().map(|slot| Slot {
-            packed: slot.packed + packed as u16,
-            large: slot.large + large as u16,
-            key_bytes: slot.key_bytes,
-        }));
+        let (seam, start) = (self.len(), self.start(self.len()));
+        self.slots.extend_from_slice(&right.slots);
+        move_up(&mut self.slots[seam..], start);
         self.packed.reserve_exact(right.packed.len());
         self.packed.extend_from_slice(&right.packed);
         self.large.extend_from_slice(&right.large);

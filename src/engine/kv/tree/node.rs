@@ -1,10 +1,12 @@
 //! The nodes of the tree: searching, splitting and merging. All leaves have the same depth, and no node is empty.
 
 use super::leaf::Leaf;
+use crate::kv::key::{Key, Sought};
+use std::hint::black_box;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Maximum number of children of a branch. A copy of the branch updates two reference counts for each.
+/// Maximum number of children of a branch. A copy of the branch updates a reference count for each.
 pub(super) const CHILDREN_MAX: usize = 32;
 
 #[derive(Clone)]
@@ -16,7 +18,7 @@ pub(super) enum Node {
 #[derive(Clone)]
 pub(super) struct Child {
     /// Above all keys of the previous child, and not above any of this one. It means nothing in a first child.
-    pub(super) low: Arc<[u8]>,
+    low: Key,
     /// The number of elements below `node`.
     pub(super) len: usize,
     pub(super) node: Arc<Node>,
@@ -43,7 +45,7 @@ impl Default for Node {
 }
 
 impl Child {
-    fn new(low: Arc<[u8]>, node: Arc<Node>) -> Child {
+    fn new(low: Key, node: Arc<Node>) -> Child {
         let len = match &*node {
             Node::Leaf(leaf) => leaf.len(),
             Node::Branch(children) => children.iter().map(|child| child.len).sum(),
@@ -53,14 +55,24 @@ impl Child {
 }
 
 /// The index of the child that covers `key`.
-fn child_for(children: &[Child], key: &[u8]) -> usize {
-    children[1..].partition_point(|child| *child.low <= *key)
+fn child_for(children: &[Child], key: &Sought<'_>) -> usize {
+    let others = &children[1..];
+    // Lists and streams change at their ends.
+    if others.last().is_none_or(|last| !key.is_below(&last.low)) {
+        return others.len();
+    }
+    if key.is_below(&others[0].low) {
+        return 0;
+    }
+    // As in `Leaf::find`.
+    black_box(others.iter().fold(0, |sum, child| sum ^ child.len));
+    others.partition_point(|child| !key.is_below(&child.low))
 }
 
 impl Node {
     /// The new root above a root that was split.
     pub(super) fn above(left: Arc<Node>, right: Child) -> Node {
-        Node::Branch(vec![Child::new(Arc::default(), left), right])
+        Node::Branch(vec![Child::new(Key::from(&[][..]), left), right])
     }
 
     pub(super) fn only_child(&self) -> Option<Arc<Node>> {
@@ -79,7 +91,7 @@ impl Node {
     }
 
     /// The leaf that covers `key`.
-    pub(super) fn leaf_for(&self, key: &[u8]) -> &Leaf {
+    pub(super) fn leaf_for(&self, key: &Sought<'_>) -> &Leaf {
         match self {
             Node::Leaf(leaf) => leaf,
             Node::Branch(children) => children[child_for(children, key)].node.leaf_for(key),
@@ -101,9 +113,9 @@ impl Node {
         }
     }
 
-    pub(super) fn find(&self, key: &[u8]) -> Result<usize, usize> {
+    pub(super) fn find(&self, key: &Sought<'_>) -> Result<usize, usize> {
         match self {
-            Node::Leaf(leaf) => leaf.find(key),
+            Node::Leaf(leaf) => leaf.find(key.bytes),
             Node::Branch(children) => {
                 let index = child_for(children, key);
                 let before: usize = children[..index].iter().map(|child| child.len).sum();
@@ -113,16 +125,16 @@ impl Node {
         }
     }
 
-    /// Returns the new right neighbour if the node had to be split.
+    /// Returns whether the key is new, and the new right neighbour if the node had to be split.
     pub(super) fn insert(
         &mut self,
-        key: &[u8],
+        key: &Sought<'_>,
         value: &[u8],
         edges: Edges,
         replaced: &mut dyn FnMut(&[u8]),
-    ) -> Option<Child> {
+    ) -> (bool, Option<Child>) {
         let children = match self {
-            Node::Leaf(leaf) => return insert_into_leaf(leaf, key, value, edges, replaced),
+            Node::Leaf(leaf) => return insert_into_leaf(leaf, key.bytes, value, edges, replaced),
             Node::Branch(children) => children,
         };
         let index = child_for(children, key);
@@ -130,21 +142,13 @@ impl Node {
             first: edges.first && index == 0,
             last: edges.last && index == children.len() - 1,
         };
-        let (child, mut is_new) = (&mut children[index], true);
-        let split = Arc::make_mut(&mut child.node).insert(key, value, edges, &mut |old| {
-            is_new = false;
-            replaced(old);
-        });
+        let child = &mut children[index];
+        let (is_new, split) = Arc::make_mut(&mut child.node).insert(key, value, edges, replaced);
         child.len += usize::from(is_new);
-        let right = split?;
+        let Some(right) = split else { return (is_new, None) };
         child.len -= right.len;
         children.insert(index + 1, right);
-        if children.len() <= CHILDREN_MAX {
-            return None;
-        }
-        let right = children.split_off(children.len() / 2);
-        children.shrink_to_fit();
-        Some(Child::new(right[0].low.clone(), Arc::new(Node::Branch(right))))
+        (is_new, (children.len() > CHILDREN_MAX).then(|| split_branch(children)))
     }
 
     /// Removes the elements at `ranks`, which must exist.
@@ -161,21 +165,33 @@ impl Node {
             start -= children[index].len;
             index += 1;
         }
-        let (first, mut left) = (index, ranks.len());
+        let (first, mut left, mut may_merge) = (index, ranks.len(), false);
         while left > 0 {
             let child = &mut children[index];
             let count = left.min(child.len - start);
             if count == child.len {
                 children.remove(index).node.show_all(removed);
+                may_merge = true;
             } else {
                 Arc::make_mut(&mut child.node).cut(start..start + count, removed);
                 child.len -= count;
+                may_merge |= child.node.is_half_empty();
                 index += 1;
             }
             (start, left) = (0, left - count);
         }
-        for right in (first.max(1)..=index).rev() {
-            merge_if_small(children, right);
+        // Checking the neighbours costs cache misses.
+        if may_merge {
+            for right in (first.max(1)..=index).rev() {
+                merge_if_small(children, right);
+            }
+        }
+    }
+
+    fn is_half_empty(&self) -> bool {
+        match self {
+            Node::Leaf(leaf) => leaf.is_half_empty(),
+            Node::Branch(children) => children.len() <= CHILDREN_MAX / 2,
         }
     }
 
@@ -200,17 +216,23 @@ fn insert_into_leaf(
     value: &[u8],
     edges: Edges,
     replaced: &mut dyn FnMut(&[u8]),
-) -> Option<Child> {
+) -> (bool, Option<Child>) {
     let found = leaf.find(key);
-    if let Ok(index) = found {
-        replaced(leaf.at(index).1);
-        leaf.remove(index..index + 1);
-    }
     let index = found.unwrap_or_else(|index| index);
-    leaf.insert(index, key, value);
-    if !leaf.is_too_full() {
-        return None;
+    if found.is_ok() {
+        replaced(leaf.at(index).1);
+        leaf.replace(index, key, value);
+    } else {
+        leaf.insert(index, key, value);
     }
+    (
+        found.is_err(),
+        leaf.is_too_full().then(|| split_leaf(leaf, index, edges)),
+    )
+}
+
+/// Returns the new right neighbour. `index`: the element that was inserted last.
+fn split_leaf(leaf: &mut Leaf, index: usize, edges: Edges) -> Child {
     // Lists and snapshots add at the ends. Splitting there leaves full leaves behind instead of half-empty ones.
     let right = leaf.split_off(match index {
         0 if edges.first => 1,
@@ -220,7 +242,14 @@ fn insert_into_leaf(
     // The shortest key that separates the two, because keys may be megabytes long.
     let (below, above) = (leaf.at(leaf.len() - 1).0, right.at(0).0);
     let common = below.iter().zip(above).take_while(|(a, b)| a == b).count();
-    Some(Child::new(above[..=common].into(), Arc::new(Node::Leaf(right))))
+    Child::new(above[..=common].into(), Arc::new(Node::Leaf(right)))
+}
+
+/// Returns the new right neighbour.
+fn split_branch(children: &mut Vec<Child>) -> Child {
+    let right = children.split_off(children.len() / 2);
+    children.shrink_to_fit();
+    Child::new(right[0].low.clone(), Arc::new(Node::Branch(right)))
 }
 
 /// Merges the child at `right`, if there is one, into its left neighbour if both are small.

@@ -10,6 +10,8 @@
 //!
 //! Not here: the view that a program gets (`kv::run`), and replies that the log does not keep (`large_replies`).
 
+#![expect(clippy::disallowed_types, reason = "the hash table is never iterated")]
+
 use super::reply::refuse;
 use super::runner::{End, Runner};
 use crate::kv::effect::EFFECTS_BYTES_MAX;
@@ -19,7 +21,9 @@ use crate::machine::log_time::Stamps;
 use crate::machine::quota::QuotaCheck;
 use crate::program::Stop;
 use bytes::Bytes;
-use std::collections::{BTreeMap, VecDeque};
+use foldhash::fast::FixedState;
+use hashbrown::HashMap;
+use std::collections::VecDeque;
 use synod_paxos::{Ballot, Entry, Slot};
 use synod_proto::wire::body::{self, BODY_BYTES_MAX, Batch};
 use synod_proto::wire::{Code, Outcome};
@@ -34,6 +38,8 @@ const BATCH_BYTES_MAX: usize = BODY_BYTES_MAX - EFFECTS_BYTES_MAX - COMMAND_HEAD
 /// What the leader of one ballot expects of its open entries.
 #[derive(Debug, Default)]
 pub(super) struct Programs {
+    /// For hashing.
+    seed: u64,
     ballot: Ballot,
     overlay: Overlay,
     /// Open entries whose native writes have not marked their keys. They do only when a program arrives.
@@ -42,7 +48,7 @@ pub(super) struct Programs {
     unmarked_from: Option<usize>,
     /// The programs in open entries, in order, and their slots by client and number.
     open: VecDeque<Open>,
-    slots: BTreeMap<(u128, u64), Slot>,
+    slots: HashMap<(u128, u64), Slot, FixedState>,
     /// The first program in the queue runs again once this slot is applied.
     waits_for: Option<Slot>,
     /// Steps that programs have taken in this turn.
@@ -82,9 +88,18 @@ pub(super) enum Prepared {
 }
 
 impl Programs {
+    pub(super) fn new(seed: u64) -> Programs {
+        Programs {
+            seed,
+            overlay: Overlay::seeded(seed),
+            slots: HashMap::with_hasher(FixedState::with_seed(seed)),
+            ..Programs::default()
+        }
+    }
+
     /// Forgets the open entries: this node has lost its ballot.
     pub(super) fn reset(&mut self) {
-        *self = Programs::default();
+        *self = Programs::new(self.seed);
     }
 
     pub(super) fn on_turn(&mut self) {
@@ -211,7 +226,7 @@ impl Programs {
         let (slot, base) = (next.slot, effects.base);
         self.open.push_back(Open { slot, base, number });
         self.slots.insert(number, slot);
-        let (op, growth) = (Op::Effects(Box::new(effects)), ran.growth);
+        let (op, growth) = (Op::Effects(effects), ran.growth);
         Prepared::Propose {
             op,
             growth,

@@ -79,7 +79,7 @@ impl Writes {
         Writes {
             queue: WriteQueue::default(),
             proposed: BTreeMap::new(),
-            programs: Programs::default(),
+            programs: Programs::new(settings.seed),
             large_replies: LargeReplies::default(),
             window_slots: settings.window_slots,
             window_bytes: settings.window_bytes,

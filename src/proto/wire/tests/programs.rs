@@ -15,12 +15,12 @@ fn survives(frame: &Frame) -> bool {
 fn only_a_node_sends_a_program_and_only_an_entry_holds_effects() {
     let valid_until = LogTime(1);
     let program = Op::Program("program".into());
-    let effects = Op::Effects(Box::new(Effects {
+    let effects = Op::Effects(Effects {
         base: Slot(1),
         is_conditional: true,
         encoded: Bytes::new(),
         reply: Some("reply".into()),
-    }));
+    });
     let write = |op: &Op| RequestOp::WriteOnce {
         valid_until,
         op: op.clone(),

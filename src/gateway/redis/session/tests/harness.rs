@@ -137,7 +137,7 @@ impl Store {
                 let mut view = view(log);
                 let reply = self.executor.run(&program, &mut view).unwrap();
                 let effects = view.finish().effects(state.applied(), Some(Bytes::new()));
-                let done = self.log.write(Op::Effects(Box::new(effects)));
+                let done = self.log.write(Op::Effects(effects));
                 return Outcome::Done(Served::Done(Done {
                     answer: Answer::Program(reply.into()),
                     ..done

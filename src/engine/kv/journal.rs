@@ -1,0 +1,78 @@
+//! What a running unit has replaced in the overlay, so that it can be undone. All units share the journal's memory.
+
+use super::draft::Draft;
+use super::map::Place;
+use synod_paxos::Slot;
+
+/// Items and bytes for which memory stays allocated between units.
+const KEPT_ITEMS: usize = 64;
+const KEPT_BYTES: usize = 4096;
+
+#[derive(Debug, Default)]
+pub(super) struct Journal {
+    /// The keys that the unit has changed. Their places hold, since no key leaves the overlay while a unit runs.
+    pub(super) keys: Vec<Changed>,
+    /// The place of each change, and what it has replaced.
+    changes: Vec<(Place, Before)>,
+    /// The subkeys and values of `changes`.
+    bytes: Vec<u8>,
+}
+
+#[derive(Debug)]
+pub(super) struct Changed {
+    pub(super) place: Place,
+    /// The slot of its change before this unit; `None`: the overlay did not have the key.
+    pub(super) slot_before: Option<Slot>,
+}
+
+#[derive(Debug)]
+enum Before {
+    Draft(Option<Draft>),
+    /// The lengths of a subkey, and of its value if it had one.
+    Element(usize, Option<usize>),
+}
+
+/// What a change has replaced.
+pub(super) enum Replaced<'a> {
+    Draft(Option<Draft>),
+    /// A subkey, and its value if it had one.
+    Element(&'a [u8], Option<&'a [u8]>),
+}
+
+impl Journal {
+    pub(super) fn push(&mut self, place: Place, replaced: Replaced<'_>) {
+        let before = match replaced {
+            Replaced::Draft(draft) => Before::Draft(draft),
+            Replaced::Element(subkey, value) => {
+                self.bytes.extend_from_slice(subkey);
+                self.bytes.extend_from_slice(value.unwrap_or_default());
+                Before::Element(subkey.len(), value.map(<[u8]>::len))
+            }
+        };
+        self.changes.push((place, before));
+    }
+
+    /// Passes the changes to `undo`, from last to first. [`Journal::clear`] must follow.
+    pub(super) fn replay(&mut self, mut undo: impl FnMut(Place, Replaced<'_>)) {
+        let mut bytes = &self.bytes[..];
+        let mut take_last = |length: usize| bytes.split_off(bytes.len() - length..).expect("they were pushed");
+        for (place, before) in self.changes.drain(..).rev() {
+            match before {
+                Before::Draft(draft) => undo(place, Replaced::Draft(draft)),
+                Before::Element(subkey_bytes, value_bytes) => {
+                    let value = value_bytes.map(&mut take_last);
+                    undo(place, Replaced::Element(take_last(subkey_bytes), value));
+                }
+            }
+        }
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.keys.clear();
+        self.changes.clear();
+        self.bytes.clear();
+        self.keys.shrink_to(KEPT_ITEMS);
+        self.changes.shrink_to(KEPT_ITEMS);
+        self.bytes.shrink_to(KEPT_BYTES);
+    }
+}

@@ -1,0 +1,99 @@
+//! Second copies of the collections that a leader's programs have changed last.
+//!
+//! The overlay starts with a clone of a stored collection, so each change copies a path of its tree. Once the entry is
+//! applied, both trees have the same elements again. The overlay keeps its own for the next program: the nodes that it has
+//! copied are no longer shared, so both trees now change in place.
+//!
+//! `spares-equal-the-state`: A spare from slot s is used only if programs of slot s were the last to change the stored
+//! collection, and `floor` is below s. Then all effects of that entry have applied, on the state that the leader expected
+//! (`effects-need-their-base`). If another leader has filled the slot, this one's later entries are void. Digests would not
+//! do: two collections can have the same one.
+
+use super::collection::Collection;
+use super::key::Key;
+use super::usage::key_usage;
+use std::collections::VecDeque;
+use synod_paxos::Slot;
+
+/// Maximum number of spares.
+const SPARES_MAX: usize = 16;
+/// Maximum usage of all spares, bytes. Freeing this much takes a few milliseconds.
+const USAGE_BYTES_MAX: u64 = 16 << 20;
+/// A collection with fewer elements is cheap to copy, and is kept only while there are fewer than [`SPARES_MAX`].
+const ELEMENTS_MIN: usize = 32;
+
+/// Oldest first.
+#[derive(Debug, Default)]
+pub(super) struct Spares(VecDeque<Spare>);
+
+#[derive(Debug)]
+pub(super) struct Spare {
+    pub(super) key: Key,
+    /// The slot of its last change.
+    pub(super) slot: Slot,
+    pub(super) collection: Collection,
+}
+
+impl Spare {
+    fn usage(&self) -> u64 {
+        key_usage(&self.key, (&self.collection).into())
+    }
+}
+
+impl Spares {
+    /// Keeps a collection that leaves the overlay, if that is worth it, and drops the oldest ones to make space.
+    pub(super) fn keep(&mut self, spare: Spare) {
+        self.0.retain(|other| other.key != spare.key);
+        let is_small = spare.collection.elements().len() < ELEMENTS_MIN;
+        if is_small && self.0.len() == SPARES_MAX || spare.usage() > USAGE_BYTES_MAX {
+            return;
+        }
+        self.0.push_back(spare);
+        while self.0.len() > SPARES_MAX || self.0.iter().map(Spare::usage).sum::<u64>() > USAGE_BYTES_MAX {
+            self.0.pop_front();
+        }
+    }
+
+    /// A copy of `stored`, the collection at `key` in a state with this `floor`: its spare, or else a clone.
+    pub(super) fn copy_of(&mut self, key: &[u8], stored: &Collection, floor: Slot) -> Collection {
+        let index = self.0.iter().position(|spare| *spare.key == *key);
+        match index.and_then(|index| self.0.remove(index)) {
+            Some(spare) if spare.slot == stored.program_slot && floor < spare.slot => spare.collection,
+            _ => stored.clone(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn spare(key: u8, elements: u32, value: &[u8]) -> Spare {
+        let (key, slot, mut collection) = ([key][..].into(), Slot(5), Collection::new(1));
+        (0..elements).for_each(|n| collection.insert(&n.to_be_bytes(), value));
+        Spare { key, slot, collection }
+    }
+
+    #[test]
+    fn a_spare_is_used_once_and_only_if_its_entry_made_the_stored_collection() {
+        for (program_slot, floor, expected) in [(5, 4, "spare"), (5, 5, "stored"), (6, 4, "stored"), (0, 4, "stored")] {
+            let (mut spares, mut stored) = (Spares::default(), spare(1, 1, b"stored").collection);
+            stored.program_slot = Slot(program_slot);
+            spares.keep(spare(1, 1, b"spare"));
+            for expected in [expected, "stored"] {
+                let copy = spares.copy_of(&[1], &stored, Slot(floor));
+                assert_eq!(copy.elements().first().unwrap().1, expected.as_bytes());
+            }
+        }
+    }
+
+    #[test]
+    fn spares_are_bounded_in_number_and_memory() {
+        let mut spares = Spares::default();
+        (0..100).for_each(|key| spares.keep(spare(key, 100, b"")));
+        assert_eq!(spares.0.len(), SPARES_MAX);
+        (0..3).for_each(|key| spares.keep(spare(key, 100, &[0; 100_000])));
+        spares.keep(spare(3, 200, &[0; 100_000]));
+        assert_eq!(spares.0.iter().map(|spare| spare.key[0]).collect::<Vec<_>>(), [2]);
+    }
+}
