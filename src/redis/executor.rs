@@ -157,8 +157,9 @@ fn run_transaction(cx: &mut Context<'_>, commands: &[Vec<Bytes>]) -> Outcome {
 }
 
 fn encode(reply: Result<Reply, Error>, protocol: Protocol) -> Bytes {
-    let mut bytes = Vec::with_capacity(32);
-    reply.unwrap_or_else(Reply::Error).write(protocol, &mut bytes);
+    let reply = reply.unwrap_or_else(Reply::Error);
+    let mut bytes = Vec::with_capacity(32 + reply.bytes());
+    reply.write(protocol, &mut bytes);
     bytes.into()
 }
 

@@ -7,6 +7,7 @@ use synod_engine::kv::decimal;
 const FLOAT_BYTES_MAX: usize = 5 << 10;
 
 /// A 64-bit integer without a plus sign, spaces or leading zeros.
+#[inline]
 pub fn parse(text: &[u8]) -> Option<i64> {
     let (is_negative, digits) = match text {
         [b'-', digits @ ..] => (true, digits),

@@ -3,7 +3,6 @@
 use crate::error::Error;
 use crate::number;
 use bytes::Bytes;
-use std::io::Write;
 
 /// The version of the protocol that a client has chosen with HELLO.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -180,9 +179,8 @@ fn line(out: &mut Vec<u8>, kind: u8, text: &[u8]) {
     out.extend_from_slice(b"\r\n");
 }
 
-fn head(out: &mut Vec<u8>, kind: u8, number: impl std::fmt::Display) {
-    out.push(kind);
-    write!(out, "{number}\r\n").expect("a vector takes all bytes");
+fn head(out: &mut Vec<u8>, kind: u8, number: impl itoa::Integer) {
+    line(out, kind, itoa::Buffer::new().format(number).as_bytes());
 }
 
 fn string(out: &mut Vec<u8>, bytes: &[u8]) {

@@ -120,14 +120,16 @@ fn prefix(name: &[u8]) -> u128 {
     u128::from_be_bytes(bytes)
 }
 
-/// The rows from the first whose name may begin with `name`.
-fn rows_from(name: &[u8]) -> (u128, &'static [Indexed]) {
-    let wanted = prefix(name);
-    (wanted, &SORTED[SORTED.partition_point(|row| row.prefix < wanted)..])
-}
+/// For each prefix, the index of its first row in [`SORTED`].
+#[expect(clippy::disallowed_types, reason = "the table is never iterated")]
+static FIRST_ROWS: LazyLock<std::collections::HashMap<u128, usize, foldhash::fast::FixedState>> = LazyLock::new(|| {
+    let rows = SORTED.iter().enumerate().rev();
+    rows.map(|(index, row)| (row.prefix, index)).collect()
+});
 
 fn row(name: &[u8]) -> Option<&'static Indexed> {
-    let (wanted, rows) = rows_from(name);
+    let wanted = prefix(name);
+    let rows = &SORTED[*FIRST_ROWS.get(&wanted)?..];
     let mut similar = rows.iter().take_while(|row| row.prefix == wanted);
     similar.find(|row| row.spec.name.as_bytes().eq_ignore_ascii_case(name))
 }
@@ -144,8 +146,12 @@ pub fn by_name(name: &[u8]) -> Option<&'static Spec> {
 
 /// The name in lower case, if `name` is a command with subcommands.
 pub fn container(name: &[u8]) -> Option<&'static str> {
-    let (_, rows) = rows_from(&[name.get(..16).unwrap_or(name), b"|"].concat());
-    let (container, _) = rows.first()?.spec.name.split_once('|')?;
+    let wanted = prefix(&[name.get(..16).unwrap_or(name), b"|"].concat());
+    let (container, _) = SORTED
+        .get(SORTED.partition_point(|row| row.prefix < wanted))?
+        .spec
+        .name
+        .split_once('|')?;
     container.as_bytes().eq_ignore_ascii_case(name).then_some(container)
 }
 

@@ -59,9 +59,10 @@ impl Digest {
         // As `word`, but the shift runs in parallel with adding the next word.
         let next = |mixed: u64, word: u64| ((mixed ^ word) ^ (mixed >> 32)).wrapping_mul(MULTIPLIER);
         let mut mixed = (self.0 ^ bytes.len() as u64).wrapping_mul(MULTIPLIER);
-        for chunk in chunks {
-            mixed = next(mixed, u64::from_be_bytes(*chunk));
-        }
+        let add = |mixed, chunk: &[u8; 8]| next(mixed, u64::from_be_bytes(*chunk));
+        let (blocks, chunks) = chunks.as_chunks::<8>(); // the compiler unrolls a loop of fixed length
+        mixed = blocks.iter().fold(mixed, |mixed, block| block.iter().fold(mixed, add));
+        mixed = chunks.iter().fold(mixed, add);
         let end = match bytes.last_chunk() {
             Some(end) => u64::from_be_bytes(*end),
             None => rest.iter().fold(0, |word, byte| word << 8 | u64::from(*byte)),

@@ -19,6 +19,8 @@ const WORD_BYTES_MAX: i64 = 512 << 20;
 /// The same before a client has shown who it is.
 const STRANGER_WORDS_MAX: i64 = 10;
 const STRANGER_WORD_BYTES_MAX: i64 = 16 * 1024;
+/// Maximum words for which memory is allocated before they arrive.
+const RESERVED_WORDS_MAX: i64 = 32;
 
 /// One request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -93,6 +95,7 @@ impl Reader {
                         return Ok(None);
                     };
                     if missing > 0 {
+                        self.words = Vec::with_capacity(missing.min(RESERVED_WORDS_MAX) as usize);
                         self.state = State::Length { missing };
                     }
                 }
@@ -107,8 +110,9 @@ impl Reader {
                     if input.len() < length + 2 {
                         return Ok(None);
                     }
-                    self.words.push(input.split_to(length).freeze());
-                    input.advance(2); // Redis does not look at these two bytes, either
+                    let mut word = input.split_to(length + 2).freeze();
+                    word.truncate(length); // Redis does not look at these two bytes, either
+                    self.words.push(word);
                     self.state = State::Length { missing };
                 }
                 State::Dropped { missing, left: 0 } => self.state = State::Length { missing },
@@ -192,7 +196,20 @@ impl Reader {
 }
 
 /// Takes a line with a number after its first byte. The inner `None`: it is no number.
+#[inline]
 fn take_number(input: &mut BytesMut, too_long: ProtocolError) -> Result<Option<Option<i64>>, ProtocolError> {
+    // Most numbers have one digit or two.
+    let short = match input[..] {
+        [b'*' | b'$', ones @ b'0'..=b'9', b'\r', _, ..] => Some((4, ones - b'0')),
+        [b'*' | b'$', tens @ b'1'..=b'9', ones @ b'0'..=b'9', b'\r', _, ..] => {
+            Some((5, (tens - b'0') * 10 + (ones - b'0')))
+        }
+        _ => None,
+    };
+    if let Some((line_bytes, number)) = short {
+        input.advance(line_bytes);
+        return Ok(Some(Some(number.into())));
+    }
     let searched = &input[..input.len().min(LINE_BYTES_MAX)];
     let Some(end) = searched.iter().position(|byte| *byte == b'\r') else {
         return match input.len() > LINE_BYTES_MAX {

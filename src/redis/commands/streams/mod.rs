@@ -126,7 +126,8 @@ impl Stream {
 }
 
 fn id_reply(id: Id) -> Reply {
-    Reply::text(id.to_string())
+    let [mut ms, mut sequence] = [itoa::Buffer::new(); 2];
+    Reply::text([ms.format(id.ms()), "-", sequence.format(id.sequence())].concat())
 }
 
 fn entry_reply(cx: &mut Context<'_>, id: Id, fields: &[u8]) -> Result<Reply, Error> {
