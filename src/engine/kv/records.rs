@@ -8,13 +8,15 @@ use super::command::Done;
 use super::digest;
 use super::item::ItemRef;
 use super::map::{OrderedMap, Place};
-use super::replies::{Mark, Replies};
+use super::replies::{Kept, Mark, Replies};
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use synod_paxos::ids::Slot;
 
-/// A table up to this size stays in the processor's cache, so prefetching would only cost time.
-const CACHED_RECORDS: usize = 256;
+/// So few records are not prefetched. More may have left the cache since the last entry, if other processes share the core.
+const CACHED_RECORDS: usize = 8;
+/// Shards of the hash table. Each of many shards would be another cache line for each client.
+const SHARDS: usize = 16;
 
 /// What the state keeps for one client.
 pub(super) trait Record: Clone {
@@ -42,7 +44,7 @@ pub(super) trait Record: Clone {
 /// Records by id.
 #[derive(Clone, Debug)]
 pub(super) struct Records<R> {
-    by_id: OrderedMap<u128, R>,
+    by_id: OrderedMap<u128, R, SHARDS>,
     /// The sum of [`Record::digest`] over all records.
     content: u64,
     cut: Option<Cut<R>>,
@@ -142,7 +144,7 @@ impl<R: Record> Records<R> {
         self.by_id.prefetch(
             ids,
             |_, record| record.changed_in().0 ^ record.replies().low() ^ record.replies().bytes() as u64,
-            |record| record.replies().get(0).map_or(0, |kept| kept.number),
+            |record| record.replies().get(0).map_or(0, Kept::touch),
         );
     }
 
@@ -228,7 +230,7 @@ impl<R: Record> Records<R> {
 
 impl<R: Record> Cut<R> {
     /// The next record as it was at the beginning.
-    fn next(&mut self, living: &OrderedMap<u128, R>) -> Option<(u128, R)> {
+    fn next(&mut self, living: &OrderedMap<u128, R, SHARDS>) -> Option<(u128, R)> {
         let from = self.passed.map_or(Bound::Unbounded, Bound::Excluded);
         // Changed records are in `kept`. So the search ends there, and skips only newer records.
         let upto = self.kept.first_key_value();

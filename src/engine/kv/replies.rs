@@ -226,6 +226,15 @@ impl Replies {
 }
 
 impl Kept {
+    /// Reads the memory that dropping it will need. The result has no meaning.
+    pub(super) fn touch(&self) -> u64 {
+        let reply = match &self.done.answer {
+            Answer::Program(reply) => reply.first().copied(),
+            _ => None,
+        };
+        self.number ^ self.part ^ u64::from(reply.unwrap_or(0))
+    }
+
     /// Its part in the digest of the content, computed again.
     pub(super) fn digest(&self, id: u128) -> u64 {
         digest::of_reply(id, self.number, self.mark.valid_until(), &self.done)
