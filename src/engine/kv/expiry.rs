@@ -29,7 +29,7 @@ pub enum Lifetime {
 }
 
 impl LeaseNumber {
-    /// Highest number accepted from a file. It leaves half of the numbers that an [`Expiry`] can hold for later grants.
+    /// Highest number accepted from a file. No cluster reaches it, and later grants still fit an [`Expiry`].
     pub(crate) const LOADED_MAX: u64 = u64::MAX >> (INDEX_BITS + 1);
 
     pub(super) fn next(self) -> LeaseNumber {

@@ -116,7 +116,7 @@ impl Overlay {
         Some((key, *slot))
     }
 
-    /// A draft of a stored key that the overlay does not have. `floor` is that of the state.
+    /// A draft of a stored key that the overlay does not have. `floor`: that of the applied state's timeline.
     pub(super) fn draft_of(&mut self, key: &[u8], stored: &Stored, floor: Slot) -> Draft {
         match stored.collection() {
             Some(collection) => Draft {

@@ -13,9 +13,9 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use synod_paxos::ids::Slot;
 
-/// So few records are not prefetched. More may have left the cache since the last entry, if other processes share the core.
+/// Tables up to this size are not prefetched. Larger ones leave the cache between entries if processes share the core.
 const CACHED_RECORDS: usize = 8;
-/// Shards of the hash table. Each of many shards would be another cache line for each client.
+/// Shards of the hash table: few, so that their headers stay in the cache.
 const SHARDS: usize = 16;
 
 /// What the state keeps for one client.

@@ -5,9 +5,9 @@
 //! copied are no longer shared, so both trees now change in place.
 //!
 //! `spares-equal-the-state`: A spare from slot s is used only if programs of slot s were the last to change the stored
-//! collection, and `floor` is below s. Then all effects of that entry have applied, on the state that the leader expected
-//! (`effects-need-their-base`). If another leader has filled the slot, this one's later entries are void. Digests would not
-//! do: two collections can have the same one.
+//! collection, and the timeline's floor is below s. Then all effects of that entry have applied, on the state that the
+//! leader expected (`effects-need-their-base`). The entry is the leader's own: it steps down, and drops its overlay, when
+//! another one fills one of its slots. Comparing digests would not do, since two collections can have the same one.
 
 use super::collection::Collection;
 use super::key::Key;
@@ -19,7 +19,7 @@ use synod_paxos::Slot;
 const SPARES_MAX: usize = 16;
 /// Maximum usage of all spares, bytes. Freeing this much takes a few milliseconds.
 const USAGE_BYTES_MAX: u64 = 16 << 20;
-/// A collection with fewer elements is cheap to copy, and is kept only while there are fewer than [`SPARES_MAX`].
+/// A collection with fewer elements is cheap to copy, and is kept only while there are fewer than [`SPARES_MAX`] spares.
 const ELEMENTS_MIN: usize = 32;
 
 /// Oldest first.
