@@ -63,8 +63,9 @@ impl Env<'_> {
         Ok(self.lua.create_table_with_capacity(array_len, 0)?)
     }
 
-    /// Builds values for a running script from `bytes` of input. If those are few, the memory limit is checked only afterwards: while the
-    /// allocator has a limit, `mlua` wraps each allocation in a protected call, which costs several times as much.
+    /// Builds values for a running script from `bytes` of input. If those are few, the memory limit is checked only
+    /// afterwards: while the allocator has a limit, `mlua` wraps each allocation in a protected call, which costs several
+    /// times as much.
     pub(super) fn build<T>(self, bytes: usize, build: impl FnOnce() -> Result<T, Failure>) -> Result<T, Failure> {
         if bytes > SMALL_INPUT_BYTES_MAX {
             return build();

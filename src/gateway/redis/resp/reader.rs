@@ -198,7 +198,7 @@ impl Reader {
 /// Takes a line with a number after its first byte. The inner `None`: it is no number.
 #[inline]
 fn take_number(input: &mut BytesMut, too_long: ProtocolError) -> Result<Option<Option<i64>>, ProtocolError> {
-    // Most numbers have one digit or two.
+    // Fast path for lengths of one or two digits.
     let short = match input[..] {
         [b'*' | b'$', ones @ b'0'..=b'9', b'\r', _, ..] => Some((4, ones - b'0')),
         [b'*' | b'$', tens @ b'1'..=b'9', ones @ b'0'..=b'9', b'\r', _, ..] => {
