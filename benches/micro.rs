@@ -324,7 +324,7 @@ fn apply(measure: &Measure<'_>) {
     let keys: Vec<String> = (0..KEYS).map(|key| format!("{key:016}")).collect();
     measure("get", 1, &mut || {
         at = (at + 7919) % KEYS as usize;
-        black_box(state.read(keys[at].as_bytes()));
+        black_box(state.read(keys[at].as_bytes()).ok());
     });
 }
 

@@ -4,7 +4,7 @@
 use bytes::{Bytes, BytesMut};
 use synod::kv::clients::VALID_MS_REFUSED;
 use synod::kv::snapshot::Loader;
-use synod::kv::{Applied, Command, EntryContent, Op, Overlay, Run, SessionRef, State, Terms, Writer};
+use synod::kv::{Applied, Command, EntryContent, Op, Overlay, Refusal, Run, SessionRef, State, Terms, Writer, testing};
 use synod::paxos::{Entry, LogTime, Slot};
 use synod::redis::session::Shared;
 use synod::wire::body::{self, Batch};
@@ -92,16 +92,6 @@ impl Store {
         }
         transmit(&Frame::Request(request.clone()));
         let outcome = match &request.op {
-            RequestOp::Get { key } | RequestOp::GetStale { key, .. } => {
-                Outcome::Done(Served::Done(self.state.read(key)))
-            }
-            RequestOp::Query(query) | RequestOp::QueryStale { query, .. } => {
-                Outcome::Done(Served::Done(synod::kv::Done {
-                    slot: self.state.applied(),
-                    revision: self.state.revision(),
-                    answer: synod::kv::Answer::Page(Box::new(self.state.query(query, NOW))),
-                }))
-            }
             RequestOp::WriteOnce { valid_until, .. } if valid_until.0 > NOW.0 + VALID_MS_REFUSED => {
                 refusal(Code::TooEarly, String::new())
             }
@@ -111,7 +101,7 @@ impl Store {
                 low: request.low,
                 op: op.clone(),
             }),
-            _ => refusal(Code::NotSupported, String::new()),
+            op => testing::read(&self.state, op, NOW).unwrap_or_else(|| refusal(Code::NotSupported, String::new())),
         };
         let (sent, leader) = (outcome.clone(), None);
         transmit(&Frame::Reply(Reply { outcome: sent, leader }));
@@ -123,6 +113,7 @@ impl Store {
         batch.try_push(command).expect("a checked request fits an entry");
         match self.apply(&batch.seal()) {
             Applied::Done(done) => Outcome::Done(Served::Done(done)),
+            Applied::Refused(Refusal::WrongType) => refusal(Code::WrongType, String::new()),
             Applied::Refused(refused) => refusal(Code::BadRequest, format!("{refused:?}")),
         }
     }

@@ -1,9 +1,9 @@
 //! What a node answers, without agreement: the real state machine applies each request at once.
 
 use bytes::Bytes;
-use synod_engine::kv::State;
+use synod_engine::kv::{State, testing};
 use synod_paxos::{Incarnation, LogTime, NodeId, Start};
-use synod_proto::kv::{Answer, Applied, Command, Done, EntryContent, KeyChange, KeyChanges, Range, Refusal, Writer};
+use synod_proto::kv::{Answer, Applied, Command, EntryContent, KeyChange, KeyChanges, Range, Refusal, Writer};
 use synod_proto::wire::hello::{Base, NodeHello};
 use synod_proto::wire::{Code, Hello, HelloKind, Outcome, Request, RequestOp, Served};
 
@@ -24,13 +24,9 @@ pub(crate) fn upgrade(state: &mut State, now: LogTime) {
 
 /// The answer to a request at this log time. A write is applied.
 pub(crate) fn answer(request: Request, state: &mut State, now: LogTime) -> Outcome {
-    let done = |state: &State, answer| {
-        Outcome::Done(Served::Done(Done {
-            slot: state.applied(),
-            revision: state.revision(),
-            answer,
-        }))
-    };
+    if let Some(outcome) = testing::read(state, &request.op, now) {
+        return outcome;
+    }
     let writer = request.writer();
     match request.op {
         RequestOp::Write(op) | RequestOp::WriteOnce { op, .. } => {
@@ -42,13 +38,8 @@ pub(crate) fn answer(request: Request, state: &mut State, now: LogTime) -> Outco
             };
             apply(command, state, now)
         }
-        RequestOp::Get { key } | RequestOp::GetStale { key, .. } => {
-            let answer = state.get(&key).map_or(Answer::NotFound, Answer::Found);
-            done(state, answer)
-        }
-        RequestOp::Query(query) => done(state, Answer::Page(state.query(&query, now).into())),
         RequestOp::Status => Outcome::Done(Served::Status("{}".into())),
-        RequestOp::FinishUpgrade => done(state, Answer::Version(state.version())),
+        RequestOp::FinishUpgrade => Outcome::Done(Served::Done(state.done(Answer::Version(state.version())))),
         other => panic!("no test sends {}", other.name()),
     }
 }

@@ -7,6 +7,7 @@
 
 use super::digest;
 use super::tree::{Garbage, Tree};
+use bytes::Bytes;
 use synod_paxos::Slot;
 
 /// A collection with more elements is freed over several turns.
@@ -23,6 +24,10 @@ pub struct Collection {
     /// (`spares-equal-the-state`).
     pub(super) program_slot: Slot,
 }
+
+/// A read has asked for the string at this key, which holds a collection.
+#[derive(Debug, PartialEq, Eq)]
+pub struct HoldsCollection(pub Bytes);
 
 impl PartialEq for Collection {
     fn eq(&self, other: &Collection) -> bool {

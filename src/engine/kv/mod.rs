@@ -68,7 +68,7 @@ pub mod testing;
 mod tests;
 
 pub use changes::Recorded;
-pub use collection::Collection;
+pub use collection::{Collection, HoldsCollection};
 pub use expiry::{Expiry, LeaseNumber, Lifetime};
 pub use key::Key;
 pub use notices::{Notice, What};

@@ -1,7 +1,8 @@
 //! The pages that answer a query.
 
 use super::changes::Recorded;
-use super::command::Versioned;
+use super::collection::HoldsCollection;
+use super::command::{Answer, Versioned};
 use super::lease::{LeaseInfo, LeaseQuery};
 use super::query::{ENTRY_HEAD_BYTES, Entry, PAGE_BYTES, PAGE_KEYS_MAX, Page, Query, Range, RangeContent};
 use super::state::State;
@@ -33,7 +34,17 @@ pub(crate) struct Filled {
     /// When its first key expires.
     pub(crate) first_expiry: Option<LogTime>,
     /// The first key whose value was asked for, and that holds a collection. The page shows an empty value for it.
-    pub(crate) collection: Option<Bytes>,
+    collection: Option<Bytes>,
+}
+
+impl Filled {
+    /// The page, as a client may see it.
+    pub(crate) fn into_answer(self) -> Result<Answer, HoldsCollection> {
+        match self.collection {
+            Some(key) => Err(HoldsCollection(key)),
+            None => Ok(Answer::Page(self.page.into())),
+        }
+    }
 }
 
 impl Filling {

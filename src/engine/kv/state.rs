@@ -17,7 +17,7 @@
 use super::actions::{Changes, Clock};
 use super::changes::Recorded;
 use super::clients::Clients;
-use super::collection::Collection;
+use super::collection::{Collection, HoldsCollection};
 use super::command::{Answer, Applied, Command, Done, EntryContent, Op, Refusal, SessionRef, Stamp, Versioned, Writer};
 use super::digest::{self, DataParts, Digest, content_of};
 use super::effect::Effects;
@@ -364,9 +364,16 @@ impl State {
         self.store.get(key).map_or(0, |stored| stored.value().len())
     }
 
-    /// The answer to a read of `key`.
-    pub fn read(&self, key: &[u8]) -> Done {
-        let answer = self.get(key).map_or(Answer::NotFound, Answer::Found);
+    /// The value of `key`, as a client may see it.
+    pub fn read(&self, key: &[u8]) -> Result<Option<Versioned>, HoldsCollection> {
+        match self.visible(key) {
+            Some(stored) if stored.collection().is_some() => Err(HoldsCollection(Bytes::copy_from_slice(key))),
+            stored => Ok(stored.map(Stored::to_versioned)),
+        }
+    }
+
+    /// The result of a read of this state.
+    pub fn done(&self, answer: Answer) -> Done {
         Done {
             slot: self.applied,
             revision: self.store.revision(),

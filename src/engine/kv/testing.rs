@@ -1,11 +1,35 @@
-//! Short forms of commands, for the tests of `kv`.
+//! For tests: short forms of commands, and a state that is written and read without a cluster.
 
-use super::command::{Applied, Command, Done, EntryContent, Expect, Op, Versioned, Writer};
+use super::command::{Answer, Applied, Command, Done, EntryContent, Expect, Op, Versioned, Writer};
+use super::query::PAGE_BYTES;
 use super::state::State;
 use super::{Overlay, Run, TIMELINE_VERSION, Terms};
 use crate::program::View;
 use bytes::Bytes;
 use synod_paxos::ids::LogTime;
+use synod_proto::wire::{Code, Outcome, RequestOp, Served};
+
+/// What a node answers to a get or a query, stale or not. `None`: `op` is neither.
+pub fn read(state: &State, op: &RequestOp, now: LogTime) -> Option<Outcome> {
+    let answer = match op {
+        RequestOp::Get { key } | RequestOp::GetStale { key, .. } => {
+            let found = state.read(key);
+            found.map(|found| found.map_or(Answer::NotFound, Answer::Found))
+        }
+        RequestOp::Query(query) | RequestOp::QueryStale { query, .. } => {
+            state.query_page(query, now, PAGE_BYTES).into_answer()
+        }
+        _ => return None,
+    };
+    Some(match answer {
+        Ok(answer) => Outcome::Done(Served::Done(state.done(answer))),
+        Err(_) => Outcome::NotDone {
+            code: Code::WrongType,
+            retry_after_ms: 0,
+            detail: String::new(),
+        },
+    })
+}
 
 /// A state of version 2, written by one client.
 #[derive(Clone)]

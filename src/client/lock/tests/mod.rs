@@ -34,10 +34,7 @@ fn serve(log: &mut ClientLog, version: u16, op: RequestOp) -> End {
     End::Done(Served::Done(match op {
         op if op.version() > version => return refusal(Code::NotSupported),
         RequestOp::Write(op) => log.write(op),
-        RequestOp::Query(query) => Done {
-            answer: Answer::Page(log.state.query(&query, log.now).into()),
-            ..log.state.read(b"")
-        },
+        RequestOp::Query(query) => log.state.done(Answer::Page(log.state.query(&query, log.now).into())),
         op => panic!("a lock sends no {}", op.name()),
     }))
 }

@@ -246,7 +246,10 @@ impl Reads {
         let is_due = |key| clock.is_some_and(|clock| state.is_due_by(key, clock));
         match what {
             Lookup::Key(key) if is_due(key) => None,
-            Lookup::Key(key) => Some(check_string(state, key).map(|()| state.read(key))),
+            Lookup::Key(key) => {
+                let found = state.read(key).map_err(wrong_type);
+                Some(found.map(|found| state.done(found.map_or(Answer::NotFound, Answer::Found))))
+            }
             // The changes must include the removal of every key that other pages no longer show.
             Lookup::Query(query) if matches!(**query, Query::Changes { .. }) && state.has_expiry_backlog() => None,
             Lookup::Query(query) => {
@@ -272,9 +275,9 @@ impl Reads {
                 };
                 self.work_left = self.work_left.saturating_sub(count);
                 let no_collection = || refuse(Code::WrongType, "the key holds a string".into());
-                Some(answer.map(|answer| done(state, answer)).ok_or_else(no_collection))
+                Some(answer.map(|answer| state.done(answer)).ok_or_else(no_collection))
             }
-            Lookup::Program(program) if program.is_empty() => Some(Ok(done(state, Answer::Program(Bytes::new())))),
+            Lookup::Program(program) if program.is_empty() => Some(Ok(state.done(Answer::Program(Bytes::new())))),
             Lookup::Program(program) => {
                 let terms = Terms {
                     seed: runner.seed(),
@@ -285,7 +288,7 @@ impl Reads {
                 let (end, ran) = runner.run(program, state, Overlay::default(), terms);
                 self.work_left = self.work_left.saturating_sub((ran.steps / STEPS_PER_KEY) as usize);
                 match end {
-                    End::Reply(reply) => Some(Ok(done(state, Answer::Program(reply)))),
+                    End::Reply(reply) => Some(Ok(state.done(Answer::Program(reply)))),
                     End::Later => None,
                     End::Failed(refusal) => Some(Err(refusal)),
                 }
@@ -319,11 +322,11 @@ impl Reads {
         let age_ms = age().map_or(u32::MAX, |age| u32::try_from(age.as_millis() + 1).unwrap_or(u32::MAX));
         for read in ready {
             let served = match &read.what {
-                Lookup::Key(key) => check_string(state, key).map(|()| Served::Stale {
+                Lookup::Key(key) => state.read(key).map_err(wrong_type).map(|found| Served::Stale {
                     slot: state.applied(),
                     revision: state.revision(),
                     age_ms,
-                    found: state.get(key),
+                    found,
                 }),
                 Lookup::Query(query) => page_done(state, state.query_page(query, log_time, self.page_bytes))
                     .map(|done| Served::StaleDone { done, age_ms }),
@@ -410,22 +413,6 @@ fn fits_frame(requester: Requester, done: &Done) -> bool {
     !matches!((requester, &done.answer), (Requester::Peer { .. }, Answer::Program(reply)) if reply.len() > BODY_BYTES_MAX)
 }
 
-/// Refuses to show a collection as an empty string.
-fn check_string(state: &State, key: &[u8]) -> Result<(), Outcome> {
-    state.collection(key).map_or(Ok(()), |_| Err(wrong_type(key)))
-}
-
 fn page_done(state: &State, filled: Filled) -> Result<Done, Outcome> {
-    match filled.collection {
-        Some(key) => Err(wrong_type(&key)),
-        None => Ok(done(state, Answer::Page(filled.page.into()))),
-    }
-}
-
-fn done(state: &State, answer: Answer) -> Done {
-    Done {
-        slot: state.applied(),
-        revision: state.revision(),
-        answer,
-    }
+    Ok(state.done(filled.into_answer().map_err(wrong_type)?))
 }

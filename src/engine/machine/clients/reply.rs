@@ -6,7 +6,7 @@
 
 use crate::kv::clients::{GRACE_MS, VALID_MS_REFUSED};
 use crate::kv::session::{IDLE_EXPIRY_MS, IN_FLIGHT_MAX, KEPT_BYTES_MAX, SessionView};
-use crate::kv::{Command, Op, Refusal, State, Writer};
+use crate::kv::{Command, HoldsCollection, Op, Refusal, State, Writer};
 use crate::machine::agreement::Agreement;
 use crate::machine::io::{Effect, RequestId};
 use std::time::Duration;
@@ -70,8 +70,8 @@ pub fn busy_for(wait: Duration) -> Outcome {
     }
 }
 
-/// Refuses to read the value of `key`, which holds a collection.
-pub(super) fn wrong_type(key: &[u8]) -> Outcome {
+/// Refuses to read the value of a key that holds a collection.
+pub(super) fn wrong_type(HoldsCollection(key): HoldsCollection) -> Outcome {
     let shown = key[..key.len().min(128)].escape_ascii();
     let words = format!("\"{shown}\" holds a collection, such as a list or a hash: read it through the Redis port");
     refuse(Code::WrongType, words)

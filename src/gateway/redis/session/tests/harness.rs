@@ -5,12 +5,12 @@ use crate::access::{Identity, Users};
 use crate::redis::subscribers::Position;
 use bytes::{Bytes, BytesMut};
 use std::collections::VecDeque;
-use synod_engine::kv::testing::ClientLog;
+use synod_engine::kv::testing::{self, ClientLog};
 use synod_engine::kv::{Overlay, Run, TIMELINE_VERSION, Terms};
-use synod_engine::program::{Executor as _, Value};
+use synod_engine::program::Executor as _;
 use synod_paxos::LogTime;
 use synod_paxos::time::Time;
-use synod_proto::kv::{Answer, Done, EntryContent, Op, Query};
+use synod_proto::kv::{Answer, Done, EntryContent, Op};
 use synod_proto::wire::{Code, Outcome, RequestOp, Served};
 use synod_redis::Executor;
 
@@ -119,17 +119,10 @@ impl Store {
             }
         }
         let (log, state) = (&self.log, &self.log.state);
-        let is_collection = |key: &Bytes| {
-            let value = state.visible(key).map(|stored| stored.content());
-            matches!(value, Some(Value::Collection { .. }))
-        };
+        if let Some(outcome) = testing::read(state, &op, log.now) {
+            return outcome;
+        }
         let answer = match op {
-            RequestOp::Get { key } if is_collection(&key) => return not_done(Code::WrongType, ""),
-            RequestOp::Query(Query::Keys(keys)) if keys.iter().any(is_collection) => {
-                return not_done(Code::WrongType, "");
-            }
-            RequestOp::Get { key } => state.get(&key).map_or(Answer::NotFound, Answer::Found),
-            RequestOp::Query(query) => Answer::Page(Box::new(state.query(&query, log.now))),
             RequestOp::ReadProgram(program) => {
                 Answer::Program(self.executor.run(&program, &mut view(log)).unwrap().into())
             }
@@ -146,11 +139,7 @@ impl Store {
             RequestOp::Write(op) => return Outcome::Done(Served::Done(self.log.write(op))),
             other => panic!("{other:?}"),
         };
-        Outcome::Done(Served::Done(Done {
-            slot: state.applied(),
-            revision: state.revision(),
-            answer,
-        }))
+        Outcome::Done(Served::Done(state.done(answer)))
     }
 
     /// The answer of a leader that is one entry and this many revisions ahead.

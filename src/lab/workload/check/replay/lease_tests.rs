@@ -11,8 +11,8 @@ use synod_gateway::command::parse_line;
 use synod_paxos::LogTime;
 use synod_paxos::time::Time;
 use synod_proto::kv::{
-    Action, Answer, Applied, Command, Comparison, Done, EntryContent, KeyChange, KeyChanges, LeaseQuery, Op, Range,
-    Ttl, Txn, Writer,
+    Action, Answer, Applied, Command, Comparison, EntryContent, KeyChange, KeyChanges, LeaseQuery, Op, Range, Ttl, Txn,
+    Writer,
 };
 use synod_proto::wire::{RequestOp, Served};
 
@@ -287,10 +287,8 @@ impl Clients {
             4 => return self.watch(),
             _ => return,
         };
-        let done = Done {
-            answer: Answer::Page(self.state.query(&query, self.state.log_time()).into()),
-            ..self.state.read(b"")
-        };
+        let page = self.state.query(&query, self.state.log_time());
+        let done = self.state.done(Answer::Page(page.into()));
         self.record(&RequestOp::Query(query), Served::Done(done));
     }
 

@@ -263,11 +263,8 @@ fn write(state: &mut State, op: Op, number: u64, now_ms: u64) -> Done {
 
 fn read(state: &State, op: &RequestOp, now_ms: u64) -> Done {
     match op {
-        RequestOp::Get { key } => state.read(key),
-        RequestOp::Query(query) => Done {
-            answer: Answer::Page(state.query(query, LogTime(now_ms)).into()),
-            ..state.read(b"")
-        },
+        RequestOp::Get { key } => state.done(state.get(key).map_or(Answer::NotFound, Answer::Found)),
+        RequestOp::Query(query) => state.done(Answer::Page(state.query(query, LogTime(now_ms)).into())),
         other => panic!("{other:?}"),
     }
 }
