@@ -8,6 +8,7 @@
 use super::collection::Collection;
 use super::effect::{Deadline, Effect};
 use super::expiry::Lifetime;
+use super::key::Key;
 use super::leases::Leases;
 use super::stored::Stored;
 use crate::program::{Found, Value};
@@ -25,6 +26,15 @@ pub(super) struct Draft {
 pub(super) enum Content {
     String(Bytes),
     Collection(Collection),
+}
+
+/// A key while the effects of one program are applied to the store.
+#[derive(Clone, Debug)]
+pub(super) struct Staging {
+    pub(super) key: Key,
+    pub(super) draft: Option<Draft>,
+    /// An effect removed the key, so it counts as created now, also if the store has it.
+    pub(super) was_removed: bool,
 }
 
 /// Keys that effects can change.

@@ -58,7 +58,10 @@ impl Spares {
     pub(super) fn copy_of(&mut self, key: &[u8], stored: &Collection, floor: Slot) -> Collection {
         let index = self.0.iter().position(|spare| *spare.key == *key);
         match index.and_then(|index| self.0.remove(index)) {
-            Some(spare) if spare.slot == stored.program_slot && floor < spare.slot => spare.collection,
+            Some(spare) if spare.slot == stored.program_slot && floor < spare.slot => {
+                assert_eq!(spare.collection.sum(), stored.sum(), "spares-equal-the-state");
+                spare.collection
+            }
             _ => stored.clone(),
         }
     }
@@ -76,13 +79,14 @@ mod tests {
 
     #[test]
     fn a_spare_is_used_once_and_only_if_its_entry_made_the_stored_collection() {
-        for (program_slot, floor, expected) in [(5, 4, "spare"), (5, 5, "stored"), (6, 4, "stored"), (0, 4, "stored")] {
-            let (mut spares, mut stored) = (Spares::default(), spare(1, 1, b"stored").collection);
-            stored.program_slot = Slot(program_slot);
-            spares.keep(spare(1, 1, b"spare"));
-            for expected in [expected, "stored"] {
+        for (program_slot, floor, is_used) in [(5, 4, true), (5, 5, false), (6, 4, false), (0, 4, false)] {
+            let (mut spares, mut stored, mut kept) = (Spares::default(), spare(1, 1, b"").collection, spare(1, 1, b""));
+            // Equal collections differ only in this field.
+            (stored.program_slot, kept.collection.program_slot) = (Slot(program_slot), Slot(99));
+            spares.keep(kept);
+            for is_used in [is_used, false] {
                 let copy = spares.copy_of(&[1], &stored, Slot(floor));
-                assert_eq!(copy.elements().first().unwrap().1, expected.as_bytes());
+                assert_eq!(copy.program_slot == Slot(99), is_used);
             }
         }
     }

@@ -10,7 +10,7 @@ use super::actions::Clock;
 use super::collection::Collection;
 use super::command::VALUE_BYTES_MAX;
 use super::command::{Answer, Previous, Versioned};
-use super::draft::{self, Content, Draft, Drafts};
+use super::draft::{self, Content, Draft, Drafts, Staging};
 use super::effect::Effect;
 use super::elements::Load;
 use super::expiry::{Expiry, Lifetime};
@@ -35,14 +35,6 @@ struct Staged<'s> {
     keys: Vec<Staging>,
     /// The indexes of those after the first [`UNINDEXED_KEYS_MAX`].
     index: BTreeMap<Key, usize>,
-}
-
-#[derive(Clone, Debug)]
-pub(super) struct Staging {
-    key: Key,
-    draft: Option<Draft>,
-    /// An effect removed the key, so it counts as created now, also if the store has it.
-    was_removed: bool,
 }
 
 impl Store {

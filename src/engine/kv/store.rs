@@ -19,13 +19,12 @@ use super::collection::Collection;
 use super::command::{Answer, Command, Expect, Op, Previous, Refusal, ValueRef};
 use super::cut::MapCut;
 use super::digest::{self, Digest};
-use super::draft::{Content, Draft};
+use super::draft::{Content, Draft, Staging};
 use super::expiry::{Expiries, Expiry, LeaseNumber};
 use super::item::{CollectionHead, ItemRef, LeaseHead};
 use super::key::Key;
 use super::leases::Leases;
 use super::map::{OrderedMap, Place};
-use super::staged::Staging;
 use super::stored::Stored;
 use super::tree::Garbage;
 use crate::program::Found;
@@ -505,8 +504,7 @@ impl Store {
         if self.cut.is_none() && present.collection().is_none() {
             match collection {
                 Some(collection) => {
-                    let head = CollectionHead::of(&collection, new, expiry);
-                    let digest = digest::of_collection(key, &head, collection.sum());
+                    let (head, digest) = head_and_digest(key, &collection, new, expiry);
                     present.replace_by_collection(collection, &head, digest);
                 }
                 None => present.replace(new, expiry, digest::of_key(key, new, expiry)),
@@ -627,9 +625,14 @@ pub(super) fn stored(
     let Some(collection) = collection else {
         return Stored::new(value, expiry, digest::of_key(key, value, expiry));
     };
-    let head = CollectionHead::of(&collection, value, expiry);
-    let digest = digest::of_collection(key, &head, collection.sum());
+    let (head, digest) = head_and_digest(key, &collection, value, expiry);
     Stored::of_collection(collection, &head, digest)
+}
+
+fn head_and_digest(key: &[u8], of: &Collection, value: ValueRef<'_>, expiry: Option<Expiry>) -> (CollectionHead, u64) {
+    let head = CollectionHead::of(of, value, expiry);
+    let digest = digest::of_collection(key, &head, of.sum());
+    (head, digest)
 }
 
 fn is_met(expect: &Expect<impl AsRef<[u8]>>, current: &Stored) -> bool {
