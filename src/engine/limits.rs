@@ -46,6 +46,8 @@ pub const CHUNKS_WAITING_MAX: usize = 16;
 pub const SNAPSHOT_LOAD_BLOCKS: usize = 1;
 /// Keys of a replaced state that are freed in one turn.
 pub const SNAPSHOT_FREE_ITEMS: usize = 4096;
+/// Once a leader's overlay may have copied this many bytes, programs wait until it is empty.
+pub const OVERLAY_BYTES: usize = 128 << 20;
 /// Pause of a repair that waits for a segment or for the acceptor.
 pub const REPAIR_RETRY_AFTER: Duration = Duration::from_millis(20);
 /// Bytes of votes that a repair writes again in one turn.

@@ -88,7 +88,7 @@ impl Collection {
     }
 
     /// Drops it, or leaves that to `garbage` if it is large.
-    pub(super) fn retire(self, garbage: &mut Garbage) {
+    pub(crate) fn retire(self, garbage: &mut Garbage) {
         if self.elements.len() > DROPPED_AT_ONCE_MAX {
             garbage.push(self.elements);
         }

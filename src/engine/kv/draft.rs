@@ -11,6 +11,7 @@ use super::expiry::Lifetime;
 use super::key::Key;
 use super::leases::Leases;
 use super::stored::Stored;
+use super::tree::Garbage;
 use crate::program::{Found, Value};
 use bytes::{Bytes, BytesMut};
 use synod_paxos::LogTime;
@@ -52,9 +53,7 @@ pub(super) trait Drafts {
     fn set(&mut self, key: &[u8], draft: Option<Draft>);
 
     /// Sets an element of a collection that [`Drafts::find`] finds.
-    fn insert(&mut self, key: &[u8], subkey: &[u8], value: &[u8]) {
-        edit_collection(self, key, |collection| collection.insert(subkey, value));
-    }
+    fn insert(&mut self, key: &[u8], subkey: &[u8], value: &[u8]);
 
     /// Removes elements that exist in such a collection.
     fn cut(&mut self, key: &[u8], rank: usize, count: usize) {
@@ -65,6 +64,13 @@ pub(super) trait Drafts {
 pub(super) fn edit_collection(keys: &mut (impl Drafts + ?Sized), key: &[u8], change: impl FnOnce(&mut Collection)) {
     if let Some(Content::Collection(collection)) = keys.edit(key).map(|draft| &mut draft.content) {
         change(collection);
+    }
+}
+
+/// Drops a draft, or leaves that to `garbage` if it is a large collection.
+pub(super) fn retire(draft: Option<Draft>, garbage: &mut Garbage) {
+    if let Some(Content::Collection(collection)) = draft.map(|draft| draft.content) {
+        collection.retire(garbage);
     }
 }
 

@@ -1,7 +1,8 @@
 //! What a running unit has replaced in the overlay, so that it can be undone. All units share the journal's memory.
 
-use super::draft::Draft;
+use super::draft::{self, Draft};
 use super::map::Place;
+use super::tree::Garbage;
 use synod_paxos::Slot;
 
 /// Items and bytes for which memory stays allocated between units.
@@ -67,9 +68,13 @@ impl Journal {
         }
     }
 
-    pub(super) fn clear(&mut self) {
+    pub(super) fn clear(&mut self, garbage: &mut Garbage) {
         self.keys.clear();
-        self.changes.clear();
+        for (_, before) in self.changes.drain(..) {
+            if let Before::Draft(draft) = before {
+                draft::retire(draft, garbage);
+            }
+        }
         self.bytes.clear();
         self.keys.shrink_to(KEPT_ITEMS);
         self.changes.shrink_to(KEPT_ITEMS);

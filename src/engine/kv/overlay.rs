@@ -4,15 +4,20 @@
 //! A program sees the applied state through the overlay, so it can run while earlier entries are open. A key leaves when
 //! the entry of its last change is applied.
 //!
+//! `overlay-is-bounded`: A collection that is written without a pause would never leave, and its copy would share less and
+//! less with the stored one. So the overlay counts what it may have copied, and the leader lets it run empty at a limit.
+//! Copies that leave are freed in steps.
+//!
 //! Not here: a running program ([`super::run`]), and why the expectation holds (`machine::clients::programs`).
 
 use super::command::Op;
-use super::draft::{Content, Draft};
+use super::draft::{self, Content, Draft};
 use super::journal::Journal;
 use super::key::Key;
 use super::map::OrderedMap;
 use super::spares::{Spare, Spares};
 use super::stored::Stored;
+use super::tree::{Garbage, PATH_BYTES};
 use super::txn::Action;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
@@ -31,6 +36,9 @@ pub struct Overlay {
     marked: VecDeque<(Slot, Key)>,
     spares: Spares,
     pub(super) journal: Journal,
+    /// See [`Overlay::copied_bytes`].
+    copied_bytes: usize,
+    pub(super) garbage: Garbage,
 }
 
 /// A key that a program of an open entry has changed.
@@ -65,6 +73,39 @@ impl Overlay {
     /// Whether nothing is expected.
     pub fn is_empty(&self) -> bool {
         self.keys.is_empty() && self.marks.is_empty() && self.lease_mark.is_none()
+    }
+
+    /// An upper estimate of the memory that changes of elements have taken since the overlay last had no key.
+    pub(crate) fn copied_bytes(&self) -> usize {
+        self.copied_bytes
+    }
+
+    /// An element is removed, or set to this many bytes.
+    pub(super) fn note_element_change(&mut self, bytes: usize) {
+        self.copied_bytes = self.copied_bytes.saturating_add(PATH_BYTES + bytes);
+        self.garbage.note_growth(PATH_BYTES + bytes);
+    }
+
+    /// A turn begins: frees a part of the copies that have left.
+    pub(crate) fn on_turn(&mut self) {
+        self.garbage.step();
+    }
+
+    /// Whether the next turn has memory to free.
+    pub(crate) fn has_garbage(&self) -> bool {
+        !self.garbage.is_empty()
+    }
+
+    /// An empty overlay that frees the collections of this one in later turns.
+    pub(crate) fn into_empty(mut self, seed: u64) -> Overlay {
+        let mut garbage = self.garbage;
+        self.spares.retire(&mut garbage);
+        let mut retire = |pending: Pending| draft::retire(pending.draft, &mut garbage);
+        self.keys.discard(usize::MAX, &mut retire);
+        Overlay {
+            garbage,
+            ..Overlay::seeded(seed)
+        }
     }
 
     /// `programs-wait-for-native-writes`: marks the keys that `op`, which is proposed in `slot`, may change.
@@ -120,7 +161,7 @@ impl Overlay {
     pub(super) fn draft_of(&mut self, key: &[u8], stored: &Stored, floor: Slot) -> Draft {
         match stored.collection() {
             Some(collection) => Draft {
-                content: Content::Collection(self.spares.copy_of(key, collection, floor)),
+                content: Content::Collection(self.spares.copy_of(key, collection, floor, &mut self.garbage)),
                 lifetime: stored.lifetime(),
             },
             None => Draft::of(stored),
@@ -136,7 +177,7 @@ impl Overlay {
                 self.changed.push_back((pending.slot, key.clone()));
             }
         }
-        self.journal.clear();
+        self.journal.clear(&mut self.garbage);
     }
 
     /// Forgets what the state shows by itself, now that it has applied `applied`.
@@ -147,8 +188,11 @@ impl Overlay {
                 && let Some((Pending { draft, slot, .. }, _)) = self.keys.remove(&key)
                 && let Some(Content::Collection(collection)) = draft.map(|draft| draft.content)
             {
-                self.spares.keep(Spare { key, slot, collection });
+                self.spares.keep(Spare { key, slot, collection }, &mut self.garbage);
             }
+        }
+        if self.keys.is_empty() {
+            self.copied_bytes = 0;
         }
         while let Some(key) = pop_applied(&mut self.marked, applied) {
             if self.marks.get(&key).is_some_and(|slot| *slot <= applied) {

@@ -415,6 +415,53 @@ fn a_removed_collection_leaves_the_quota_at_once_and_memory_over_turns() {
 }
 
 #[test]
+fn garbage_is_freed_as_fast_as_busy_programs_make_it() {
+    let mut log = Programs::new();
+    for _ in 0..3 {
+        log.run(|view| {
+            view.emit(Effect::Create { key: b"k", kind: 7 }).unwrap();
+            fill(view, b"k", 0..30_000);
+        });
+        log.state.on_turn();
+        assert!(!log.state.has_garbage());
+    }
+}
+
+#[test]
+fn a_large_copy_is_freed_in_steps_however_it_leaves_the_overlay() {
+    for way in ["applied", "removed", "removed later", "undone", "reset"] {
+        let (log, key) = (Programs::new(), b"k");
+        let terms = Terms::after(&log.state, log.now, 0);
+        let (slot, mut run) = (terms.slot, Run::new(&log.state, Overlay::default(), terms));
+        run.begin_unit().unwrap();
+        fill(&mut run, key, 0..2_000);
+        match way {
+            "undone" => run.undo_unit(),
+            "removed" => run.emit(Effect::Remove { key }).unwrap(),
+            "removed later" => {
+                run.end_unit().and_then(|()| run.begin_unit()).unwrap();
+                run.emit(Effect::Remove { key }).unwrap();
+            }
+            _ => {}
+        }
+        run.end_unit().unwrap();
+        let mut overlay = run.finish().overlay;
+        match way {
+            "applied" => {
+                overlay.on_applied(slot);
+                // The state does not have the key, so the spare is of no use.
+                overlay = overlay.into_empty(0);
+            }
+            "reset" => overlay = overlay.into_empty(0),
+            _ => {}
+        }
+        assert!(overlay.has_garbage(), "{way}");
+        overlay.on_turn();
+        assert!(!overlay.has_garbage(), "{way}");
+    }
+}
+
+#[test]
 fn native_writes_replace_and_expire_a_collection_but_never_read_it() {
     let mut log = Programs::new();
     log.run(|view| fill(view, b"k", 0..3));

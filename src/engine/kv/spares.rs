@@ -11,13 +11,14 @@
 
 use super::collection::Collection;
 use super::key::Key;
+use super::tree::Garbage;
 use super::usage::key_usage;
 use std::collections::VecDeque;
 use synod_paxos::Slot;
 
 /// Maximum number of spares.
 const SPARES_MAX: usize = 16;
-/// Maximum usage of all spares, bytes. Freeing this much takes a few milliseconds.
+/// Maximum usage of all spares, bytes.
 const USAGE_BYTES_MAX: u64 = 16 << 20;
 /// A collection with fewer elements is cheap to copy, and is kept only while there are fewer than [`SPARES_MAX`] spares.
 const ELEMENTS_MIN: usize = 32;
@@ -42,28 +43,47 @@ impl Spare {
 
 impl Spares {
     /// Keeps a collection that leaves the overlay, if that is worth it, and drops the oldest ones to make space.
-    pub(super) fn keep(&mut self, spare: Spare) {
-        self.0.retain(|other| other.key != spare.key);
+    pub(super) fn keep(&mut self, spare: Spare, garbage: &mut Garbage) {
+        if let Some(older) = self.take(&spare.key) {
+            older.collection.retire(garbage);
+        }
         let is_small = spare.collection.elements().len() < ELEMENTS_MIN;
         if is_small && self.0.len() == SPARES_MAX || spare.usage() > USAGE_BYTES_MAX {
-            return;
+            return spare.collection.retire(garbage);
         }
         self.0.push_back(spare);
-        while self.0.len() > SPARES_MAX || self.0.iter().map(Spare::usage).sum::<u64>() > USAGE_BYTES_MAX {
-            self.0.pop_front();
+        while (self.0.len() > SPARES_MAX || self.0.iter().map(Spare::usage).sum::<u64>() > USAGE_BYTES_MAX)
+            && let Some(oldest) = self.0.pop_front()
+        {
+            oldest.collection.retire(garbage);
         }
     }
 
     /// A copy of `stored`, the collection at `key` in a state with this `floor`: its spare, or else a clone.
-    pub(super) fn copy_of(&mut self, key: &[u8], stored: &Collection, floor: Slot) -> Collection {
-        let index = self.0.iter().position(|spare| *spare.key == *key);
-        match index.and_then(|index| self.0.remove(index)) {
-            Some(spare) if spare.slot == stored.program_slot && floor < spare.slot => {
+    pub(super) fn copy_of(
+        &mut self,
+        key: &[u8],
+        stored: &Collection,
+        floor: Slot,
+        garbage: &mut Garbage,
+    ) -> Collection {
+        if let Some(spare) = self.take(key) {
+            if spare.slot == stored.program_slot && floor < spare.slot {
                 assert_eq!(spare.collection.sum(), stored.sum(), "spares-equal-the-state");
-                spare.collection
+                return spare.collection;
             }
-            _ => stored.clone(),
+            spare.collection.retire(garbage);
         }
+        stored.clone()
+    }
+
+    pub(super) fn retire(self, garbage: &mut Garbage) {
+        self.0.into_iter().for_each(|spare| spare.collection.retire(garbage));
+    }
+
+    fn take(&mut self, key: &[u8]) -> Option<Spare> {
+        let index = self.0.iter().position(|spare| *spare.key == *key)?;
+        self.0.remove(index)
     }
 }
 
@@ -83,9 +103,9 @@ mod tests {
             let (mut spares, mut stored, mut kept) = (Spares::default(), spare(1, 1, b"").collection, spare(1, 1, b""));
             // Equal collections differ only in this field.
             (stored.program_slot, kept.collection.program_slot) = (Slot(program_slot), Slot(99));
-            spares.keep(kept);
+            spares.keep(kept, &mut Garbage::default());
             for is_used in [is_used, false] {
-                let copy = spares.copy_of(&[1], &stored, Slot(floor));
+                let copy = spares.copy_of(&[1], &stored, Slot(floor), &mut Garbage::default());
                 assert_eq!(copy.program_slot == Slot(99), is_used);
             }
         }
@@ -93,11 +113,17 @@ mod tests {
 
     #[test]
     fn spares_are_bounded_in_number_and_memory() {
-        let mut spares = Spares::default();
-        (0..100).for_each(|key| spares.keep(spare(key, 100, b"")));
+        let (mut spares, garbage) = (Spares::default(), &mut Garbage::default());
+        (0..100).for_each(|key| spares.keep(spare(key, 100, b""), garbage));
         assert_eq!(spares.0.len(), SPARES_MAX);
-        (0..3).for_each(|key| spares.keep(spare(key, 100, &[0; 100_000])));
-        spares.keep(spare(3, 200, &[0; 100_000]));
+        (0..3).for_each(|key| spares.keep(spare(key, 100, &[0; 100_000]), garbage));
+        spares.keep(spare(3, 200, &[0; 100_000]), garbage);
         assert_eq!(spares.0.iter().map(|spare| spare.key[0]).collect::<Vec<_>>(), [2]);
+        assert!(garbage.is_empty());
+        spares.keep(spare(4, 2_000, &[0; 10_000]), garbage);
+        assert!(
+            !garbage.is_empty(),
+            "a copy that is too large for a spare is freed in steps"
+        );
     }
 }

@@ -122,6 +122,7 @@ impl Store {
         collection.program_slot = Slot::ZERO;
         for (subkey, value) in &load.elements {
             collection.insert(subkey.as_ref(), value.as_ref());
+            self.garbage.note_element(subkey.as_ref(), value.as_ref());
         }
         let expiry = lifetime.map(|lifetime| Expiry::of(lifetime, 0));
         self.commit_draft(key, Some((Content::Collection(collection), expiry)), false, true);
@@ -180,8 +181,12 @@ impl Drafts for Staged<'_> {
     fn set(&mut self, key: &[u8], draft: Option<Draft>) {
         let staging = self.stage(key, |_| None);
         staging.was_removed |= draft.is_none();
-        if let Some(Content::Collection(old)) = std::mem::replace(&mut staging.draft, draft).map(|old| old.content) {
-            self.store.retire(old);
-        }
+        let old = std::mem::replace(&mut staging.draft, draft);
+        draft::retire(old, &mut self.store.garbage);
+    }
+
+    fn insert(&mut self, key: &[u8], subkey: &[u8], value: &[u8]) {
+        draft::edit_collection(self, key, |collection| collection.insert(subkey, value));
+        self.store.garbage.note_element(subkey, value);
     }
 }

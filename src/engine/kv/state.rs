@@ -29,6 +29,7 @@ use super::session::{Admission, Admitted, SessionView, Sessions};
 use super::store::{Change, Store};
 use super::stored::Stored;
 use super::timeline::{TIMELINE_VERSION, Timeline, revision_after_restore};
+use super::tree::settle_allocator;
 use bytes::Bytes;
 use synod_paxos::Configurations;
 use synod_paxos::ids::{LogTime, Slot};
@@ -42,9 +43,6 @@ const PREFETCHED_COMMANDS: usize = 256;
 pub(crate) const EXPIRED_KEYS_MAX: u64 = 500;
 /// No further key expires in an entry after the values of this many bytes.
 const EXPIRED_BYTES_MAX: usize = 16 << 20;
-
-/// Nodes of the trees of removed collections that a turn frees: about a millisecond.
-const FREED_NODES_MAX: usize = 512;
 
 /// A snapshot that is being read.
 #[derive(Clone, Debug)]
@@ -395,12 +393,12 @@ impl State {
     /// A turn begins: frees a part of the memory that is no longer needed.
     pub(crate) fn on_turn(&mut self) {
         self.notices.on_turn();
-        self.store.free_garbage(FREED_NODES_MAX);
+        self.store.garbage.step();
     }
 
     /// Whether the next turn has memory to free.
     pub(crate) fn has_garbage(&self) -> bool {
-        self.store.has_garbage()
+        !self.store.garbage.is_empty()
     }
 
     /// The lowest revision for which [`State::changes_after`] has an answer.
@@ -620,7 +618,9 @@ impl State {
     /// left.
     pub fn discard(&mut self, items: usize) -> bool {
         self.end_snapshot();
-        self.sessions.discard(items) || self.clients.discard(items) || self.store.discard(items)
+        let has_more = self.sessions.discard(items) || self.clients.discard(items) || self.store.discard(items);
+        settle_allocator();
+        has_more
     }
 
     /// The parts that a loader fills.

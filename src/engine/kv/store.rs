@@ -44,7 +44,7 @@ pub(super) struct Store {
     totals: Totals,
     cut: Option<MapCut>,
     /// Large collections that are no longer used.
-    garbage: Garbage,
+    pub(super) garbage: Garbage,
     /// Always empty. Each program reuses its allocation.
     pub(super) staging: Vec<Staging>,
 }
@@ -357,20 +357,6 @@ impl Store {
         self.recent.note_program();
     }
 
-    /// Frees a collection that is no longer used: at once, or by [`Store::free_garbage`].
-    pub(super) fn retire(&mut self, collection: Collection) {
-        collection.retire(&mut self.garbage);
-    }
-
-    /// Frees up to `nodes_max` nodes of the trees of large collections. Returns whether any are left.
-    pub(super) fn free_garbage(&mut self, nodes_max: usize) -> bool {
-        self.garbage.free(nodes_max)
-    }
-
-    pub(super) fn has_garbage(&self) -> bool {
-        !self.garbage.is_empty()
-    }
-
     /// Removes the first key or lease that is due at `now`, and adds that to `digest`. A key goes before a lease with the
     /// same deadline.
     pub(super) fn expire_next(&mut self, now: LogTime, digest: &mut Digest) -> Option<Expired> {
@@ -443,7 +429,7 @@ impl Store {
         if let Some(cut) = self.cut.as_mut().filter(|cut| cut.needs(key, &old)) {
             cut.keep(key, old);
         } else if let Some(collection) = old.into_collection() {
-            self.retire(collection);
+            collection.retire(&mut self.garbage);
         }
     }
 
@@ -586,14 +572,14 @@ impl Store {
     /// Frees a part of a store that is no longer used. Returns whether anything is left.
     pub(super) fn discard(&mut self, keys: usize) -> bool {
         let garbage = &mut self.garbage;
-        if garbage.free(keys) {
+        if garbage.step() {
             return true;
         }
         let mut free = |stored: Stored| stored.into_collection().into_iter().for_each(|old| old.retire(garbage));
         self.expiries.discard(keys)
             || self.leases.discard(keys)
             || self.map.discard(keys, &mut free)
-            || self.has_garbage()
+            || !self.garbage.is_empty()
     }
 }
 

@@ -7,13 +7,17 @@
 //! * `clones-are-independent`: A change of a tree changes none of its clones.
 //!
 //! * `leaf`: packed elements. `node`: branches, splitting and merging. `range`: iteration.
+//! * `garbage`: freeing in steps.
 
+mod garbage;
 mod leaf;
 mod node;
 mod range;
 #[cfg(test)]
 mod tests;
 
+pub use garbage::Garbage;
+pub(super) use garbage::{PATH_BYTES, settle_allocator};
 pub use range::Range;
 
 use super::key::Sought;
@@ -209,46 +213,5 @@ impl fmt::Debug for Tree {
         let text = |bytes: &[u8]| bytes.escape_ascii().to_string();
         let elements = self.iter().map(|(key, value)| (text(key), text(value)));
         f.debug_map().entries(elements).finish()
-    }
-}
-
-/// Trees whose memory is freed in steps, because dropping millions of elements at once would stall a turn.
-#[derive(Clone, Default)]
-pub struct Garbage {
-    nodes: Vec<Arc<Node>>,
-}
-
-impl Garbage {
-    /// Takes over `tree`. Its clones are not affected.
-    pub fn push(&mut self, tree: Tree) {
-        self.nodes.extend(tree.root);
-    }
-
-    /// Frees up to `nodes_max` nodes of at most 64 elements each, and returns whether any are left.
-    pub fn free(&mut self, nodes_max: usize) -> bool {
-        if self.is_empty() {
-            return false;
-        }
-        // glibc merges small freed blocks only at the next large allocation. Without one in each step, some later turn
-        // would merge those of a whole collection.
-        drop(std::hint::black_box(Vec::<u8>::with_capacity(4096)));
-        for _ in 0..nodes_max {
-            let Some(node) = self.nodes.pop() else { break };
-            if let Some(node) = Arc::into_inner(node) {
-                self.nodes.extend(node.into_children());
-            }
-        }
-        !self.is_empty()
-    }
-
-    /// Whether everything is freed.
-    pub fn is_empty(&self) -> bool {
-        self.nodes.is_empty()
-    }
-}
-
-impl fmt::Debug for Garbage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Garbage({} subtrees)", self.nodes.len())
     }
 }

@@ -74,12 +74,14 @@ impl<'a> UnitKeys<'a> {
 
     /// Ends the unit, and takes its changes back.
     pub(super) fn undo(&mut self) {
-        let Overlay { keys, journal, .. } = &mut self.overlay;
+        let Overlay {
+            keys, journal, garbage, ..
+        } = &mut self.overlay;
         if journal.keys.is_empty() {
             return;
         }
         journal.replay(|place, replaced| match replaced {
-            Replaced::Draft(draft) => keys.at_mut(place).draft = draft,
+            Replaced::Draft(draft) => draft::retire(std::mem::replace(&mut keys.at_mut(place).draft, draft), garbage),
             Replaced::Element(subkey, value) => {
                 let collection = keys.at_mut(place).collection();
                 let collection = collection.expect("units-are-bounded: later changes are undone already");
@@ -95,10 +97,13 @@ impl<'a> UnitKeys<'a> {
             let pending = keys.at_mut(place);
             match slot_before {
                 Some(slot) => (pending.slot, pending.undo) = (slot, None),
-                None => _ = keys.remove(&keys.at(place).0.clone()),
+                None => {
+                    draft::retire(pending.draft.take(), garbage);
+                    keys.remove(&keys.at(place).0.clone());
+                }
             }
         }
-        journal.clear();
+        journal.clear(garbage);
         self.usage_before = 0;
     }
 
@@ -181,12 +186,14 @@ impl Drafts for UnitKeys<'_> {
         let place = self.note_change(key, true);
         let pending = self.overlay.keys.at_mut(place);
         let old = std::mem::replace(&mut pending.draft, draft);
-        if pending.undo.replace(Undo::Whole) == Some(Undo::ByElement) {
-            self.overlay.journal.push(place, Replaced::Draft(old));
+        match pending.undo.replace(Undo::Whole) {
+            Some(Undo::ByElement) => self.overlay.journal.push(place, Replaced::Draft(old)),
+            _ => draft::retire(old, &mut self.overlay.garbage),
         }
     }
 
     fn insert(&mut self, key: &[u8], subkey: &[u8], value: &[u8]) {
+        self.overlay.note_element_change(subkey.len() + value.len());
         self.change_elements(key, |collection, touched| {
             if collection.insert_with(subkey, value, |old| touched(subkey, Some(old))) {
                 touched(subkey, None);
@@ -195,6 +202,7 @@ impl Drafts for UnitKeys<'_> {
     }
 
     fn cut(&mut self, key: &[u8], rank: usize, count: usize) {
+        self.overlay.note_element_change(0);
         if count > CUT_IN_PLACE_MAX {
             return draft::edit_collection(self, key, |collection| collection.cut(rank, count));
         }

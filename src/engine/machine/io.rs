@@ -2,6 +2,7 @@
 
 use super::quota::Quota;
 use crate::kv::query::PAGE_BYTES;
+use crate::limits::OVERLAY_BYTES;
 use crate::program::UNIT_STEPS;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -332,6 +333,8 @@ pub struct Settings {
     pub quota: Quota,
     /// Maximum number of steps of one unit of a program.
     pub unit_steps: u64,
+    /// [`OVERLAY_BYTES`]. A simulation may give a smaller limit.
+    pub overlay_bytes: usize,
     /// Most bytes of applied entries in memory, for peers that catch up.
     pub cache_bytes: usize,
     /// Most bytes of entries in one part of a promise, and in one message to a peer that catches up. One entry always
@@ -411,6 +414,7 @@ impl Settings {
             progress_every: Duration::from_millis(50),
             quota: Quota::NONE,
             unit_steps: UNIT_STEPS,
+            overlay_bytes: OVERLAY_BYTES,
             alpha: ALPHA,
             promote_after: Duration::from_secs(3),
             prefer_after: Duration::from_secs(10),

@@ -721,7 +721,8 @@ impl Machine {
     /// Whether work is left to the next turn, which should follow at once: entries to apply, pages to answer, programs to
     /// run, changes to report, or memory to free.
     pub(crate) fn is_pausing(&self) -> bool {
-        self.is_pausing || self.clients.is_pausing() || self.watches.has_more() || self.state.has_garbage()
+        let has_garbage = self.state.has_garbage() || self.clients.has_garbage();
+        self.is_pausing || self.clients.is_pausing() || self.watches.has_more() || has_garbage
     }
 
     /// Applies what is chosen, and replies to the clients that wait for it. This is not part of [`Machine::step`], so

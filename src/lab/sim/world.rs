@@ -35,6 +35,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 use synod_client::machine::Input as ClientInput;
+use synod_engine::limits::OVERLAY_BYTES;
 use synod_engine::machine::Settings;
 use synod_engine::machine::io::CLOCK_RATE_BOUND_PPM;
 use synod_engine::storage::scrub::Pace;
@@ -415,6 +416,11 @@ fn nodes(size: usize, options: &Options, pace: Pace, prng: Prng) -> (Vec<SimNode
         0 | 1 => (true, DiskSpeed::FAST),
         _ => (false, DiskSpeed::FAST),
     };
+    let overlay_bytes = if rng.u8(0..4) == 0 {
+        rng.usize(..40_000)
+    } else {
+        OVERLAY_BYTES
+    };
     let (founders, mut alpha) = (operator::founders(options), 0);
     let nodes = ids
         .iter()
@@ -428,6 +434,7 @@ fn nodes(size: usize, options: &Options, pace: Pace, prng: Prng) -> (Vec<SimNode
                 part_bytes,
                 backlog_bytes,
                 page_bytes,
+                overlay_bytes,
                 piece_bytes,
                 progress_every,
                 queue_requests,

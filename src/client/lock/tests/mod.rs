@@ -12,7 +12,7 @@ use bytes::Bytes;
 use std::time::Duration;
 use synod_engine::kv::testing::{ClientLog, del, put};
 use synod_paxos::time::Time;
-use synod_proto::kv::{Answer, Done, KeyChange, Query, Range};
+use synod_proto::kv::{Answer, KeyChange, Query, Range};
 use synod_proto::wire::{Code, RequestOp, Served};
 
 const TTL: Duration = Duration::from_secs(10);

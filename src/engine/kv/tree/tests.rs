@@ -1,5 +1,6 @@
 //! The tree and its clones against `BTreeMap`.
 
+use super::garbage::STEP_NODES;
 use super::leaf::ELEMENTS_MAX;
 use super::node::{CHILDREN_MAX, Node};
 use super::{Garbage, Tree};
@@ -100,7 +101,7 @@ fn a_tree_and_its_clones_behave_like_maps() {
         for (tree, model) in clones {
             compare(&tree, &model, rng);
             garbage.push(tree);
-            garbage.free(10);
+            garbage.step();
         }
     }
 }
@@ -127,11 +128,12 @@ fn removing_most_elements_merges_the_leaves() {
 
 #[test]
 fn garbage_is_freed_in_steps_except_for_what_a_clone_shares() {
-    let tree: Tree = (0..6400u32).map(|n| (n.to_be_bytes(), [])).collect();
+    let tree: Tree = (0..64 * 3 * STEP_NODES).map(|n| (n.to_be_bytes(), [])).collect();
     let mut garbage = Garbage::default();
-    garbage.push(tree.clone());
-    assert!(!garbage.free(1));
+    let mut clone = tree.clone();
+    clone.insert(b"", b"");
+    garbage.push(clone);
+    assert!(!garbage.step());
     garbage.push(tree);
-    assert!(garbage.free(100));
-    assert!(!garbage.free(20));
+    assert_eq!([(); 4].map(|()| garbage.step()), [true, true, true, false]);
 }

@@ -15,8 +15,6 @@ use synod_paxos::time::Time;
 const CLONES_MAX: usize = 16;
 /// A clone is dropped after this time without a request.
 const CLONE_IDLE: Duration = Duration::from_secs(30);
-/// Nodes of the trees of dropped clones that a turn frees.
-const FREED_NODES_MAX: usize = 512;
 
 /// The collections that clients are reading.
 #[derive(Debug, Default)]
@@ -48,9 +46,14 @@ impl Exports {
         while is_surplus(&self.clones)
             && let Some(export) = self.clones.pop_front()
         {
-            self.garbage.push(export.collection.elements().clone());
+            export.collection.retire(&mut self.garbage);
         }
-        self.garbage.free(FREED_NODES_MAX);
+        self.garbage.step();
+    }
+
+    /// Whether the next turn has memory to free.
+    pub(super) fn has_garbage(&self) -> bool {
+        !self.garbage.is_empty()
     }
 
     /// The elements of `version` of `key` from `rank` on; the version 0 is the present one. `None`: the key holds a string.

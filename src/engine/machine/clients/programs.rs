@@ -40,6 +40,8 @@ const BATCH_BYTES_MAX: usize = BODY_BYTES_MAX - EFFECTS_BYTES_MAX - COMMAND_HEAD
 pub(super) struct Programs {
     /// For hashing.
     seed: u64,
+    /// The limit for [`Overlay::copied_bytes`].
+    overlay_bytes: usize,
     ballot: Ballot,
     overlay: Overlay,
     /// Open entries whose native writes have not marked their keys. They do only when a program arrives.
@@ -88,9 +90,10 @@ pub(super) enum Prepared {
 }
 
 impl Programs {
-    pub(super) fn new(seed: u64) -> Programs {
+    pub(super) fn new(seed: u64, overlay_bytes: usize) -> Programs {
         Programs {
             seed,
+            overlay_bytes,
             overlay: Overlay::seeded(seed),
             slots: HashMap::with_hasher(FixedState::with_seed(seed)),
             ..Programs::default()
@@ -99,11 +102,18 @@ impl Programs {
 
     /// Forgets the open entries: this node has lost its ballot.
     pub(super) fn reset(&mut self) {
-        *self = Programs::new(self.seed);
+        let old = std::mem::replace(self, Programs::new(self.seed, self.overlay_bytes));
+        self.overlay = old.overlay.into_empty(self.seed);
     }
 
     pub(super) fn on_turn(&mut self) {
         self.steps = 0;
+        self.overlay.on_turn();
+    }
+
+    /// Whether the next turn has memory to free.
+    pub(super) fn has_garbage(&self) -> bool {
+        self.overlay.has_garbage()
     }
 
     /// Whether programs have taken enough of this turn.
@@ -183,8 +193,9 @@ impl Programs {
         if !state.clients().has_place_for(id) {
             return Prepared::Refuse(refuse(Code::Busy, "too many replies are kept for clients".into()));
         }
+        let is_full = self.overlay.copied_bytes() > self.overlay_bytes; // `overlay-is-bounded`
         if let (Some(first), Some(last)) = (self.open.front(), self.open.back())
-            && first.base < state.timeline().floor
+            && (first.base < state.timeline().floor || is_full)
         {
             return self.wait_for(last.slot);
         }

@@ -93,6 +93,11 @@ impl Reads {
         self.work_left == 0 && self.queue.len() > 0
     }
 
+    /// Whether the next turn has memory to free.
+    pub(super) fn has_garbage(&self) -> bool {
+        self.exports.has_garbage()
+    }
+
     // At the leader.
 
     /// Whether reads, or read index requests of other nodes, wait for a round of confirmation to begin.

@@ -79,7 +79,7 @@ impl Writes {
         Writes {
             queue: WriteQueue::default(),
             proposed: BTreeMap::new(),
-            programs: Programs::new(settings.seed),
+            programs: Programs::new(settings.seed, settings.overlay_bytes),
             large_replies: LargeReplies::default(),
             window_slots: settings.window_slots,
             window_bytes: settings.window_bytes,

@@ -164,6 +164,28 @@ fn a_program_waits_for_a_native_write_of_its_key_and_later_writes_wait_behind_it
 }
 
 #[test]
+fn a_full_overlay_runs_empty_before_the_next_program() {
+    let mut cluster = Cluster::start(&[3; 3]);
+    cluster.adjust = |settings| settings.overlay_bytes = 20_000;
+    for id in [1, 2, 3].map(NodeId) {
+        cluster.stop_node(id);
+        cluster.start_node(id, 3);
+    }
+    let leader = cluster.leader();
+    cluster.run(SOON);
+    for round in ["a", "b"] {
+        hold_votes(&mut cluster);
+        let requests = [5, 4, 3, 2, 1].map(|n| cluster.write(leader, program(&format!("add {round} {n}"))));
+        cluster.deliver();
+        assert_eq!(cluster.machine(leader).clients.waiting().writes, 2);
+        cluster.release();
+        cluster.run(SOON);
+        let replies = requests.map(|request| reply(&cluster, request));
+        assert_eq!(replies, [";", "5;", "4;", "3;", "2;"]);
+    }
+}
+
+#[test]
 fn a_turn_begins_no_unit_after_its_steps_and_the_next_turn_goes_on() {
     let (mut cluster, leader) = started();
     let requests = ["spend k 2000000; get k", "append k a"].map(|text| cluster.write(leader, program(text)));

@@ -1,0 +1,85 @@
+//! Trees whose memory is freed in steps, because dropping millions of elements at once would stall a turn.
+
+use super::Tree;
+use super::node::Node;
+use std::fmt;
+use std::hint::black_box;
+use std::sync::Arc;
+
+/// Nodes that a step frees at least. In a fragmented heap, this takes up to five milliseconds.
+pub(super) const STEP_NODES: usize = 128;
+/// The packed bytes of a leaf that is half full.
+const NODE_BYTES: usize = 2048;
+/// An element takes at least this many of them, because the number of elements in a leaf is limited too.
+const ELEMENT_BYTES: usize = 64;
+/// About the memory of a leaf and the branches above it, which a change of a clone copies.
+pub(in crate::kv) const PATH_BYTES: usize = 4 * NODE_BYTES;
+
+/// Trees that are no longer used.
+#[derive(Clone, Default)]
+pub struct Garbage {
+    nodes: Vec<Arc<Node>>,
+    /// Bytes of new nodes since the last step.
+    grown_bytes: usize,
+}
+
+impl Garbage {
+    /// Takes over `tree`. Its clones are not affected.
+    pub fn push(&mut self, tree: Tree) {
+        self.nodes.extend(tree.root.filter(is_unshared));
+        self.note_growth(PATH_BYTES);
+    }
+
+    /// The owner has made nodes of about this size. The next step frees as much more, so that a busy owner cannot make
+    /// garbage faster than it is freed.
+    pub fn note_growth(&mut self, bytes: usize) {
+        self.grown_bytes = self.grown_bytes.saturating_add(bytes);
+    }
+
+    /// [`Garbage::note_growth`] for one new element.
+    pub fn note_element(&mut self, key: &[u8], value: &[u8]) {
+        self.note_growth(ELEMENT_BYTES.max(key.len() + value.len()));
+    }
+
+    /// Frees the share of one turn, and returns whether anything is left.
+    pub fn step(&mut self) -> bool {
+        let mut nodes_left = STEP_NODES + std::mem::take(&mut self.grown_bytes) / NODE_BYTES;
+        while nodes_left > 0
+            && let Some(node) = self.nodes.pop()
+        {
+            let children = Arc::into_inner(node).into_iter().flat_map(Node::into_children);
+            self.nodes.extend(children.filter(is_unshared));
+            nodes_left -= 1;
+            if nodes_left.is_multiple_of(STEP_NODES) || self.is_empty() {
+                settle_allocator();
+            }
+        }
+        !self.is_empty()
+    }
+
+    /// Whether everything is freed.
+    pub fn is_empty(&self) -> bool {
+        self.nodes.is_empty()
+    }
+}
+
+fn is_unshared(node: &Arc<Node>) -> bool {
+    Arc::strong_count(node) == 1
+}
+
+/// Makes the allocator do now what it has put off for the blocks that were just freed.
+///
+/// glibc merges and sorts freed blocks only when it searches for a large one. Some later turn would do that for a whole
+/// collection, in tens of milliseconds. The search ends at the first block of the exact size, which may be the one from
+/// the last call, so there are two sizes.
+pub(in crate::kv) fn settle_allocator() {
+    for bytes in [8 << 10, 16 << 10] {
+        drop(black_box(Vec::<u8>::with_capacity(bytes)));
+    }
+}
+
+impl fmt::Debug for Garbage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Garbage({} subtrees)", self.nodes.len())
+    }
+}
