@@ -25,6 +25,8 @@ const EVENTS: &[&str] = &[
     "leases revoked with keys",
     "leases expired with keys",
     "programs on leased keys",
+    "loads continued",
+    "loads overtaken",
     "settled: it ran",
     "settled: it never runs",
     "clusters of version 3",

@@ -337,6 +337,8 @@ impl Checks {
     pub(super) fn count(&self, counts: &mut Counts) {
         counts.marks("keys expired", self.reference.expired_keys());
         let leases = &self.expected.lease_events;
+        counts.marks("loads continued", self.expected.continued_loads);
+        counts.marks("loads overtaken", self.expected.overtaken_loads);
         counts.marks("leases renewed", leases.renewals);
         counts.marks("leases revoked with keys", leases.revokes);
         counts.marks("leases expired with keys", leases.expiries);

@@ -7,6 +7,7 @@
 //! Not here: transactions and reads of several keys (`operations`).
 
 use super::leases;
+use super::loads::Loads;
 use super::operations::{self, Pages};
 use super::options::OpId;
 use super::prng::{Prng, Stream};
@@ -85,6 +86,7 @@ pub struct SimClient {
     /// The highest slot in any reply: the minimum slot of some stale reads.
     seen_slot: Slot,
     pages: Pages,
+    loads: Loads,
     /// The write that each lane settles.
     settled: Vec<Option<UnknownWrite>>,
 }
@@ -142,6 +144,7 @@ impl SimClient {
             seen: BTreeMap::new(),
             seen_slot: Slot::ZERO,
             pages: Pages::default(),
+            loads: Loads::default(),
             settled: vec![None; lanes],
         }
     }
@@ -255,7 +258,8 @@ impl SimClient {
         let op = if self.settled[lane].is_some() {
             RequestOp::Write(Op::Settle)
         } else if leases.are_drawn(&mut other) {
-            leases::draw(id, at_least, &mut other)
+            let load = self.loads.draw(id, &mut Rng::with_seed(!other.clone().u64(..)));
+            load.unwrap_or_else(|| leases::draw(id, at_least, &mut other))
         } else if newer != Newer::None && other.u8(0..8) < self.mix.newer {
             operations::draw(id, at_least, newer, &mut self.pages, &mut other)
         } else {
@@ -300,6 +304,9 @@ impl SimClient {
                 (&done.answer, &op)
             {
                 self.pages.on_page(query, page, done.revision);
+            }
+            if let Some(RequestOp::Write(Op::Load(load))) = &op {
+                self.loads.on_done(load, done);
             }
         }
         if let End::Done(Served::Done(done)) = end

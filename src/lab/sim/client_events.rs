@@ -4,13 +4,12 @@ use super::checks::name_of;
 use super::client::{Leases, Newer, UnknownWrite};
 use super::env::{self, Arrival};
 use super::faults::Fault;
-use super::leases;
 use super::network::Host;
 use super::queue::Event;
 use super::redis_clients::KEY_PREFIX;
 use super::report::{Counts, Violation};
 use super::world::World;
-use super::{narrate, users};
+use super::{leases, loads, narrate, users};
 use crate::workload::plan::Ended;
 use crate::workload::record::RecordError;
 use bytes::Bytes;
@@ -91,7 +90,12 @@ impl World {
         });
         let mut rng = self.clients[client].stream(id);
         if leases == Leases::Served && patience.is_none() && leases::is_drawn(&op) && rng.bool() {
-            self.send_redis_command(rng.usize(..) % self.nodes.len(), leases::redis_command(&mut rng))?;
+            let node = rng.usize(..) % self.nodes.len();
+            let commands = match op.write() {
+                Some(Op::Load(load)) => loads::redis_commands(load),
+                _ => leases::redis_command(&mut rng),
+            };
+            self.send_redis_command(node, commands)?;
         }
         self.client_input(client, input)
     }

@@ -127,7 +127,7 @@ fn prefix() -> String {
     format!("{KEY_PREFIX}l")
 }
 
-fn key(rng: &mut Rng) -> String {
+pub(super) fn key(rng: &mut Rng) -> String {
     format!("{}{}", prefix(), rng.u8(0..KEYS))
 }
 

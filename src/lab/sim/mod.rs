@@ -18,7 +18,7 @@
 //! | `sockets`, `gateway` | its connections with peers, and with clients |
 //! | `client`, `operations` | one client, and what it asks for |
 //! | `watchers`, `lockers` | clients that watch a range, or take turns at a lock |
-//! | `leases` | operations on leases |
+//! | `leases`, `loads` | operations on leases, and imports of lists |
 //! | `redis_clients`, `http_clients` | clients on the Redis port, and of the HTTP API |
 //! | `gap` | a fault that loses the entry before the effects of a program |
 //! | `users` | clients as users whose rights change |
@@ -52,6 +52,7 @@ mod http_clients;
 mod leases;
 pub mod lessons;
 mod liveness;
+mod loads;
 mod lockers;
 mod mermaid;
 pub mod narrate;

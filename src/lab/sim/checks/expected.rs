@@ -9,6 +9,7 @@
 mod actions;
 mod effects;
 mod leases;
+mod loads;
 mod queries;
 mod view;
 
@@ -59,6 +60,9 @@ pub(super) struct Expected {
     /// The leases after each slot that changed them.
     past_leases: Vec<(Slot, Vec<Lease>)>,
     pub(super) lease_events: LeaseEvents,
+    /// Later parts of loads that were written, and that met another version.
+    pub(super) continued_loads: u64,
+    pub(super) overtaken_loads: u64,
 }
 
 impl Item {
@@ -127,7 +131,8 @@ impl Expected {
         let answer = match op {
             Op::Open | Op::Close => unreachable!("{} changes no key", op.name()),
             Op::Settle => Answer::Never,
-            Op::Program(_) | Op::Load(_) => unreachable!("no simulated entry has a {}", op.name()),
+            Op::Program(_) => unreachable!("no entry has a program"),
+            Op::Load(load) => self.load(load),
             Op::Effects(effects) => self.effects(effects),
             Op::Txn(txn) => Answer::Txn(self.txn(txn)),
             Op::Put {

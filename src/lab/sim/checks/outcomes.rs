@@ -33,11 +33,12 @@ pub(in crate::sim) fn name_of(op: &Op) -> Option<Bytes> {
             let end = value.iter().position(|byte| *byte == PADDING);
             Some(value.slice(..end.unwrap_or(value.len())))
         }
+        Op::Load(load) => load.elements.first().map(|(_, value)| value.clone()),
         Op::Txn(txn) => match txn.otherwise.last() {
             Some(Action::Get { key }) if !key.starts_with(lock::PREFIX.as_bytes()) => Some(key.clone()),
             _ => None,
         },
-        Op::Del { .. } | Op::Open | Op::Close | Op::Settle | Op::Program(_) | Op::Effects(_) | Op::Load(_) => None,
+        Op::Del { .. } | Op::Open | Op::Close | Op::Settle | Op::Program(_) | Op::Effects(_) => None,
     }
 }
 

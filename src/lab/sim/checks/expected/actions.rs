@@ -108,7 +108,7 @@ impl Expected {
     }
 
     /// A key with its new value; `None` if it expires in the past.
-    fn item(&self, index: usize, before: Option<Item>, value: Bytes, ttl: Ttl) -> Option<Item> {
+    pub(super) fn item(&self, index: usize, before: Option<Item>, value: Bytes, ttl: Ttl) -> Option<Item> {
         let after = |ms| Some((LogTime(self.log_time.0 + ms), index));
         let expiry = match ttl {
             Ttl::Never => None,
