@@ -1,6 +1,6 @@
 //! For tests: short forms of commands, and a state that is written and read without a cluster.
 
-use super::command::{Answer, Applied, Command, Done, EntryContent, Expect, Op, Versioned, Writer};
+use super::command::{Answer, Applied, Command, Done, EntryContent, Expect, Op, Refusal, Versioned, Writer};
 use super::query::PAGE_BYTES;
 use super::state::State;
 use super::{Overlay, Run, TIMELINE_VERSION, Terms};
@@ -59,6 +59,11 @@ impl ClientLog {
 
     /// Applies an entry with one write under a new number, and returns what came of it.
     pub fn write(&mut self, op: Op) -> Done {
+        self.try_write(op).expect("the write is not refused")
+    }
+
+    /// The same for a write that may be refused.
+    pub fn try_write(&mut self, op: Op) -> Result<Done, Refusal> {
         self.number += 1;
         let command = Command {
             writer: Writer::Client {
@@ -70,8 +75,8 @@ impl ClientLog {
             op,
         };
         match self.entry(&[command]).remove(0) {
-            Applied::Done(done) => done,
-            Applied::Refused(refusal) => panic!("{refusal:?}"),
+            Applied::Done(done) => Ok(done),
+            Applied::Refused(refusal) => Err(refusal),
         }
     }
 

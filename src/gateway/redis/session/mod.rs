@@ -33,7 +33,7 @@ pub(super) use info::{REDIS_VERSION, chosen_sections};
 use super::command::table::{self, Spec};
 use super::command::{Command, ConnectionCommand, ReplyMode};
 use super::error::{self, Error};
-use super::keyspace::Task;
+use super::keyspace::{Task, filters_types};
 use super::questions::Question;
 use super::resp::{Protocol, ProtocolError, Reader, Reply, Request};
 use super::run::{Batch, DataCommand, Failure, Watched};
@@ -94,6 +94,8 @@ pub struct Session {
     is_watch_broken: bool,
     /// A WATCH has failed, so some keys that the client relies on are not watched.
     has_failed_watch: bool,
+    /// A WATCH has met a collection. So the cluster runs programs, even if this node has not applied the upgrade.
+    has_met_collection: bool,
     /// Memory of the last request that was read.
     request_bytes: usize,
     /// A request that was read, and waits for the end of the ones before it or for its preparation.
@@ -165,6 +167,7 @@ impl Session {
             subscriptions: Subscriptions::default(),
             is_watch_broken: false,
             has_failed_watch: false,
+            has_met_collection: false,
             request_bytes: 0,
             ahead: None,
             prepared: Prepared::default(),
@@ -345,7 +348,9 @@ impl Session {
         let has_programs = context.node.has_programs();
         let must_catch_up = match item {
             // A node that has just started may not have applied the upgrade yet.
-            Item::Data(command) => !has_programs && (self.needs_programs(command) || scripts::is_call(command)),
+            Item::Data(command) => {
+                !has_programs && (self.needs_programs(command) || scripts::is_call(command) || filters_types(command))
+            }
             Item::Command(_, Command::Connection(ConnectionCommand::Select(db))) => !has_programs && *db > 0,
             // Otherwise a subscriber could get messages from before its subscription.
             Item::Command(_, Command::Connection(ConnectionCommand::Subscribe { .. })) => {

@@ -177,7 +177,7 @@ impl Session {
                 OK
             }
             TransactionCommand::Watch { .. } if is_open => Error::new("ERR WATCH inside MULTI is not allowed").into(),
-            TransactionCommand::Watch { keys } => match self.watch(&keys, context.node.has_programs()) {
+            TransactionCommand::Watch { keys } => match self.watch(&keys, self.watches_by_revision(context)) {
                 Ok(Some(ask)) => return Some(ask),
                 Ok(None) => OK,
                 Err(error) => {
@@ -203,6 +203,11 @@ impl Session {
         self.watched = Vec::new();
         self.is_watch_broken = false;
         self.has_failed_watch = false;
+    }
+
+    /// Whether the leader finds the changes of watched keys. Without programs, this node compares their versions.
+    pub(super) fn watches_by_revision(&self, context: &Context<'_>) -> bool {
+        context.node.has_programs() || self.has_met_collection
     }
 
     /// `None`: all keys are watched already. `self.watched` is sorted by key.
@@ -289,6 +294,10 @@ impl Session {
                 );
                 self.watched.sort_by(|one, other| one.key.cmp(&other.key));
                 OK
+            }
+            Err(failure) if failure.code == Code::WrongType && !self.has_met_collection => {
+                (self.has_met_collection, watching.query) = (true, Query::Keys(Vec::new()));
+                return Some(self.ask_versions(watching));
             }
             Err(failure) => {
                 self.has_failed_watch = true;

@@ -10,7 +10,7 @@ use synod_engine::kv::{Overlay, Run, TIMELINE_VERSION, Terms};
 use synod_engine::program::Executor as _;
 use synod_paxos::LogTime;
 use synod_paxos::time::Time;
-use synod_proto::kv::{Answer, Done, EntryContent, Op};
+use synod_proto::kv::{Answer, Done, EntryContent, Op, Refusal};
 use synod_proto::wire::{Code, Outcome, RequestOp, Served};
 use synod_redis::Executor;
 
@@ -136,7 +136,13 @@ impl Store {
                     ..done
                 }));
             }
-            RequestOp::Write(op) => return Outcome::Done(Served::Done(self.log.write(op))),
+            RequestOp::Write(op) => {
+                return match self.log.try_write(op) {
+                    Ok(done) => Outcome::Done(Served::Done(done)),
+                    Err(Refusal::WrongType) => not_done(Code::WrongType, ""),
+                    Err(refusal) => panic!("{refusal:?}"),
+                };
+            }
             other => panic!("{other:?}"),
         };
         Outcome::Done(Served::Done(state.done(answer)))
@@ -184,6 +190,8 @@ pub(super) struct Client {
     pub(super) now: Time,
     pub(super) unsent_bytes: usize,
     pub(super) is_memory_full: bool,
+    /// Its node has not applied the upgrade, and forwards its requests.
+    pub(super) is_behind: bool,
     input: BytesMut,
     out: Vec<u8>,
 }
@@ -201,6 +209,7 @@ impl Client {
             now: Time::ZERO,
             unsent_bytes: 0,
             is_memory_full: false,
+            is_behind: false,
             input: BytesMut::new(),
             out: Vec::new(),
         }
@@ -213,8 +222,10 @@ impl Client {
         step: impl FnOnce(&mut Session, &mut BytesMut, &mut Context<'_>) -> T,
     ) -> T {
         self.node.unix_ms = store.log.unix_ms;
-        self.node.position = Position::of(&store.log.state);
-        self.node.has_programs = crate::redis::has_programs(store.log.state.version());
+        if !self.is_behind {
+            self.node.position = Position::of(&store.log.state);
+            self.node.has_programs = crate::redis::has_programs(store.log.state.version());
+        }
         let mut context = Context {
             now: self.now,
             node: &self.node,

@@ -247,3 +247,43 @@ fn hello_in_a_transaction_changes_the_encoding_of_the_replies_after_it() {
         assert_eq!(store.requests, requests, "it needs no leader");
     }
 }
+
+#[test]
+fn a_node_that_has_not_applied_the_upgrade_watches_a_collection() {
+    let cases = [
+        ("LLEN l", "*1 :1"),
+        ("RPUSH l b", "*-1"),
+        ("DEL l", "*-1"),
+        ("DEL s", "*-1"),
+    ];
+    for (between, expected) in cases {
+        let (mut store, mut client, mut other) = (Store::new(), Client::new(), Client::numbered(2));
+        client.is_behind = true;
+        other.talk(&mut store, "RPUSH l a | SET s 1");
+        assert_eq!(client.talk(&mut store, "WATCH l s | GET s"), "+OK $1 1");
+        other.talk(&mut store, between);
+        let replies = client.talk(&mut store, "MULTI | INCR n | EXEC");
+        assert_eq!(replies, format!("+OK +QUEUED {expected}"), "{between}");
+    }
+}
+
+#[test]
+fn such_a_node_gives_the_same_replies_for_a_collection_or_asks_to_try_again() {
+    let commands = "GET l|MGET l s|GET s | GET l|EXISTS l|TYPE l|STRLEN l|INCR l|APPEND l x|GETSET l x|GETDEL l|SETNX l x|\
+        SET l x XX|SET l x GET|DELIFEQ l x|DELIFEQ l \"\"|DEL l s|PEXPIRE l 5000|PERSIST l|RENAME l s|COPY l m|KEYS *|DBSIZE|\
+        SCAN 0|SETRANGE l 0 \"\"|GETEX l PX 5000|MSETNX l x m y|FLUSHDB";
+    for command in commands.replace(" | ", "\n").split('|') {
+        let [behind, current] = [true, false].map(|is_behind| {
+            let (mut store, mut client, mut other) = (Store::new(), Client::new(), Client::numbered(2));
+            client.is_behind = is_behind;
+            other.talk(&mut store, "RPUSH l a | SET s 1");
+            let reply = client.talk(&mut store, command);
+            (reply, other.talk(&mut store, "TYPE l | TYPE s | TYPE m | PTTL l"))
+        });
+        assert_eq!(behind, current, "{command}");
+    }
+    let (mut store, mut client) = (Store::new(), Client::new());
+    client.is_behind = true;
+    let refusal = "-TRYAGAIN this node is catching up, nothing was done";
+    assert_eq!(client.talk(&mut store, "SCAN 0 TYPE list"), refusal);
+}
