@@ -28,7 +28,13 @@ impl Switches {
     ///
     /// A node without a leader sends none: it may be the one that is cut off, and would draw clients to itself.
     pub fn next(&mut self, view: &View) -> Option<Switch> {
-        let to = view.chosen().filter(|_| view.has_leader)?.addresses.store.clone();
+        let Some(chosen) = view.chosen().filter(|_| view.has_leader) else {
+            // This port names a node meanwhile, which may be lost before there is a leader.
+            self.usable
+                .extend(view.chosen().map(|place| place.addresses.store.clone()));
+            return None;
+        };
+        let to = chosen.addresses.store.clone();
         let usable = view.usable().map(|place| place.addresses.store.clone()).collect();
         let before = std::mem::replace(&mut self.usable, usable);
         let left = self.announced.replace(to.clone()).filter(|announced| *announced != to);

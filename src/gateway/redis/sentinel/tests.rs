@@ -138,6 +138,17 @@ fn subscribers_are_told_to_move_when_a_node_is_lost_or_the_leader_changes() {
 }
 
 #[test]
+fn a_node_that_was_named_before_the_first_leader_is_left_when_it_is_lost() {
+    let (mut view, mut switches) = (view(), Switches::default());
+    (view.has_leader, view.leader) = (false, None);
+    view.places.swap(0, 1);
+    assert_eq!((view.chosen().unwrap().node, switches.next(&view)), (1, None));
+    (view.has_leader, view.leader, view.places[1].is_connected) = (true, Some(3), false);
+    let (from, to) = ("db1:7201".into(), "db3:7201".into());
+    assert_eq!(switches.next(&view), Some(Switch { from, to }));
+}
+
+#[test]
 fn clients_find_the_fields_that_they_read() {
     let master = talk(&view(), "SENTINEL MASTERS");
     assert!(
