@@ -185,9 +185,12 @@ impl World {
             return Ok(()); // begun before
         };
         phase.asked.swap_remove(place);
-        // A range may include a list of the Redis clients.
-        let has_met_list =
-            matches!(end, OperationEnd::NotDone(failure) if failure.cause == Cause::Code(Code::WrongType));
+        // A key may hold a list. After a lost attempt, such a refusal leaves a write unknown: the list may be gone when
+        // that attempt arrives.
+        let has_met_list = matches!(
+            end,
+            OperationEnd::NotDone(failure) | OperationEnd::Unknown(failure) if failure.cause == Cause::Code(Code::WrongType)
+        );
         if matches!(end, OperationEnd::Done(_)) || has_met_list {
             self.clients[client].last_done[lane] += 1;
             return Ok(());
