@@ -10,8 +10,9 @@ use super::tree::{Garbage, Tree};
 use bytes::Bytes;
 use synod_paxos::Slot;
 
-/// A collection with more elements is freed over several turns.
+/// A collection with more elements, or more bytes in them, is freed over several turns.
 const DROPPED_AT_ONCE_MAX: usize = 1024;
+const DROPPED_AT_ONCE_BYTES_MAX: u64 = 1 << 20;
 
 /// A type tag and an ordered map. Clones take constant time.
 #[derive(Clone, Debug, Default)]
@@ -89,7 +90,7 @@ impl Collection {
 
     /// Drops it, or leaves that to `garbage` if it is large.
     pub(crate) fn retire(self, garbage: &mut Garbage) {
-        if self.elements.len() > DROPPED_AT_ONCE_MAX {
+        if self.elements.len() > DROPPED_AT_ONCE_MAX || self.elements.bytes() > DROPPED_AT_ONCE_BYTES_MAX {
             garbage.push(self.elements);
         }
     }

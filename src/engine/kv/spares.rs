@@ -119,8 +119,8 @@ mod tests {
         (0..3).for_each(|key| spares.keep(spare(key, 100, &[0; 100_000]), garbage));
         spares.keep(spare(3, 200, &[0; 100_000]), garbage);
         assert_eq!(spares.0.iter().map(|spare| spare.key[0]).collect::<Vec<_>>(), [2]);
-        assert!(garbage.is_empty());
-        spares.keep(spare(4, 2_000, &[0; 10_000]), garbage);
+        while garbage.step() {}
+        spares.keep(spare(4, 200, &[0; 100_000]), garbage);
         assert!(
             !garbage.is_empty(),
             "a copy that is too large for a spare is freed in steps"

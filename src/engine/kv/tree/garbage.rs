@@ -12,6 +12,8 @@ pub(super) const STEP_NODES: usize = 128;
 const NODE_BYTES: usize = 2048;
 /// An element takes at least this many of them, because the number of elements in a leaf is limited too.
 const ELEMENT_BYTES: usize = 64;
+/// Freeing this many bytes of large elements counts as one node.
+const LARGE_BYTES_PER_NODE: usize = 32 << 10;
 /// About the memory of a leaf and the branches above it, which a change of a clone copies.
 pub(in crate::kv) const PATH_BYTES: usize = 4 * NODE_BYTES;
 
@@ -43,15 +45,23 @@ impl Garbage {
 
     /// Frees the share of one turn, and returns whether anything is left.
     pub fn step(&mut self) -> bool {
-        let mut nodes_left = STEP_NODES + std::mem::take(&mut self.grown_bytes) / NODE_BYTES;
-        while nodes_left > 0
+        let nodes_max = STEP_NODES + std::mem::take(&mut self.grown_bytes) / NODE_BYTES;
+        let (mut freed, mut settled) = (0, 0);
+        while freed < nodes_max
             && let Some(node) = self.nodes.pop()
         {
-            let children = Arc::into_inner(node).into_iter().flat_map(Node::into_children);
-            self.nodes.extend(children.filter(is_unshared));
-            nodes_left -= 1;
-            if nodes_left.is_multiple_of(STEP_NODES) || self.is_empty() {
+            match Arc::into_inner(node) {
+                Some(Node::Branch(children)) => {
+                    let children = children.into_iter().map(|child| child.node);
+                    self.nodes.extend(children.filter(is_unshared));
+                }
+                Some(Node::Leaf(leaf)) => freed += leaf.large_bytes() / LARGE_BYTES_PER_NODE,
+                None => {}
+            }
+            freed += 1;
+            if freed >= nodes_max.min(settled + STEP_NODES) || self.is_empty() {
                 settle_allocator();
+                settled = freed;
             }
         }
         !self.is_empty()

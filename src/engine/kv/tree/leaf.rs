@@ -76,6 +76,10 @@ impl Leaf {
         self.slots.len()
     }
 
+    pub(super) fn large_bytes(&self) -> usize {
+        self.large.iter().map(|large| large.key_and_value.len()).sum()
+    }
+
     /// The numbers of packed bytes and of large elements before the element `index`, which may be the end.
     fn start(&self, index: usize) -> (usize, usize) {
         match self.slots.get(index) {

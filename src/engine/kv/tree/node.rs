@@ -82,14 +82,6 @@ impl Node {
         }
     }
 
-    pub(super) fn into_children(self) -> impl Iterator<Item = Arc<Node>> {
-        let children = match self {
-            Node::Leaf(_) => Vec::new(),
-            Node::Branch(children) => children,
-        };
-        children.into_iter().map(|child| child.node)
-    }
-
     /// The leaf that covers `key`.
     pub(super) fn leaf_for(&self, key: &Sought<'_>) -> &Leaf {
         match self {

@@ -137,3 +137,10 @@ fn garbage_is_freed_in_steps_except_for_what_a_clone_shares() {
     garbage.push(tree);
     assert_eq!([(); 4].map(|()| garbage.step()), [true, true, true, false]);
 }
+
+#[test]
+fn large_elements_count_towards_a_step() {
+    let mut garbage = Garbage::default();
+    garbage.push((0..200u32).map(|n| (n.to_be_bytes(), vec![0; 100_000])).collect());
+    assert!(garbage.step());
+}
