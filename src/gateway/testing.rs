@@ -86,7 +86,11 @@ impl Bench {
         let (range, after) = (Range::of_prefix("k"), 0);
         match port {
             Port::Binary => self.send(id, &request(1, RequestOp::Watch { range, after })),
-            Port::Redis => self.send(id, b"SUBSCRIBE __keyspace@0__:k\r\n"),
+            Port::Redis => {
+                self.send(id, b"SUBSCRIBE __keyspace@0__:k\r\n");
+                let [(catch_up, _)] = self.requests().try_into().expect("one request");
+                self.reply(catch_up, found(""));
+            }
             _ => self.send(id, b"watch k\n"),
         }
     }

@@ -26,7 +26,10 @@ impl Node for Store {
     }
 
     fn facts(&self) -> Facts {
-        Facts::default()
+        Facts {
+            has_leader: true,
+            ..Facts::default()
+        }
     }
 
     fn other_clients(&self) -> Vec<(u64, String)> {

@@ -24,6 +24,11 @@ use synod_proto::wire::request::UPGRADE_DETAIL;
 use synod_proto::wire::{Code, Outcome, Request, Served, body};
 
 impl Machine {
+    /// The highest version that is known to be in force. A node that is catching up has it from its peers.
+    pub fn cluster_version(&self) -> u16 {
+        self.state.version().max(self.identity.reported_version())
+    }
+
     /// Why this node does not take a write of a newer version of the protocol than the one in force. Only a leader that
     /// has applied everything before its ballot can say that the version is not in force.
     pub(super) fn version_refusal(&self, request: &Request) -> Option<Outcome> {

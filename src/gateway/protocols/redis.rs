@@ -311,7 +311,7 @@ fn run<T>(context: &mut Context<'_>, step: impl FnOnce(&mut BytesMut, &View, &mu
             unix_us,
             facts: &port.facts,
             position: port.position,
-            version: port.cluster.version,
+            has_programs: port.has_programs,
             users: shared.users.as_ref(),
             others: *others,
         },
@@ -337,7 +337,7 @@ struct NodeView<'a> {
     unix_us: u64,
     facts: &'a Facts,
     position: Position,
-    version: u16,
+    has_programs: bool,
     users: Option<&'a Users>,
     others: &'a dyn OtherClients,
 }
@@ -356,7 +356,7 @@ impl session::Node for NodeView<'_> {
     }
 
     fn has_programs(&self) -> bool {
-        crate::redis::has_programs(self.version)
+        self.has_programs
     }
 
     fn facts(&self) -> Facts {

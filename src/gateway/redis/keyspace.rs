@@ -110,11 +110,6 @@ pub fn is_paged(command: &DataCommand) -> bool {
     )
 }
 
-/// Whether a command is SCAN with TYPE. Without programs, it takes every key for a string.
-pub fn filters_types(command: &DataCommand) -> bool {
-    command.spec.name == "scan" && ScanOptions::parse(&command.words[1..]).is_ok_and(|options| options.kind.is_some())
-}
-
 /// Calls `judge` for the right that such a command needs.
 pub fn judge<E>(command: &DataCommand, db: u8, mut judge: impl FnMut(Right<'_>) -> Result<(), E>) -> Result<(), E> {
     let pattern = match (command.spec.name, &command.words[1..]) {

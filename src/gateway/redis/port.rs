@@ -22,10 +22,11 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 #[derive(Debug, Default)]
 pub(crate) struct RedisPort {
     pub(crate) shared: Shared,
-    /// These three are as of the last [`RedisPort::observe`], because replies arrive without access to the machine.
+    /// These four are as of the last [`RedisPort::observe`], because replies arrive without access to the machine.
     pub(crate) facts: Facts,
     pub(crate) cluster: ClusterView,
     pub(crate) position: Position,
+    pub(crate) has_programs: bool,
     /// Empty between steps. Replies are encoded here first, so that they need no allocation.
     pub(crate) out: Vec<u8>,
     /// What Sentinel clients are told.
@@ -52,6 +53,7 @@ impl RedisPort {
         let (state, facts) = (machine.state(), &mut self.facts);
         self.cluster = ClusterView::of(machine, now);
         self.position = Position::of(state);
+        self.has_programs = super::has_programs(machine.cluster_version());
         (facts.node, facts.nodes) = (config.node.0, machine.replica().membership().voters().len());
         facts.uptime = now.since(Time::ZERO);
         facts.clients = (clients, config.max_connections);

@@ -87,6 +87,8 @@ pub struct Identity {
     features: BTreeMap<NodeId, u64>,
     /// The highest version of the protocol that each connected peer knows.
     versions: BTreeMap<NodeId, u16>,
+    /// The highest version that a peer's HELLO has reported to be in force.
+    reported_version: u16,
     /// A founded peer that has refused this unfounded node, because it is no member.
     excluded_by: Option<NodeId>,
     /// The addresses of the debug ports of this node and of all peers that it met; empty if off.
@@ -141,6 +143,7 @@ impl Identity {
             strangers: BTreeSet::new(),
             features: BTreeMap::new(),
             versions: BTreeMap::new(),
+            reported_version: 1,
             excluded_by: None,
             debug_addresses: [(settings.node, settings.debug.clone())].into(),
             redis_addresses: [(settings.node, settings.redis.clone())].into(),
@@ -500,6 +503,11 @@ impl Identity {
         }
     }
 
+    /// A version that is in force, although this node may not have applied its entry yet.
+    pub(super) fn reported_version(&self) -> u16 {
+        self.reported_version
+    }
+
     /// The id of the cluster; 0 without a roster.
     pub fn cluster_id(&self) -> u64 {
         self.founding.cluster_id()
@@ -684,6 +692,7 @@ impl Identity {
         self.strangers.remove(&from);
         self.features.insert(from, hello.features);
         self.versions.insert(from, hello.version_max);
+        self.reported_version = self.reported_version.max(peer.version);
         let mut records: Records = self.check_own_memory(from, peer, written).into_iter().collect();
         let (incarnation, start) = (peer.incarnation, peer.start);
         self.peers.greet(from, dialled, PeerIdentity { incarnation, start });

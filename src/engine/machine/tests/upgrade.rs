@@ -263,6 +263,21 @@ fn a_node_that_was_away_takes_the_version_from_a_snapshot() {
 }
 
 #[test]
+fn a_node_that_was_away_hears_of_the_version_before_it_applies_anything() {
+    let mut cluster = upgraded();
+    let leader = cluster.leader();
+    let [away, _] = others(leader);
+    cluster.cut_off.insert(away);
+    cluster.request(leader, RequestOp::FinishUpgrade);
+    cluster.run(SOON);
+    cluster.stop_node(away);
+    cluster.start_node(away, 2);
+    cluster.deliver();
+    let machine = cluster.machine(away);
+    assert_eq!((machine.state().version(), machine.cluster_version()), (1, 2));
+}
+
+#[test]
 fn the_change_of_a_leader_that_died_loses_its_slot_to_the_next_barrier() {
     let mut cluster = upgraded();
     let first = cluster.leader();

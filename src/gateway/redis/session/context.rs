@@ -14,7 +14,7 @@ pub trait Node {
     fn users(&self) -> Option<&Users>;
     /// What the node has applied.
     fn position(&self) -> Position;
-    /// Whether the cluster runs programs, as far as the node has applied the log.
+    /// Whether the cluster runs programs, as far as the node knows.
     fn has_programs(&self) -> bool;
     /// What INFO shows.
     fn facts(&self) -> Facts;

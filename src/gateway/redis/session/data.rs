@@ -79,9 +79,6 @@ impl Session {
         }
         if self.transaction.is_some() {
             self.queue_data(command, context);
-        } else if !has_programs && self.is_behind(context) && keyspace::filters_types(&command) {
-            let (error, _) = self.fail(&overload("this node is catching up"), context.now);
-            self.reply(&error.into(), context);
         } else if keyspace::is_paged(&command) {
             match Task::new(
                 &command,
@@ -106,11 +103,6 @@ impl Session {
             self.batch.push(self.db, command);
         }
         None
-    }
-
-    /// Whether the read before this command was answered by another node, because this one is far behind.
-    fn is_behind(&self, context: &Context<'_>) -> bool {
-        self.prepared.cluster_position > Some(context.node.position())
     }
 
     pub(super) fn begin_batch(&mut self, context: &mut Context<'_>) -> Option<Ask> {

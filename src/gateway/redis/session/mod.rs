@@ -31,9 +31,9 @@ pub use context::{Context, Facts, Node};
 pub(super) use info::{REDIS_VERSION, chosen_sections};
 
 use super::command::table::{self, Spec};
-use super::command::{Command, ConnectionCommand, ReplyMode};
+use super::command::{Command, ConnectionCommand, ReplyMode, TransactionCommand};
 use super::error::{self, Error};
-use super::keyspace::{Task, filters_types};
+use super::keyspace::Task;
 use super::questions::Question;
 use super::resp::{Protocol, ProtocolError, Reader, Reply, Request};
 use super::run::{Batch, DataCommand, Failure, Watched};
@@ -346,15 +346,19 @@ impl Session {
     /// What must be done before a request can run.
     fn preparation(&self, item: &Item, context: &mut Context<'_>) -> Option<Work> {
         let has_programs = context.node.has_programs();
+        // A node learns the cluster's version from its peers. Until it has a leader, it may not have met any.
+        let is_unsure = || !has_programs && !context.node.facts().has_leader;
         let must_catch_up = match item {
-            // A node that has just started may not have applied the upgrade yet.
-            Item::Data(command) => {
-                !has_programs && (self.needs_programs(command) || scripts::is_call(command) || filters_types(command))
+            // Some commands always ask, because the upgrade may have ended just now. Queuing, GET and SET are alike in both.
+            Item::Data(command) if !has_programs => {
+                let is_alike = self.transaction.is_some() || matches!(command.spec.name, "get" | "set");
+                self.needs_programs(command) || scripts::is_call(command) || !is_alike && is_unsure()
             }
             Item::Command(_, Command::Connection(ConnectionCommand::Select(db))) => !has_programs && *db > 0,
+            Item::Command(_, Command::Transaction(TransactionCommand::Watch { .. })) => is_unsure(),
             // Otherwise a subscriber could get messages from before its subscription.
             Item::Command(_, Command::Connection(ConnectionCommand::Subscribe { .. })) => {
-                has_programs && self.transaction.is_none()
+                (has_programs || is_unsure()) && self.transaction.is_none()
             }
             _ => false,
         };

@@ -211,7 +211,7 @@ impl Session {
     }
 
     /// `None`: all keys are watched already. `self.watched` is sorted by key.
-    fn watch(&mut self, names: &[Bytes], has_programs: bool) -> Result<Option<Ask>, Error> {
+    fn watch(&mut self, names: &[Bytes], by_revision: bool) -> Result<Option<Ask>, Error> {
         let prefix = database::prefix(self.db);
         if names
             .iter()
@@ -226,7 +226,7 @@ impl Session {
         keys.dedup();
         let all = || keys.iter().chain(self.watched.iter().map(|watched| &watched.key));
         if all().count() > KEYS_MAX {
-            if !has_programs {
+            if !by_revision {
                 return Err(Error::new(
                     "ERR too many watched keys: at most 1024 until synod finish-upgrade has run",
                 ));
@@ -240,8 +240,7 @@ impl Session {
         if keys.is_empty() {
             return Ok(None);
         }
-        // With programs, the leader finds the changes after a revision.
-        let query = Query::Keys(if has_programs { Vec::new() } else { keys.clone() });
+        let query = Query::Keys(if by_revision { Vec::new() } else { keys.clone() });
         let watched = keys
             .into_iter()
             .map(|key| Watched {

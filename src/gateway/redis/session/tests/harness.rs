@@ -21,6 +21,8 @@ pub(super) struct TestNode {
     unix_ms: u64,
     position: Position,
     has_programs: bool,
+    /// The node has just started. It finds a leader and the upgrade with its first request.
+    pub(super) is_starting: bool,
 }
 
 impl Node for TestNode {
@@ -43,7 +45,7 @@ impl Node for TestNode {
     fn facts(&self) -> Facts {
         Facts {
             nodes: 3,
-            has_leader: true,
+            has_leader: !self.is_starting,
             ..Facts::default()
         }
     }
@@ -190,7 +192,7 @@ pub(super) struct Client {
     pub(super) now: Time,
     pub(super) unsent_bytes: usize,
     pub(super) is_memory_full: bool,
-    /// Its node has not applied the upgrade, and forwards its requests.
+    /// Its node has not applied the upgrade, and has not heard of it.
     pub(super) is_behind: bool,
     input: BytesMut,
     out: Vec<u8>,
@@ -222,9 +224,9 @@ impl Client {
         step: impl FnOnce(&mut Session, &mut BytesMut, &mut Context<'_>) -> T,
     ) -> T {
         self.node.unix_ms = store.log.unix_ms;
-        if !self.is_behind {
+        if !self.node.is_starting {
             self.node.position = Position::of(&store.log.state);
-            self.node.has_programs = crate::redis::has_programs(store.log.state.version());
+            self.node.has_programs = !self.is_behind && crate::redis::has_programs(store.log.state.version());
         }
         let mut context = Context {
             now: self.now,
@@ -247,6 +249,7 @@ impl Client {
                 Ask::Cluster { op, timeout } => {
                     assert!(timeout <= TIMEOUT);
                     let outcome = store.serve(op);
+                    self.node.is_starting = false;
                     ask = self.step(store, |session, _, context| session.on_outcome(outcome, context));
                 }
                 Ask::Peers(question) => {

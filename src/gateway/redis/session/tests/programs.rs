@@ -268,7 +268,7 @@ fn a_node_that_has_not_applied_the_upgrade_watches_a_collection() {
 }
 
 #[test]
-fn such_a_node_gives_the_same_replies_for_a_collection_or_asks_to_try_again() {
+fn such_a_node_gives_the_same_replies_for_a_collection_as_any_other() {
     let commands = "GET l|MGET l s|GET s | GET l|EXISTS l|TYPE l|STRLEN l|INCR l|APPEND l x|GETSET l x|GETDEL l|SETNX l x|\
         SET l x XX|SET l x GET|DELIFEQ l x|DELIFEQ l \"\"|DEL l s|PEXPIRE l 5000|PERSIST l|RENAME l s|COPY l m|KEYS *|DBSIZE|\
         SCAN 0|SETRANGE l 0 \"\"|GETEX l PX 5000|MSETNX l x m y|FLUSHDB";
@@ -282,8 +282,21 @@ fn such_a_node_gives_the_same_replies_for_a_collection_or_asks_to_try_again() {
         });
         assert_eq!(behind, current, "{command}");
     }
-    let (mut store, mut client) = (Store::new(), Client::new());
-    client.is_behind = true;
-    let refusal = "-TRYAGAIN this node is catching up, nothing was done";
-    assert_eq!(client.talk(&mut store, "SCAN 0 TYPE list"), refusal);
+}
+
+#[test]
+fn a_node_that_has_just_started_finds_out_whether_the_cluster_has_programs() {
+    let cases = [
+        ("SCAN 0 TYPE list", "*2 $1 0 *1 $1 l"),
+        ("COPY s t DB 1", ":1"),
+        ("SUBSCRIBE c", "*3 $9 subscribe $1 c :1"),
+        ("WATCH k", "+OK"),
+    ];
+    for (command, expected) in cases {
+        let (mut store, mut client, mut other) = (Store::new(), Client::new(), Client::numbered(2));
+        client.node.is_starting = true;
+        other.talk(&mut store, "RPUSH l a | SET s 1 | PUBLISH c early");
+        assert_eq!(client.talk(&mut store, command), expected);
+        assert!(!client.node.is_starting, "{command} has asked the cluster");
+    }
 }
