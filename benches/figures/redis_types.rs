@@ -378,7 +378,8 @@ fn stalls(args: &Args) -> Value {
     });
     let deletion = longest_ping_ms(address, || {
         ask(&socket, "DEL large");
-        cluster.rest(Duration::from_secs(3));
+        // Long enough for an idle node to free it all.
+        cluster.rest(Duration::from_micros(3 * members as u64));
     });
     println!(
         "{}",

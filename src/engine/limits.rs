@@ -46,6 +46,10 @@ pub const CHUNKS_WAITING_MAX: usize = 16;
 pub const SNAPSHOT_LOAD_BLOCKS: usize = 1;
 /// Keys of a replaced state that are freed in one turn.
 pub const SNAPSHOT_FREE_ITEMS: usize = 4096;
+/// Time in which a turn frees large collections that are no longer used.
+pub const FREE_TIME: Duration = Duration::from_millis(1);
+/// Pause of an idle node between two such turns. Without it, they would occupy a core for seconds.
+pub const FREE_PAUSE: Duration = Duration::from_millis(1);
 /// Once a leader's overlay may have copied this many bytes, programs wait until it is empty.
 pub const OVERLAY_BYTES: usize = 128 << 20;
 /// Pause of a repair that waits for a segment or for the acceptor.

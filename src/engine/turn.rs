@@ -31,6 +31,7 @@ use super::snapshots::{Snapshots, TurnContext};
 use crate::env::StorageStatus;
 use crate::event::Event;
 use crate::kv::item::Summary;
+use crate::limits::{FREE_PAUSE, FREE_TIME};
 use crate::machine::{DamageFinding, Effect, Input, Machine};
 use crate::storage::scrub::Pace;
 use crate::storage::{Damage, Files, Storage, StorageError};
@@ -72,6 +73,8 @@ pub struct Turn<F: Files> {
     free_space_at: Time,
     /// Whether the last reported free space was less than the machine may propose.
     is_short: bool,
+    /// Whether the last turn has left memory to free.
+    has_garbage: bool,
     /// The machine has completed a shutdown.
     finished: bool,
     snapshots: Snapshots<F>,
@@ -130,6 +133,7 @@ impl<F: Files> Turn<F> {
             proposal_bytes,
             free_space_at: Time::ZERO,
             is_short: false,
+            has_garbage: false,
             finished: false,
             scrub: Scrubber::new(Pace {
                 bytes_per_second: 0,
@@ -222,11 +226,22 @@ impl<F: Files> Turn<F> {
         } else {
             self.ended = env.now();
         }
+        self.free_garbage(env);
         assert!(
             !self.machine.has_to_apply(),
             "apply-in-same-turn: a turn ends with chosen entries that are not applied"
         );
         Ok(if self.finished { Flow::Finished } else { Flow::Go })
+    }
+
+    /// The clock ends this, because the cost of a step depends on the allocator, and varies a hundredfold.
+    fn free_garbage(&mut self, env: &mut impl Environment<F::File>) {
+        let until = self.ended + FREE_TIME;
+        self.has_garbage = self.machine.free_garbage();
+        while self.has_garbage && self.ended < until {
+            self.has_garbage = self.machine.free_garbage();
+            self.ended = env.now();
+        }
     }
 
     /// Gathers inputs and at once answers clients that wait for them (`apply-in-same-turn`). After many answers it
@@ -300,7 +315,8 @@ impl<F: Files> Turn<F> {
             return Some(Duration::ZERO);
         }
         let files = self.file_work_at(now).filter(|_| self.syncing.is_none());
-        let next = earliest([self.machine.deadline(), files]);
+        let garbage = self.has_garbage.then(|| now + FREE_PAUSE);
+        let next = earliest([self.machine.deadline(), files, garbage]);
         next.map(|at| at.since(now))
     }
 

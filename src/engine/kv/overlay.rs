@@ -86,14 +86,9 @@ impl Overlay {
         self.garbage.note_growth(PATH_BYTES + bytes);
     }
 
-    /// A turn begins: frees a part of the copies that have left.
-    pub(crate) fn on_turn(&mut self) {
-        self.garbage.step();
-    }
-
-    /// Whether the next turn has memory to free.
-    pub(crate) fn has_garbage(&self) -> bool {
-        !self.garbage.is_empty()
+    /// Frees a small part of the copies that have left. Returns whether any are still there.
+    pub(crate) fn free_garbage(&mut self) -> bool {
+        self.garbage.step()
     }
 
     /// An empty overlay that frees the collections of this one in later turns.

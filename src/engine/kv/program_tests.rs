@@ -409,9 +409,11 @@ fn a_removed_collection_leaves_the_quota_at_once_and_memory_over_turns() {
     assert_eq!(log.state.usage(), empty + 2 * usage);
     log.write(del("k"));
     log.run(|view| view.emit(Effect::Remove { key: b"l" }).unwrap());
-    assert_eq!((log.state.usage(), log.state.has_garbage()), (empty, true));
-    log.state.on_turn();
-    assert!(!log.state.has_garbage());
+    assert_eq!(
+        (log.state.usage(), log.state.store().garbage.is_empty()),
+        (empty, false)
+    );
+    assert!((0..20).any(|_| !log.state.free_garbage()));
 }
 
 #[test]
@@ -422,8 +424,7 @@ fn garbage_is_freed_as_fast_as_busy_programs_make_it() {
             view.emit(Effect::Create { key: b"k", kind: 7 }).unwrap();
             fill(view, b"k", 0..30_000);
         });
-        log.state.on_turn();
-        assert!(!log.state.has_garbage());
+        assert!(!log.state.free_garbage());
     }
 }
 
@@ -455,9 +456,7 @@ fn a_large_copy_is_freed_in_steps_however_it_leaves_the_overlay() {
             "reset" => overlay = overlay.into_empty(0),
             _ => {}
         }
-        assert!(overlay.has_garbage(), "{way}");
-        overlay.on_turn();
-        assert!(!overlay.has_garbage(), "{way}");
+        assert!(!overlay.garbage.is_empty() && !overlay.free_garbage(), "{way}");
     }
 }
 

@@ -390,15 +390,14 @@ impl State {
         self.notices.after(slot)
     }
 
-    /// A turn begins: frees a part of the memory that is no longer needed.
+    /// A turn begins.
     pub(crate) fn on_turn(&mut self) {
         self.notices.on_turn();
-        self.store.garbage.step();
     }
 
-    /// Whether the next turn has memory to free.
-    pub(crate) fn has_garbage(&self) -> bool {
-        !self.store.garbage.is_empty()
+    /// Frees a small part of the collections that are no longer used. Returns whether any are left.
+    pub(crate) fn free_garbage(&mut self) -> bool {
+        self.store.garbage.step()
     }
 
     /// The lowest revision for which [`State::changes_after`] has an answer.

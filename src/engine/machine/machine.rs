@@ -719,10 +719,14 @@ impl Machine {
     }
 
     /// Whether work is left to the next turn, which should follow at once: entries to apply, pages to answer, programs to
-    /// run, changes to report, or memory to free.
+    /// run, or changes to report.
     pub(crate) fn is_pausing(&self) -> bool {
-        let has_garbage = self.state.has_garbage() || self.clients.has_garbage();
-        self.is_pausing || self.clients.is_pausing() || self.watches.has_more() || has_garbage
+        self.is_pausing || self.clients.is_pausing() || self.watches.has_more()
+    }
+
+    /// See [`State::free_garbage`].
+    pub(crate) fn free_garbage(&mut self) -> bool {
+        self.state.free_garbage() | self.clients.free_garbage()
     }
 
     /// Applies what is chosen, and replies to the clients that wait for it. This is not part of [`Machine::step`], so

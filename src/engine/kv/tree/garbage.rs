@@ -6,8 +6,11 @@ use std::fmt;
 use std::hint::black_box;
 use std::sync::Arc;
 
-/// Nodes that a step frees at least. In a fragmented heap, this takes up to five milliseconds.
-pub(super) const STEP_NODES: usize = 128;
+/// Nodes that a step frees at least. One takes two microseconds, but hundreds while glibc sorts its blocks into long lists
+/// of free ones.
+pub(super) const STEP_NODES: usize = 4;
+/// Maximum nodes that are freed without [`settle_allocator`].
+const UNSETTLED_NODES_MAX: usize = 128;
 /// The packed bytes of a leaf that is half full.
 const NODE_BYTES: usize = 2048;
 /// An element takes at least this many of them, because the number of elements in a leaf is limited too.
@@ -43,7 +46,7 @@ impl Garbage {
         self.note_growth(ELEMENT_BYTES.max(key.len() + value.len()));
     }
 
-    /// Frees the share of one turn, and returns whether anything is left.
+    /// Frees a few nodes, and returns whether anything is left.
     pub fn step(&mut self) -> bool {
         let nodes_max = STEP_NODES + std::mem::take(&mut self.grown_bytes) / NODE_BYTES;
         let (mut freed, mut settled) = (0, 0);
@@ -59,7 +62,7 @@ impl Garbage {
                 None => {}
             }
             freed += 1;
-            if freed >= nodes_max.min(settled + STEP_NODES) || self.is_empty() {
+            if freed >= nodes_max.min(settled + UNSETTLED_NODES_MAX) || self.is_empty() {
                 settle_allocator();
                 settled = freed;
             }

@@ -128,19 +128,24 @@ fn removing_most_elements_merges_the_leaves() {
 
 #[test]
 fn garbage_is_freed_in_steps_except_for_what_a_clone_shares() {
-    let tree: Tree = (0..64 * 3 * STEP_NODES).map(|n| (n.to_be_bytes(), [])).collect();
-    let mut garbage = Garbage::default();
+    let tree: Tree = (0..6400u32).map(|n| (n.to_be_bytes(), [])).collect();
+    let steps = |tree| {
+        let mut garbage = Garbage::default();
+        garbage.push(tree);
+        (1..).find(|_| !garbage.step()).unwrap()
+    };
     let mut clone = tree.clone();
     clone.insert(b"", b"");
-    garbage.push(clone);
-    assert!(!garbage.step());
-    garbage.push(tree);
-    assert_eq!([(); 4].map(|()| garbage.step()), [true, true, true, false]);
+    assert_eq!(steps(clone), 1);
+    let nodes = leaves(&tree);
+    assert!((nodes / STEP_NODES - 1..nodes / STEP_NODES + 3).contains(&steps(tree)));
 }
 
 #[test]
 fn large_elements_count_towards_a_step() {
     let mut garbage = Garbage::default();
-    garbage.push((0..200u32).map(|n| (n.to_be_bytes(), vec![0; 100_000])).collect());
+    let tree: Tree = (0..130u32).map(|n| (n.to_be_bytes(), vec![0; 100_000])).collect();
+    assert!(leaves(&tree) < STEP_NODES);
+    garbage.push(tree);
     assert!(garbage.step());
 }

@@ -48,12 +48,11 @@ impl Exports {
         {
             export.collection.retire(&mut self.garbage);
         }
-        self.garbage.step();
     }
 
-    /// Whether the next turn has memory to free.
-    pub(super) fn has_garbage(&self) -> bool {
-        !self.garbage.is_empty()
+    /// See [`State::free_garbage`].
+    pub(super) fn free_garbage(&mut self) -> bool {
+        self.garbage.step()
     }
 
     /// The elements of `version` of `key` from `rank` on; the version 0 is the present one. `None`: the key holds a string.

@@ -114,9 +114,9 @@ impl Clients {
         self.reads.is_pausing() || self.writes.programs.is_pausing()
     }
 
-    /// Whether the next turn has memory to free.
-    pub(super) fn has_garbage(&self) -> bool {
-        self.reads.has_garbage() || self.writes.programs.has_garbage()
+    /// See [`State::free_garbage`].
+    pub(super) fn free_garbage(&mut self) -> bool {
+        self.reads.free_garbage() | self.writes.programs.free_garbage()
     }
 
     /// A request of a client, at this node or forwarded by a peer. It is queued, forwarded or refused.

@@ -108,12 +108,11 @@ impl Programs {
 
     pub(super) fn on_turn(&mut self) {
         self.steps = 0;
-        self.overlay.on_turn();
     }
 
-    /// Whether the next turn has memory to free.
-    pub(super) fn has_garbage(&self) -> bool {
-        self.overlay.has_garbage()
+    /// See [`Overlay::free_garbage`].
+    pub(super) fn free_garbage(&mut self) -> bool {
+        self.overlay.free_garbage()
     }
 
     /// Whether programs have taken enough of this turn.

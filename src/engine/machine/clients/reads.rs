@@ -93,9 +93,9 @@ impl Reads {
         self.work_left == 0 && self.queue.len() > 0
     }
 
-    /// Whether the next turn has memory to free.
-    pub(super) fn has_garbage(&self) -> bool {
-        self.exports.has_garbage()
+    /// See [`State::free_garbage`].
+    pub(super) fn free_garbage(&mut self) -> bool {
+        self.exports.free_garbage()
     }
 
     // At the leader.
