@@ -449,11 +449,11 @@ impl Session {
             Ok(Done { slot, revision, .. }) => self.prepared.cluster_position = Some(Position { slot, revision }),
             Err(failure) => {
                 let (error, _) = self.fail(&failure, context.now);
-                if !self.end_block(context.shared) {
-                    self.ahead = None;
-                    self.break_transaction();
+                let was_blocked = self.end_block(context.shared);
+                match self.ahead.take_if(|_| !was_blocked) {
+                    Some(item) => self.refuse(&item, error, context),
+                    None => self.reply(&error.into(), context),
                 }
-                self.reply(&error.into(), context);
             }
         }
     }

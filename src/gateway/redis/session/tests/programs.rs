@@ -300,3 +300,13 @@ fn a_node_that_has_just_started_finds_out_whether_the_cluster_has_programs() {
         assert!(!client.node.is_starting, "{command} has asked the cluster");
     }
 }
+
+#[test]
+fn a_watch_that_finds_no_leader_at_such_a_node_prevents_its_transaction() {
+    let (mut store, mut client) = (Store::new(), Client::new());
+    client.node.is_starting = true;
+    store.plan.push_back(Some(not_done(Code::NoLeader, "")));
+    assert!(client.talk(&mut store, "WATCH k").starts_with("-LOADING "));
+    let replies = client.talk(&mut store, "MULTI | INCR k | EXEC");
+    assert!(replies.starts_with("+OK +QUEUED -EXECABORT "), "{replies}");
+}
