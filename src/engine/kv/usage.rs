@@ -27,14 +27,16 @@ const NUMBER_BYTES_MAX: usize = 40;
 impl State {
     /// Bytes of keys, values, lease ids and kept replies, and an overhead for each key, element and lease.
     pub fn usage(&self) -> u64 {
-        let elements = ELEMENT_OVERHEAD_BYTES * self.store().elements();
-        let collections = COLLECTION_OVERHEAD_BYTES * self.store().collections();
         self.bytes()
             + KEY_OVERHEAD_BYTES * self.keys() as u64
-            + elements
-            + collections
+            + self.collection_overhead_bytes()
             + self.lease_usage()
             + self.kept_reply_bytes()
+    }
+
+    /// The part of [`State::usage`] that collections take beside their keys and the bytes of their elements.
+    pub fn collection_overhead_bytes(&self) -> u64 {
+        COLLECTION_OVERHEAD_BYTES * self.store().collections() + ELEMENT_OVERHEAD_BYTES * self.store().elements()
     }
 
     fn lease_usage(&self) -> u64 {

@@ -89,5 +89,5 @@ impl QuotaCheck {
 
 /// The usage without kept replies, to which deletes and renewals add beyond any quota.
 pub(super) fn data_bytes(state: &State) -> u64 {
-    state.bytes() + 160 * (state.keys() + state.leases()) as u64
+    state.bytes() + 160 * (state.keys() + state.leases()) as u64 + state.collection_overhead_bytes()
 }
