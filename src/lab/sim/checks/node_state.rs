@@ -213,7 +213,7 @@ impl Checks {
     ///   does not fit leaves the rest of its segment unused.
     ///
     /// With fewer snapshots, the bound is twice the written log, the same again for a snapshot, and the preallocated
-    /// segments.
+    /// segments. A snapshot may come from a peer instead, so it is added, with a spare file of its size.
     ///
     /// # Errors
     /// The directory is larger.
@@ -255,7 +255,7 @@ impl Checks {
                 let largest = newest.bytes.max(older.bytes);
                 4 * largest + 6 * between + 2 * disk.log_growth.longest_above(older.slot, disk.written)
             }
-            _ => 4 * disk.written + 4 * segment_bytes,
+            _ => 4 * disk.written + 4 * segment_bytes + 2 * kept.first().map_or(0, |only| only.bytes),
         }
     }
 }
