@@ -44,9 +44,9 @@ pub const SERVE_TURN_BYTES: u64 = 1 << 20;
 pub const CHUNKS_WAITING_MAX: usize = 16;
 /// Blocks of a received snapshot that are loaded in one turn.
 pub const SNAPSHOT_LOAD_BLOCKS: usize = 1;
-/// Keys of a replaced state that are freed in one turn.
+/// Keys of a replaced state that are freed in one step.
 pub const SNAPSHOT_FREE_ITEMS: usize = 4096;
-/// Time in which a turn frees large collections that are no longer used.
+/// Time in which a turn frees large collections and replaced states.
 pub const FREE_TIME: Duration = Duration::from_millis(1);
 /// Pause of an idle node between two such turns. Without it, they would occupy a core for seconds.
 pub const FREE_PAUSE: Duration = Duration::from_millis(1);

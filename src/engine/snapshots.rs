@@ -181,7 +181,6 @@ impl<Fs: Files> Snapshots<Fs> {
         self.write.is_some()
             || !self.retired.is_empty()
             || self.has_log_files
-            || !self.replaced.is_empty()
             || self.transfer.is_busy()
             || self.is_making_segment()
     }
@@ -204,7 +203,6 @@ impl<Fs: Files> Snapshots<Fs> {
             return self.make_room_for_log(context);
         }
         self.serve_pieces(context)?;
-        self.free_replaced();
         self.clear_damage_of_lost_log(context);
         self.continue_repair(context);
         // To free much space takes as long as to write much, so the two alternate.

@@ -237,9 +237,10 @@ impl<F: Files> Turn<F> {
     /// The clock ends this, because the cost of a step depends on the allocator, and varies a hundredfold.
     fn free_garbage(&mut self, env: &mut impl Environment<F::File>) {
         let until = self.ended + FREE_TIME;
-        self.has_garbage = self.machine.free_garbage();
+        let mut step = || self.machine.free_garbage() | self.snapshots.free_replaced();
+        self.has_garbage = step();
         while self.has_garbage && self.ended < until {
-            self.has_garbage = self.machine.free_garbage();
+            self.has_garbage = step();
             self.ended = env.now();
         }
     }

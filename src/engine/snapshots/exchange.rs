@@ -173,13 +173,14 @@ impl<Fs: Files> Snapshots<Fs> {
         Ok(())
     }
 
-    /// Frees a part of a replaced state: to free a large one at once takes long.
-    pub(super) fn free_replaced(&mut self) {
+    /// Frees a part of a replaced state: to free a large one at once takes long. Returns whether any is left.
+    pub(crate) fn free_replaced(&mut self) -> bool {
         if let Some(mut state) = self.replaced.pop()
             && state.discard(SNAPSHOT_FREE_ITEMS)
         {
             self.replaced.push(state);
         }
+        !self.replaced.is_empty()
     }
 
     pub(super) fn retire_discarded(&mut self, files: &Fs) {
