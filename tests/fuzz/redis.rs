@@ -27,7 +27,7 @@ impl Node for Store {
 
     fn facts(&self) -> Facts {
         Facts {
-            has_leader: true,
+            has_had_leader: true,
             ..Facts::default()
         }
     }

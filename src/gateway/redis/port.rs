@@ -60,6 +60,7 @@ impl RedisPort {
         facts.memory_bytes = (state.usage(), state.usage().max(facts.memory_bytes.1));
         facts.expired_keys = machine.expired_keys();
         facts.has_leader = machine.leader_hint().is_some();
+        facts.has_had_leader |= facts.has_leader;
     }
 
     /// Updates the Sentinel view if that is due. A node without a leader has elections, so its turns come often enough.
@@ -72,6 +73,7 @@ impl RedisPort {
             return None;
         }
         let has_leader = machine.has_quorum(now);
+        self.facts.has_had_leader |= has_leader;
         self.next_look = now + LOOK_EVERY;
         self.leaderless_since = self.leaderless_since.or(Some(now)).filter(|_| !has_leader);
         let is_lost = self

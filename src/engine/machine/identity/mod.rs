@@ -692,7 +692,9 @@ impl Identity {
         self.strangers.remove(&from);
         self.features.insert(from, hello.features);
         self.versions.insert(from, hello.version_max);
-        self.reported_version = self.reported_version.max(peer.version);
+        if peer.founded {
+            self.reported_version = self.reported_version.max(peer.version);
+        }
         let mut records: Records = self.check_own_memory(from, peer, written).into_iter().collect();
         let (incarnation, start) = (peer.incarnation, peer.start);
         self.peers.greet(from, dialled, PeerIdentity { incarnation, start });

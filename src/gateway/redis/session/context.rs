@@ -47,6 +47,8 @@ pub struct Facts {
     pub commands_per_second: u64,
     /// Whether the node knows a leader.
     pub has_leader: bool,
+    /// Whether it has known one since its start.
+    pub has_had_leader: bool,
 }
 
 /// Everything around one step of a session.

@@ -346,12 +346,12 @@ impl Session {
     /// What must be done before a request can run.
     fn preparation(&self, item: &Item, context: &mut Context<'_>) -> Option<Work> {
         let has_programs = context.node.has_programs();
-        // A node learns the cluster's version from its peers. Until it has a leader, it may not have met any.
-        let is_unsure = || !has_programs && !context.node.facts().has_leader;
+        // A node learns the cluster's version from its peers. Until its first leader, it may not have met any.
+        let is_unsure = || !has_programs && !context.node.facts().has_had_leader;
         let must_catch_up = match item {
-            // Some commands always ask, because the upgrade may have ended just now. Queuing, GET and SET are alike in both.
+            // Some commands always ask, because the upgrade may have ended just now. GET and SET are alike in both.
             Item::Data(command) if !has_programs => {
-                let is_alike = self.transaction.is_some() || matches!(command.spec.name, "get" | "set");
+                let is_alike = matches!(command.spec.name, "get" | "set");
                 self.needs_programs(command) || scripts::is_call(command) || !is_alike && is_unsure()
             }
             Item::Command(_, Command::Connection(ConnectionCommand::Select(db))) => !has_programs && *db > 0,

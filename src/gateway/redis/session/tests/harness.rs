@@ -46,6 +46,7 @@ impl Node for TestNode {
         Facts {
             nodes: 3,
             has_leader: !self.is_starting,
+            has_had_leader: !self.is_starting,
             ..Facts::default()
         }
     }

@@ -289,6 +289,7 @@ fn a_node_that_has_just_started_finds_out_whether_the_cluster_has_programs() {
     let cases = [
         ("SCAN 0 TYPE list", "*2 $1 0 *1 $1 l"),
         ("COPY s t DB 1", ":1"),
+        ("MULTI | COPY s t DB 1 | EXEC", "+OK +QUEUED *1 :1"),
         ("SUBSCRIBE c", "*3 $9 subscribe $1 c :1"),
         ("WATCH k", "+OK"),
     ];
