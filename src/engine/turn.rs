@@ -1,4 +1,4 @@
-//! One turn of the event loop: gather inputs, decide, send, sync, answer.
+//! One turn of the event loop: gather inputs, decide, send, sync, answer, free unused memory.
 //!
 //! This file connects the pure machine to everything outside it. The node and the simulator run the same code: sockets
 //! and clocks are an [`Environment`], files are the storage's `Files`. Invariants:

@@ -430,7 +430,7 @@ fn garbage_is_freed_as_fast_as_busy_programs_make_it() {
 
 #[test]
 fn a_large_copy_is_freed_in_steps_however_it_leaves_the_overlay() {
-    for way in ["applied", "removed", "removed later", "undone", "reset"] {
+    for way in ["removed", "removed later", "undone", "reset", "reset as a spare"] {
         let (log, key) = (Programs::new(), b"k");
         let terms = Terms::after(&log.state, log.now, 0);
         let (slot, mut run) = (terms.slot, Run::new(&log.state, Overlay::default(), terms));
@@ -447,14 +447,11 @@ fn a_large_copy_is_freed_in_steps_however_it_leaves_the_overlay() {
         }
         run.end_unit().unwrap();
         let mut overlay = run.finish().overlay;
-        match way {
-            "applied" => {
-                overlay.on_applied(slot);
-                // The state does not have the key, so the spare is of no use.
-                overlay = overlay.into_empty(0);
-            }
-            "reset" => overlay = overlay.into_empty(0),
-            _ => {}
+        if way == "reset as a spare" {
+            overlay.on_applied(slot);
+        }
+        if way.starts_with("reset") {
+            overlay = overlay.into_empty(0);
         }
         assert!(!overlay.garbage.is_empty() && !overlay.free_garbage(), "{way}");
     }

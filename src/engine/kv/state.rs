@@ -17,7 +17,7 @@
 use super::actions::{Changes, Clock};
 use super::changes::Recorded;
 use super::clients::Clients;
-use super::collection::{Collection, HoldsCollection};
+use super::collection::HoldsCollection;
 use super::command::{Answer, Applied, Command, Done, EntryContent, Op, Refusal, SessionRef, Stamp, Versioned, Writer};
 use super::digest::{self, DataParts, Digest, content_of};
 use super::effect::Effects;
@@ -347,14 +347,6 @@ impl State {
     /// The value of `key`, which is empty for a collection.
     pub fn get(&self, key: &[u8]) -> Option<Versioned> {
         self.visible(key).map(Stored::to_versioned)
-    }
-
-    /// The collection at `key`, if it holds one.
-    pub fn collection(&self, key: &[u8]) -> Option<&Collection> {
-        if self.store.collections() == 0 {
-            return None;
-        }
-        self.visible(key)?.collection()
     }
 
     /// Length of the value at `key`; 0 if there is none.

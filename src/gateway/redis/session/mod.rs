@@ -349,10 +349,11 @@ impl Session {
         // A node learns the cluster's version from its peers. Until its first leader, it may not have met any.
         let is_unsure = || !has_programs && !context.node.facts().has_had_leader;
         let must_catch_up = match item {
-            // Some commands always ask, because the upgrade may have ended just now. GET and SET are alike in both.
+            // Scripts and commands that need programs always ask, because the upgrade may have ended just now. GET and
+            // SET never do: their replies do not depend on the version.
             Item::Data(command) if !has_programs => {
-                let is_alike = matches!(command.spec.name, "get" | "set");
-                self.needs_programs(command) || scripts::is_call(command) || !is_alike && is_unsure()
+                let is_get_or_set = matches!(command.spec.name, "get" | "set");
+                self.needs_programs(command) || scripts::is_call(command) || !is_get_or_set && is_unsure()
             }
             Item::Command(_, Command::Connection(ConnectionCommand::Select(db))) => !has_programs && *db > 0,
             Item::Command(_, Command::Transaction(TransactionCommand::Watch { .. })) => is_unsure(),
