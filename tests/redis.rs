@@ -38,8 +38,10 @@ impl Redis {
     #[expect(clippy::disallowed_methods, reason = "the test bounds its own time")]
     fn wait_for(&mut self, line: &str, part: &str) {
         let began = Instant::now();
-        while !self.talk(line).contains(part) {
-            assert!(began.elapsed() < PATIENCE, "{line} never shows {part}");
+        while let reply = self.talk(line)
+            && !reply.contains(part)
+        {
+            assert!(began.elapsed() < PATIENCE, "{line} never shows {part}: {reply}");
             std::thread::sleep(Duration::from_millis(10));
         }
     }

@@ -611,9 +611,9 @@ impl Machine {
         self.clients.reads.begin_round(round, self.read_index(), by_lease);
     }
 
-    /// `recover-before-reads`: at a new leader, reads wait for its barrier.
+    /// `recover-before-reads`: at a new leader, reads wait for its barrier. In a new cluster, they also wait for its version.
     fn may_serve_reads(&self) -> bool {
-        self.time.is_serving(&self.state) || !self.settings.rules.recover_before_reads
+        (self.time.is_serving(&self.state) || !self.settings.rules.recover_before_reads) && !self.awaits_first_version()
     }
 
     /// The slot that reads must include which this leader takes now.

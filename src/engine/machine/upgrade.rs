@@ -108,6 +108,12 @@ impl Machine {
         }
     }
 
+    /// Whether a cluster without data is about to change its version. A client that reads first, to learn the version,
+    /// would otherwise be told to finish an upgrade.
+    pub(super) fn awaits_first_version(&self) -> bool {
+        self.state.is_untouched() && (self.clients.writes.awaits(EntryKind::Version) || self.first_version().is_some())
+    }
+
     /// The version that a cluster without data changes to before its first write.
     fn first_version(&self) -> Option<u16> {
         if !self.state.is_untouched() {

@@ -4,8 +4,9 @@
 use super::cluster::Cluster;
 use crate::kv::query::{Query, Range};
 use crate::kv::{Answer, Op, Txn};
+use crate::machine::io::Input;
 use std::time::Duration;
-use synod_paxos::{LogTime, NodeId};
+use synod_paxos::{EntryKind, LogTime, Message, NodeId};
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Code, HelloKind, Outcome, RequestOp, Served};
 
@@ -174,6 +175,30 @@ fn a_new_cluster_refuses_no_transaction_for_its_version() {
             let is_refused = matches!(reply, Some(Outcome::NotDone { code, .. }) if *code == Code::NotSupported);
             assert!(!is_refused, "{reply:?}");
         }
+    }
+}
+
+/// The Redis port reads to learn the version, and refuses most commands if that is old.
+#[test]
+fn a_new_cluster_answers_no_read_before_it_has_its_version() {
+    for version in [2, 3] {
+        let mut cluster = Cluster::start(&[version; 3]);
+        cluster.holds = Some(Box::new(
+            |_, input| matches!(input, Input::Paxos { message: Message::Accept { entry, .. }, .. } if entry.kind == EntryKind::Version),
+        ));
+        cluster.leader();
+        let reads = ALL.map(|id| cluster.request(id, RequestOp::Query(Query::Keys(Vec::new()))));
+        cluster.run(Duration::from_millis(50));
+        assert_eq!(versions(&cluster), [1; 3]);
+        assert!(reads.iter().all(|read| cluster.reply(*read).is_none()));
+        cluster.release();
+        cluster.run(SOON);
+        assert_eq!(versions(&cluster), [version; 3]);
+        assert!(
+            reads
+                .iter()
+                .all(|read| matches!(outcome(&cluster, *read), Outcome::Done(_)))
+        );
     }
 }
 

@@ -346,8 +346,10 @@ impl Session {
     /// What must be done before a request can run.
     fn preparation(&self, item: &Item, context: &mut Context<'_>) -> Option<Work> {
         let has_programs = context.node.has_programs();
-        // A node learns the cluster's version from its peers. Until its first leader, it may not have met any.
-        let is_unsure = || !has_programs && !context.node.facts().has_had_leader;
+        // A node learns the cluster's version from its peers. Until its first leader, it may not have met any. A new
+        // cluster changes its version before the first write.
+        let is_unsure =
+            || !has_programs && (!context.node.facts().has_had_leader || context.node.position().revision == 0);
         let must_catch_up = match item {
             // Scripts and commands that need programs always ask, because the upgrade may have ended just now. GET and
             // SET never do: their replies do not depend on the version.

@@ -311,3 +311,14 @@ fn a_watch_that_finds_no_leader_at_such_a_node_prevents_its_transaction() {
     let replies = client.talk(&mut store, "MULTI | INCR k | EXEC");
     assert!(replies.starts_with("+OK +QUEUED -EXECABORT "), "{replies}");
 }
+
+#[test]
+fn a_node_without_data_asks_for_the_version_because_its_cluster_may_be_new() {
+    let (mut store, mut client) = (Store::version2(), Client::new());
+    let requests = ["EXISTS k", "SET k v", "EXISTS k"].map(|command| {
+        let before = store.requests;
+        client.talk(&mut store, command);
+        store.requests - before
+    });
+    assert_eq!(requests, [2, 1, 1]);
+}
