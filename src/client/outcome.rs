@@ -195,8 +195,8 @@ fn write_cause(f: &mut fmt::Formatter<'_>, cause: Cause, detail: &str) -> fmt::R
     write!(f, "{}: ", cause.name())?;
     match (cause, detail) {
         (_, "") => f.write_str(cause.words()),
-        // Its words only list what the cause might be.
-        (Cause::Protocol, _) => f.write_str(detail),
+        // The detail says the same, more precisely.
+        (Cause::Protocol | Cause::Code(Code::WrongType), _) => f.write_str(detail),
         _ => write!(f, "{} ({detail})", cause.words()),
     }
 }
