@@ -73,6 +73,11 @@ impl ClusterClock {
         let left = (deadline.since(now) + MARGIN).min(Duration::from_millis(VALID_MS_MAX));
         self.after(now.since(self.at) + left)
     }
+
+    /// Whether a write's time limit is far from the one that it would get now.
+    pub(super) fn is_outdated(&self, limit: LogTime, now: Time, deadline: Time) -> bool {
+        Duration::from_millis(limit.0.abs_diff(self.valid_until(now, deadline).0)) > MARGIN
+    }
 }
 
 #[cfg(test)]

@@ -133,8 +133,17 @@ pub(super) fn prepare(
     if !operation.needs_number() {
         return Readiness::Ready;
     }
+    let (is_bound, clock) = (operation.is_in_doubt() || operation.is_settle(), links.clock());
+    // A node that could not serve the write may have given a wrong reading, such as one that waits to be added.
+    if let Some(name) = operation.name.filter(|_| !is_bound)
+        && name
+            .valid_until
+            .is_some_and(|limit| clock.is_outdated(limit, now, operation.deadline))
+    {
+        operation.forget_name();
+        writes.end(&name, None);
+    }
     if operation.name.is_none() {
-        let clock = links.clock();
         operation.name = if needs > 1 || clock.version() > 1 {
             writes.name(clock.valid_until(now, operation.deadline))
         } else if writes.session().is_some() {
@@ -143,7 +152,6 @@ pub(super) fn prepare(
             return Readiness::NeedsSession;
         };
     }
-    let is_bound = operation.is_in_doubt() || operation.is_settle();
     match &mut operation.name {
         None => Readiness::Later,
         Some(name) if name.valid_until.is_none() => Readiness::Ready, // its session belongs to one cluster

@@ -100,6 +100,28 @@ fn a_write_that_came_too_late_is_made_again_under_another_number() {
 }
 
 #[test]
+fn a_write_drops_the_time_limit_from_a_node_without_data_unless_it_may_have_run() {
+    for (is_lost, expected) in [(false, (2, LOG_TIME)), (true, (1, 0))] {
+        let mut script = Script::new(&["a", "b"]);
+        script.put(1);
+        script.connected("a");
+        let mut hello = store::hello(1, 2, LogTime(0));
+        hello.cluster_id = CLUSTER;
+        script.frame("a", 0, Frame::Hello(hello));
+        match is_lost {
+            true => script.lost("a"),
+            false => script.answer("a", not_done(Code::NotFounded)),
+        }
+        script.up_2("b", 2);
+        script.wait(200);
+        let did = script.did();
+        assert!(did.contains("b< put!"), "{did}");
+        let (_, number, valid_until) = script.last_name();
+        assert_eq!((number, valid_until.0 - DEADLINE_MS - 1_000), expected);
+    }
+}
+
+#[test]
 fn a_write_in_doubt_is_settled_in_the_last_quarter_of_its_time() {
     // answer to the settle, outcome
     let table = [
