@@ -74,9 +74,9 @@ impl ClusterClock {
         self.after(now.since(self.at) + left)
     }
 
-    /// Whether a write's time limit is far from the one that it would get now.
+    /// Whether a write's time limit is much earlier than the one that it would get now.
     pub(super) fn is_outdated(&self, limit: LogTime, now: Time, deadline: Time) -> bool {
-        Duration::from_millis(limit.0.abs_diff(self.valid_until(now, deadline).0)) > MARGIN
+        Duration::from_millis(self.valid_until(now, deadline).0.saturating_sub(limit.0)) > MARGIN
     }
 }
 
