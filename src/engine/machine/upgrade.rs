@@ -108,8 +108,8 @@ impl Machine {
         }
     }
 
-    /// Whether a cluster without data is about to change its version. A client that reads first, to learn the version,
-    /// would otherwise be told to finish an upgrade.
+    /// Whether a cluster without data is about to change its version. Reads and changes of members wait for that.
+    /// Otherwise a client would be told to finish an upgrade.
     pub(super) fn awaits_first_version(&self) -> bool {
         self.state.is_untouched() && (self.clients.writes.awaits(EntryKind::Version) || self.first_version().is_some())
     }

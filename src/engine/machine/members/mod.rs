@@ -124,7 +124,7 @@ impl Machine {
     }
 
     fn check_settled(&self) -> Result<(), Outcome> {
-        if !self.is_settled() {
+        if !self.is_settled() || self.awaits_first_version() {
             return Err(not_done(Code::Busy));
         }
         if self.state.version() < VERSION_WITH_CONFIG {

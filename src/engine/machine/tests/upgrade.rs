@@ -8,7 +8,7 @@ use crate::machine::io::Input;
 use std::time::Duration;
 use synod_paxos::{EntryKind, LogTime, Message, NodeId};
 use synod_proto::wire::message::ErrorCode;
-use synod_proto::wire::{Code, HelloKind, Outcome, RequestOp, Served};
+use synod_proto::wire::{Code, HelloKind, MembersOp, MembersRequest, Outcome, RequestOp, Served};
 
 const ALL: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const SOON: Duration = Duration::from_millis(200);
@@ -180,17 +180,23 @@ fn a_new_cluster_refuses_no_transaction_for_its_version() {
 
 /// The Redis port reads to learn the version, and refuses most commands if that is old.
 #[test]
-fn a_new_cluster_answers_no_read_before_it_has_its_version() {
+fn a_new_cluster_lets_reads_and_changes_of_members_wait_for_its_version() {
     for version in [2, 3] {
         let mut cluster = Cluster::start(&[version; 3]);
         cluster.holds = Some(Box::new(
             |_, input| matches!(input, Input::Paxos { message: Message::Accept { entry, .. }, .. } if entry.kind == EntryKind::Version),
         ));
-        cluster.leader();
+        let leader = cluster.leader();
+        let op = MembersOp::Prefer(vec![leader]);
+        let change = cluster.request(leader, RequestOp::Members(MembersRequest { config: 0, op }.into()));
         let reads = ALL.map(|id| cluster.request(id, RequestOp::Query(Query::Keys(Vec::new()))));
         cluster.run(Duration::from_millis(50));
         assert_eq!(versions(&cluster), [1; 3]);
         assert!(reads.iter().all(|read| cluster.reply(*read).is_none()));
+        assert!(matches!(
+            outcome(&cluster, change),
+            Outcome::NotDone { code: Code::Busy, .. }
+        ));
         cluster.release();
         cluster.run(SOON);
         assert_eq!(versions(&cluster), [version; 3]);
