@@ -434,6 +434,19 @@ fn a_node_with_a_diverged_state_stops_serving_until_it_restarts() {
     assert_eq!(code, Some(0), "{words}");
 }
 
+#[test]
+fn the_last_log_lines_of_a_node_outlast_its_restart() {
+    let mut cluster = support::launch(1, &[]);
+    // Unlike the cluster's own waits, a client reads no log.
+    let mut client = support::client(&cluster.addresses(), Duration::from_secs(20));
+    client.put("k", "v").expect("it serves");
+    cluster.kill_node(1);
+    cluster.start_node(1).expect("it starts again");
+    cluster.wait_for_leader();
+    let log = cluster.log().join("\n");
+    assert!(log.contains(", start 1") && log.contains(", start 2"), "{log}");
+}
+
 /// Runs `synod verify`. Returns its exit code and output.
 fn verify(cluster: &TestCluster) -> (Option<i32>, String) {
     let output = std::process::Command::new(env!("CARGO_BIN_EXE_synod"))

@@ -106,7 +106,8 @@ pub enum ClusterError {
 struct NodeProcess {
     child: Option<Child>,
     log: Option<ChildStderr>,
-    partial: Vec<u8>,
+    /// Log output that was not passed on yet, including that of the node's earlier process.
+    unread: Vec<u8>,
 }
 
 /// All nodes of a cluster on this machine. Dropping it kills the running ones.
@@ -301,12 +302,16 @@ impl LocalCluster {
         fcntl_getfl(&log)
             .and_then(|flags| fcntl_setfl(&log, flags | OFlags::NONBLOCK))
             .map_err(|error| ClusterError::Io(error.into()))?;
+        let mut unread = Vec::new();
+        if let Some(earlier) = self.nodes.get_mut(&id) {
+            earlier.read_log(|line| unread.extend(line.bytes().chain([b'\n'])));
+        }
         self.nodes.insert(
             id,
             NodeProcess {
                 child: Some(child),
                 log: Some(log),
-                partial: Vec::new(),
+                unread,
             },
         );
         Ok(())
@@ -552,19 +557,19 @@ impl NodeProcess {
                     self.log = None; // the node has ended, and its output is complete
                     break;
                 }
-                Ok(count) => self.partial.extend_from_slice(&buffer[..count]),
+                Ok(count) => self.unread.extend_from_slice(&buffer[..count]),
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(_) => break,
             }
         }
-        while let Some(end) = self.partial.iter().position(|byte| *byte == b'\n') {
-            let rest = self.partial.split_off(end + 1);
-            line(String::from_utf8_lossy(&self.partial[..end]).trim_end());
-            self.partial = rest;
+        while let Some(end) = self.unread.iter().position(|byte| *byte == b'\n') {
+            let rest = self.unread.split_off(end + 1);
+            line(String::from_utf8_lossy(&self.unread[..end]).trim_end());
+            self.unread = rest;
         }
-        if self.partial.len() > LINE_BYTES_MAX || (self.log.is_none() && !self.partial.is_empty()) {
-            line(&String::from_utf8_lossy(&self.partial));
-            self.partial.clear();
+        if self.unread.len() > LINE_BYTES_MAX || (self.log.is_none() && !self.unread.is_empty()) {
+            line(&String::from_utf8_lossy(&self.unread));
+            self.unread.clear();
         }
     }
 }
