@@ -19,6 +19,7 @@ use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Outcome, Record, Reply, Request, RequestOp, Served, Transfer, body};
 
 mod disk_faults;
+mod garbage;
 mod repairs;
 mod slow_disk;
 
@@ -158,6 +159,18 @@ fn node(
     nodes: Vec<NodeId>,
     known: Option<Record>,
 ) -> (Turn<SimDisk>, RecordingEnvironment) {
+    // A lone node would begin with a change of the version. Here the first command follows the barrier.
+    let version = if nodes.len() == 1 { 1 } else { 2 };
+    node_of_version(version, disk, id, nodes, known)
+}
+
+fn node_of_version(
+    version: u16,
+    disk: &SimDisk,
+    id: NodeId,
+    nodes: Vec<NodeId>,
+    known: Option<Record>,
+) -> (Turn<SimDisk>, RecordingEnvironment) {
     let options = Options {
         segment_bytes: 4 << 20,
         ..Options::new(id, "test", 7)
@@ -175,8 +188,7 @@ fn node(
         past_starts: identity.past_starts().to_vec(),
         cluster_name: "test".into(),
         disk_reserve: 1 << 20,
-        // A lone node would begin with a change of the version. Here the first command follows the barrier.
-        version: if nodes.len() == 1 { 1 } else { 2 },
+        version,
         ..Settings::new(id, nodes)
     };
     let proposal_bytes = settings.window_bytes as u64;

@@ -1,0 +1,58 @@
+//! The memory of a large collection is freed over many turns.
+
+use super::*;
+use crate::kv::elements::Load;
+use crate::kv::testing::del;
+use crate::kv::{TIMELINE_VERSION, Ttl};
+use std::num::NonZeroU64;
+
+const PART_ELEMENTS: u32 = 4_000;
+
+/// Runs turns until the write is applied.
+fn write(turn: &mut Turn<SimDisk>, env: &mut RecordingEnvironment, number: u64, op: Op) {
+    let valid_until = LogTime(turn.machine().log_time(env.now).0 + 5_000);
+    let client = SessionRef { id: 1, opened: Slot(0) };
+    let request = from_client(number, client, number, RequestOp::WriteOnce { valid_until, op });
+    env.arrivals.push_back(vec![request]);
+    let (reply, until) = (format!("reply {number} done"), env.now + Duration::from_secs(1));
+    while !env.lines.contains(&reply) {
+        turn.run(env).unwrap();
+        assert!(env.now < until, "{:#?}", env.lines);
+    }
+}
+
+#[test]
+fn each_turn_frees_for_a_limited_time_and_an_idle_node_pauses_in_between() {
+    let (mut turn, mut env) = node_of_version(TIMELINE_VERSION, &SimDisk::new(1), NodeId(1), vec![NodeId(1)], None);
+    while turn.machine().state().version() < TIMELINE_VERSION {
+        turn.run(&mut env).unwrap();
+        assert!(env.now < Time::from_millis(5000), "{:#?}", env.lines);
+    }
+    for part in 0..50 {
+        let numbers = part * PART_ELEMENTS..(part + 1) * PART_ELEMENTS;
+        let load = Load {
+            key: "k".into(),
+            kind: 7,
+            continues: NonZeroU64::new(turn.machine().state().revision()).filter(|_| part > 0),
+            if_absent: false,
+            ttl: Ttl::Never,
+            elements: numbers
+                .map(|number| (format!("{number:06}").into(), Bytes::new()))
+                .collect(),
+        };
+        write(&mut turn, &mut env, u64::from(part) + 1, Op::Load(load.into()));
+    }
+    write(&mut turn, &mut env, 51, del("k"));
+
+    let mut turns = 0;
+    while turn.has_garbage {
+        let began = env.now;
+        turn.run(&mut env).unwrap();
+        let wait = env.waits.last().unwrap().expect("the node wakes by itself");
+        assert!(wait > FREE_PAUSE / 2 && wait <= FREE_PAUSE, "{wait:?}");
+        assert!(env.now.since(began) < wait + 2 * FREE_TIME);
+        turns += 1;
+        assert!(turns < 100, "a turn takes many steps");
+    }
+    assert!(turns > 2, "{turns} turns");
+}
