@@ -70,6 +70,8 @@ pub(super) struct Shared {
     pub counts: Rc<RefCell<Counts>>,
     /// The transcript of the run.
     pub transcript: Transcript,
+    /// The liveness phase has begun.
+    pub have_faults_ended: Rc<Cell<bool>>,
 }
 
 impl Shared {
@@ -651,9 +653,10 @@ impl Environment<SimFile> for SimEnvironment {
         self.gateway.gateway.reply(id, reply, local);
     }
 
-    /// Now and then a client reads slowly.
+    /// Now and then a client reads slowly. That ends with the faults, because the pauses add up for a watch that is far behind.
     fn has_room(&mut self, connection: u64) -> bool {
-        if !self.slow.contains_key(&connection) && self.rng.u8(0..SLOW_READERS) == 0 {
+        let may_pause = !self.shared.have_faults_ended.get() && !self.slow.contains_key(&connection);
+        if may_pause && self.rng.u8(0..SLOW_READERS) == 0 {
             let until = self.now + Duration::from_micros(self.rng.u64(1..SLOW_US));
             self.slow.insert(connection, until);
             self.shared.counts.borrow_mut().mark("watches wait for room");
