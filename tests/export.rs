@@ -1,6 +1,6 @@
 //! `synod export` and `synod import` between two clusters.
 
-use crate::support::{TestCluster, start_cluster};
+use crate::support::{TestCluster, client, start_cluster};
 use std::io::Write;
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
@@ -243,6 +243,42 @@ fn collections_move_from_a_redis_dump_through_exports_and_backups() {
     let backup = folder.path().join("backup").display().to_string();
     assert_eq!(synod(&new, &["backup", &backup]).0, Some(0));
     assert_eq!(export(&new, &["export", "--backup", &backup]).1, lines);
+}
+
+#[test]
+fn an_import_stops_if_another_client_changes_a_collection_between_two_parts() {
+    let cluster = start_cluster(1, &[]);
+    let folder = tempfile::tempdir().expect("a directory");
+    let items = vec!["\"\""; 100_000].join(",");
+    let list = format!(r#"{{"key":"queue","type":"list","elements":[{items}]}}"#);
+    let file = write(folder.path(), "list.jsonl", &list);
+    let mut other = client(&cluster.addresses(), Duration::from_secs(20));
+    let import_beside_puts = || {
+        let mut import = command(&cluster, &["import", &file]);
+        let mut import = import
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .expect("synod runs");
+        while import.try_wait().expect("a child").is_none() {
+            other.put("queue", "text").expect("it serves");
+        }
+        read(&import.wait_with_output().expect("it has ended"))
+    };
+    // On a busy machine, all parts may pass between two puts.
+    let mut runs = std::iter::repeat_with(import_beside_puts).take(20);
+    let (code, _, error) = runs
+        .find(|(code, ..)| *code != Some(0))
+        .expect("a put comes between two parts");
+    assert_eq!(code, Some(3), "{error}");
+    for words in [
+        "another client has changed a collection",
+        "\"queue\" is incomplete",
+        "--from-line 1",
+    ] {
+        assert!(error.contains(words), "{error}");
+    }
+    assert_eq!(synod(&cluster, &["get", "queue"]).1, "text\n");
 }
 
 #[test]
