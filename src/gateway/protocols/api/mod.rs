@@ -335,7 +335,7 @@ impl ApiSession {
         let cluster = cluster_view(context, node, name);
         self.cluster.set_cluster(cluster);
         let facts = &mut Facts {
-            version: node.machine.state().version(),
+            version: node.machine.cluster_version(),
             name,
             context,
         };
