@@ -378,6 +378,12 @@ mod tests {
         }
         let keys = Query::Keys(numbered(0..12).into_iter().map(Bytes::from).collect());
         assert_eq!(all(&large, keys).0, numbered(0..12));
+        // The second page begins at a key that the first one has too.
+        for again in [0, 1, 5] {
+            let names = [numbered(0..6), numbered(again..again + 1), numbered(6..8)].concat();
+            let keys = Query::Keys(names.iter().cloned().map(Bytes::from).collect());
+            assert_eq!(all(&large, keys).0, names);
+        }
     }
 
     #[test]

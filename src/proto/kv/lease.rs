@@ -99,7 +99,7 @@ impl LeaseQuery {
                 lease: lease.clone(),
                 start: next,
             },
-            LeaseQuery::OfKeys(keys) => LeaseQuery::OfKeys(super::query::keys_from(keys, &next)?),
+            LeaseQuery::OfKeys(keys) => LeaseQuery::OfKeys(super::query::keys_from(keys, &next, page)?),
         })
     }
 }

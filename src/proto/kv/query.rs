@@ -206,10 +206,14 @@ pub fn next_key(key: &[u8]) -> Bytes {
     }
 }
 
-/// The keys from `next` on. Never all: a key that is named twice must not repeat the same query.
-pub(super) fn keys_from(keys: &[Bytes], next: &Bytes) -> Option<Vec<Bytes>> {
-    let from = keys.iter().skip(1).position(|key| key == next)?;
-    Some(keys[from + 1..].to_vec())
+/// The keys from `next` on, never all of them. A key may be named twice, so the search begins after the last entry of `page`.
+pub(super) fn keys_from(keys: &[Bytes], next: &Bytes, page: &Page) -> Option<Vec<Bytes>> {
+    let mut rest = keys.iter();
+    for entry in &page.entries {
+        rest.find(|key| **key == entry.key)?;
+    }
+    let rest = keys.get((keys.len() - rest.len()).max(1)..)?;
+    Some(rest[rest.iter().position(|key| key == next)?..].to_vec())
 }
 
 impl Query {
@@ -218,7 +222,7 @@ impl Query {
     pub fn after(&self, page: &Page) -> Option<Query> {
         let next = page.next.clone()?;
         match self {
-            Query::Keys(keys) => keys_from(keys, &next).map(Query::Keys),
+            Query::Keys(keys) => keys_from(keys, &next, page).map(Query::Keys),
             Query::Range(range) => range.resume(next, page).map(Query::Range),
             Query::Leases(query) => query.resume(next, page).map(Query::Leases),
             Query::Changes { range, after } => Some(Query::Changes {

@@ -30,7 +30,7 @@ pub(super) trait Call: Debug + Send {
 
 /// What a call may use when it begins.
 pub(super) struct Facts<'a, 'b> {
-    /// The protocol version in this node's state.
+    /// The highest protocol version that this node knows to be in force.
     pub(super) version: u16,
     /// From the request's `Idempotency-Key`.
     pub(super) name: Option<WriteName>,

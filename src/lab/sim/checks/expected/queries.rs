@@ -170,14 +170,19 @@ fn check_entries(
 }
 
 fn check_keys(keys: &Keys<'_>, wanted: &[Bytes], page: &Page, log_time: LogTime) -> Result<(), &'static str> {
-    let next = page.next.as_ref();
-    let read = next.map_or(Some(wanted.len()), |next| wanted.iter().position(|key| key == next));
-    let read = read
-        .filter(|read| *read > 0 || wanted.is_empty())
-        .ok_or("the next page does not follow")?;
-    let found = wanted[..read].iter().filter_map(|key| keys.get_key_value(key));
-    let found: Vec<_> = found.map(|(key, item)| (*key, *item)).collect();
-    check_entries(page, &found, RangeContent::Values, log_time)
+    let check_first = |read: usize| {
+        let found = wanted[..read].iter().filter_map(|key| keys.get_key_value(key));
+        let found: Vec<_> = found.map(|(key, item)| (*key, *item)).collect();
+        check_entries(page, &found, RangeContent::Values, log_time)
+    };
+    let Some(next) = &page.next else {
+        return check_first(wanted.len());
+    };
+    // A key may be named more than once.
+    let ends = (1..wanted.len()).filter(|end| wanted[*end] == *next);
+    ends.map(check_first)
+        .reduce(Result::or)
+        .unwrap_or(Err("the next page does not follow"))
 }
 
 fn check_range(keys: &Keys<'_>, range: &Range, page: &Page, log_time: LogTime) -> Result<(), &'static str> {
