@@ -438,7 +438,7 @@ fn a_node_with_a_diverged_state_stops_serving_until_it_restarts() {
 fn the_last_log_lines_of_a_node_outlast_its_restart() {
     let mut cluster = support::launch(1, &[]);
     // Unlike the cluster's own waits, a client reads no log.
-    let mut client = support::client(&cluster.addresses(), Duration::from_secs(20));
+    let mut client = client(&cluster.addresses(), Duration::from_secs(20));
     client.put("k", "v").expect("it serves");
     cluster.kill_node(1);
     cluster.start_node(1).expect("it starts again");
