@@ -189,7 +189,10 @@ impl Reader {
             }
             Reply::Array(replies) if replies.len() == queued.len() => {
                 self.claims.events.push("Redis transactions");
-                Ok(Some(Action::Commit(queued.into_iter().zip(replies.clone()).collect())))
+                // As in Redis, a command whose right was withdrawn after it was queued fails alone.
+                let pairs = queued.into_iter().zip(replies.clone());
+                let ran = pairs.filter(|(_, reply)| reply.code() != Some("NOPERM"));
+                Ok(Some(Action::Commit(ran.collect())))
             }
             _ if reply.is_uncertain() => {
                 self.add_uncertain(queued, sent);

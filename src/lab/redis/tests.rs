@@ -69,6 +69,14 @@ fn an_error_means_never_or_at_most_once() {
 }
 
 #[test]
+fn a_command_that_is_denied_within_exec_has_no_effect() {
+    for (next, rule) in [(":1", None), (":2", Some(LINEARIZABLE))] {
+        let history = [&transaction("*1\r\n-NOPERM x")[..], &[(1, 60, 61, OTHER_INCR, next)]].concat();
+        assert_eq!(broken_rule(&history), rule);
+    }
+}
+
+#[test]
 fn a_pipeline_that_has_written_gets_no_error_that_makes_clients_repeat_it() {
     for (exec, next, rule) in [
         ("*1\r\n:1", "-LOADING x", Some("no-blind-repeat")),
