@@ -352,7 +352,9 @@ impl Clients {
                 low: 0,
                 op: what.into(),
             };
-            if let Err(refusal) = self.forward(now, requester, request, deadline, agreement, effects) {
+            if self.is_full(request_bytes(&request)) {
+                reply(requester, not_done(Code::Busy), agreement, effects);
+            } else if let Err(refusal) = self.forward(now, requester, request, deadline, agreement, effects) {
                 reply(requester, refusal, agreement, effects);
             }
         }

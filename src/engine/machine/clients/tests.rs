@@ -192,6 +192,29 @@ fn a_backlogged_follower_forwards_reads() {
 }
 
 #[test]
+fn reads_that_have_waited_are_forwarded_within_the_bound_of_relays() {
+    let mut node = Node::new(Role::Follower, PEER, true);
+    node.clients.queue_requests = 3;
+    for (request, op) in (1..).zip([get(), get(), delete(), delete()]) {
+        node.request(client(request), op);
+    }
+    node.is_backlogged = true;
+    node.end_turn();
+    let waiting = node.clients.waiting();
+    assert_eq!((waiting.reads, waiting.relays), (0, 3));
+    assert!(matches!(
+        node.effects.last(),
+        Some(Effect::Reply {
+            reply: Reply {
+                outcome: Outcome::NotDone { code: Code::Busy, .. },
+                ..
+            },
+            ..
+        })
+    ));
+}
+
+#[test]
 fn a_backlogged_follower_keeps_a_program_that_waits_for_its_own_state() {
     let mut node = Node::new(Role::Follower, PEER, true);
     node.is_backlogged = true;
