@@ -111,7 +111,9 @@ impl Permission {
             _ if *op == RequestOp::FinishUpgrade => false,
             Permission::Nothing => names_nothing,
             Permission::Read => names_nothing || only_reads,
-            Permission::WriteElsewhere => names_nothing || only_reads || op.write() == Some(&Op::Settle),
+            Permission::WriteElsewhere => {
+                names_nothing || only_reads || matches!(op.write(), Some(Op::Open | Op::Settle))
+            }
             Permission::Write => true,
         }
     }
