@@ -4,6 +4,7 @@
 mod backup;
 mod storage;
 
+use crate::procedures::wait_for_line;
 use crate::support::{self, RawClient, TestCluster, client, start_cluster};
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -442,7 +443,7 @@ fn the_last_log_lines_of_a_node_outlast_its_restart() {
     client.put("k", "v").expect("it serves");
     cluster.kill_node(1);
     cluster.start_node(1).expect("it starts again");
-    cluster.wait_for_leader();
+    wait_for_line(&mut cluster, ["synodd", ", start 2"]);
     let log = cluster.log().join("\n");
     assert!(log.contains(", start 1") && log.contains(", start 2"), "{log}");
 }

@@ -34,7 +34,7 @@ fn directory() -> tempfile::TempDir {
     tempfile::tempdir().expect("a temporary directory can be created")
 }
 
-fn wait_for_line(cluster: &mut TestCluster, parts: [&str; 2]) {
+pub(crate) fn wait_for_line(cluster: &mut TestCluster, parts: [&str; 2]) {
     let until = support::now() + PATIENCE;
     while !cluster
         .log()

@@ -70,8 +70,6 @@ pub(super) struct Shared {
     pub counts: Rc<RefCell<Counts>>,
     /// The transcript of the run.
     pub transcript: Transcript,
-    /// The liveness phase has begun.
-    pub have_faults_ended: Rc<Cell<bool>>,
 }
 
 impl Shared {
@@ -655,7 +653,7 @@ impl Environment<SimFile> for SimEnvironment {
 
     /// Now and then a client reads slowly. That ends with the faults, because the pauses add up for a watch that is far behind.
     fn has_room(&mut self, connection: u64) -> bool {
-        let may_pause = !self.shared.have_faults_ended.get() && !self.slow.contains_key(&connection);
+        let may_pause = !self.shared.transcript.have_faults_ended() && !self.slow.contains_key(&connection);
         if may_pause && self.rng.u8(0..SLOW_READERS) == 0 {
             let until = self.now + Duration::from_micros(self.rng.u64(1..SLOW_US));
             self.slow.insert(connection, until);

@@ -61,7 +61,6 @@ pub(super) struct LivenessPhase {
 impl World {
     pub(super) fn begin_liveness_phase(&mut self) -> Result<(), Violation> {
         self.shared.transcript.faults_ended();
-        self.shared.have_faults_ended.set(true);
         let mut rng = self.prng.stream(Stream::LivenessPhase, 0, 0);
         (0..self.nodes.len()).for_each(|node| self.empty_foreign_directory(node));
         let majority = self.draw_majority(&mut rng);

@@ -177,6 +177,10 @@ impl Transcript {
         self.inner.borrow_mut().summary.faults_ended = true;
     }
 
+    pub(super) fn have_faults_ended(&self) -> bool {
+        self.inner.borrow().summary.faults_ended
+    }
+
     /// What happened so far.
     pub fn summary(&self) -> RunSummary {
         self.inner.borrow().summary.clone()

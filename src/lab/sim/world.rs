@@ -121,7 +121,6 @@ impl World {
             checks: Rc::new(RefCell::new(checks)),
             counts: Rc::new(RefCell::new(Counts::default())),
             transcript,
-            have_faults_ended: Rc::default(),
         };
         let mut world = World {
             now: Time::ZERO,

@@ -25,7 +25,6 @@ fn started() -> SimNode {
         checks: Rc::new(RefCell::new(Checks::new(1))),
         counts: Rc::new(RefCell::new(Counts::default())),
         transcript: Transcript::default(),
-        have_faults_ended: Rc::default(),
     };
     assert_eq!(node.start(Time::ZERO, 1, &shared), Ok(None));
     node
