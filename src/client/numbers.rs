@@ -74,6 +74,13 @@ impl Numbers {
         self.set(number, NumberState::Unknown);
     }
 
+    /// Ends the unknown writes that hold back the low mark.
+    pub(super) fn release_unknown(&mut self) {
+        while self.states.front() == Some(&NumberState::Unknown) {
+            self.end(self.low);
+        }
+    }
+
     fn set(&mut self, number: u64, state: NumberState) {
         let place = number
             .checked_sub(self.low)

@@ -128,6 +128,11 @@ impl Writes {
         }
     }
 
+    /// Lets the low mark pass the unknown writes. Once the cluster has seen that, they can no longer be settled.
+    pub(super) fn release_unknown(&mut self) {
+        self.numbers.release_unknown();
+    }
+
     /// The write of an operation that ended as unknown. Only the last ones are kept.
     pub(super) fn unknown(&self, token: u64) -> Option<WriteId> {
         let found = self.unknown.iter().rev().find(|(known, _)| *known == token);

@@ -2,6 +2,9 @@
 //!
 //! The client library names each write, repeats attempts and decides what is certain about the outcome. Its one endpoint
 //! is this node, whose machine serves or forwards each request. Time is an argument; nothing here waits.
+//!
+//! `number-names-one-write`: No client id is used with the same number for two requests, or the second would get the reply
+//! of the first without running. So a client and its id are made together, and last as long as the connection.
 
 use std::time::Duration;
 use synod_client::machine::FirstAttempt;
@@ -50,6 +53,8 @@ pub(crate) struct LocalClient {
     cluster: ClusterView,
     /// Made for the first operation.
     client: Option<ClientMachine>,
+    /// Whether the user gets the token of an unknown write, and may settle it after further writes.
+    keeps_unknown_writes: bool,
     /// The operation, until `client` has to take it over.
     first: Option<FirstAttempt>,
     /// Number of operations so far.
@@ -74,6 +79,11 @@ pub(crate) enum Next {
 }
 
 impl LocalClient {
+    /// Keeps the outcome of unknown writes available to [`Task::Settle`] beyond the next write.
+    pub(crate) fn keep_unknown_writes(&mut self) {
+        self.keeps_unknown_writes = true;
+    }
+
     /// Whether an operation is under way.
     pub(crate) fn is_busy(&self) -> bool {
         self.first.is_some() || self.client.as_ref().is_some_and(|client| client.open_operations() > 0)
@@ -92,16 +102,20 @@ impl LocalClient {
         Some(WriteId { cluster, ..write })
     }
 
-    /// Begins an operation that ends within `timeout`. `client_id` is random, and used if there is no client yet. No
-    /// other operation may be under way.
-    pub(crate) fn begin(&mut self, now: Time, task: Task, timeout: Duration, client_id: u128) -> Next {
+    /// Begins an operation that ends within `timeout`. `new_id` gives an id that has never been used. No other operation
+    /// may be under way.
+    pub(crate) fn begin(&mut self, now: Time, task: Task, timeout: Duration, new_id: impl FnOnce() -> u128) -> Next {
         let client = self.client.get_or_insert_with(|| {
+            let client_id = new_id();
             ClientMachine::within_node(Options {
                 attempt_timeout: timeout, // the machine answers every request, if only that its time is up
                 ..Options::new(client_id as u64, client_id)
             })
         });
         client.set_cluster_clock(self.cluster.version, self.cluster.log_time, self.cluster.at);
+        if !self.keeps_unknown_writes {
+            client.release_unknown_writes();
+        }
         (self.refusal, self.lost) = (None, None);
         self.operations += 1;
         let (token, deadline) = (self.operations, now + timeout);
@@ -199,11 +213,7 @@ impl LocalClient {
     /// Ends the operation without another attempt.
     fn give_up(&mut self) -> Option<Next> {
         let mut effects = Vec::new();
-        let client = self.client.as_mut()?;
-        client.give_up_callers(&mut effects);
-        if client.session().is_none() {
-            self.client = None; // it would go on trying to open one
-        }
+        self.client.as_mut()?.give_up_all(&mut effects);
         self.next(effects)
     }
 
@@ -268,6 +278,7 @@ mod tests {
     use bytes::Bytes;
     use synod_paxos::{NodeId, Slot};
     use synod_proto::kv::{Done, Previous, SessionRef};
+    use synod_proto::wire::request::REPLIES_DETAIL;
 
     const TIMEOUT: Duration = Duration::from_secs(5);
     const ID: u128 = 77;
@@ -336,7 +347,7 @@ mod tests {
     /// A client whose session is open, with a write on its way under the returned id.
     fn writing() -> (LocalClient, u64, Request) {
         let mut client = LocalClient::default();
-        let (id, _) = asked(client.begin(at(0), del(), TIMEOUT, ID));
+        let (id, _) = asked(client.begin(at(0), del(), TIMEOUT, || ID));
         let (id, request) = asked(client.on_reply(at(1), id, opened()));
         (client, id, request)
     }
@@ -364,7 +375,7 @@ mod tests {
     fn the_first_write_opens_the_session_and_the_end_closes_it() {
         let mut client = LocalClient::default();
         assert!(client.close(TIMEOUT).is_none());
-        let (id, open) = asked(client.begin(at(0), del(), TIMEOUT, ID));
+        let (id, open) = asked(client.begin(at(0), del(), TIMEOUT, || ID));
         assert_eq!(
             (open.op, open.session.id, open.number),
             (RequestOp::Write(Op::Open), ID, 0)
@@ -372,7 +383,7 @@ mod tests {
         let (id, write) = asked(client.on_reply(at(1), id, opened()));
         assert_eq!((write.session.opened, write.number, write.low), (Slot(7), 1, 1));
         assert!(matches!(ended(client.on_reply(at(2), id, written())), Outcome::Done(_)));
-        let (_, second) = asked(client.begin(at(3), del(), TIMEOUT, 1));
+        let (_, second) = asked(client.begin(at(3), del(), TIMEOUT, || 1));
         assert_eq!((second.session.id, second.number, second.low), (ID, 2, 2));
         let (_, close) = client.close(TIMEOUT).unwrap();
         assert_eq!((close.op, close.session.id), (RequestOp::Write(Op::Close), ID));
@@ -400,7 +411,7 @@ mod tests {
         let (mut client, id, _) = writing();
         assert_eq!(end_of(&mut client, id, &refusal), (at(5000), refusal.outcome.clone()));
         let mut client = LocalClient::default();
-        let (id, _) = asked(client.begin(at(0), del(), TIMEOUT, ID));
+        let (id, _) = asked(client.begin(at(0), del(), TIMEOUT, || ID));
         assert_eq!(end_of(&mut client, id, &refusal), (at(5000), refusal.outcome));
     }
 
@@ -421,9 +432,12 @@ mod tests {
             assert_eq!(ended(client.on_reply(at(2), id, refusal.clone())), refusal.outcome);
             assert!(client.close(TIMEOUT).is_some(), "the session is still open");
             let mut client = LocalClient::default();
-            let (id, _) = asked(client.begin(at(0), del(), TIMEOUT, ID));
+            let (id, _) = asked(client.begin(at(0), del(), TIMEOUT, || ID));
             assert_eq!(ended(client.on_reply(at(2), id, refusal.clone())), refusal.outcome);
             assert_eq!(client.deadline(), None, "no session is opened for nobody");
+            let (id, _) = asked(client.begin(at(3), del(), TIMEOUT, || ID));
+            let (_, write) = asked(client.on_reply(at(4), id, opened()));
+            assert_eq!((write.session.opened, write.number), (Slot(7), 1));
         }
     }
 
@@ -438,7 +452,7 @@ mod tests {
             }
         );
         let mut reader = LocalClient::default();
-        let (id, request) = asked(reader.begin(at(0), get(), TIMEOUT, ID));
+        let (id, request) = asked(reader.begin(at(0), get(), TIMEOUT, || ID));
         assert_eq!((request.session, request.number), (SessionRef::default(), 0));
         let end = ended(reader.on_deadline(at(5000)));
         assert_eq!(end, not_done(Code::Expired, String::new()));
@@ -455,6 +469,45 @@ mod tests {
             version: 2,
             log_time: LogTime(log_time),
             at: now,
+        }
+    }
+
+    #[test]
+    fn after_any_outcome_the_next_write_is_sent_at_once_under_a_new_name() {
+        let unknown = |code| reply(Outcome::Unknown { code });
+        for code in Code::ALL {
+            let failure = if code.is_unknown() {
+                unknown(code)
+            } else {
+                refused(code)
+            };
+            let mut client = LocalClient::default();
+            client.set_cluster(cluster(70_000, at(0)));
+            let (id, first) = asked(client.begin(at(0), del(), TIMEOUT, || ID));
+            ended(client.on_reply(at(0), id, written()));
+            let (id, second) = asked(client.begin(at(0), del(), TIMEOUT, || ID));
+            let (now, _) = end_of(&mut client, id, &failure);
+            let (id, third) = asked(client.begin(now, del(), TIMEOUT, || ID));
+            let name = |request: &Request| (request.session.id, request.number);
+            assert!(name(&third) > name(&second) && name(&second) > name(&first), "{code:?}");
+            assert_eq!(third.low, third.number, "{code:?}: no earlier reply is kept");
+            assert_eq!(ended(client.on_reply(now, id, written())), written().outcome);
+        }
+    }
+
+    #[test]
+    fn an_unknown_write_can_be_settled_until_the_replies_behind_it_leave_no_space() {
+        let mut client = LocalClient::default();
+        client.keep_unknown_writes();
+        client.set_cluster(cluster(70_000, at(0)));
+        let (id, _) = asked(client.begin(at(0), del(), TIMEOUT, || ID));
+        let (now, _) = end_of(&mut client, id, &lost());
+        let (mut id, _) = asked(client.begin(now, del(), TIMEOUT, || ID));
+        for (detail, low) in [("", 1), (REPLIES_DETAIL, 2)] {
+            client.on_reply(now, id, reply(not_done(Code::Busy, detail.into())));
+            let again;
+            (id, again) = asked(client.on_deadline(client.deadline().unwrap()));
+            assert_eq!((again.number, again.low), (2, low));
         }
     }
 
@@ -476,7 +529,7 @@ mod tests {
         for (code, log_time) in [(Code::TooLate, 210_000), (Code::TooEarly, 1_000)] {
             let mut client = LocalClient::default();
             client.set_cluster(cluster(200_000, at(0)));
-            let (id, _) = asked(client.begin(at(0), del(), TIMEOUT, ID));
+            let (id, _) = asked(client.begin(at(0), del(), TIMEOUT, || ID));
             assert!(matches!(client.on_reply(at(1), id, refused(code)), Next::Wait));
             client.set_cluster(cluster(log_time, at(1000)));
             let (id, second) = asked(client.on_deadline(at(1000)));
@@ -485,7 +538,7 @@ mod tests {
             };
             assert_eq!((second.number, valid_until), (2, LogTime(log_time + 5_000)));
             assert_eq!(ended(client.on_reply(at(1001), id, written())), written().outcome);
-            asked(client.begin(at(1002), get(), TIMEOUT, ID));
+            asked(client.begin(at(1002), get(), TIMEOUT, || ID));
         }
     }
 
@@ -493,11 +546,11 @@ mod tests {
     fn a_first_attempt_keeps_its_name_and_its_doubt_when_the_client_takes_over() {
         let mut client = LocalClient::default();
         client.set_cluster(cluster(70_000, at(0)));
-        let (id, _) = asked(client.begin(at(0), del(), TIMEOUT, ID));
+        let (id, _) = asked(client.begin(at(0), del(), TIMEOUT, || ID));
         assert_eq!(ended(client.on_reply(at(1), id, written())), written().outcome);
         assert_eq!(client.deadline(), None);
 
-        let (lost_id, first) = asked(client.begin(at(2), del(), TIMEOUT, ID));
+        let (lost_id, first) = asked(client.begin(at(2), del(), TIMEOUT, || ID));
         assert_eq!((first.number, first.low), (2, 2));
         assert!(
             matches!(client.on_reply(at(3), id, written()), Next::Wait),
@@ -509,11 +562,11 @@ mod tests {
         assert_eq!((second.session, second.number, second.op), (first.session, 2, first.op));
         assert_eq!(ended(client.on_reply(at(101), id, written())), written().outcome);
 
-        let (id, _) = asked(client.begin(at(102), del(), TIMEOUT, ID));
+        let (id, _) = asked(client.begin(at(102), del(), TIMEOUT, || ID));
         let settled = ended(client.on_reply(at(103), id, done(Answer::Never)));
         assert!(matches!(settled, Outcome::NotDone { .. }), "{settled:?}");
 
-        asked(client.begin(at(200), del(), TIMEOUT, ID));
+        asked(client.begin(at(200), del(), TIMEOUT, || ID));
         assert_eq!(client.deadline(), Some(at(5200)));
         assert!(matches!(ended(client.on_deadline(at(5200))), Outcome::Unknown { .. }));
         assert_eq!(client.unknown_write().map(|write| write.number), Some(4));
@@ -522,7 +575,7 @@ mod tests {
     #[test]
     fn an_open_that_is_lost_never_leaves_the_write_in_doubt() {
         let mut client = LocalClient::default();
-        let (id, _) = asked(client.begin(at(0), del(), TIMEOUT, ID));
+        let (id, _) = asked(client.begin(at(0), del(), TIMEOUT, || ID));
         assert_eq!(
             end_of(&mut client, id, &lost()),
             (at(5000), not_done(Code::Expired, String::new()))
@@ -532,8 +585,9 @@ mod tests {
     #[test]
     fn in_a_cluster_of_version_2_a_write_needs_no_session_and_can_be_settled() {
         let mut client = LocalClient::default();
+        client.keep_unknown_writes();
         client.set_cluster(cluster(70_000, at(0)));
-        let (id, write) = asked(client.begin(at(0), del(), TIMEOUT, ID));
+        let (id, write) = asked(client.begin(at(0), del(), TIMEOUT, || ID));
         let valid_until = LogTime(76_000);
         assert!(
             matches!(write.op, RequestOp::WriteOnce { valid_until: until, .. } if until == valid_until),
@@ -552,7 +606,7 @@ mod tests {
         assert_eq!(unknown, expected);
 
         let mut another = LocalClient::default();
-        let (_, settle) = asked(another.begin(at(0), Task::Settle(unknown), TIMEOUT, 1));
+        let (_, settle) = asked(another.begin(at(0), Task::Settle(unknown), TIMEOUT, || 1));
         assert_eq!((settle.session.id, settle.number), (ID, 1));
         assert_eq!(
             settle.op,

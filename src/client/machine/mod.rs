@@ -396,8 +396,7 @@ impl ClientMachine {
     }
 
     /// Ends all operations of the caller without another attempt.
-    #[doc(hidden)]
-    pub fn give_up_callers(&mut self, effects: &mut Vec<Effect>) {
+    fn give_up_callers(&mut self, effects: &mut Vec<Effect>) {
         for serial in self.operations.find(Operation::is_caller) {
             self.give_up(serial, effects);
         }

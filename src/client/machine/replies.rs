@@ -9,6 +9,7 @@ use std::time::Duration;
 use synod_paxos::Slot;
 use synod_paxos::time::Time;
 use synod_proto::kv::{Answer, Done};
+use synod_proto::wire::request::Detail;
 use synod_proto::wire::{Code, Outcome, Reply, Served};
 
 /// Attempts that may follow a leader hint without backoff.
@@ -97,6 +98,10 @@ impl ClientMachine {
                 detail,
             } => {
                 self.links.answered(endpoint);
+                // The cluster keeps every reply from the low mark on, so an unknown write would block all later ones.
+                if Detail::of(code, &detail) == Detail::RepliesFull {
+                    self.writes.release_unknown();
+                }
                 operation.refuse_attempt(Failure::new(Cause::Code(code), detail));
                 let refusal = Refusal {
                     endpoint,

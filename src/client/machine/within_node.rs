@@ -1,7 +1,7 @@
 //! A client inside the node that answers it, for the debug port and the Redis port.
 
-use super::ClientMachine;
 use super::sending::{Readiness, begin_attempt, prepare};
+use super::{ClientMachine, Effect};
 use crate::operation::{Operation, Purpose};
 use crate::options::Options;
 use synod_paxos::LogTime;
@@ -85,6 +85,18 @@ impl ClientMachine {
         self.operations.insert(first.serial, first.operation);
         self.operations.wake_at(first.deadline);
         self.links.sent(ENDPOINT, now);
+    }
+
+    /// Ends the caller's operations without another attempt, and the OPEN that they have waited for.
+    pub fn give_up_all(&mut self, effects: &mut Vec<Effect>) {
+        for serial in self.operations.find(|_| true) {
+            self.give_up(serial, effects);
+        }
+    }
+
+    /// No unknown write will be settled, so the next write lets the cluster drop their replies.
+    pub fn release_unknown_writes(&mut self) {
+        self.writes.release_unknown();
     }
 
     /// The session, if one is open.

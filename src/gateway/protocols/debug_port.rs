@@ -99,7 +99,7 @@ fn open_api(context: &mut Context<'_>) -> Step {
         _ if context.shared.config.api_listen.is_none() => context.finish(api::refusal_when_off()),
         Room::Full(refusal) => context.finish(refusal),
         Room::Free => {
-            let session = ApiSession::new(context.shared, context.client, true, context.now);
+            let session = ApiSession::new(context.client, true, context.now);
             return Step::Become(Port::Api, Box::new(session));
         }
     }

@@ -65,7 +65,7 @@ pub(crate) fn open(shared: &mut Shared, port: Port, client: &mut Client, now: Ti
         Port::Binary => unreachable!("clients of the binary port are adopted after their HELLO"),
         Port::Debug => Box::<debug_port::FirstLine>::default(),
         Port::Http => Box::new(http::HttpSession::new(true, now)),
-        Port::Api => Box::new(api::ApiSession::new(shared, client, false, now)),
+        Port::Api => Box::new(api::ApiSession::new(client, false, now)),
         Port::Redis => Box::new(redis::RedisSession::new(shared, client, now)),
         Port::Sentinel => Box::new(redis::SentinelSession::new(client, now)),
     }

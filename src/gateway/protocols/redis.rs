@@ -29,7 +29,6 @@ use synod_proto::wire::{Reply, Request};
 pub(super) struct RedisSession {
     commands: session::Session,
     cluster: LocalClient,
-    client_id: u128,
 }
 
 /// A connection of the Sentinel port, which the node answers without the cluster.
@@ -43,7 +42,6 @@ impl RedisSession {
         RedisSession {
             commands: session::Session::new(client.id, client.address(), now),
             cluster: LocalClient::default(),
-            client_id: shared.random_id(),
         }
     }
 
@@ -56,7 +54,7 @@ impl RedisSession {
             self.cluster.set_cluster(context.shared.redis.cluster);
             let next = self
                 .cluster
-                .begin(context.now, Task::Request(op), timeout, self.client_id);
+                .begin(context.now, Task::Request(op), timeout, || context.shared.random_id());
             ask = self.follow(context, next);
         }
     }

@@ -21,6 +21,8 @@ use synod_paxos::{LogTime, NodeId, Slot};
 pub const QUOTA_DETAIL: &str = "memory quota";
 /// The detail of [`Code::NotSupported`] contains this command if it is the remedy.
 pub const UPGRADE_DETAIL: &str = "synod finish-upgrade";
+/// The detail of [`Code::Busy`] begins with this if there is no space to keep the write's reply.
+pub const REPLIES_DETAIL: &str = "too many replies are kept for clients";
 
 /// A cause of a refusal that shares its [`Code`] with others. Only the detail's text carries it over the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +33,8 @@ pub enum Detail {
     UpgradeUnfinished,
     /// Any other cause.
     Other,
+    /// There is no space to keep the write's reply.
+    RepliesFull,
 }
 
 impl Detail {
@@ -39,6 +43,7 @@ impl Detail {
         match code {
             Code::NoSpace if detail.starts_with(QUOTA_DETAIL) => Detail::OverQuota,
             Code::NotSupported if detail.contains(UPGRADE_DETAIL) => Detail::UpgradeUnfinished,
+            Code::Busy if detail.starts_with(REPLIES_DETAIL) => Detail::RepliesFull,
             _ => Detail::Other,
         }
     }

@@ -11,6 +11,7 @@ use crate::machine::agreement::Agreement;
 use crate::machine::io::{Effect, RequestId};
 use std::time::Duration;
 use synod_paxos::{LogTime, NodeId};
+use synod_proto::wire::request::REPLIES_DETAIL;
 use synod_proto::wire::{Code, Outcome, Reply, Request};
 
 /// A write that would wait longer than this to be proposed is refused as `busy`, so that an overloaded node serves what
@@ -121,7 +122,7 @@ fn refused_to_client<B>(refusal: Refusal, command: &Command<B>) -> Outcome {
             format!("number {number} is {IN_FLIGHT_MAX} or more above the lowest whose reply is awaited, {low}"),
         ),
         Refusal::Busy if matches!(command.op, Op::Effects(_)) => (Code::Busy, "the program must run again".into()),
-        Refusal::Busy | Refusal::SessionExpired => (Code::Busy, "too many replies are kept for clients".into()),
+        Refusal::Busy | Refusal::SessionExpired => (Code::Busy, REPLIES_DETAIL.into()),
     };
     refuse(code, detail)
 }

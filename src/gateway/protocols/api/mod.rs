@@ -46,7 +46,6 @@ use crate::local_client::{ClusterView, LocalClient, Next, Task};
 use crate::port::Port;
 use crate::reply_size::answer_size;
 use crate::session::{Session, Step};
-use crate::shared::Shared;
 use body::Body;
 use bytes::{Buf, Bytes};
 use call::{Call, Facts, Progress};
@@ -71,7 +70,6 @@ pub(super) struct ApiSession {
     /// The host names of this node, from the first request on.
     hosts: Option<Hosts>,
     cluster: LocalClient,
-    client_id: u128,
     phase: Phase,
     /// How the response to the present request is sent.
     delivery: Delivery,
@@ -202,13 +200,12 @@ impl Session for ApiSession {
 }
 
 impl ApiSession {
-    pub(super) fn new(shared: &mut Shared, client: &mut Client, is_on_debug_port: bool, now: Time) -> ApiSession {
+    pub(super) fn new(client: &mut Client, is_on_debug_port: bool, now: Time) -> ApiSession {
         client.buffers.keep_input();
         ApiSession {
             is_on_debug_port,
             hosts: None,
             cluster: LocalClient::default(),
-            client_id: shared.random_id(),
             phase: Phase::Idle,
             delivery: Delivery::LAST,
             until: now + API_IDLE_TIMEOUT,
@@ -362,7 +359,7 @@ impl ApiSession {
                 let limit = running.name.map_or(Duration::MAX, |_| idempotency::TIMEOUT_MAX);
                 let timeout = context.shared.config.request_timeout.min(limit);
                 self.phase = Phase::Running(running);
-                let next = (self.cluster).begin(context.now, Task::Request(op), timeout, self.client_id);
+                let next = (self.cluster).begin(context.now, Task::Request(op), timeout, || context.shared.random_id());
                 self.follow(context, next);
             }
             Ok(Progress::Watch { range, after }) => self.watch(context, range, after),
@@ -400,6 +397,10 @@ impl ApiSession {
         let progress = match outcome {
             Outcome::Done(Served::Done(done) | Served::StaleDone { done, .. }) => running.call.on_done(done),
             Outcome::Done(_) => Err(ApiError::unexpected()),
+            Outcome::NotDone {
+                code: Code::NumberReused,
+                ..
+            } if running.name.is_some() => Err(ApiError::key_reused()),
             Outcome::NotDone { code, detail, .. } => running.call.on_refused(code, detail),
             Outcome::Unknown { code } => Err(ApiError::of_code(code, String::new())),
         };

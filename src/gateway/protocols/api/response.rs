@@ -213,10 +213,6 @@ impl ApiError {
             Code::Forbidden => "403 Forbidden",
             Code::WrongType => "409 Conflict",
             Code::TooLarge => "413 Content Too Large",
-            Code::NumberReused => {
-                let message = "this Idempotency-Key was used for a different request";
-                return ApiError::new("422 Unprocessable Content", "idempotency_key_reused", message);
-            }
             Code::NotSupported => "501 Not Implemented",
             Code::NoSpace => "507 Insufficient Storage",
             _ => return ApiError::new("503 Service Unavailable", code.name(), message).with_header("Retry-After", "1"),
@@ -288,6 +284,11 @@ impl ApiError {
 
     pub(super) fn unsupported_type(message: &str) -> ApiError {
         ApiError::new("415 Unsupported Media Type", "unsupported_media_type", message)
+    }
+
+    pub(super) fn key_reused() -> ApiError {
+        let message = "this Idempotency-Key was used for a different request";
+        ApiError::new("422 Unprocessable Content", "idempotency_key_reused", message)
     }
 
     pub(super) fn head_too_large() -> ApiError {

@@ -260,8 +260,11 @@ impl Interpreter {
         };
         self.form = form;
         self.data.set_cluster(ClusterView::of(node.machine, context.now));
-        let (timeout, id) = (context.shared.config.request_timeout, context.shared.random_id());
-        let next = self.data.begin(context.now, task, timeout, id);
+        self.data.keep_unknown_writes();
+        let timeout = context.shared.config.request_timeout;
+        let next = self
+            .data
+            .begin(context.now, task, timeout, || context.shared.random_id());
         self.go_on(context, next);
     }
 
