@@ -11,6 +11,7 @@ use super::version2::{self, Runner};
 use bytes::Bytes;
 use synod_proto::kv::effect::PROGRAM_BYTES_MAX;
 use synod_proto::kv::{Answer, Done, Op};
+use synod_proto::wire::request::Detail;
 use synod_proto::wire::{Code, Outcome, RequestOp, Served};
 use synod_redis::error::{self, Error};
 use synod_redis::program::{self, Body, Program, Unit};
@@ -56,6 +57,7 @@ pub struct Batch {
     part: usize,
     /// A limit for `part`, after a request was too large or has met other writes.
     part_max: Option<usize>,
+    is_one_command: bool,
     /// The executor has asked for a script.
     sends_scripts: bool,
     /// A native request could not answer these commands.
@@ -114,6 +116,23 @@ impl Failure {
             detail: String::new(),
             is_unknown: true,
         }
+    }
+
+    /// The error, if a repeat of the request would get the same. It concerns only its own command, as an error in Redis.
+    pub fn final_error(&self) -> Option<Error> {
+        let detail = &self.detail;
+        Some(match self.code {
+            _ if self.is_unknown => return None,
+            Code::NoSpace if Detail::of(self.code, detail) == Detail::OverQuota => {
+                Error::new(format!("OOM nothing was done: {detail}"))
+            }
+            Code::NoSpace => Error::new("MISCONF no space left on the disks, nothing was done"),
+            Code::NotSupported => Error::new("ERR the cluster is being upgraded: see synod finish-upgrade"),
+            Code::WrongType => error::WRONG_TYPE,
+            Code::Forbidden => Error::new(format!("NOPERM {detail}")),
+            Code::BadRequest | Code::TooLarge | Code::Refused => Error::new(format!("ERR {detail}")),
+            _ => return None,
+        })
     }
 
     /// The result of a request, or why there is none.
@@ -187,9 +206,9 @@ impl Batch {
         command.words
     }
 
-    /// Lets only one unit run in each request.
+    /// The units are the steps of one command. Each gets its own request, and a refusal ends them all.
     pub fn run_singly(&mut self) {
-        self.part_max = Some(1);
+        (self.part_max, self.is_one_command) = (Some(1), true);
     }
 
     /// Sets for whom the units run. `watched`: the keys of the connection's WATCH, if the cluster runs no programs.
@@ -280,7 +299,7 @@ impl Batch {
                 (self.avoids_native, self.version2) = (true, None);
                 return self.begin(unix_ms);
             }
-            Err(failure) => return Next::Failed(failure),
+            Err(failure) => return self.on_failure(failure, unix_ms),
         };
         match (request, answer) {
             (Request::Program, Answer::Program(reply)) => self.on_reply(&reply, unix_ms),
@@ -301,6 +320,18 @@ impl Batch {
             },
             (Request::Version2, answer) => self.on_version2(answer, runner, unix_ms),
             (Request::Program, _) => Next::Failed(Failure::unexpected(Code::Other)),
+        }
+    }
+
+    /// A final refusal may be due to one unit, so the units of the request are tried in smaller groups.
+    fn on_failure(&mut self, failure: Failure, unix_ms: u64) -> Next {
+        match failure.final_error().filter(|_| !self.is_one_command) {
+            None => Next::Failed(failure),
+            Some(_) if self.shrink() => self.begin(unix_ms),
+            Some(error) => {
+                self.writes[0] = false; // it has changed no key
+                self.end(vec![Ended::Reply(error.into())])
+            }
         }
     }
 

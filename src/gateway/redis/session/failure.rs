@@ -7,9 +7,9 @@
 use crate::redis::error::Error;
 use crate::redis::run::Failure;
 use std::time::Duration;
+use synod_client::Cause;
 use synod_paxos::time::Time;
 use synod_proto::wire::Code;
-use synod_proto::wire::request::Detail;
 
 /// For how long the commands behind a failed one are refused, if more of them keep coming.
 const REFUSAL_TIME_MAX: Duration = Duration::from_secs(1);
@@ -32,6 +32,9 @@ impl Pipeline {
 
     /// The errors for the commands of a failed request, and for those behind them.
     pub(super) fn fail(&mut self, failure: &Failure, now: Time) -> (Error, Error) {
+        if let Some(error) = failure.final_error() {
+            return (error.clone(), error);
+        }
         let error = error_of(failure, self.has_changed_keys);
         let rest = match failure.is_unknown {
             true => Error::new("NOTDONE a command before this one is uncertain, nothing was done"),
@@ -49,20 +52,15 @@ fn error_of(failure: &Failure, has_changed_keys: bool) -> Error {
             "UNCERTAIN the write may have been done or not: wait 3 seconds, then read before you try again",
         );
     }
+    let words = Cause::Code(failure.code).words();
     let (code, words) = match failure.code {
         Code::Busy if !failure.detail.is_empty() => ("TRYAGAIN", &*failure.detail),
         Code::Busy => ("TRYAGAIN", "too much to do"),
-        Code::NoSpace if Detail::of(failure.code, &failure.detail) == Detail::OverQuota => {
-            return Error::new(format!("OOM nothing was done: {}", failure.detail));
-        }
-        Code::NoSpace => return Error::new("MISCONF no space left on the disks, nothing was done"),
-        Code::NotSupported => return Error::new("ERR the cluster is being upgraded: see synod finish-upgrade"),
-        Code::WrongType => return crate::redis::error::WRONG_TYPE,
-        Code::Forbidden => return Error::new(format!("NOPERM {}", failure.detail)),
-        Code::BadRequest | Code::TooLarge => return Error::new(format!("ERR {}", failure.detail)),
         Code::ShuttingDown => ("LOADING", "this node is shutting down"),
         Code::Diverged => ("LOADING", "this node has damaged data"),
-        _ => ("LOADING", "no leader at present"),
+        Code::NoLeader | Code::NotLeader => ("LOADING", "no leader at present"),
+        Code::NoQuorum | Code::NotFounded | Code::NotCaughtUp | Code::Expired => ("LOADING", words),
+        _ => ("TRYAGAIN", words),
     };
     // The commands before this one would run again.
     let code = if has_changed_keys { "NOTDONE" } else { code };

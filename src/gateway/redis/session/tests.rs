@@ -402,6 +402,38 @@ fn a_failed_request_is_an_error_that_no_client_repeats_wrongly() {
 }
 
 #[test]
+fn a_final_refusal_concerns_only_its_own_command() {
+    for (code, detail, error) in [
+        (Code::NoSpace, "memory quota", "-OOM nothing was done: memory quota"),
+        (
+            Code::NoSpace,
+            "",
+            "-MISCONF no space left on the disks, nothing was done",
+        ),
+        (Code::Forbidden, "no right", "-NOPERM no right"),
+    ] {
+        for mut store in [Store::new(), Store::version2()] {
+            let (mut client, refusal) = (Client::new(), Some(not_done(code, detail)));
+            store.plan = [refusal.clone(), None, refusal].into();
+            let replies = client.talk(&mut store, "SET a 1 | SET big 1 | SET b 1 | PING | MGET a big b");
+            assert_eq!(replies, format!("+OK {error} +OK +PONG *3 $1 1 $-1 $1 1"));
+        }
+    }
+}
+
+#[test]
+fn only_a_missing_leader_is_reported_as_one() {
+    for code in Code::ALL.into_iter().filter(|code| !code.is_unknown()) {
+        let (mut store, mut client) = (Store::new(), Client::new());
+        store.plan = [Some(not_done(code, ""))].into();
+        let reply = client.talk(&mut store, "INCR n");
+        let is_leaderless = matches!(code, Code::NoLeader | Code::NotLeader);
+        assert!(reply.starts_with('-'), "{code:?}: {reply}");
+        assert_eq!(reply.contains("no leader"), is_leaderless, "{code:?}: {reply}");
+    }
+}
+
+#[test]
 fn a_pause_within_a_command_does_not_end_the_pipeline() {
     let (mut store, mut client) = (Store::new(), Client::new());
     store.plan = [None, Some(not_done(Code::NoLeader, ""))].into();
