@@ -77,9 +77,20 @@ impl Store {
         txn: &'a Txn<B>,
         clock: Clock,
     ) -> Result<(TxnAnswer, Changes<'a>), Refusal> {
+        self.decide_txn_without(txn, clock, None)
+    }
+
+    /// As [`Store::decide_txn`]. The keys and leases that are due at `absent_by` count as absent, although they are stored.
+    /// Only a transaction that does not write can meet any.
+    pub(super) fn decide_txn_without<'a, B: AsRef<[u8]>>(
+        &self,
+        txn: &'a Txn<B>,
+        clock: Clock,
+        absent_by: Option<LogTime>,
+    ) -> Result<(TxnAnswer, Changes<'a>), Refusal> {
         let mut held = true;
         for condition in &txn.conditions {
-            held = held && self.holds(condition)?;
+            held = held && self.holds(condition, absent_by)?;
         }
         let actions = if held { &txn.then } else { &txn.otherwise };
         let mut run = Run {
@@ -89,6 +100,11 @@ impl Store {
             index: 0,
             bytes_left: ANSWER_BYTES_MAX - actions.len() * ANSWER_HEAD_BYTES,
         };
+        if let Some(now) = absent_by {
+            let keys = actions.iter().map(|action| action.key().as_ref());
+            let due = keys.filter(|key| self.get(key).is_some_and(|stored| self.is_due(stored, now)));
+            run.changes.keys.extend(due.map(|key| (Cow::Borrowed(key), None)));
+        }
         let mut answers = Vec::with_capacity(actions.len());
         for together in actions.chunks(PREFETCHED_ACTIONS) {
             if together.len() > 1 {
@@ -105,20 +121,28 @@ impl Store {
         Ok((TxnAnswer { held, answers }, run.changes))
     }
 
-    fn holds<B: AsRef<[u8]>>(&self, condition: &Condition<B>) -> Result<bool, Refusal> {
+    fn holds<B: AsRef<[u8]>>(&self, condition: &Condition<B>, absent_by: Option<LogTime>) -> Result<bool, Refusal> {
         let key = condition.key.as_ref();
+        let current = || {
+            self.get(key)
+                .filter(|stored| absent_by.is_none_or(|now| !self.is_due(stored, now)))
+        };
+        let string = || match current() {
+            Some(stored) if stored.collection().is_some() => Err(Refusal::WrongType),
+            stored => Ok(stored.map(Stored::value)),
+        };
         Ok(match &condition.test {
-            Test::Absent => self.get(key).is_none(),
-            Test::Exists => self.get(key).is_some(),
-            Test::Value(value) => self
-                .get_string(key)?
-                .is_some_and(|current| *current.value() == *value.as_ref()),
-            Test::Version(version) => self.get(key).is_some_and(|current| current.version() == *version),
+            Test::Absent => current().is_none(),
+            Test::Exists => current().is_some(),
+            Test::Value(value) => string()? == Some(value.as_ref()),
+            Test::Version(version) => current().is_some_and(|current| current.version() == *version),
             Test::Number { comparison, value } => {
-                let text = self.get_string(key)?.map_or(&b"0"[..], Stored::value);
-                whole_number(text).is_some_and(|number| comparison.holds(number, *value))
+                whole_number(string()?.unwrap_or(b"0")).is_some_and(|number| comparison.holds(number, *value))
             }
-            Test::Lease => self.leases().find(key).is_some(),
+            Test::Lease => {
+                let lease = self.leases().find(key);
+                lease.is_some_and(|lease| absent_by.is_none_or(|now| lease.head.deadline > now))
+            }
         })
     }
 }

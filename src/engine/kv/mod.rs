@@ -7,7 +7,7 @@
 //!   three come from `synod_proto`.
 //! * `store`: the map with its revisions. `expiry`: when keys expire. `changes`: the last changes. `pages`: the
 //!   answers to queries.
-//! * `actions`: what transactions do to the map. `decimal`: sums of decimal numbers.
+//! * `actions`: what transactions do to the map. `read_txn`: those that only read. `decimal`: sums of decimal numbers.
 //! * `leases`: one deadline for many keys. `lease_actions`: what transactions do to them.
 //! * `draft`: what effects do to a key. `staged`: how they enter the map. `notices`: their messages and events.
 //!   `collection`: a value with elements.
@@ -41,6 +41,7 @@ mod map;
 mod notices;
 mod overlay;
 mod pages;
+mod read_txn;
 mod records;
 mod replies;
 mod run;

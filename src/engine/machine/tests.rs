@@ -5,6 +5,7 @@ mod log_time;
 mod node_list;
 mod programs;
 mod quota;
+mod read_txn;
 mod undecodable;
 mod under_load;
 mod upgrade;

@@ -284,6 +284,14 @@ impl RequestOp {
         }
     }
 
+    /// The transaction of a write that only reads. Nodes serve it as a linearizable read.
+    pub fn read_only_txn(&self) -> Option<&Txn> {
+        match self.write()? {
+            Op::Txn(txn) if !txn.may_write() => Some(txn),
+            _ => None,
+        }
+    }
+
     /// Whether the replying node answers from its own state.
     pub fn is_stale_read(&self) -> bool {
         matches!(self, RequestOp::GetStale { .. } | RequestOp::QueryStale { .. })

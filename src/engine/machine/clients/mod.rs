@@ -34,7 +34,7 @@ pub(super) use reply::{
 
 use super::agreement::Agreement;
 use super::io::{Effect, Input, RESERVE_FOR_VOTES, Settings};
-use crate::kv::{Command, Op, SessionRef, State};
+use crate::kv::{Command, Op, State};
 use read_queue::{Lookup, Read};
 use relays::{Relay, Relays};
 use runner::Runner;
@@ -212,13 +212,11 @@ impl Clients {
                 self.reads.push_stale(read(requester, what, deadline), at_least);
             }
             _ if self.is_full(bytes) => return Err(not_done(Code::Busy)),
-            op @ (RequestOp::Get { .. }
-            | RequestOp::Query(_)
-            | RequestOp::Elements { .. }
-            | RequestOp::ReadProgram(_)) => {
-                if let Ok(what) = Lookup::try_from(op) {
-                    self.reads.push(read(requester, what, deadline));
-                }
+            RequestOp::Get { .. } | RequestOp::Query(_) | RequestOp::Elements { .. } | RequestOp::ReadProgram(_) => {
+                self.push_read(requester, request, deadline);
+            }
+            _ if request.op.read_only_txn().is_some() => {
+                self.push_read(requester, request, deadline);
             }
             RequestOp::Write(Op::Open) if !state.has_place_for_session(request.session.id) => {
                 return Err(reply::no_place_for_session());
@@ -249,6 +247,13 @@ impl Clients {
         Ok(())
     }
 
+    /// Queues a linearizable read, and returns any other request.
+    #[inline]
+    fn push_read(&mut self, requester: Requester, request: Request, deadline: Time) -> Option<Request> {
+        let pushed = Lookup::try_from(request).map(|what| self.reads.push(read(requester, what, deadline)));
+        pushed.err()
+    }
+
     /// At a node that does not lead, a read waits for a read index, if the leader sends any. All else is forwarded,
     /// with the client's own session and number.
     fn forward(
@@ -269,12 +274,9 @@ impl Clients {
         // Whoever sends an empty program goes on to look at this node's state.
         let is_local = matches!(&request.op, RequestOp::ReadProgram(program) if program.is_empty());
         if has_read_index(to, agreement) || (is_local && agreement.is_backlogged) {
-            match Lookup::try_from(request.op) {
-                Ok(what) => {
-                    self.reads.push(read(requester, what, deadline));
-                    return Ok(());
-                }
-                Err(op) => request.op = op,
+            match self.push_read(requester, request, deadline) {
+                None => return Ok(()),
+                Some(other) => request = other,
             }
         }
         // The leader would close the connection, and all requests on it would be lost.
@@ -345,13 +347,7 @@ impl Clients {
             deadline,
         } in self.reads.take_without_index()
         {
-            let request = Request {
-                deadline_ms: 0, // set when it is forwarded
-                session: SessionRef::default(),
-                number: 0,
-                low: 0,
-                op: what.into(),
-            };
+            let request = Request::from(what);
             if self.is_full(request_bytes(&request)) {
                 reply(requester, not_done(Code::Busy), agreement, effects);
             } else if let Err(refusal) = self.forward(now, requester, request, deadline, agreement, effects) {

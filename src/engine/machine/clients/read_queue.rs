@@ -15,7 +15,7 @@ use bytes::Bytes;
 use std::collections::VecDeque;
 use synod_paxos::time::Time;
 use synod_paxos::{LogTime, Slot};
-use synod_proto::wire::RequestOp;
+use synod_proto::wire::{Request, RequestOp};
 
 #[derive(Debug)]
 pub(super) struct Read {
@@ -33,26 +33,30 @@ pub(super) enum Lookup {
     /// Key, version and rank.
     Elements(Box<(Bytes, u64, u64)>),
     Program(Box<Bytes>),
+    /// A request with a transaction that only reads. It keeps its name, because it may have to be forwarded as a write.
+    Txn(Box<Request>),
 }
 
-impl TryFrom<RequestOp> for Lookup {
-    /// The operation is no linearizable read.
-    type Error = RequestOp;
+impl TryFrom<Request> for Lookup {
+    /// The request is no linearizable read.
+    type Error = Request;
 
-    fn try_from(op: RequestOp) -> Result<Lookup, RequestOp> {
-        match op {
+    #[inline]
+    fn try_from(request: Request) -> Result<Lookup, Request> {
+        match request.op {
             RequestOp::Get { key } => Ok(Lookup::Key(key)),
             RequestOp::Query(query) => Ok(Lookup::Query(query.into())),
             RequestOp::Elements { key, version, rank } => Ok(Lookup::Elements((key, version, rank).into())),
             RequestOp::ReadProgram(program) => Ok(Lookup::Program(program.into())),
-            op => Err(op),
+            _ if request.op.read_only_txn().is_some() => Ok(Lookup::Txn(request.into())),
+            _ => Err(request),
         }
     }
 }
 
-impl From<Lookup> for RequestOp {
-    fn from(what: Lookup) -> RequestOp {
-        match what {
+impl From<Lookup> for Request {
+    fn from(what: Lookup) -> Request {
+        Request::without_session(match what {
             Lookup::Key(key) => RequestOp::Get { key },
             Lookup::Query(query) => RequestOp::Query(*query),
             Lookup::Elements(asked) => {
@@ -60,7 +64,8 @@ impl From<Lookup> for RequestOp {
                 RequestOp::Elements { key, version, rank }
             }
             Lookup::Program(program) => RequestOp::ReadProgram(*program),
-        }
+            Lookup::Txn(request) => return *request,
+        })
     }
 }
 
@@ -180,7 +185,7 @@ impl ReadQueue {
         let ready = confirmed.chain(indexed.map(|waiting| &waiting.read));
         ready.map_while(|read| match &read.what {
             Lookup::Key(key) => Some(&**key),
-            Lookup::Query(_) | Lookup::Elements(_) | Lookup::Program(_) => None,
+            Lookup::Query(_) | Lookup::Elements(_) | Lookup::Program(_) | Lookup::Txn(_) => None,
         })
     }
 

@@ -8,11 +8,11 @@
 use super::elements::Exports;
 use super::read_index::{PENDING_MAX, PendingReadIndex, ReadIndexCounts, ReadIndexRequest};
 use super::read_queue::{Lookup, Read, ReadIndex, ReadQueue};
-use super::reply::{Requester, not_done, refuse, reply, wrong_type};
+use super::reply::{Requester, WRONG_TYPE, not_done, refuse, reply, wrong_type};
 use super::runner::{End, Runner};
 use crate::kv::elements::elements_bytes;
 use crate::kv::query::{PAGE_BYTES, PAGE_KEYS_MAX};
-use crate::kv::{Access, Answer, Done, Filled, Overlay, Page, Query, State, Terms};
+use crate::kv::{Access, Answer, Done, Filled, Overlay, Page, Query, State, Terms, TxnAnswer};
 use crate::machine::agreement::Agreement;
 use crate::machine::io::{Effect, Settings};
 use bytes::Bytes;
@@ -282,6 +282,21 @@ impl Reads {
                 let no_collection = || refuse(Code::WrongType, "the key holds a string".into());
                 Some(answer.map(|answer| state.done(answer)).ok_or_else(no_collection))
             }
+            Lookup::Txn(request) => {
+                let txn = request
+                    .op
+                    .read_only_txn()
+                    .expect("no other request becomes this lookup");
+                if clock.is_some_and(|clock| state.names_due_by(txn, clock)) {
+                    return None;
+                }
+                let answer = state.read_txn(txn, log_time());
+                let bytes = txn.memory_bytes() + answer.as_ref().map_or(0, TxnAnswer::memory_bytes);
+                let work = work_in(txn.conditions.len() + txn.actions().count(), bytes);
+                self.work_left = self.work_left.saturating_sub(work);
+                let done = answer.map(|answer| state.done(Answer::Txn(answer)));
+                Some(done.map_err(|_| refuse(Code::WrongType, WRONG_TYPE.into())))
+            }
             Lookup::Program(program) if program.is_empty() => Some(Ok(state.done(Answer::Program(Bytes::new())))),
             Lookup::Program(program) => {
                 let terms = Terms {
@@ -335,7 +350,9 @@ impl Reads {
                 }),
                 Lookup::Query(query) => page_done(state, state.query_page(query, log_time, self.page_bytes))
                     .map(|done| Served::StaleDone { done, age_ms }),
-                Lookup::Elements(_) | Lookup::Program(_) => unreachable!("no stale read asks for this"),
+                Lookup::Elements(_) | Lookup::Program(_) | Lookup::Txn(_) => {
+                    unreachable!("no stale read asks for this")
+                }
             };
             reply(
                 read.requester,

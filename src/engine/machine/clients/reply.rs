@@ -23,7 +23,8 @@ use synod_proto::wire::{Code, Outcome, Reply, Request};
 /// before it, is accepted in any case.
 pub const QUEUE_WAIT_MAX: Duration = Duration::from_millis(200);
 
-const WRONG_TYPE: &str = "a key holds a collection, such as a list or a hash: read it through the Redis port";
+pub(super) const WRONG_TYPE: &str =
+    "a key holds a collection, such as a list or a hash: read it through the Redis port";
 
 /// The sender of a request, which gets the reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,6 +2,7 @@
 
 use super::writes::ProposedBatch;
 use super::*;
+use crate::kv::SessionRef;
 use crate::kv::{Applied, EntryContent};
 use crate::machine::RequestId;
 use crate::machine::identity::Identity;

@@ -164,7 +164,7 @@ fn a_new_cluster_refuses_no_transaction_for_its_version() {
             for id in 1..=nodes.len() {
                 let write = RequestOp::WriteOnce {
                     valid_until: LogTime(1_000),
-                    op: Op::Txn(Txn::default().into()),
+                    op: Op::Txn(Txn::of(crate::kv::Action::del("k")).into()),
                 };
                 requests.push(cluster.request(NodeId(id as u16), write));
             }

@@ -26,7 +26,7 @@ pub(super) struct Operations {
 }
 
 /// The name of an operation: the beginning of the value that it writes, or the last key of a transaction's other list.
-/// A deletion has none, nor has a request for a lock.
+/// A deletion has none, nor has a request for a lock, or a transaction that only reads.
 pub(in crate::sim) fn name_of(op: &Op) -> Option<Bytes> {
     match op {
         Op::Put { value, .. } | Op::Cas { value, .. } => {
@@ -34,6 +34,7 @@ pub(in crate::sim) fn name_of(op: &Op) -> Option<Bytes> {
             Some(value.slice(..end.unwrap_or(value.len())))
         }
         Op::Load(load) => load.elements.first().map(|(_, value)| value.clone()),
+        Op::Txn(txn) if !txn.may_write() => None,
         Op::Txn(txn) => match txn.otherwise.last() {
             Some(Action::Get { key }) if !key.starts_with(lock::PREFIX.as_bytes()) => Some(key.clone()),
             _ => None,

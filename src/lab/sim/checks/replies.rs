@@ -108,16 +108,14 @@ impl Checks {
     pub(crate) fn on_request(&mut self, request: &Request, now: Time, read_at: Time) -> Option<ExpectedReply> {
         self.time.on_request(request, read_at);
         self.programs.on_request(request);
+        let read = || ExpectedReply::Read {
+            read: request.op.clone(),
+            acknowledged: self.acknowledged.by(now),
+            at: now,
+        };
         match &request.op {
-            RequestOp::Get { .. } | RequestOp::Query(_) | RequestOp::ReadProgram(_) => {
-                let acknowledged = self.acknowledged.by(now);
-                let read = request.op.clone();
-                Some(ExpectedReply::Read {
-                    read,
-                    acknowledged,
-                    at: now,
-                })
-            }
+            RequestOp::Get { .. } | RequestOp::Query(_) | RequestOp::ReadProgram(_) => Some(read()),
+            op if op.read_only_txn().is_some() => Some(read()),
             RequestOp::GetStale { at_least, .. } | RequestOp::QueryStale { at_least, .. } => {
                 Some(ExpectedReply::Stale {
                     read: request.op.clone(),

@@ -268,6 +268,12 @@ impl TimeCheck {
         let shown = match (read, &done.answer) {
             (RequestOp::Get { key }, Answer::Found(value)) => vec![(key.clone(), value.version)],
             (_, Answer::Page(page)) => Vec::from_iter(page.entries.iter().map(|at| (at.key.clone(), at.value.version))),
+            (_, Answer::Txn(answer)) => {
+                let txn = read.read_only_txn().expect("it was read");
+                let gets = if answer.held { &txn.then } else { &txn.otherwise };
+                let shown = gets.iter().zip(&answer.answers);
+                Vec::from_iter(shown.filter_map(|(get, answer)| Some((get.key().clone(), answer.carried()?.version))))
+            }
             _ => Vec::new(),
         };
         for value in shown {

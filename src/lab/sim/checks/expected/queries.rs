@@ -5,7 +5,9 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use synod_paxos::{LogTime, Slot};
 use synod_proto::kv::query::Entry;
-use synod_proto::kv::{Answer, Done, LeaseInfo, LeaseQuery, Page, Query, Range, RangeContent, Versioned};
+use synod_proto::kv::{
+    ActionAnswer, Answer, Done, LeaseInfo, LeaseQuery, Page, Query, Range, RangeContent, Txn, TxnAnswer, Versioned,
+};
 use synod_proto::wire::RequestOp;
 
 /// The keys of one slot.
@@ -48,8 +50,33 @@ impl Expected {
                     .map(|why| format!("{why}; these keys were there: {keys:?}"))
             }
             (RequestOp::ReadProgram(_), Answer::Program(_)) => None, // its client checks the reply
+            (_, Answer::Txn(answer)) => match read.read_only_txn() {
+                Some(txn) => self.mistake_in_txn(txn, answer, done.slot, log_time),
+                None => Some("this is no answer to it".into()),
+            },
             _ => Some("this is no answer to it".into()),
         }
+    }
+
+    /// Runs a transaction that only reads on a copy of the store after `slot`.
+    fn mistake_in_txn(&self, txn: &Txn, answer: &TxnAnswer, slot: Slot, log_time: LogTime) -> Option<String> {
+        let keys = self.keys_at(slot).into_iter();
+        let mut then = Expected {
+            present: keys.map(|(key, item)| (key.clone(), item.clone())).collect(),
+            leases: self.leases_at(slot).to_vec(),
+            log_time,
+            ..Expected::default()
+        };
+        let mut expected = then.txn(txn);
+        // As in a page, a remaining time may be shorter.
+        for pair in expected.answers.iter_mut().zip(&answer.answers) {
+            if let (ActionAnswer::Found { ttl_ms: Some(most), .. }, ActionAnswer::Found { ttl_ms: Some(left), .. }) =
+                pair
+            {
+                *most = *left.min(most);
+            }
+        }
+        (*answer != expected).then(|| format!("it was {expected:?}"))
     }
 
     /// Checks a page like one of keys, against what the query shows in their place.
