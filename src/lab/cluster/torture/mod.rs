@@ -96,7 +96,10 @@ pub fn run(
     driver.stop(&mut is_interrupted).map_err(ClusterError::Io)?;
     Ok(Report {
         cycles: driver.nemesis.cycles().clone(),
-        gap: driver.nemesis.availability().longest_gap(&results.writes, end),
+        gap: driver
+            .nemesis
+            .availability()
+            .longest_gap(&results.writes, end.min(*duration)),
         lasted: end,
         results,
         disagreement: agreed?,
@@ -117,23 +120,33 @@ struct Driver {
 }
 
 impl Driver {
-    /// Injects the scheduled faults until the time is over or something has failed.
+    /// Injects the scheduled faults until the time is over and none is left, or something has failed. A fault waits while
+    /// its node is down.
     fn inject_faults(
         &mut self,
         settings: &Settings,
         load: &Load,
         is_interrupted: &mut impl FnMut() -> bool,
     ) -> Result<(), ClusterError> {
-        let schedule = schedule::draw(settings.seed, self.nemesis.nodes().len(), settings.duration);
-        let mut schedule = schedule.into_iter().peekable();
-        while self.beginning.elapsed() < settings.duration && !self.has_failed() && !load.has_failed() {
+        let mut faults = schedule::draw(settings.seed, self.nemesis.nodes().len(), settings.duration);
+        let end = |is_any_left| {
+            settings.duration
+                + if is_any_left {
+                    CONVERGENCE_TIMEOUT
+                } else {
+                    Duration::ZERO
+                }
+        };
+        while self.beginning.elapsed() < end(!faults.is_empty()) && !self.has_failed() && !load.has_failed() {
             self.is_interrupted |= is_interrupted();
             if self.is_interrupted {
                 break;
             }
             self.poll()?;
             let at = self.beginning.elapsed();
-            if let Some(fault) = schedule.next_if(|fault| fault.at <= at) {
+            let mut due = faults.iter().take_while(|fault| fault.at <= at);
+            if let Some(index) = due.position(|fault| self.nemesis.can_begin(&self.cluster, fault)) {
+                let fault = faults.remove(index);
                 self.nemesis.begin_fault(&mut self.cluster, self.beginning, &fault);
             }
         }

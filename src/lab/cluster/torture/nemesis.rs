@@ -80,6 +80,12 @@ impl Nemesis {
         self.processes.values().all(|process| *process == Process::Running)
     }
 
+    /// Whether a fault would take effect now. A node that was killed before takes some time to start.
+    pub(super) fn can_begin(&self, cluster: &LocalCluster, fault: &Fault) -> bool {
+        let node = self.assignment[fault.places[0]];
+        fault.kind == FaultKind::KillAll || self.processes[&node] == Process::Running && cluster.status(node).is_some()
+    }
+
     /// Begins a fault.
     pub(super) fn begin_fault(&mut self, cluster: &mut LocalCluster, beginning: Instant, fault: &Fault) {
         let at = beginning.elapsed();
