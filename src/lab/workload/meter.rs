@@ -16,7 +16,7 @@ use synod_paxos::time::Time;
 use synod_platform::process;
 
 /// Timeout for a node's status.
-const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Longest line of the text output, in columns.
 const TEXT_COLUMNS: usize = 80;
