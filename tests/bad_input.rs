@@ -1,13 +1,13 @@
 //! Invalid input to real nodes: each kind gets a clear error, closes at most its own connection, and loses no data.
 
-use crate::support::{RawClient, client, hello, start_cluster};
+use crate::support::ports::Ports;
+use crate::support::{PATIENCE, RawClient, client, hello, start_cluster, wait_for};
 use bytes::Bytes;
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
-use std::time::Duration;
 use synod::kv::{Op, SessionRef};
 use synod::paxos::{Ballot, Message, NodeId, Slot};
 use synod::wire::message::ErrorCode;
@@ -16,9 +16,7 @@ use synod::wire::{Code, Frame, Outcome, Request, RequestOp, frame};
 /// Sends bytes on a new connection, closes the sending side, and reads the whole reply.
 fn send_bytes(address: &str, bytes: &[u8]) -> Vec<u8> {
     let mut stream = TcpStream::connect(address).expect("the node listens");
-    stream
-        .set_read_timeout(Some(Duration::from_secs(15)))
-        .expect("a timeout");
+    stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
     // The node may close the connection before it has read everything.
     let _ = stream.write_all(bytes);
     let _ = stream.shutdown(Shutdown::Write);
@@ -52,7 +50,7 @@ fn invalid_bytes_get_an_error_and_do_not_affect_other_clients() {
         cluster.address(leader).to_string(),
         cluster.debug_address(leader).to_string(),
     );
-    let mut client = client(&cluster.addresses(), Duration::from_secs(5));
+    let mut client = client(&cluster.addresses(), PATIENCE);
     client.put("good", "0").expect("written");
 
     let said_hello = bytes_of(&[Frame::Hello(hello())]);
@@ -121,13 +119,7 @@ fn invalid_bytes_get_an_error_and_do_not_affect_other_clients() {
         client.put("good", "still").expect("meanwhile all is served");
     }
     assert!(cluster.ids().into_iter().all(|id| cluster.is_running(id)));
-    cluster.rest(Duration::from_millis(50));
-    assert!(
-        cluster
-            .log()
-            .iter()
-            .any(|line| line.contains("bad_checksum") && line.contains("127.0.0.1:"))
-    );
+    cluster.wait_for_line(&["bad_checksum", "127.0.0.1:"]);
     let metrics = cluster.ask(leader, "metrics").expect("the debug port answers");
     assert!(metrics.contains("bad_checksum"), "{metrics}");
     assert_eq!(client.get("good").expect("served").expect("there").value, b"still"[..]);
@@ -251,7 +243,8 @@ fn a_failed_start_prints_its_reason_and_has_the_documented_exit_code() {
     let data = |name: &str| directory.path().join(name).display().to_string();
     let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
     let port = taken.local_addr().expect("bound").port();
-    let list = "1=127.0.0.1:29001,2=127.0.0.1:29002,3=127.0.0.1:29003";
+    let ports = Ports::reserve();
+    let list = &ports.members(3);
     let on_taken = format!("1=127.0.0.1:{port}");
     std::fs::write(directory.path().join("file"), "no directory").expect("written");
     let (fresh, file) = (data("fresh"), data("file"));
@@ -344,8 +337,9 @@ fn a_directory_of_another_node_is_named_and_refused() {
         .position(|argument| argument == "--data-dir")
         .expect("given");
     let directory = arguments[place + 1].clone();
-    let list = "1=127.0.0.1:29001,2=127.0.0.1:29002,3=127.0.0.1:29003";
-    let locked = synodd(&["--id", "1", "--cluster", "1=127.0.0.1:29004", "--data-dir", &directory]);
+    let ports = Ports::reserve();
+    let list = &ports.members(3);
+    let locked = synodd(&["--id", "1", "--cluster", &ports.members(1), "--data-dir", &directory]);
     assert_eq!(locked.status.code(), Some(3), "{}", text(&locked));
     assert!(
         text(&locked).contains("in use by another process"),
@@ -377,13 +371,14 @@ fn a_signal_ends_a_starting_node() {
         .open(&lock)
         .expect("opened");
     held.lock().expect("locked");
+    let ports = Ports::reserve();
     for signal in [Signal::TERM, Signal::INT] {
         let mut command = Command::new(env!("CARGO_BIN_EXE_synodd"));
         command.args([
             "--id",
             "1",
             "--cluster",
-            "1=127.0.0.1:29005",
+            &ports.members(1),
             "--debug-listen",
             "off",
             "--data-dir",
@@ -401,24 +396,14 @@ fn a_signal_ends_a_starting_node() {
                 .count()
                 > 0
         };
-        until("the start hangs", has_opened);
+        wait_for("the start hangs", has_opened);
         let pid = Pid::from_child(&node);
         kill_process(pid, signal).expect("it runs");
         let mut status = None;
-        until("it ends", || {
+        wait_for("it ends", || {
             status = node.try_wait().expect("our child");
             status.is_some()
         });
         assert_eq!(status.and_then(|status| status.code()), Some(0), "{signal:?}");
     }
-}
-
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    for _ in 0..2000 {
-        if holds() {
-            return;
-        }
-        std::thread::sleep(Duration::from_millis(10));
-    }
-    panic!("not in time: {what}");
 }

@@ -108,6 +108,8 @@ fn every_command_connects_with_the_certificate_of_a_user_and_mistakes_are_named(
         (&["verify"], "", "agree"),
         (&["debug", "2", "status"], "", "role"),
         (&["top", "--interval", "50ms"], "", "requests/s"),
+        // A node remembers only the messages of the last seconds.
+        (&["put", "color", "red"], "", "OK"),
         (&["trace", "color"], "", "ACCEPTED"),
         (&["explain", "color"], "", "of 3 nodes"),
         (&["bundle", bundle], "", "3 reports"),

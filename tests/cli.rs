@@ -1,11 +1,12 @@
 //! The command line as a script sees it: output, error output and exit codes.
 
+use crate::support::ports::Ports;
+use crate::support::{PATIENCE, wait_for};
 use bytes::BytesMut;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, Command, Output, Stdio};
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::thread;
 use std::time::Duration;
 use synod::client::probe::hello as hello_from;
@@ -21,6 +22,7 @@ struct Node {
     child: Child,
     endpoint: String,
     _dir: tempfile::TempDir,
+    _ports: Ports,
 }
 
 impl Drop for Node {
@@ -31,64 +33,42 @@ impl Drop for Node {
     }
 }
 
-/// Time limit for a node to start.
-const PATIENCE: Duration = Duration::from_secs(20);
-
-/// A free port below the ephemeral range. This process gets each port only once.
-fn free_port() -> u16 {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    let base = 20_000 + (std::process::id() % 1_000) as u16 * 10;
-    loop {
-        let port = base + NEXT.fetch_add(1, Ordering::SeqCst);
-        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
-            return port;
-        }
-    }
-}
-
 /// Starts node 1 of a cluster with `of` nodes.
 fn start_node(of: u16) -> Node {
-    start_node_at(free_port(), of)
+    start_node_at(Ports::reserve(), of)
 }
 
-/// The same at a given port, or at another one if that is taken.
-fn start_node_at(port: u16, of: u16) -> Node {
-    for try_ in 0..5 {
-        let first = if try_ == 0 { port } else { free_port() };
-        let ports: Vec<u16> = std::iter::once(first).chain((1..of).map(|_| free_port())).collect();
-        let list = ports
-            .iter()
-            .enumerate()
-            .map(|(place, port)| format!("{}=127.0.0.1:{port}", place + 1));
-        let dir = tempfile::tempdir().expect("a directory");
-        let child = Command::new(env!("CARGO_BIN_EXE_synodd"))
-            .args(["--id", "1", "--cluster"])
-            .arg(list.collect::<Vec<_>>().join(","))
-            .arg(format!("--debug-listen=127.0.0.1:{}", free_port()))
-            .arg("--data-dir")
-            .arg(dir.path().join("1"))
-            .stdin(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .expect("synodd runs");
-        let mut node = Node {
-            child,
-            endpoint: format!("127.0.0.1:{}", ports[0]),
-            _dir: dir,
+fn start_node_at(ports: Ports, of: u16) -> Node {
+    let dir = tempfile::tempdir().expect("a directory");
+    let child = Command::new(env!("CARGO_BIN_EXE_synodd"))
+        .args(["--id", "1", "--cluster", &ports.members(of), "--data-dir"])
+        .arg(dir.path().join("1"))
+        .stdin(Stdio::null())
+        .stderr(Stdio::null())
+        .spawn()
+        .expect("synodd runs");
+    let node = Node {
+        child,
+        endpoint: ports.address(1),
+        _dir: dir,
+        _ports: ports,
+    };
+    // The node listens before it has created its log, which takes a while on a busy disk. It answers HELLO only after that.
+    wait_for("the node starts", || hello_from(&node.endpoint, PATIENCE).is_ok());
+    node
+}
+
+/// Runs commands that each wait for their whole timeout, all at once. Even on a busy machine, they get their first
+/// answers before it.
+fn until_timeout<const COUNT: usize>(endpoint: &str, commands: [&[&str]; COUNT]) -> [Output; COUNT] {
+    thread::scope(|scope| {
+        let run = |words: &[&str]| {
+            let mut command = command(endpoint, &["--timeout", "3s"]);
+            command.args(words).stdin(Stdio::null());
+            scope.spawn(move || command.output().expect("synod runs"))
         };
-        for _ in 0..1_000 {
-            // The node listens before it has created its log, which takes a while on a busy disk. It answers HELLO only
-            // after that.
-            if TcpStream::connect(&node.endpoint).is_ok() && hello_from(&node.endpoint, PATIENCE).is_ok() {
-                return node;
-            }
-            if node.child.try_wait().expect("a child").is_some() {
-                break; // another process has taken the port meanwhile: try another one
-            }
-            thread::sleep(Duration::from_millis(10));
-        }
-    }
-    panic!("no node came up");
+        commands.map(run).map(|thread| thread.join().expect("it ends"))
+    })
 }
 
 fn command(endpoint: &str, words: &[&str]) -> Command {
@@ -483,23 +463,20 @@ fn any_text_can_be_stored_and_compared() {
         .as_str()
         .unwrap_or_else(|| panic!("{debug}"))
         .to_string();
-    let output = synod(&address, &["--timeout", "2s", "get", "k"]);
+    let output = synod(&address, &["get", "k"]);
     assert!(text(&output.stderr).contains("debug port"), "{}", text(&output.stderr));
 }
 
 /// Programs are often started together with their cluster. `localhost` also tests the resolution of names.
 #[test]
 fn a_command_waits_for_its_cluster_until_its_deadline() {
-    let port = free_port();
+    let ports = Ports::reserve();
+    let port = ports.base;
     let early = command(&format!("localhost:{port}"), &["--timeout", "30s", "put", "early", "v"]).spawn();
     thread::sleep(Duration::from_millis(1_500));
-    let node = start_node_at(port, 1);
+    let _node = start_node_at(ports, 1);
     let status = early.expect("synod runs").wait().expect("it ends");
-    assert_eq!(
-        node.endpoint,
-        format!("127.0.0.1:{port}"),
-        "the port was taken by somebody else"
-    );
+
     assert_eq!(status.code(), Some(0));
 }
 
@@ -526,9 +503,8 @@ fn invalid_usage_is_exit_code_2_without_a_connection() {
 #[test]
 fn a_write_to_an_unfounded_cluster_is_exit_code_3() {
     let node = start_node(3);
-    for words in [&["put", "k", "v"][..], &["get", "k"]] {
-        let output = synod(&node.endpoint, &[&["--timeout", "1s"], words].concat());
-        assert_eq!(code(&output), 3, "{words:?}: {}", text(&output.stderr));
+    for output in until_timeout(&node.endpoint, [&["put", "k", "v"], &["get", "k"]]) {
+        assert_eq!(code(&output), 3, "{}", text(&output.stderr));
         assert!(
             text(&output.stderr).contains("not done: not_founded"),
             "{}",
@@ -540,23 +516,24 @@ fn a_write_to_an_unfounded_cluster_is_exit_code_3() {
 #[test]
 fn a_write_without_a_reply_is_unknown_exit_code_4() {
     let endpoint = start_silent_node();
-    let output = synod(&endpoint, &["--timeout", "400ms", "put", "k", "v"]);
-    assert_eq!(code(&output), 4, "{}", text(&output.stderr));
-    assert!(text(&output.stderr).contains("unknown, it may or may not take effect"));
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&file, "\n{\"key\":\"k\",\"value\":\"v\"}").expect("written");
+    let name = file.path().to_str().expect("a name in ASCII");
+    let [put, import, get] = until_timeout(
+        &endpoint,
+        [&["put", "k", "v"], &["import", name], &["--output", "json", "get", "k"]],
+    );
+    assert_eq!(code(&put), 4, "{}", text(&put.stderr));
+    assert!(text(&put.stderr).contains("unknown, it may or may not take effect"));
     for (line, expected) in [("incr n", 4), ("settle token", 4), ("get k", 5)] {
         let output = synod(&endpoint, &["debug", "1", line]);
         assert_eq!(code(&output), expected, "{line}: {}", text(&output.stderr));
     }
-    let file = tempfile::NamedTempFile::new().expect("a file");
-    std::fs::write(&file, "\n{\"key\":\"k\",\"value\":\"v\"}").expect("written");
-    let name = file.path().to_str().expect("a name in ASCII");
-    let output = synod(&endpoint, &["--timeout", "400ms", "import", name]);
     let next_step = format!("imported 0 lines; to continue: synod import --endpoints {endpoint} --from-line 2 {name}");
-    assert!(text(&output.stderr).contains(&next_step), "{}", text(&output.stderr));
-    assert_eq!(code(&output), 4);
-    let output = synod(&endpoint, &["--timeout", "400ms", "--output", "json", "get", "k"]);
-    assert_eq!(code(&output), 3, "{}", text(&output.stderr));
-    let json: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON");
+    assert!(text(&import.stderr).contains(&next_step), "{}", text(&import.stderr));
+    assert_eq!(code(&import), 4);
+    assert_eq!(code(&get), 3, "{}", text(&get.stderr));
+    let json: serde_json::Value = serde_json::from_slice(&get.stdout).expect("JSON");
     assert_eq!(
         (&json["outcome"], &json["code"]),
         (&"not_done".into(), &"deadline_passed".into())
@@ -565,9 +542,10 @@ fn a_write_without_a_reply_is_unknown_exit_code_4() {
 
 #[test]
 fn an_unreachable_cluster_is_exit_code_5() {
-    let endpoint = format!("127.0.0.1:{}", free_port());
-    for words in [&["put", "k", "v"][..], &["status"], &["debug", "1", "status"]] {
-        let output = synod(&endpoint, &[&["--timeout", "300ms"], words].concat());
+    let ports = Ports::reserve();
+    let endpoint = ports.address(1);
+    let commands = [&["put", "k", "v"][..], &["status"], &["debug", "1", "status"]];
+    for (words, output) in commands.into_iter().zip(until_timeout(&endpoint, commands)) {
         assert_eq!(code(&output), 5, "{words:?}: {}", text(&output.stderr));
         if words[0] == "status" {
             let table = text(&output.stdout);

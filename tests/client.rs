@@ -1,8 +1,8 @@
 //! The client library against a cluster that loses its leaders.
 
-use crate::support::{client, start_cluster};
+use crate::support::{TestCluster, client, start_cluster};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 use synod::client::blocking::Client;
@@ -18,10 +18,10 @@ fn account(number: u64) -> String {
     format!("account/{number:02}")
 }
 
-/// Moves money between accounts until `stop`, and returns the number of transfers.
-fn transfer(endpoints: &[String], stop: &AtomicBool) -> u64 {
+/// Moves money between accounts until `stop`, and counts the transfers.
+fn transfer(endpoints: &[String], stop: &AtomicBool, transfers: &AtomicU64) {
     let mut client = client(endpoints, Duration::from_secs(20));
-    let mut transfers = 0;
+
     while !stop.load(Ordering::Relaxed) {
         let (from, to) = (fastrand::u64(0..ACCOUNTS), fastrand::u64(0..ACCOUNTS));
         let amount = fastrand::i64(1..10);
@@ -31,17 +31,16 @@ fn transfer(endpoints: &[String], stop: &AtomicBool) -> u64 {
             Action::incr("transfers", 1),
         ]);
         client.txn(txn).expect("a majority lives");
-        transfers += 1;
+        transfers.fetch_add(1, Ordering::Relaxed);
     }
-    transfers
 }
 
-/// Scans all accounts until `stop`, and checks that no transfer is seen in part. Returns the number of scans.
-fn audit(endpoints: &[String], reads_from: ReadsFrom, stop: &AtomicBool) -> u64 {
+/// Scans all accounts until `stop`, and checks that no transfer is seen in part. Counts the scans.
+fn audit(endpoints: &[String], reads_from: ReadsFrom, stop: &AtomicBool, scans: &AtomicU64) {
     let mut options = Options::random().expect("randomness");
     (options.timeout, options.reads_from) = (Duration::from_secs(20), reads_from);
     let mut client = Client::connect(endpoints, options).expect("a client");
-    let (mut scans, mut revision) = (0, 0);
+    let mut revision = 0;
     while !stop.load(Ordering::Relaxed) {
         let snapshot = client.scan(Range::of_prefix("account/")).expect("a majority lives");
         let balances = snapshot.entries.iter().filter(|entry| !entry.key.ends_with(b"filler"));
@@ -53,9 +52,8 @@ fn audit(endpoints: &[String], reads_from: ReadsFrom, stop: &AtomicBool) -> u64 
         assert_eq!(balances.iter().sum::<i64>(), ACCOUNTS as i64 * BALANCE);
         assert!(snapshot.revision >= revision, "a later scan shows no earlier state");
         revision = snapshot.revision;
-        scans += 1;
+        scans.fetch_add(1, Ordering::Relaxed);
     }
-    scans
 }
 
 #[test]
@@ -69,29 +67,37 @@ fn scans_show_whole_transactions_and_each_runs_once_while_leaders_are_killed() {
         client.put(filler, vec![b'f'; FILLER_BYTES]).expect("put");
     }
     let stop = Arc::new(AtomicBool::new(false));
-    let spawn = |work: fn(&[String], &AtomicBool) -> u64| {
-        let (endpoints, stop) = (endpoints.clone(), stop.clone());
-        thread::spawn(move || work(&endpoints, &stop))
+    let spawn = |work: fn(&[String], &AtomicBool, &AtomicU64)| {
+        let (endpoints, stop, count) = (endpoints.clone(), stop.clone(), Arc::new(AtomicU64::new(0)));
+        (count.clone(), thread::spawn(move || work(&endpoints, &stop, &count)))
     };
-    let writers: Vec<JoinHandle<u64>> = (0..2).map(|_| spawn(transfer)).collect();
+    let writers = [spawn(transfer), spawn(transfer)];
     let auditors = [
-        spawn(|endpoints, stop| audit(endpoints, ReadsFrom::Leader, stop)),
-        spawn(|endpoints, stop| audit(endpoints, ReadsFrom::Any, stop)),
+        spawn(|endpoints, stop, scans| audit(endpoints, ReadsFrom::Leader, stop, scans)),
+        spawn(|endpoints, stop, scans| audit(endpoints, ReadsFrom::Any, stop, scans)),
     ];
+    let wait_for_progress = |cluster: &mut TestCluster| {
+        for (clients, more) in [(&writers, 10), (&auditors, 2)] {
+            for (count, _) in clients {
+                let goal = count.load(Ordering::Relaxed) + more;
+                cluster.wait_for("the clients go on", |_| count.load(Ordering::Relaxed) >= goal);
+            }
+        }
+    };
     for _ in 0..3 {
-        cluster.rest(Duration::from_millis(500));
+        wait_for_progress(&mut cluster);
         let leader = cluster.wait_for_leader();
         assert!(cluster.kill_node(leader));
-        cluster.rest(Duration::from_millis(500));
+        wait_for_progress(&mut cluster);
         cluster.start_node(leader).expect("it starts again");
         cluster.wait_for_leader();
     }
     stop.store(true, Ordering::Relaxed);
-    let transfers: u64 = writers.into_iter().map(|thread| thread.join().expect("a writer")).sum();
-    let scans = auditors.map(|thread| thread.join().expect("an auditor"));
-    assert!(
-        transfers > 50 && scans.iter().all(|scans| *scans > 3),
-        "{transfers} {scans:?}"
-    );
+    let finish = |(count, thread): (Arc<AtomicU64>, JoinHandle<()>)| {
+        thread.join().expect("the client ends well");
+        count.load(Ordering::Relaxed)
+    };
+    let transfers: u64 = writers.map(finish).iter().sum();
+    assert!(auditors.map(finish).iter().all(|scans| *scans > 3) && transfers > 50);
     assert_eq!(client.incr("transfers", 0).expect("incr"), transfers as i64);
 }

@@ -4,8 +4,8 @@
 mod backup;
 mod storage;
 
-use crate::procedures::wait_for_line;
-use crate::support::{self, RawClient, TestCluster, client, start_cluster};
+use crate::support::ports::Ports;
+use crate::support::{self, PATIENCE, RawClient, SHORT_ELECTION_TIMEOUT, TestCluster, client, start_cluster};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::os::unix::process::ExitStatusExt;
@@ -41,7 +41,7 @@ impl Writers {
             let (endpoints, stop) = (cluster.addresses(), writers.stop.clone());
             let (done, failed) = (writers.done.clone(), writers.failed.clone());
             writers.threads.push(std::thread::spawn(move || {
-                let mut client = client(&endpoints, Duration::from_secs(15));
+                let mut client = client(&endpoints, PATIENCE);
                 let mut acknowledged = BTreeMap::new();
                 for number in 0.. {
                     if stop.load(Ordering::Relaxed) {
@@ -70,7 +70,7 @@ impl Writers {
     fn wait_for_more(&self, cluster: &mut TestCluster, more: usize) {
         let goal = self.done.load(Ordering::Relaxed) + more;
         let done = &self.done;
-        let came = cluster.wait_until(Duration::from_secs(20), |_| done.load(Ordering::Relaxed) >= goal);
+        let came = cluster.wait_until(PATIENCE, |_| done.load(Ordering::Relaxed) >= goal);
         assert!(came, "writes do not go on");
     }
 
@@ -81,7 +81,7 @@ impl Writers {
     /// Stops all writers, and checks that every acknowledged write is present.
     fn finish(self, cluster: &mut TestCluster) -> usize {
         self.stop.store(true, Ordering::Relaxed);
-        let mut reader = client(&cluster.addresses(), Duration::from_secs(15));
+        let mut reader = client(&cluster.addresses(), PATIENCE);
         let mut count = 0;
         for thread in self.threads {
             for (key, number) in thread.join().expect("a writer ends well") {
@@ -123,10 +123,7 @@ fn acknowledged_writes_survive_crashes_of_two_and_of_all_nodes() {
                 .iter()
                 .all(|id| cluster.status(*id).is_some_and(|status| status["has_quorum"] == true))
         };
-        assert!(
-            cluster.wait_until(Duration::from_secs(10), all_follow),
-            "not all nodes are back"
-        );
+        assert!(cluster.wait_until(PATIENCE, all_follow), "not all nodes are back");
     }
     assert_eq!(
         writers.failed(),
@@ -152,7 +149,7 @@ fn concurrent_cas_increments_are_exact_while_nodes_are_killed() {
         .map(|_| {
             let endpoints = cluster.addresses();
             std::thread::spawn(move || {
-                let mut client = client(&endpoints, Duration::from_secs(20));
+                let mut client = client(&endpoints, PATIENCE);
                 for _ in 0..INCREMENTS {
                     increment(&mut client);
                 }
@@ -169,12 +166,12 @@ fn concurrent_cas_increments_are_exact_while_nodes_are_killed() {
     }
     for thread in threads {
         assert!(
-            cluster.wait_until(Duration::from_secs(30), |_| thread.is_finished()),
+            cluster.wait_until(PATIENCE, |_| thread.is_finished()),
             "increments do not end"
         );
         thread.join().expect("a counter ends well");
     }
-    let mut reader = client(&cluster.addresses(), Duration::from_secs(10));
+    let mut reader = client(&cluster.addresses(), PATIENCE);
     let count = reader.get("counter").expect("served").expect("counted");
     assert_eq!(count.value, (THREADS * INCREMENTS).to_string().as_bytes());
 }
@@ -262,7 +259,7 @@ fn a_write_retried_at_every_node_and_after_a_leader_kill_is_applied_once() {
     cluster.wait_for_leader();
     for id in cluster.ids().into_iter().filter(|id| *id != leader) {
         let address = cluster.address(id).to_string();
-        let came = cluster.wait_until(Duration::from_secs(10), |_| {
+        let came = cluster.wait_until(PATIENCE, |_| {
             done(RawClient::connect(&address).request(session, 1, put())).is_some_and(|again| again == first)
         });
         assert!(came, "n{id} does not give the first answer again");
@@ -293,28 +290,34 @@ fn a_completed_write_is_visible_at_every_node() {
 
 #[test]
 fn random_acceptor_failures_lose_no_write() {
-    let mut cluster = start_cluster(3, &["--acceptor-failures", "mtbf=800ms,mttr=150ms,seed={id}"]);
+    let mut cluster = start_cluster(
+        3,
+        &[
+            ["--acceptor-failures", "mtbf=800ms,mttr=150ms,seed={id}"],
+            SHORT_ELECTION_TIMEOUT,
+        ]
+        .concat(),
+    );
     let writers = Writers::start(&cluster, 4);
-    cluster.rest(Duration::from_secs(4));
-    writers.wait_for_more(&mut cluster, 20);
-    let failures = cluster
-        .log()
-        .iter()
-        .filter(|line| line.contains("acceptor failed"))
-        .count();
-    assert!(failures >= 3, "only {failures} acceptor failures in four seconds");
+    for _ in 0..3 {
+        let failures = cluster.count_lines(&["acceptor failed"]);
+        cluster.wait_for("two more acceptors fail", |cluster| {
+            cluster.count_lines(&["acceptor failed"]) >= failures + 2
+        });
+        writers.wait_for_more(&mut cluster, 20);
+    }
     let count = writers.finish(&mut cluster);
-    assert!(count >= 50, "{count} writes acknowledged and found");
+    assert!(count >= 60, "{count} writes acknowledged and found");
 }
 
 #[test]
 fn an_isolated_leader_steps_down_and_reports_correct_outcomes() {
     let mut cluster = start_cluster(3, &["--allow-faults"]);
-    let mut writer = client(&cluster.addresses(), Duration::from_secs(10));
+    let mut writer = client(&cluster.addresses(), PATIENCE);
     writer.put("before", "1").expect("written");
     let leader = cluster.wait_for_leader();
     let mut raw = RawClient::connect(&cluster.address(leader).to_string());
-    let answer = cluster.ask(leader, "fault isolate 3s").expect("the debug port answers");
+    let answer = cluster.ask(leader, "fault isolate 5m").expect("the debug port answers");
     assert!(answer.ends_with("OK\n"), "{answer}");
     let get = RequestOp::Get {
         key: Bytes::from("before"),
@@ -328,53 +331,36 @@ fn an_isolated_leader_steps_down_and_reports_correct_outcomes() {
         cluster.status(leader).is_some_and(|status| status["role"] != "leader")
     };
     assert!(
-        cluster.wait_until(Duration::from_secs(3), stepped_down),
+        cluster.wait_until(PATIENCE, stepped_down),
         "it still calls itself leader"
     );
     writer.put("during", "2").expect("the others serve meanwhile");
+    cluster.ask(leader, "fault clear").expect("the debug port answers");
     let is_back = |cluster: &synod::cluster::LocalCluster| {
         cluster
             .status(leader)
             .is_some_and(|status| status["role"] == "follower" && status["has_quorum"] == true)
     };
-    assert!(
-        cluster.wait_until(Duration::from_secs(10), is_back),
-        "it does not come back"
-    );
-    let mut on_it = client(&[cluster.address(leader).to_string()], Duration::from_secs(5));
+    assert!(cluster.wait_until(PATIENCE, is_back), "it does not come back");
+    let mut on_it = client(&[cluster.address(leader).to_string()], PATIENCE);
     assert_eq!(on_it.get("during").expect("served").expect("there").value, b"2"[..]);
 }
 
 #[test]
 fn a_leader_transfers_leadership_before_it_shuts_down() {
-    let mut cluster = start_cluster(3, &[]);
+    // The successor must have answered within the last three heartbeats.
+    let mut cluster = start_cluster(3, &["--heartbeat", "600ms"]);
     let leader = cluster.wait_for_leader();
-    let began = support::now();
     cluster.signal(leader, rustix::process::Signal::TERM);
-    let mut log = Vec::new();
-    let mut ended = Vec::new();
-    while ended.is_empty() && began.elapsed() < Duration::from_secs(5) {
-        ended = cluster
-            .pump(Duration::from_millis(20), |id, line| log.push(format!("n{id} {line}")))
-            .expect("log lines");
-    }
-    assert!(
-        matches!(ended.as_slice(), [(id, status)] if *id == leader && status.success()),
-        "{ended:?}\n{}",
-        log.join("\n")
-    );
-    assert!(
-        log.iter().any(|line| line.contains("hands leadership over")),
-        "{}",
-        log.join("\n")
-    );
+    assert!(cluster.wait_for_end(leader).success());
+    cluster.wait_for_line(&["hands leadership over"]);
     assert_ne!(cluster.wait_for_leader(), leader);
 }
 
 #[test]
 fn a_node_with_a_diverged_state_stops_serving_until_it_restarts() {
     let mut cluster = start_cluster(3, &["--allow-faults"]);
-    let mut writer = client(&cluster.addresses(), Duration::from_secs(10));
+    let mut writer = client(&cluster.addresses(), PATIENCE);
     writer.put("before", "1").expect("written");
     let (code, words) = verify(&cluster);
     assert_eq!(code, Some(0), "{words}");
@@ -384,10 +370,7 @@ fn a_node_with_a_diverged_state_stops_serving_until_it_restarts() {
         let applied = |id| cluster.status(id).map(|status| status["applied"].clone());
         applied(victim) == applied(leader)
     };
-    assert!(
-        cluster.wait_until(Duration::from_secs(5), has_all),
-        "it does not catch up"
-    );
+    assert!(cluster.wait_until(PATIENCE, has_all), "it does not catch up");
     let answer = cluster.ask(victim, "fault corrupt").expect("the debug port answers");
     assert!(answer.ends_with("OK\n"), "{answer}");
     writer.put("after", "2").expect("the others serve");
@@ -398,7 +381,7 @@ fn a_node_with_a_diverged_state_stops_serving_until_it_restarts() {
         status["diverged"].is_u64() && status["voter"] == false
     };
     assert!(
-        cluster.wait_until(Duration::from_secs(5), is_diverged),
+        cluster.wait_until(PATIENCE, is_diverged),
         "nobody notices: {:?}",
         cluster.status(victim)
     );
@@ -428,9 +411,8 @@ fn a_node_with_a_diverged_state_stops_serving_until_it_restarts() {
         let status = cluster.status(victim).unwrap_or_default();
         status["diverged"].is_null() && status["voter"] == true && status["has_quorum"] == true
     };
-    assert!(cluster.wait_until(Duration::from_secs(10), is_well), "it stays wrong");
-    let log = cluster.log().join("\n");
-    assert!(log.contains("ERROR") && log.contains("DIVERGED"), "{log}");
+    assert!(cluster.wait_until(PATIENCE, is_well), "it stays wrong");
+    cluster.wait_for_line(&["ERROR", "DIVERGED"]);
     let (code, words) = verify(&cluster);
     assert_eq!(code, Some(0), "{words}");
 }
@@ -439,11 +421,11 @@ fn a_node_with_a_diverged_state_stops_serving_until_it_restarts() {
 fn the_last_log_lines_of_a_node_outlast_its_restart() {
     let mut cluster = support::launch(1, &[]);
     // Unlike the cluster's own waits, a client reads no log.
-    let mut client = client(&cluster.addresses(), Duration::from_secs(20));
+    let mut client = client(&cluster.addresses(), PATIENCE);
     client.put("k", "v").expect("it serves");
     cluster.kill_node(1);
     cluster.start_node(1).expect("it starts again");
-    wait_for_line(&mut cluster, ["synodd", ", start 2"]);
+    cluster.wait_for_line(&["synodd", ", start 2"]);
     let log = cluster.log().join("\n");
     assert!(log.contains(", start 1") && log.contains(", start 2"), "{log}");
 }
@@ -461,16 +443,22 @@ fn verify(cluster: &TestCluster) -> (Option<i32>, String) {
 #[test]
 fn ten_seconds_of_torture_inject_every_fault_and_lose_no_write() {
     let directory = tempfile::tempdir().expect("the system has room for a directory");
-    let seed = fastrand::u64(..1_000_000);
+    let duration = Duration::from_secs(10);
+    let has_all_kinds =
+        |seed: &u64| torture::schedule::draw(*seed, 5, duration).len() >= torture::schedule::FaultKind::ALL.len();
+    let seed = (fastrand::u64(..1_000_000)..)
+        .find(has_all_kinds)
+        .expect("most seeds have");
     let settings = torture::Settings {
         seed,
-        duration: Duration::from_secs(10),
+        duration,
         directory: directory.path().to_path_buf(),
         is_verbose: true,
     };
     println!("seed {seed}: make torture DURATION=10s SEED={seed}");
     let report = loop {
-        let options = support::options(directory.path(), 5, &["--allow-faults"]);
+        let ports = Ports::reserve();
+        let options = support::options(directory.path(), &ports, 5, &["--allow-faults"]);
         match torture::run(options, &settings, || false) {
             Err(ClusterError::PortTaken { .. }) => {}
             ended => break ended.expect("a cluster to torture"),
@@ -489,11 +477,11 @@ fn ten_seconds_of_torture_inject_every_fault_and_lose_no_write() {
 #[test]
 fn ctrl_c_ends_a_starting_cluster_and_a_torture_run() {
     // Without all its nodes, the cluster never has a leader. A stopped node does not react to SIGTERM.
-    for (flags, patience) in [(&["--torture", "60s"][..], 3000), (&[], 0)] {
+    for (flags, patience) in [(&["--torture", "10m"][..], 3000), (&[], 0)] {
         let directory = tempfile::tempdir().expect("the system has room for a directory");
-        let options = support::options(directory.path(), 5, &[]);
+        let ports = Ports::reserve();
         let mut launcher = std::process::Command::new(env!("CARGO_BIN_EXE_synod"))
-            .args(["cluster", "--nodes", "5", "--base-port", &options.base_port.to_string()])
+            .args(["cluster", "--nodes", "5", "--base-port", &ports.base.to_string()])
             .arg("--data-dir")
             .arg(directory.path())
             .args(flags)
@@ -502,16 +490,13 @@ fn ctrl_c_ends_a_starting_cluster_and_a_torture_run() {
             .spawn()
             .expect("synod runs");
         // The launcher takes signals before it starts the first node.
-        let begun = support::now();
-        while !directory.path().join("1").exists() && begun.elapsed() < Duration::from_secs(20) {
-            std::thread::sleep(Duration::from_millis(5));
-        }
+        support::wait_for("node 1 starts", || directory.path().join("1").exists());
         std::thread::sleep(Duration::from_millis(patience));
         let pid = rustix::process::Pid::from_child(&launcher);
         rustix::process::kill_process(pid, rustix::process::Signal::INT).expect("it runs");
-        let asked = support::now();
+        support::wait_for("it ends", || launcher.try_wait().expect("a child").is_some());
         let status = launcher.wait().expect("it ends");
-        assert!(asked.elapsed() < Duration::from_secs(10), "{flags:?}: it does not end");
+
         // Ctrl-C is the normal end of `synod cluster`, but interrupts a torture test.
         let expected = if flags.is_empty() {
             (Some(0), None)
@@ -519,7 +504,7 @@ fn ctrl_c_ends_a_starting_cluster_and_a_torture_run() {
             (None, Some(2))
         };
         assert_eq!((status.code(), status.signal()), expected, "{flags:?}");
-        for port in options.base_port..options.base_port + 5 {
+        for port in ports.base..ports.base + 5 {
             let listener = std::net::TcpListener::bind(("127.0.0.1", port));
             assert!(listener.is_ok(), "{flags:?}: a process is left on port {port}");
         }

@@ -107,7 +107,7 @@ fn two_nodes_duel_and_the_cluster_recovers() {
     };
     let before = round(&cluster.nodes).unwrap_or_default();
     for node in [1, 2] {
-        let begun = send(&cluster, node, &format!("{node} fault duel 2s"));
+        let begun = send(&cluster, node, &format!("{node} fault duel 5m"));
         assert!(
             begun["reply"]["faults"][0].as_str().unwrap().starts_with("duel"),
             "{begun}"
@@ -115,6 +115,9 @@ fn two_nodes_duel_and_the_cluster_recovers() {
     }
     let climbs = cluster.wait_until(PATIENCE, |nodes| round(nodes).is_some_and(|round| round >= before + 5));
     assert!(climbs, "the ballots do not climb");
+    for node in [1, 2] {
+        send(&cluster, node, &format!("{node} fault clear"));
+    }
     let is_done = cluster.wait_until(PATIENCE, |nodes| {
         let is_over = |id| {
             nodes

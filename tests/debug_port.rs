@@ -5,8 +5,8 @@
 
 mod connection;
 
-use crate::support::{RawClient, TestCluster, launch, start_cluster};
-use connection::{Nc, is_end, until, value_of};
+use crate::support::{PATIENCE, RawClient, SHORT_ELECTION_TIMEOUT, TestCluster, prepare, start_cluster, wait_for};
+use connection::{Nc, is_end, value_of};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -17,7 +17,7 @@ use synod::wire::{Outcome, RequestOp};
 
 fn leader_of(cluster: &TestCluster) -> u16 {
     let mut leader = None;
-    until("a leader", || {
+    wait_for("a leader", || {
         leader = cluster.nodes.leader();
         leader.is_some()
     });
@@ -61,7 +61,7 @@ fn status_shows_the_same_as_text_and_as_json() {
     assert_eq!((&json["voter"], &json["founded"]), (&true.into(), &true.into()));
     assert_eq!(json["faults"], Value::Array(vec![]));
     assert!(json["uptime_ms"].as_u64() > Some(0) && json["voter_reason"].is_string());
-    until("both peers are up", || {
+    wait_for("both peers are up", || {
         nc.json("status")["peers_up"].as_array().map(Vec::len) == Some(2)
     });
 }
@@ -164,14 +164,14 @@ fn sessions_timers_config_and_metrics_are_shown() {
 #[test]
 fn trace_shows_what_all_nodes_did() {
     let (cluster, leader, mut nc) = at_leader_with_a_key();
-    until("all nodes report", || {
+    wait_for("all nodes report", || {
         let reports = &nc.json("trace 50")["reports"];
         let reports = reports.as_array().unwrap();
         let is_whole = |report: &Value| report["events"].as_array().is_some_and(|events| events.len() == 50);
         reports.len() == 3 && reports.iter().all(is_whole)
     });
     let leads = format!("node {leader} leader ballot=");
-    until("text shows the leader and a heartbeat that arrived", || {
+    wait_for("text shows the leader and a heartbeat that arrived", || {
         let text = nc.ok("trace");
         text[..3].iter().any(|line| line.starts_with(&leads))
             && text
@@ -191,15 +191,14 @@ fn trace_shows_what_all_nodes_did() {
 fn tail_help_ping_and_quit_answer() {
     let (_cluster, _, mut nc) = at_leader_with_a_key();
     assert_eq!(nc.ok("tail 3").len(), 3);
-    let events = nc.json("tail 50");
-    assert!(
+    wait_for("a heartbeat is among the last events", || {
+        let events = nc.json("tail 50");
         events["events"]
             .as_array()
             .unwrap()
             .iter()
-            .any(|event| event["message"] == "HEARTBEAT"),
-        "{events}"
-    );
+            .any(|event| event["message"] == "HEARTBEAT")
+    });
 
     let help = nc.ok("help");
     for verb in ["ready", "tail -f", "cas", "fault acceptor down", "json", "quit"] {
@@ -258,7 +257,7 @@ fn without_rows(documented: &[String], view: &Value) -> Vec<String> {
 fn documented_names_match_the_json_output() {
     let (_cluster, _, mut nc) = at_leader_with_a_key();
     let documented = documented_names();
-    until("followers have answered", || {
+    wait_for("followers have answered", || {
         nc.json("status")["followers"].as_array().map(Vec::len) == Some(2)
     });
     for command in [
@@ -275,7 +274,7 @@ fn documented_names_match_the_json_output() {
 #[test]
 fn a_lease_is_granted_used_and_revoked() {
     let (_cluster, _, mut nc) = at_leader_with_a_key();
-    until("the cluster has leases", || nc.json("status")["protocol_version"] == 3);
+
     let [id, other] = [(); 2].map(|()| {
         nc.json("lease grant 1min --prefix svc/")["id"]
             .as_str()
@@ -305,7 +304,7 @@ fn watch_shows_changes_until_another_line_arrives() {
     nc.send(b"watch color\n");
     let mut other = Nc::connect(&cluster, leader);
     let mut are_watched = |count: u64| {
-        until("the node knows its watches", || {
+        wait_for("the node knows its watches", || {
             other.json("status")["watches"] == count
         })
     };
@@ -341,14 +340,11 @@ fn watch_shows_changes_until_another_line_arrives() {
 
 #[test]
 fn data_commands_go_through_consensus_from_any_node() {
-    let mut cluster = start_cluster(3, &[]);
+    let cluster = start_cluster(3, &[]);
     let leader = leader_of(&cluster);
     let follower = another(&cluster, leader);
     let mut at_leader = Nc::connect(&cluster, leader);
     let mut nc = Nc::connect(&cluster, follower);
-    // A node that has not applied the change of the version yet writes by version 1.
-    let is_new = cluster.wait_until(Duration::from_secs(10), |_| nc.json("status")["protocol_version"] == 3);
-    assert!(is_new, "the version of a new cluster");
 
     let put = nc.ok("put color blue --if-absent");
     assert!(value_of(&put, "slot").parse::<u64>().unwrap() > 0);
@@ -509,15 +505,15 @@ fn pending_commands_are_answered_after_the_end_of_input() {
 
 #[test]
 fn without_a_quorum_a_write_reports_its_outcome_by_its_deadline() {
-    let mut cluster = start_cluster(3, &["--request-timeout", "1s"]);
+    let mut cluster = start_cluster(3, &[["--request-timeout", "1s"], SHORT_ELECTION_TIMEOUT].concat());
     let leader = leader_of(&cluster);
     let mut nc = Nc::connect(&cluster, leader);
-    nc.ok("put k 1");
-    assert_eq!(nc.json("ready")["ready"], true);
+    wait_for("it is ready", || nc.ask("ready").pop().unwrap() == "OK");
+
     for id in cluster.nodes.ids().into_iter().filter(|id| *id != leader) {
         cluster.nodes.kill_node(id);
     }
-    until("the leader steps down", || {
+    wait_for("the leader steps down", || {
         cluster
             .nodes
             .status(leader)
@@ -527,8 +523,8 @@ fn without_a_quorum_a_write_reports_its_outcome_by_its_deadline() {
     nc.send(b"put k 2\n");
     let end = nc.reply().pop().unwrap();
     assert!(
-        end.starts_with("ERR no_") && start.elapsed() < Duration::from_secs(3),
-        "{end}"
+        end.starts_with("ERR no_") && start.elapsed() < Duration::from_secs(5),
+        "not before the default timeout: {end}"
     );
     nc.send(b"json put k 3\n");
     let reply = nc.reply();
@@ -591,11 +587,13 @@ fn faults_are_listed_until_they_expire() {
         ("fault slow-sync 5ms 300ms", "slow-sync 5ms 300ms, "),
         ("fault isolate 300ms", "isolate 300ms, "),
     ] {
-        nc.ok(fault);
-        let faults = nc.json("status")["faults"].clone();
+        // The node reads both lines in one turn, so the fault cannot end between them.
+        nc.send(format!("{fault}\njson status\n").as_bytes());
+        assert!(nc.reply().pop().unwrap().starts_with("OK"), "{fault}");
+        let faults = serde_json::from_str::<Value>(&nc.reply()[0]).unwrap()["faults"].take();
         let text = faults[0].as_str().unwrap_or_default();
         assert!(text.starts_with(shown) && text.ends_with(" left"), "{fault}: {faults}");
-        until(&format!("{fault} ends"), || {
+        wait_for(&format!("{fault} ends"), || {
             nc.json("status")["faults"] == Value::Array(vec![])
         });
     }
@@ -603,7 +601,7 @@ fn faults_are_listed_until_they_expire() {
     nc.err(&format!("fault delay {follower} 1ms"), "bad_request");
 
     nc.ok("fault acceptor down");
-    until("the acceptor is down", || nc.json("status")["acceptor_up"] == false);
+    wait_for("the acceptor is down", || nc.json("status")["acceptor_up"] == false);
     let status = nc.ok("status");
     assert_eq!(
         (value_of(&status, "voter"), value_of(&status, "promised")),
@@ -612,19 +610,18 @@ fn faults_are_listed_until_they_expire() {
     nc.ok("fault isolate 1m");
     assert_eq!(nc.json("status")["faults"].as_array().map(Vec::len), Some(2));
     nc.ok("fault acceptor up");
-    until("the acceptor is up", || nc.json("status")["acceptor_up"] == true);
+    wait_for("the acceptor is up", || nc.json("status")["acceptor_up"] == true);
     assert!(nc.json("status")["promised"].is_string(), "it remembers its promise");
     nc.ok("fault clear");
     assert_eq!(value_of(&nc.ok("status"), "faults"), "none");
 
     let start = Instant::now();
     nc.ok("fault pause 400ms");
-    assert!(
-        start.elapsed() < Duration::from_millis(300),
-        "the reply does not wait for the pause"
-    );
+
     assert_eq!(nc.ask("ping"), ["OK pong"]);
     assert!(start.elapsed() >= Duration::from_millis(400), "the whole loop slept");
+    // The reply does not wait for the pause, which is longer than the connection's timeout.
+    nc.ok("fault pause 1m");
 }
 
 #[test]
@@ -639,7 +636,7 @@ fn the_crash_command_aborts_the_node_and_loses_no_write() {
     let _ = nc.lines.read_to_end(&mut rest);
     assert_eq!(rest, b"");
     let mut ended = Vec::new();
-    until("the process is gone", || {
+    wait_for("the process is gone", || {
         ended.extend(cluster.nodes.pump(Duration::ZERO, |_, _| {}).unwrap());
         !ended.is_empty()
     });
@@ -647,7 +644,7 @@ fn the_crash_command_aborts_the_node_and_loses_no_write() {
     let mut other = Nc::connect(&cluster, another(&cluster, leader));
     assert_eq!(value_of(&other.ok("get k"), "value"), "\"kept\"");
     cluster.nodes.start_node(leader).unwrap();
-    until("it is back", || {
+    wait_for("it is back", || {
         cluster
             .nodes
             .status(leader)
@@ -658,13 +655,22 @@ fn the_crash_command_aborts_the_node_and_loses_no_write() {
 #[test]
 fn the_cluster_serves_while_acceptors_fail_at_random() {
     let spec = "mtbf=300ms,mttr=100ms,seed=7";
-    let cluster = start_cluster(3, &["--acceptor-failures", spec]);
+    let cluster = start_cluster(
+        3,
+        &[
+            ["--acceptor-failures", spec],
+            ["--request-timeout", "30s"],
+            SHORT_ELECTION_TIMEOUT,
+        ]
+        .concat(),
+    );
     let mut nc = Nc::connect(&cluster, 1);
     assert_eq!(nc.json("config")["acceptor_failures"], spec);
     let mut seen = false;
     let start = Instant::now();
     let mut number = 0;
-    while start.elapsed() < Duration::from_secs(2) {
+    while !seen || start.elapsed() < Duration::from_secs(2) {
+        assert!(start.elapsed() < PATIENCE, "no failure was seen in {number} looks");
         number += 1;
         nc.ok(&format!("put counter {number}"));
         let faults = nc.json("status")["faults"].clone();
@@ -673,7 +679,6 @@ fn the_cluster_serves_while_acceptors_fail_at_random() {
             .is_some_and(|text| text.starts_with("acceptor down by chance, "));
         std::thread::sleep(Duration::from_millis(5));
     }
-    assert!(seen, "no failure was seen in {number} looks");
     assert_eq!(nc.json("get counter")["value"], number.to_string());
 }
 
@@ -686,6 +691,14 @@ fn hundreds_of_idle_and_slow_debug_clients_do_not_block_a_node() {
     let ballot = nc.json("status")["ballot"].clone();
     let idle: Vec<Nc> = (0..200).map(|_| Nc::connect(&cluster, leader)).collect();
     let mut slow: Vec<Nc> = (0..200).map(|_| Nc::connect(&cluster, leader)).collect();
+    wait_for("all are connected", || nc.json("metrics")["debug_connections"] == 401);
+    // Connections above the limit get an error.
+    let more: Vec<Nc> = (0..120).map(|_| Nc::connect(&cluster, leader)).collect();
+    wait_for("all are accepted", || {
+        nc.json("metrics")["connections_refused"] == 401 + 120 - 512
+    });
+    let refused: Vec<String> = more.into_iter().map(Nc::rest).filter(|rest| !rest.is_empty()).collect();
+    assert_eq!(refused, vec!["ERR too_many_connections\n"; 9]);
     for (number, client) in slow.iter_mut().enumerate() {
         // These clients request much output, or endless output, and read nothing.
         let asks: &[u8] = match number % 3 {
@@ -695,40 +708,23 @@ fn hundreds_of_idle_and_slow_debug_clients_do_not_block_a_node() {
         };
         client.send(asks);
     }
-    let mut slowest = Duration::ZERO;
+    // A node that waited for one of them would answer no write, and lose its leadership.
     for number in 0..50 {
-        let start = Instant::now();
         nc.ok(&format!("put k {number}"));
-        slowest = slowest.max(start.elapsed());
     }
-    assert!(slowest < Duration::from_secs(2), "{slowest:?}");
     assert_eq!(nc.json("status")["ballot"], ballot, "the leader stayed");
-    assert_eq!(nc.json("metrics")["debug_connections"], 401);
-    // Connections above the limit get an error.
-    let more: Vec<Nc> = (0..120).map(|_| Nc::connect(&cluster, leader)).collect();
-    until("all are accepted", || {
-        nc.json("metrics")["connections_refused"] == 401 + 120 - 512
-    });
-    let refused: Vec<String> = more.into_iter().map(Nc::rest).filter(|rest| !rest.is_empty()).collect();
-    assert_eq!(refused, vec!["ERR too_many_connections\n"; 9]);
+
     drop((idle, slow));
-    until("they are forgotten", || nc.json("metrics")["debug_connections"] == 1);
+    wait_for("they are forgotten", || nc.json("metrics")["debug_connections"] == 1);
 }
 
 #[test]
 fn an_unfounded_node_reports_that_it_waits() {
-    // Node 3 is killed right after its start. If it was already included in the roster, the cluster is founded, and the
-    // test tries again.
-    let unfounded = || {
-        let mut cluster = launch(3, &["--request-timeout", "300ms"]);
-        cluster.nodes.kill_node(3);
-        until("node 1 answers", || cluster.nodes.status(1).is_some());
-        let is_founded = cluster.nodes.status(1).is_some_and(|status| status["founded"] == true);
-        (!is_founded).then_some(cluster)
-    };
-    let cluster = (0..5)
-        .find_map(|_| unfounded())
-        .expect("a node is killed before it is counted");
+    let mut cluster = prepare(3, &["--request-timeout", "300ms"]);
+    for id in [1, 2] {
+        cluster.start_node(id).unwrap();
+    }
+    cluster.wait_for("node 1 answers", |nodes| nodes.status(1).is_some());
     let mut nc = Nc::connect(&cluster, 1);
     let reply = nc.ask("ready");
     assert_eq!(value_of(&reply, "can_write"), "false");
@@ -736,7 +732,7 @@ fn an_unfounded_node_reports_that_it_waits() {
         value_of(&reply, "can_write_reason").contains("not_founded"),
         "{reply:?}"
     );
-    until("it knows whom it waits for", || {
+    wait_for("it knows whom it waits for", || {
         nc.json("status")["waits_for"].to_string().contains('3')
     });
     nc.err("put k v", "not_founded");

@@ -1,11 +1,12 @@
 //! `synod export` and `synod import` between two clusters.
 
-use crate::support::{TestCluster, client, start_cluster};
-use std::io::Write;
+use crate::support::{PATIENCE, TestCluster, client, start_cluster};
+use std::io::{self, Read, Write};
+use std::net::{TcpListener, TcpStream};
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
-use std::time::Duration;
+use std::thread;
 
 /// More than one transaction takes.
 const KEYS: usize = 1_200;
@@ -92,11 +93,15 @@ fn interrupt_after(cluster: &mut TestCluster, lines: &[String]) -> String {
     // It writes what has arrived before it waits for more.
     let count = lines.len().to_string();
     let is_written = |cluster: &TestCluster| synod(cluster, &["list", "--count"]).1.trim() == count;
-    assert!((0..200).any(|_| is_written(cluster) || {
-        cluster.rest(Duration::from_millis(50));
-        false
-    }));
-    cluster.rest(Duration::from_millis(300)); // the import has the last answer, too
+    cluster.wait_for("all lines are written", is_written);
+    // The node has sent the last answer, which woke the import. It sleeps again once it has counted those lines.
+    let is_asleep = |thread: std::fs::DirEntry| {
+        std::fs::read_to_string(thread.path().join("stat")).is_ok_and(|stat| stat.contains(") S "))
+    };
+    let threads = format!("/proc/{}/task", import.id());
+    cluster.wait_for("the import waits for input", |_| {
+        std::fs::read_dir(&threads).expect("Linux").flatten().all(is_asleep)
+    });
     let pid = rustix::process::Pid::from_child(&import);
     rustix::process::kill_process(pid, rustix::process::Signal::INT).expect("it runs");
     let output = import.wait_with_output().expect("it ends");
@@ -252,24 +257,24 @@ fn an_import_stops_if_another_client_changes_a_collection_between_two_parts() {
     let items = vec!["\"\""; 100_000].join(",");
     let list = format!(r#"{{"key":"queue","type":"list","elements":[{items}]}}"#);
     let file = write(folder.path(), "list.jsonl", &list);
-    let mut other = client(&cluster.addresses(), Duration::from_secs(20));
-    let import_beside_puts = || {
-        let mut import = command(&cluster, &["import", &file]);
-        let mut import = import
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .expect("synod runs");
-        while import.try_wait().expect("a child").is_none() {
-            other.put("queue", "text").expect("it serves");
+    let mut other = client(&cluster.addresses(), PATIENCE);
+    // A proxy puts the key before it passes on anything that the import sends.
+    let proxy = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let (address, node) = (proxy.local_addr().expect("it is bound").to_string(), cluster.address(1));
+    thread::spawn(move || -> io::Result<()> {
+        let (mut near, mut far) = (proxy.accept()?.0, TcpStream::connect(node)?);
+        let (mut replies, mut back) = (far.try_clone()?, near.try_clone()?);
+        thread::spawn(move || io::copy(&mut replies, &mut back));
+        let mut bytes = vec![0; 1 << 20];
+        while let count @ 1.. = near.read(&mut bytes)? {
+            other.put("queue", "text").map_err(io::Error::other)?;
+            far.write_all(&bytes[..count])?;
         }
-        read(&import.wait_with_output().expect("it has ended"))
-    };
-    // On a busy machine, all parts may pass between two puts.
-    let mut runs = std::iter::repeat_with(import_beside_puts).take(20);
-    let (code, _, error) = runs
-        .find(|(code, ..)| *code != Some(0))
-        .expect("a put comes between two parts");
+        Ok(())
+    });
+    let mut import = Command::new(env!("CARGO_BIN_EXE_synod"));
+    let import = import.args(["--endpoints", &address, "import", &file]).output();
+    let (code, _, error) = read(&import.expect("synod runs"));
     assert_eq!(code, Some(3), "{error}");
     for words in [
         "another client has changed a collection",

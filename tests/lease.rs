@@ -1,7 +1,7 @@
 //! Leases in the blocking library, `synod lease run` and `synod lease keep-alive`, with a real node.
 
-use crate::lock::{PATIENCE, end, pid_in, start, wait_for};
-use crate::support::{TestCluster, client, start_cluster};
+use crate::lock::{end, pid_in, start};
+use crate::support::{PATIENCE, TestCluster, client, start_cluster, wait_for};
 use rustix::process::test_kill_process;
 use std::process::{Command, Stdio};
 use std::thread;

@@ -4,7 +4,7 @@ mod queue;
 #[cfg(target_os = "linux")]
 mod supervision;
 
-use crate::support::{TestCluster, client, now, start_cluster};
+use crate::support::{PATIENCE, TestCluster, client, now, start_cluster, wait_for};
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use std::fs;
 use std::io;
@@ -15,9 +15,6 @@ use std::thread;
 use std::time::Duration;
 use synod::client::Cause;
 use synod::client::blocking::{Error, LockOptions};
-
-/// A command that should have started or ended by then has failed.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
 /// `synod` with these words, and a shell script as its last one.
 pub(crate) fn start(cluster: &TestCluster, words: &str, script: &str) -> Child {
@@ -39,11 +36,11 @@ pub(crate) fn end(child: Child) -> (Option<i32>, String, String) {
     (status.code(), text(&stdout), text(&stderr))
 }
 
-pub(crate) fn wait_for(what: &str, mut is_so: impl FnMut() -> bool) {
-    let until = now() + PATIENCE;
-    while !is_so() {
-        assert!(now() < until, "{what}");
-        thread::sleep(Duration::from_millis(10));
+/// Options of a lock that needs no renewal during a test.
+fn long_lock() -> LockOptions {
+    LockOptions {
+        ttl: Duration::from_secs(600),
+        ..LockOptions::default()
     }
 }
 
@@ -84,8 +81,9 @@ fn one_command_runs_at_a_time_and_ends_before_its_lock() {
     }
 
     // A signal reaches the command, which still has the lock while it ends. Others do not get it meanwhile.
+    let ending = format!("while [ -e {} ]; do sleep 0.05; done; exit 5", path("pid"));
     let script = format!(
-        "trap 'sleep 1; exit 5' TERM; echo $$ > {}; while :; do sleep 0.05; done",
+        "trap '{ending}' TERM; echo $$ > {}; while :; do sleep 0.05; done",
         path("pid")
     );
     let holder = start(&cluster, "lock signals --", &script);
@@ -95,6 +93,7 @@ fn one_command_runs_at_a_time_and_ends_before_its_lock() {
     assert_eq!((code, stdout.as_str()), (Some(1), ""), "{stderr}");
     let is_named = stderr.contains("lock/signals is held by host=") && stderr.contains("the command did not run");
     assert!(is_named, "{stderr}");
+    fs::remove_file(file("pid")).expect("it was there");
     assert_eq!(end(holder).0, Some(5));
 
     // In a transaction, the owner proves that the lock is still held.
@@ -111,7 +110,8 @@ fn one_command_runs_at_a_time_and_ends_before_its_lock() {
     );
     pid_in(&file("leader"));
     let next = start(&cluster, "lock leader --", "echo next");
-    thread::sleep(Duration::from_millis(500));
+    let mut client = client(&cluster.addresses(), PATIENCE);
+    wait_for("it waits", || queue::waiters(&mut client, "leader") == 1);
     let leader = cluster.wait_for_leader();
     assert!(cluster.nodes.kill_node(leader));
     let (code, _, stderr) = end(holder);
@@ -120,21 +120,24 @@ fn one_command_runs_at_a_time_and_ends_before_its_lock() {
     assert_eq!((code, stdout.as_str(), stderr.as_str()), (Some(0), "next\n", ""));
 
     // The guard of the library.
-    let mut client = client(&cluster.addresses(), PATIENCE);
     let options = LockOptions {
         wait: Duration::ZERO,
-        ttl: Duration::from_secs(3),
-        ..LockOptions::default()
+        ..long_lock()
     };
     let guard = client.lock("guard", &options).expect("an answer").expect("it is free");
     assert!(client.lock("guard", &options).expect("an answer").is_none());
     drop(guard);
-    let mut guard = client
-        .lock("guard", &options)
-        .expect("an answer")
-        .expect("it is free again");
-    client.del("lock/guard").expect("deleted");
-    guard.renew().expect("a renewal is not due");
+    let mut lose = |options| {
+        let guard = client.lock("guard", options).expect("an answer");
+        client.del("lock/guard").expect("deleted");
+        guard.expect("it is free again")
+    };
+    lose(&options).renew().expect("a renewal is not due");
+    let options = LockOptions {
+        ttl: Duration::from_secs(3),
+        ..options.clone()
+    };
+    let mut guard = lose(&options);
     thread::sleep(options.ttl / 3);
     let error = guard.renew().expect_err("the key has gone");
     assert!(
@@ -144,13 +147,13 @@ fn one_command_runs_at_a_time_and_ends_before_its_lock() {
     assert!(!guard.is_held() && !guard.release().expect("nothing is sent"));
 
     // Without the cluster, the command has to end, and cannot refuse.
-    let ttl = Duration::from_secs(5);
-    fs::remove_file(file("pid")).expect("it was there");
+    // It is killed a tenth of the TTL early, which leaves a busy machine a second.
+    let ttl = Duration::from_secs(10);
     let script = format!(
         "trap 'echo told' TERM; echo $$ > {}; while :; do sleep 0.05; done",
         path("pid")
     );
-    let holder = start(&cluster, "lock lost --ttl 5s --", &script);
+    let holder = start(&cluster, "lock lost --ttl 10s --", &script);
     let pid = pid_in(&file("pid"));
     cluster.nodes.kill_all();
     let killed = now();
@@ -171,9 +174,8 @@ fn one_command_runs_at_a_time_and_ends_before_its_lock() {
 fn a_waiter_whose_watch_is_silent_tries_again_before_it_gives_up() {
     let cluster = start_cluster(1, &[]);
     let options = LockOptions {
-        ttl: Duration::from_secs(600),
-        wait: Duration::from_secs(2),
-        ..LockOptions::default()
+        wait: Duration::from_secs(4),
+        ..long_lock()
     };
     let holder = client(&cluster.addresses(), PATIENCE).lock("job", &options);
     let holder = holder.expect("an answer").expect("it is free");

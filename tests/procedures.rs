@@ -34,18 +34,6 @@ fn directory() -> tempfile::TempDir {
     tempfile::tempdir().expect("a temporary directory can be created")
 }
 
-pub(crate) fn wait_for_line(cluster: &mut TestCluster, parts: [&str; 2]) {
-    let until = support::now() + PATIENCE;
-    while !cluster
-        .log()
-        .iter()
-        .any(|line| parts.iter().all(|part| line.contains(part)))
-    {
-        assert!(support::now() < until, "no node has logged {parts:?}");
-        cluster.rest(Duration::from_millis(20));
-    }
-}
-
 #[test]
 fn a_lost_majority_is_replaced_by_a_new_cluster_with_the_data_of_the_last_node() {
     let [salvage, restore, check] = blocks("A lost majority");
@@ -70,12 +58,9 @@ fn a_lost_majority_is_replaced_by_a_new_cluster_with_the_data_of_the_last_node()
         run(&old, place.path(), &restore.replace("/data/new", &directory));
     }
     let mut new = support::launch_in(new_disks, 3, &[]);
-    new.wait_for_leader();
+    new.wait_until_settled();
     assert_eq!(run(&new, place.path(), "synod get precious").trim_end(), "value");
-    let are_voters = new.wait_until(PATIENCE, |nodes| {
-        (1..=3).all(|id| nodes.status(id).is_some_and(|status| status["voter"] == true))
-    });
-    assert!(are_voters, "not all nodes vote");
+
     run(&new, place.path(), &check);
 }
 
@@ -87,13 +72,10 @@ fn deleted_keys_come_back_from_a_backup_and_the_log_says_who_deleted_them() {
         synod backup /backup/monday.snap
         synod del --prefix app/ --yes; synod del config/port; synod del other; synod put app/b new";
     run(&cluster, place.path(), before);
-    wait_for_line(
-        &mut cluster,
-        [
-            "user \"admin\" at 127.0.0.1:",
-            "asks to delete 3 keys that begin with \"app/\"",
-        ],
-    );
+    cluster.wait_for_line(&[
+        "user \"admin\" at 127.0.0.1:",
+        "asks to delete 3 keys that begin with \"app/\"",
+    ]);
     run(&cluster, place.path(), &prefix);
     run(&cluster, place.path(), &single);
     let listed = run(&cluster, place.path(), "synod list --values '' 2>/dev/null");
@@ -112,7 +94,7 @@ fn the_log_says_who_flushed_the_keys_and_omits_other_deletes_of_redis_clients() 
     redis.write_all(commands).expect("the node reads");
     redis.read_to_end(&mut Vec::new()).expect("the node answers");
     let client = format!("the client at {}", redis.local_addr().expect("it has an address"));
-    wait_for_line(&mut cluster, [&client, "asks to delete 3 keys, from \"c\" to \"e\""]);
+    cluster.wait_for_line(&[&client, "asks to delete 3 keys, from \"c\" to \"e\""]);
     assert!(!cluster.log().iter().any(|line| line.contains("delete 2 keys")));
 }
 

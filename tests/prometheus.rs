@@ -3,7 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "where a test cannot go on, it says where it stood")]
 
 use crate::http::{OPERATIONS, block};
-use crate::support::{TLS, now, start_cluster};
+use crate::support::{TLS, now, start_default_cluster};
 use serde_json::Value;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -119,7 +119,7 @@ fn alert_queries() -> Vec<String> {
 #[test]
 #[ignore = "needs prometheus: make test-prometheus"]
 fn every_query_of_the_dashboard_and_of_the_alerts_returns_data() {
-    let cluster = start_cluster(3, &[TLS]);
+    let cluster = start_default_cluster(3, &[TLS]);
     let ids = cluster.nodes.ids().into_iter();
     let nodes: Vec<String> = ids.map(|id| cluster.nodes.debug_address(id).to_string()).collect();
     let prometheus = Prometheus::start(&nodes);

@@ -8,7 +8,7 @@ mod applications;
 mod programs;
 
 use crate::support::redis::REDIS_FLAGS;
-use crate::support::{TestCluster, start_cluster};
+use crate::support::{SHORT_ELECTION_TIMEOUT, TestCluster, now, start_cluster, start_default_cluster};
 use rustix::process::Signal;
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -83,7 +83,13 @@ fn every_node_serves_clients_of_redis_and_the_end_of_the_leader_costs_no_error()
     let mut at_leader = Redis::connect(cluster.nodes.redis_address(leader));
     let mut client = Redis::connect(cluster.nodes.redis_address(follower));
 
-    assert_eq!(at_leader.talk("SET k v EX 100 | GET k | TTL k"), "+OK $1 v :100");
+    let began = now();
+    let replies = at_leader.talk("SET k v EX 100 | GET k | TTL k");
+    let ttl: u64 = replies.strip_prefix("+OK $1 v :").expect(&replies).parse().unwrap();
+    assert!(
+        (100 - began.elapsed().as_secs_f64().round() as u64..=100).contains(&ttl),
+        "{ttl}"
+    );
     let replies = client.talk("GET k | RENAME k l | MULTI | APPEND l w | GET l | EXEC | DBSIZE");
     assert_eq!(replies, "$1 v +OK +OK +QUEUED +QUEUED *2 :2 $2 vw :1");
     assert_eq!(at_leader.talk("WATCH l"), "+OK");
@@ -112,7 +118,7 @@ fn every_node_serves_clients_of_redis_and_the_end_of_the_leader_costs_no_error()
 
 #[test]
 fn a_node_without_a_leader_refuses_clients_until_there_is_one() {
-    let mut cluster = start_cluster(3, &REDIS_FLAGS);
+    let mut cluster = start_cluster(3, &[&REDIS_FLAGS[..], &SHORT_ELECTION_TIMEOUT].concat());
     let addresses = [cluster.redis_address(1), cluster.sentinel_address(1)];
     let mut idle = addresses.map(Redis::connect);
     idle.iter_mut()
@@ -287,10 +293,10 @@ fn a_client_that_reads_nothing_fills_a_bounded_part_of_the_memory() {
 
 #[test]
 fn without_a_majority_every_command_has_an_answer_and_the_connection_stays() {
-    let mut cluster = start_cluster(3, &["--redis-listen", REDIS_ADDRESS]);
+    let mut cluster = start_default_cluster(3, &["--redis-listen", REDIS_ADDRESS]);
     let leader = cluster.wait_for_leader();
     let mut client = Redis::connect(cluster.nodes.redis_address(leader));
-    assert_eq!(client.talk("SET k v"), "+OK");
+    client.wait_for("SET k v", "+OK");
     for node in (1..=3).filter(|node| *node != leader) {
         cluster.nodes.kill_node(node);
     }
@@ -300,8 +306,9 @@ fn without_a_majority_every_command_has_an_answer_and_the_connection_stays() {
         reply.starts_with("-UNCERTAIN ") || reply.starts_with("-LOADING "),
         "{reply}"
     );
+    cluster.wait_for("it steps down", |nodes| nodes.leader().is_none());
     let replies = client.talk("GET k | GET k | PING | INCR n");
-    let loading = "-LOADING no leader at present, nothing was done";
+    let loading = "-LOADING the node cannot reach a majority, nothing was done";
     assert_eq!(replies, format!("{loading} {loading} +PONG {loading}"));
     let info = client.talk("INFO persistence");
     assert!(info.contains("loading:1 loading_eta_seconds:1"), "{info}");

@@ -3,7 +3,7 @@
 mod reconnect;
 mod refusals;
 
-use crate::support::{TLS, TestCluster, launch, now, start_cluster};
+use crate::support::{TLS, TestCluster, now, prepare, start_cluster};
 use rustix::process::Signal;
 use std::fs;
 use std::path::Path;
@@ -117,11 +117,19 @@ impl Change {
 
     /// All nodes read their files again.
     fn reload(&mut self) {
-        for id in self.cluster.nodes.ids() {
-            self.cluster.nodes.signal(id, Signal::HUP);
-        }
-        self.cluster.rest(Duration::from_millis(300));
+        reload(&mut self.cluster);
         wait_for_links(&mut self.cluster);
+    }
+}
+
+/// Waits until all nodes have read their files again.
+fn reload(cluster: &mut TestCluster) {
+    for id in cluster.ids() {
+        let parts = [&format!("n{id} "), "the TLS files were taken"];
+        cluster.rest(Duration::from_millis(1)); // reads the lines of earlier reloads
+        let before = cluster.count_lines(&parts);
+        cluster.signal(id, Signal::HUP);
+        cluster.wait_for("it reads its files", |cluster| cluster.count_lines(&parts) > before);
     }
 }
 
@@ -163,7 +171,9 @@ fn a_cluster_under_load_is_closed_changes_its_ca_and_its_users_and_is_opened_wit
     let mut change = Change::start();
     let plain = Writer::start(&change.cluster, Security::default());
     change.restart(&["--tls-mode=allow"]);
-    assert!(sum(&change.cluster, "plain_clients") > 0);
+    change
+        .cluster
+        .wait_for("the writer is connected", |cluster| sum(cluster, "plain_clients") > 0);
     plain.stop(&mut change.cluster);
     let secure = Writer::start(&change.cluster, change.security("admin"));
     // Nodes that were restarted first were dialled by nodes that knew no TLS yet.
@@ -215,7 +225,7 @@ fn remove_a_user_during_a_watch(change: &mut Change) {
 
 #[test]
 fn a_node_with_a_wrong_certificate_is_named_on_both_sides_and_joins_once_it_has_the_right_one() {
-    let mut cluster = launch(3, &[TLS]);
+    let mut cluster = prepare(3, &[TLS]);
     let certificates = cluster.nodes.certificates().expect("it has certificates");
     let Files { ca, own } = certificates.files(&Holder::Node(NodeId(3)));
     let (certificate, key) = own.expect("a node has its own");
@@ -232,8 +242,9 @@ fn a_node_with_a_wrong_certificate_is_named_on_both_sides_and_joins_once_it_has_
     copy(&strange_ca, &ca);
     copy(&strange_certificate, &certificate);
     copy(&strange_key, &key);
-    cluster.nodes.kill_node(3);
-    cluster.nodes.start_node(3).expect("its files fit each other");
+    for id in cluster.ids() {
+        cluster.start_node(id).expect("its files fit each other");
+    }
     let [refusal, meaning] = ["was signed by no CA in", "its --tls-ca does not contain"];
     let until = now() + PATIENCE;
     let says = |cluster: &TestCluster, node: &str, words: &str| {

@@ -1,6 +1,7 @@
 //! Runs `docs/tour.md` like a new user: every command, in order, against the cluster of `synod cluster`.
 
 use crate::support;
+use crate::support::ports::Ports;
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
@@ -60,14 +61,16 @@ fn wait_for(lines: &Receiver<String>, choose: impl Fn(&str) -> Option<String>) -
     }
 }
 
-/// Starts five nodes on free ports. Returns the launcher, its shell commands for the second terminal, and its log.
-fn start(directory: &std::path::Path) -> (Running, String, Receiver<String>) {
+/// Starts five nodes on free ports. Returns the launcher, its shell commands for the second terminal, its log and its ports.
+fn start(directory: &std::path::Path) -> (Running, String, Receiver<String>, Ports) {
     for _ in 0..STARTS_MAX {
-        let port = support::options(directory, 5, &[]).base_port.to_string();
+        let ports = Ports::reserve();
+        let port = ports.base.to_string();
         let mut launcher = Command::new(env!("CARGO_BIN_EXE_synod"))
             .args(["cluster", "--nodes", "5", "--base-port", &port, "--data-dir"])
             .arg(directory)
             .args(["--", "--segment-bytes", "8MiB"])
+            .args(support::LONG_ELECTION_TIMEOUT)
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()
@@ -83,7 +86,7 @@ fn start(directory: &std::path::Path) -> (Running, String, Receiver<String>) {
             .collect();
         // If a port was taken meanwhile, the launcher ends, and there are no such lines.
         if exports.len() == 2 {
-            return (launcher, exports.join("\n"), log);
+            return (launcher, exports.join("\n"), log, ports);
         }
     }
     panic!("no cluster in {STARTS_MAX} tries");
@@ -92,13 +95,14 @@ fn start(directory: &std::path::Path) -> (Running, String, Receiver<String>) {
 #[test]
 fn the_commands_of_the_tour_work_in_order() {
     let directory = tempfile::tempdir().expect("the system has room for a directory");
-    let (mut launcher, exports, log) = start(directory.path());
+    let (mut launcher, exports, log, _ports) = start(directory.path());
     let mut restarted = None;
     let scripts = scripts();
     assert!(scripts.len() >= 5, "the page has its blocks of commands");
     for script in scripts {
         let output = Command::new("bash")
             .args(["-euo", "pipefail", "-c", &format!("{exports}\n{script}")])
+            .env("SYNOD_TIMEOUT", "30s")
             .output()
             .expect("bash runs");
         let shown = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);

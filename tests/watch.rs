@@ -1,6 +1,6 @@
 //! `synod watch` against real nodes.
 
-use crate::support::{TestCluster, client, start_cluster};
+use crate::support::{SHORT_ELECTION_TIMEOUT, TestCluster, client, start_cluster};
 use rustix::process::Signal;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -181,8 +181,10 @@ fn the_death_of_its_node_costs_no_change_and_repeats_none(cluster: &mut TestClus
     }
     writer.join().expect("every write is done");
     assert_eq!(killed.len(), 1, "one node served the watch");
-    assert!(
-        lines.recv_timeout(Duration::from_millis(100)).is_err(),
+    let last = crate::support::client(&cluster.addresses(), PATIENCE).put("n/last", "v");
+    assert_eq!(
+        next(&lines),
+        format!("{}\tput\tn/last\tv", last.expect("put")),
         "a line too many"
     );
     cluster.start_node(killed[0]).expect("it starts again");
@@ -246,7 +248,14 @@ fn subscribe(address: std::net::SocketAddr, request: &str) -> (TcpStream, Receiv
 
 #[test]
 fn watches_leave_a_node_that_is_paused_or_cut_off() {
-    let mut cluster = start_cluster(3, &["--allow-faults", "--redis-listen", REDIS_ADDRESS]);
+    let mut cluster = start_cluster(
+        3,
+        &[
+            &["--allow-faults", "--redis-listen", REDIS_ADDRESS][..],
+            &SHORT_ELECTION_TIMEOUT,
+        ]
+        .concat(),
+    );
     let mut client = client(&cluster.addresses(), PATIENCE);
     client.put("k", "first").expect("put");
     let (_watch, lines) = watch(&cluster, &["watch", "k", "--from", "0"]);
@@ -276,7 +285,9 @@ fn watches_leave_a_node_that_is_paused_or_cut_off() {
     let error = std::iter::repeat_with(|| next(&messages)).find(|line| line.starts_with('-'));
     assert!(error.is_some_and(|error| error.contains("cut off")));
     assert_eq!(messages.recv_timeout(PATIENCE), Err(RecvTimeoutError::Disconnected));
-    assert_eq!(cluster.status(isolated).expect("it runs")["watches"], 1);
+    cluster.wait_for("one watch is left", |nodes| {
+        nodes.status(isolated).is_some_and(|status| status["watches"] == 1)
+    });
     assert!(
         local.try_iter().all(|line| !line.starts_with("ERR")),
         "the debug port keeps its watch"

@@ -1,6 +1,7 @@
 //! Workloads against real clusters: the scripts of `workloads/`, the presets of `synod bench`, and their output.
 
-use crate::support::{TestCluster, start_cluster};
+use crate::support::ports::Ports;
+use crate::support::{PATIENCE, TestCluster, client, start_cluster};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -73,6 +74,9 @@ fn workload_scripts_pass(cluster: &mut TestCluster) {
     for name in ["smoke", "counter", "mixed", "faults"] {
         let path = format!("{}/workloads/{name}.workload", env!("CARGO_MANIFEST_DIR"));
         let mut command = synod(cluster, &["run", &path]);
+        if name == "mixed" {
+            command.args(["--set", "rate=300"]); // it limits the latency, so even a busy machine must keep up
+        }
         let output = run(cluster, &mut command);
         assert_eq!(output.status.code(), Some(0), "{name}: {}", said(&output));
     }
@@ -317,6 +321,7 @@ fn every_preset_runs_operations(cluster: &mut TestCluster) {
         ];
         let mut command = synod(cluster, &words);
         command.args(["--duration", "300ms", "--warmup", "50ms", "--value-size", "64B"]);
+        command.args(["--rate", "200"]); // fixes the number of operations
         let output = run(cluster, &mut command);
         assert_eq!(output.status.code(), Some(0), "{preset}: {}", said(&output));
         let figures = json(&output);
@@ -349,7 +354,7 @@ fn the_history_of_register_is_well_formed_and_linearizable(cluster: &mut TestClu
     command
         .arg(&path)
         .args(["--clients", "8", "--pipeline", "2", "--keys", "20"]);
-    command.args(["--duration", "1s", "--warmup", "100ms"]);
+    command.args(["--duration", "1s", "--warmup", "100ms", "--rate", "2000", "--seed", "1"]);
     let output = run(cluster, &mut command);
     assert_eq!(output.status.code(), Some(0), "{}", said(&output));
     let figures = json(&output);
@@ -406,7 +411,10 @@ fn transactions_and_scans_are_replayed(cluster: &mut TestCluster) {
             "50",
         ];
         let mut command = synod(cluster, &words);
-        let output = run(cluster, command.args(["--duration", "500ms", "--warmup", "0s"]));
+        let output = run(
+            cluster,
+            command.args(["--duration", "500ms", "--warmup", "0s", "--rate", "1000"]),
+        );
         assert_eq!(output.status.code(), Some(0), "{preset}: {}", said(&output));
         let check = &json(&output)["check"];
         assert_eq!(
@@ -446,6 +454,8 @@ fn a_steady_rate_is_kept(cluster: &mut TestCluster) {
 }
 
 fn ctrl_c_ends_a_run_and_prints_its_figures(cluster: &mut TestCluster) {
+    let mut client = client(&cluster.addresses(), PATIENCE);
+    let before = client.revision().expect("a revision");
     let mut command = synod(
         cluster,
         &[
@@ -464,7 +474,8 @@ fn ctrl_c_ends_a_run_and_prints_its_figures(cluster: &mut TestCluster) {
         .stderr(Stdio::piped())
         .spawn()
         .expect("synod runs");
-    cluster.rest(Duration::from_millis(700));
+    // There are more writes than clients, so some client has had an answer.
+    cluster.wait_for("it writes", |_| client.revision().expect("a revision") > before + 100);
     let pid = rustix::process::Pid::from_raw(i32::try_from(child.id()).expect("a pid")).expect("a pid");
     rustix::process::kill_process(pid, rustix::process::Signal::INT).expect("it runs");
     while child.try_wait().expect("a child").is_none() {
@@ -520,12 +531,12 @@ fn a_rolling_kill_loses_no_write_and_fails_no_operation() {
     let path = format!("{}/workloads/failover.workload", env!("CARGO_MANIFEST_DIR"));
     for _ in 0..10 {
         let directory = tempfile::tempdir().expect("a directory");
-        let port = fastrand::u16(100..170) * 100 + 50;
+        let ports = Ports::reserve();
         let output = Command::new(env!("CARGO_BIN_EXE_synod"))
             .args([
                 "cluster",
                 "--base-port",
-                &port.to_string(),
+                &ports.base.to_string(),
                 "--run",
                 &path,
                 "--data-dir",

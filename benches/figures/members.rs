@@ -90,7 +90,7 @@ fn change(cluster: &mut TestCluster, client: &mut Client, op: impl Fn(&MembersVi
 /// Starts three voters and a read replica.
 fn start(flags: &[String]) -> (TestCluster, Client) {
     let flags: Vec<&str> = SEGMENT.into_iter().chain(flags.iter().map(String::as_str)).collect();
-    let mut cluster = support::start_cluster_within(3, 4, &flags);
+    let mut cluster = support::start_cluster_within(3, 4, &[&flags[..], &support::SHORT_ELECTION_TIMEOUT].concat());
     cluster.set_listed(vec![1, 2, 3, 4]);
     cluster.start_node(4).expect("the node can be started");
     let (options, security) = (Options::random(), cluster.security());

@@ -6,6 +6,7 @@ use crate::generator::{Clients, Connections, SynodClients};
 use crate::redis_server::RedisServer;
 use crate::subject::SEGMENT;
 use crate::support;
+use crate::support::ports::Ports;
 use std::path::Path;
 use std::time::Duration;
 use synod::cluster::local::{ClusterError, LocalCluster, Options, REDIS_ADDRESS};
@@ -62,7 +63,7 @@ impl Synod {
             flags.extend(["--listen", REDIS_ADDRESS]);
         }
         let start = |_| {
-            let options = support::options(directory.path(), 3, &flags);
+            let options = support::options(directory.path(), &Ports::reserve(), 3, &flags);
             let synodd = wrapper.path.clone();
             match LocalCluster::start(Options { synodd, ..options }) {
                 Err(ClusterError::PortTaken { .. }) => None,

@@ -323,9 +323,13 @@ fn a_retry_and_a_watch_continue_at_another_node_after_the_leader_is_killed() {
 
     // A leader that has proposed a write cannot deny it. Once it has stepped down, it proposes nothing.
     cluster.kill_node(follower);
-    let outcomes = ["c", "d"]
-        .map(|key| add(&mut at_leader, key))
-        .map(|it| (it.status, it.json()["outcome"].clone()));
+    let outcomes = ["c", "d"].map(|key| {
+        let response = add(&mut at_leader, key);
+        cluster.wait_for("it steps down", |nodes| {
+            nodes.status(leader).is_some_and(|status| status["role"] != "leader")
+        });
+        (response.status, response.json()["outcome"].clone())
+    });
     let (unknown, not_done) = ((504, json!("unknown")), (503, json!("not_done")));
     assert!(outcomes[0] == unknown || outcomes[0] == not_done, "{outcomes:?}");
     assert_eq!(outcomes[1], not_done);

@@ -1,13 +1,11 @@
 //! Backup and restore with real processes: from a running cluster to a new one that continues from the backup.
 
 use super::{Writers, verify};
-use crate::support::{self, RawClient, TestCluster, client, start_cluster};
+use crate::support::{self, PATIENCE, RawClient, TestCluster, client, start_cluster};
 use serde_json::Value;
 use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
-use std::time::Duration;
-use synod::cluster::LocalCluster;
 use synod::kv::{Answer, Done, Op, SessionRef};
 use synod::paxos::Slot;
 use synod::wire::{Code, Outcome, RequestOp, Served};
@@ -91,7 +89,7 @@ fn a_backup_taken_under_load_starts_a_new_cluster() {
     let (first, second) = (place.path().join("first.snap"), place.path().join("second.snap"));
     let mut old = start_cluster(3, &[]);
     let old_id = old.status(1).expect("it runs")["cluster_id"].clone();
-    let mut writer = client(&old.addresses(), Duration::from_secs(15));
+    let mut writer = client(&old.addresses(), PATIENCE);
     for number in 0..100 {
         writer
             .put(format!("key-{number}"), vec![number; 10_000])
@@ -248,7 +246,7 @@ fn a_cluster_restored_with_a_minimum_revision_continues_above_it() {
     assert_eq!(restore(MIN_REVISION), (Some(0), String::new()));
     let mut cluster = support::launch_in(place, 1, &[]);
     cluster.wait_for_leader();
-    let revision = client(&cluster.addresses(), Duration::from_secs(15)).put("new", "value");
+    let revision = client(&cluster.addresses(), PATIENCE).put("new", "value");
     assert!(revision.expect("writes are served") > MIN_REVISION);
 }
 
@@ -279,28 +277,18 @@ fn check_restored_cluster((first, second): (&Path, &Path), shown: &Value, old_id
     assert_eq!(restored.status.code(), Some(0), "{:?}", refusal(&restored));
     assert_eq!(restore(second, &[c]).status.code(), Some(0));
     let mut new = support::launch_in(place, 3, &[]);
-    let tells = |cluster: &TestCluster| {
-        let mut lines = cluster.log().iter();
-        lines.any(|line| line.contains("restored from different backups"))
-    };
-    for _ in 0..100 {
-        if tells(&new) {
-            break;
-        }
-        new.rest(Duration::from_millis(50));
-    }
-    assert!(tells(&new), "{}", new.log().join("\n"));
+    new.wait_for_line(&["restored from different backups"]);
     assert!(new.status(1).is_none_or(|status| status["founded"] == false));
     assert!(new.kill_node(3));
     std::fs::remove_dir_all(c).expect("it is dead");
     assert_eq!(restore(first, &[c]).status.code(), Some(0));
     new.start_node(3).expect("it starts again");
-    new.wait_for_leader();
+    new.wait_until_settled();
 
     let status = new.status(1).expect("it runs");
     assert_ne!(&status["cluster_id"], old_id, "a new cluster");
     assert!(status["applied"].as_u64() >= shown["slot"].as_u64(), "{status}");
-    let mut reader = client(&new.addresses(), Duration::from_secs(15));
+    let mut reader = client(&new.addresses(), PATIENCE);
     for number in 0..100 {
         let found = reader.get(format!("key-{number}")).expect("reads are served");
         assert_eq!(found.expect("it was backed up").value, vec![number; 10_000]);
@@ -320,16 +308,7 @@ fn check_restored_cluster((first, second): (&Path, &Path), shown: &Value, old_id
         key: "new".into(),
         want_previous: false,
     };
-    // This request is not retried, so the node must be connected to the leader first, which was down before.
-    let has_links = |nodes: &LocalCluster| {
-        let status = nodes.status(1).unwrap_or_default();
-        status["peers_up"].as_array().map(Vec::len) == Some(2)
-    };
-    assert!(
-        new.wait_until(Duration::from_secs(10), has_links),
-        "{}",
-        new.log().join("\n")
-    );
+
     let outcome = RawClient::connect(&new.addresses()[0]).request(session, 1, RequestOp::Write(late));
     let is_refused = matches!(
         outcome,
@@ -356,30 +335,16 @@ fn check_restart_and_damage(new: &mut TestCluster, mut reader: synod::client::bl
         snapshots
     };
     let directory = new.data_dir(2);
-    assert!(new.wait_until(Duration::from_secs(10), |_| has_two(&directory).len() == 2));
+    assert!(new.wait_until(PATIENCE, |_| has_two(&directory).len() == 2));
     assert!(new.kill_node(2));
     let newest = has_two(&directory).pop().expect("two of them");
     flip(&newest, 200);
     new.start_node(2).expect("it starts with the older one");
     reader.put("again", "value").expect("writes are served");
     // The node reports the damage, and takes another snapshot, since its state is complete.
-    let is_told = |cluster: &TestCluster| {
-        let mut lines = cluster.log().iter();
-        lines.any(|line| line.contains("repaired: the damage in") && line.contains("snap-"))
-    };
-    for _ in 0..100 {
-        if is_told(new) {
-            break;
-        }
-        new.rest(Duration::from_millis(50));
-    }
-    let words = new.log().join("\n");
-    assert!(is_told(new) && words.contains(".snap is damaged at offset"), "{words}");
+    new.wait_for_line(&[".snap is damaged at offset"]);
+    new.wait_for_line(&["repaired: the damage in", "snap-"]);
     assert!(new.kill_node(2));
     new.start_node(2).expect("it starts again");
-    let is_well = |cluster: &mut TestCluster| {
-        cluster.rest(Duration::from_millis(50));
-        verify(cluster).0 == Some(0)
-    };
-    assert!((0..200).any(|_| is_well(new)), "{:?}", verify(new));
+    new.wait_for("verify finds no damage", |cluster| verify(cluster).0 == Some(0));
 }

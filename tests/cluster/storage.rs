@@ -1,17 +1,17 @@
 //! Nodes that lose, damage or truncate their data: recovery from peers, snapshots, and repair.
 
 use super::{Writers, verify};
-use crate::support::{self, TestCluster, client, start_cluster};
-use std::time::Duration;
+use crate::support::{self, PATIENCE, TestCluster, client, start_cluster};
+use std::os::unix::fs::FileExt;
 
-/// Waits until a node votes, which takes at most five seconds if all others are up.
+/// Waits until a node votes.
 fn wait_until_it_votes(cluster: &mut TestCluster, id: u16, generation: u64) {
     let began = support::now();
     let votes = |cluster: &synod::cluster::LocalCluster| {
         let status = cluster.status(id).unwrap_or_default();
         status["voter"] == true && status["generation"] == generation
     };
-    let voted = cluster.wait_until(Duration::from_secs(5), votes);
+    let voted = cluster.wait_until(PATIENCE, votes);
     let status = cluster.status(id).unwrap_or_default();
     assert!(voted, "n{id} does not vote again: {}", status["voter_reason"]);
     eprintln!("n{id} votes again after {:?}", began.elapsed());
@@ -55,11 +55,7 @@ fn a_node_that_lost_its_data_recovers_its_vote() {
     wait_until_it_votes(&mut cluster, victim, 4);
     let aside = std::fs::read(directory.join("wal-0000000001.log.damaged")).expect("it is kept");
     assert!(aside == bytes, "as it was found");
-    let words = cluster.log().join("\n");
-    assert!(
-        words.contains("wal-0000000001.log is damaged at offset 0 (segment_header)"),
-        "{words}"
-    );
+    cluster.wait_for_line(&["wal-0000000001.log is damaged at offset 0 (segment_header)"]);
 
     // The recovered vote counts: with another node down, it is necessary for a quorum.
     cluster.kill_node(leader);
@@ -100,7 +96,7 @@ const LARGE_KEYS: u64 = 12;
 fn snapshots_truncate_the_log_and_are_sent_to_lagging_nodes() {
     let between: u64 = 16 << 20;
     let mut cluster = start_cluster(3, &["--snapshot-bytes", "16MiB", "--cache-bytes", "1MiB"]);
-    let mut client = client(&cluster.addresses(), Duration::from_secs(20));
+    let mut client = client(&cluster.addresses(), PATIENCE);
     put_large(&mut client, 0, 60);
     let leader = cluster.wait_for_leader();
     let away = cluster.ids().into_iter().find(|id| *id != leader).expect("three nodes");
@@ -127,24 +123,18 @@ fn snapshots_truncate_the_log_and_are_sent_to_lagging_nodes() {
             .collect();
         states.len() == 3 && states.iter().all(|state| *state == states[0])
     };
-    assert!(
-        cluster.wait_until(Duration::from_secs(30), is_one),
-        "all nodes end with one state"
-    );
+    assert!(cluster.wait_until(PATIENCE, is_one), "all nodes end with one state");
     let data = LARGE_KEYS * LARGE_BYTES as u64;
     for id in cluster.ids() {
-        let bytes = directory_bytes(&cluster.data_dir(id));
         let most = 4 * data + 6 * between + (16 << 20);
-        assert!(bytes <= most, "node {id} takes {bytes} B, at most {most}");
+        cluster.wait_for("old files are removed", |cluster| {
+            directory_bytes(&cluster.data_dir(id)) <= most
+        });
         let status = cluster.status(id).expect("it runs");
         assert!(status["snapshot_slot"].is_u64(), "{status}");
     }
-    let log = cluster.log().join("\n");
-    assert!(
-        log.contains("goes on from the snapshot that it fetched"),
-        "{away} was sent a snapshot"
-    );
-    assert!(log.contains("the snapshot of slot"), "{leader} started from one");
+    cluster.wait_for_line(&["goes on from the snapshot that it fetched"]);
+    cluster.wait_for_line(&["the snapshot of slot"]);
     for key in 0..LARGE_KEYS {
         let found = client
             .get(format!("large-{key}"))
@@ -155,7 +145,7 @@ fn snapshots_truncate_the_log_and_are_sent_to_lagging_nodes() {
 }
 
 /// Flips a bit in the oldest segment or newest snapshot of a node. Returns the file's path.
-fn flip(cluster: &TestCluster, id: u16, (begin, end): (&str, &str), offset: usize) -> String {
+fn flip(cluster: &TestCluster, id: u16, (begin, end): (&str, &str), offset: u64) -> String {
     let directory = std::fs::read_dir(cluster.data_dir(id)).expect("it is there");
     let names = directory.map(|entry| {
         entry
@@ -170,27 +160,33 @@ fn flip(cluster: &TestCluster, id: u16, (begin, end): (&str, &str), offset: usiz
     names.sort_unstable();
     let name = if begin == "wal-" { names.first() } else { names.last() };
     let path = cluster.data_dir(id).join(name.expect("there is one"));
-    let mut bytes = std::fs::read(&path).expect("it can be read");
-    bytes[offset] ^= 4;
-    std::fs::write(&path, &bytes).expect("it can be written");
+    // The node may be using the file, so only this byte is written.
+    let file = std::fs::File::options()
+        .read(true)
+        .write(true)
+        .open(&path)
+        .expect("it is there");
+    let mut byte = [0];
+    file.read_exact_at(&mut byte, offset).expect("it can be read");
+    file.write_all_at(&[byte[0] ^ 4], offset).expect("it can be written");
     path.display().to_string()
 }
 
 #[test]
 fn disk_corruption_is_repaired_at_run_time_and_at_start() {
     let mut cluster = start_cluster(3, &["--snapshot-bytes", "16MiB", "--scrub-bytes-per-second", "4GiB"]);
-    let mut client = client(&cluster.addresses(), Duration::from_secs(20));
+    let mut client = client(&cluster.addresses(), PATIENCE);
     put_large(&mut client, 0, 60);
     let leader = cluster.wait_for_leader();
     let victim = cluster.ids().into_iter().find(|id| *id != leader).expect("three nodes");
     let has_snapshot = |cluster: &synod::cluster::LocalCluster| {
         let status = cluster.status(victim).unwrap_or_default();
-        status["snapshot_slot"].is_u64() && status["snapshot_taking"].is_null()
+        let has_all = cluster
+            .status(leader)
+            .is_some_and(|own| own["applied"] == status["applied"]);
+        has_all && status["snapshot_slot"].is_u64() && status["snapshot_taking"].is_null()
     };
-    assert!(
-        cluster.wait_until(Duration::from_secs(10), has_snapshot),
-        "a snapshot is taken"
-    );
+    assert!(cluster.wait_until(PATIENCE, has_snapshot), "a snapshot is taken");
 
     // A running node repairs its files from memory.
     for (done, rotten) in [("snap-", ".snap"), ("wal-", ".log")].into_iter().enumerate() {
@@ -201,18 +197,10 @@ fn disk_corruption_is_repaired_at_run_time_and_at_start() {
             let scrub: Option<serde_json::Value> = scrub.lines().find_map(|line| serde_json::from_str(line).ok());
             scrub.is_some_and(|scrub| scrub["repaired"] == done + 1 && scrub["damage"] == serde_json::json!([]))
         };
-        let repaired = cluster.wait_until(Duration::from_secs(10), is_repaired);
-        let words = format!("repaired: the damage in {path}");
-        for _ in 0..100 {
-            if cluster.log().iter().any(|line| line.contains(&words)) {
-                break;
-            }
-            cluster.rest(Duration::from_millis(20)); // log lines arrive later than replies
-        }
-        let log = cluster.log().join("\n");
-        assert!(repaired, "{:?}\n{log}", cluster.ask(victim, "json scrub"));
-        assert!(log.contains(&format!("{path} is damaged at offset")), "{log}");
-        assert!(log.contains(&words), "{log}");
+        let repaired = cluster.wait_until(PATIENCE, is_repaired);
+        assert!(repaired, "{:?}", cluster.ask(victim, "json scrub"));
+        cluster.wait_for_line(&[&format!("{path} is damaged at offset")]);
+        cluster.wait_for_line(&[&format!("repaired: the damage in {path}")]);
     }
     let status = cluster.status(victim).expect("it runs");
     assert!(
@@ -231,11 +219,7 @@ fn disk_corruption_is_repaired_at_run_time_and_at_start() {
     let path = flip(&cluster, victim, ("wal-", ".log"), 4096 + 20);
     cluster.start_node(victim).expect("it starts");
     wait_until_it_votes(&mut cluster, victim, 2);
-    let log = cluster.log().join("\n");
-    assert!(
-        log.contains(&format!("{path} is damaged at offset 4096 (unit_header)")),
-        "{log}"
-    );
+    cluster.wait_for_line(&[&format!("{path} is damaged at offset 4096 (unit_header)")]);
     let (code, words) = verify(&cluster);
     assert_eq!(code, Some(0), "{words}");
 }
@@ -244,25 +228,20 @@ fn disk_corruption_is_repaired_at_run_time_and_at_start() {
 fn a_wiped_node_recovers_from_a_snapshot() {
     for nodes in [2, 3] {
         let mut cluster = start_cluster(nodes, &["--snapshot-bytes", "16MiB", "--cache-bytes", "1MiB"]);
-        let mut client = client(&cluster.addresses(), Duration::from_secs(20));
+        let mut client = client(&cluster.addresses(), PATIENCE);
         put_large(&mut client, 0, 120);
         let leader = cluster.wait_for_leader();
         let others: Vec<u16> = cluster.ids().into_iter().filter(|id| *id != leader).collect();
-        let is_short =
-            |cluster: &synod::cluster::LocalCluster| !cluster.data_dir(leader).join("wal-0000000001.log").exists();
-        assert!(
-            cluster.wait_until(Duration::from_secs(10), is_short),
-            "the log is truncated"
-        );
+        for id in cluster.ids() {
+            cluster.wait_for("the log is truncated", |cluster| {
+                !cluster.data_dir(id).join("wal-0000000001.log").exists()
+            });
+        }
         cluster.kill_node(others[0]);
         std::fs::remove_dir_all(cluster.data_dir(others[0])).expect("it had one");
         cluster.start_node(others[0]).expect("it starts");
         wait_until_it_votes(&mut cluster, others[0], 2);
-        let log = cluster.log().join("\n");
-        assert!(
-            log.contains("goes on from the snapshot that it fetched"),
-            "it was sent one"
-        );
+        cluster.wait_for_line(&["goes on from the snapshot that it fetched"]);
         // Now its vote is necessary for a quorum.
         others[1..].iter().for_each(|id| assert!(cluster.kill_node(*id)));
         put_large(&mut client, 100, 2);

@@ -1,13 +1,10 @@
 //! A connection to the debug port, as with `nc`.
 
+use crate::support::PATIENCE;
 use crate::support::TestCluster;
 use serde_json::Value;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, TcpStream};
-use std::time::{Duration, Instant};
-
-/// Timeout of every wait, which is sufficient on a busy machine, too.
-pub(super) const PATIENCE: Duration = Duration::from_secs(10);
 
 /// A connection, as with `nc`.
 pub(super) struct Nc {
@@ -93,12 +90,4 @@ pub(super) fn is_end(line: &str) -> bool {
 pub(super) fn value_of<'a>(lines: &'a [String], name: &str) -> &'a str {
     let line = lines.iter().find_map(|line| line.strip_prefix(&format!("{name} ")));
     line.unwrap_or_else(|| panic!("no {name} in {lines:?}"))
-}
-
-pub(super) fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !holds() {
-        assert!(start.elapsed() < PATIENCE, "not in time: {what}");
-        std::thread::sleep(Duration::from_millis(10));
-    }
 }

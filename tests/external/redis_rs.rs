@@ -3,7 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "the location of a failure says enough")]
 
 use crate::support::redis::{INCREMENTS_MIN, REDIS_FLAGS, Restarts};
-use crate::support::{TestCluster, start_cluster};
+use crate::support::{TestCluster, start_default_cluster};
 use redis::sentinel::{SentinelClient, SentinelServerType};
 use redis::{Client, Commands, Connection, ErrorKind, RedisError, pipe};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,7 +22,7 @@ fn connect(cluster: &TestCluster, node: u16) -> Connection {
 
 #[test]
 fn the_client_for_rust_reads_writes_and_runs_transactions() {
-    let cluster = start_cluster(1, &REDIS_FLAGS);
+    let cluster = start_default_cluster(1, &REDIS_FLAGS);
     let mut client = connect(&cluster, 1);
     let () = client.set_ex("color", "blue", 100).unwrap();
     assert_eq!(client.get::<_, String>("color"), Ok("blue".into()));
@@ -51,7 +51,7 @@ fn the_client_for_rust_reads_writes_and_runs_transactions() {
 
 #[test]
 fn a_lock_survives_the_end_of_the_leader() {
-    let mut cluster = start_cluster(3, &REDIS_FLAGS);
+    let mut cluster = start_default_cluster(3, &REDIS_FLAGS);
     let leader = cluster.wait_for_leader();
     let mut holder = connect(&cluster, leader % 3 + 1);
     let mut other = connect(&cluster, (leader + 1) % 3 + 1);
@@ -73,7 +73,7 @@ fn a_lock_survives_the_end_of_the_leader() {
 
 #[test]
 fn every_increment_counts_once_while_all_nodes_are_killed_in_turn() {
-    let mut cluster = start_cluster(3, &REDIS_FLAGS);
+    let mut cluster = start_default_cluster(3, &REDIS_FLAGS);
     let sentinels = cluster.ids().into_iter();
     let sentinels = sentinels.map(|id| format!("redis://{}", cluster.sentinel_address(id)));
     let sentinels: Vec<String> = sentinels.collect();

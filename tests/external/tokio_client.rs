@@ -2,7 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "the location of a failure says enough")]
 
-use crate::support::{TestCluster, client, start_cluster};
+use crate::support::{TestCluster, client, start_default_cluster};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
@@ -53,7 +53,7 @@ async fn await_count(client: &Client, prefix: &'static str, count: u64) {
 
 #[test]
 fn the_example_runs_leaves_nothing_and_is_shown_as_it_is() {
-    let cluster = start_cluster(1, &[]);
+    let cluster = start_default_cluster(1, &[]);
     let endpoints = cluster.addresses();
     finish(&runtime(), service::run(&[&endpoints[0]])).unwrap();
     assert_eq!(client(&endpoints, PATIENCE).count(Range::default()).unwrap(), 0);
@@ -80,7 +80,7 @@ fn the_example_runs_leaves_nothing_and_is_shown_as_it_is() {
 
 #[test]
 fn calls_watches_locks_and_leases_outlive_their_leaders() {
-    let (mut cluster, runtime) = (start_cluster(3, &[]), runtime());
+    let (mut cluster, runtime) = (start_default_cluster(3, &[]), runtime());
     let client = connect(&cluster);
     let (mut watch, lock, lease) = finish(&runtime, async {
         let lease = client.hold_lease("", TTL).await.unwrap();
@@ -125,7 +125,7 @@ fn calls_watches_locks_and_leases_outlive_their_leaders() {
 
 #[test]
 fn a_slow_reader_gets_every_change_and_delays_neither_calls_nor_other_watches() {
-    let cluster = start_cluster(1, &[]);
+    let cluster = start_default_cluster(1, &[]);
     let client = connect(&cluster);
     finish(&runtime(), async {
         let mut slow = client.watch(Range::of_key("k"), None).await.unwrap();
@@ -144,7 +144,7 @@ fn a_slow_reader_gets_every_change_and_delays_neither_calls_nor_other_watches() 
 #[test]
 fn more_calls_and_watches_than_a_node_reads_at_once_are_served() {
     const COUNT: usize = 1_200;
-    let cluster = start_cluster(1, &[]);
+    let cluster = start_default_cluster(1, &[]);
     let client = connect(&cluster);
     finish(&runtime(), async {
         let mut tasks = JoinSet::new();
@@ -163,7 +163,7 @@ fn more_calls_and_watches_than_a_node_reads_at_once_are_served() {
 
 #[test]
 fn waiters_get_a_dropped_lock_in_order_and_a_dropped_waiter_leaves_the_queue() {
-    let cluster = start_cluster(1, &[]);
+    let cluster = start_default_cluster(1, &[]);
     let client = connect(&cluster);
     // Nothing in this test may wait for a TTL.
     let options = LockOptions {
@@ -201,7 +201,7 @@ fn waiters_get_a_dropped_lock_in_order_and_a_dropped_waiter_leaves_the_queue() {
 
 #[test]
 fn a_holder_learns_of_each_kind_of_loss() {
-    let (mut cluster, runtime) = (start_cluster(1, &[]), runtime());
+    let (mut cluster, runtime) = (start_default_cluster(1, &[]), runtime());
     let (client, closing) = (connect(&cluster), connect(&cluster));
     let lock = finish(&runtime, async {
         let options = waiting(PATIENCE);

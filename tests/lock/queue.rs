@@ -8,11 +8,11 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::process::Child;
 use std::time::Duration;
-use synod::client::blocking::{Client, LockOptions};
+use synod::client::blocking::Client;
 use synod::cluster::local::REDIS_ADDRESS;
 use synod::kv::Range;
 
-fn waiters(client: &mut Client, name: &str) -> usize {
+pub(super) fn waiters(client: &mut Client, name: &str) -> usize {
     client.entries(Range::of_prefix(format!("lock-queue/{name}/"))).count()
 }
 
@@ -90,7 +90,7 @@ fn waiters_get_the_lock_in_order_although_one_is_killed_and_a_redis_client_compe
 fn locks_work_without_leases_and_across_the_end_of_an_upgrade() {
     let cluster = start_from_fixture("number-above-limit");
     let mut client = client(&cluster.addresses(), PATIENCE);
-    let first = client.lock("job", &LockOptions::default()).expect("an answer");
+    let first = client.lock("job", &super::long_lock()).expect("an answer");
     let mut children = Vec::new();
     for is_upgraded in [false, true] {
         if is_upgraded {
@@ -115,7 +115,7 @@ fn locks_work_without_leases_and_across_the_end_of_an_upgrade() {
 fn a_scheduled_job_runs_until_it_has_succeeded_once() {
     let cluster = start_cluster(1, &[]);
     let mut client = client(&cluster.addresses(), PATIENCE);
-    let first = client.lock("nightly", &LockOptions::default()).expect("an answer");
+    let first = client.lock("nightly", &super::long_lock()).expect("an answer");
     let mut machines = Vec::new();
     for script in ["echo failed; exit 7", "echo done", "echo again", "echo again"] {
         machines.push(start(&cluster, "lock nightly --keep 1h --", script));

@@ -237,7 +237,8 @@ fn sigkill_of_both_synod_and_its_supervisor_ends_the_command() {
 #[test]
 fn a_job_ends_before_the_next_holder_begins_although_synod_is_stopped() {
     let scene = Scene::new();
-    let mut synod = Running::start(&mut scene.job("synod lock job --ttl 3s --", &format!("trap '' TERM; {FAMILY}")));
+    // The job is killed a tenth of the TTL early, which leaves a busy machine a second.
+    let mut synod = Running::start(&mut scene.job("synod lock job --ttl 10s --", &format!("trap '' TERM; {FAMILY}")));
     let family = scene.family();
     synod.signal(Signal::STOP);
     let alive = family[1..]

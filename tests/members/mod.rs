@@ -42,7 +42,7 @@ fn an_interrupted_command_loses_nothing_and_refusals_say_why() {
         shown.contains("unknown") && shown.contains("repeat the command"),
         "{shown}"
     );
-    let (code, shown) = operator.try_run("synod --timeout 1s members add 2=db2:7001");
+    let (code, shown) = operator.try_run("synod --timeout 3s members add 2=db2:7001");
     assert!(code == Some(4) && shown.contains("unknown"), "{code:?} {shown}");
     let (code, shown) = operator.try_run("synod members add --replica 3=db3:7001");
     assert!(

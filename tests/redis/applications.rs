@@ -6,7 +6,7 @@
 use super::PATIENCE;
 use super::programs::program;
 use crate::support::redis::REDIS_FLAGS;
-use crate::support::{TestCluster, start_cluster};
+use crate::support::{TestCluster, start_default_cluster};
 use rustix::process::{Pid, Signal, kill_process_group};
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::process::CommandExt;
@@ -67,7 +67,7 @@ impl Drop for Application {
 }
 
 fn run(file: &str) {
-    let mut cluster = start_cluster(3, &REDIS_FLAGS);
+    let mut cluster = start_default_cluster(3, &REDIS_FLAGS);
     Application::start(&mut cluster, file, |command| command).assert_succeeds(&mut cluster);
 }
 
@@ -116,7 +116,7 @@ fn bullmq() {
 #[test]
 #[ignore = "needs BullMQ: make test-clients"]
 fn bullmq_processes_every_acknowledged_job_while_leaders_are_killed() {
-    let mut cluster = start_cluster(3, &REDIS_FLAGS);
+    let mut cluster = start_default_cluster(3, &REDIS_FLAGS);
     let mut application = Application::start(&mut cluster, "bullmq_load.mjs", |command| {
         command
             .args(["10000", "5"])

@@ -10,7 +10,7 @@
 
 use super::{Redis, wait_until_the_leader_is_named};
 use crate::support::redis::{INCREMENTS_MIN, REDIS_FLAGS, Restarts};
-use crate::support::{TLS, TestCluster, start_cluster};
+use crate::support::{TLS, TestCluster, start_default_cluster};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -84,7 +84,7 @@ fn the_scripts_run_every_command() {
 
 /// Runs a script with a cluster of its own.
 fn run_script(mut command: Command) {
-    let mut cluster = start_cluster(3, &REDIS_FLAGS);
+    let mut cluster = start_default_cluster(3, &REDIS_FLAGS);
     // A client connects to the first node in its list, so it loses its connection together with the leader.
     let (mut ids, leader) = (cluster.ids(), cluster.wait_for_leader());
     ids.sort_by_key(|id| *id != leader);
@@ -171,7 +171,7 @@ fn run(mut command: Command, address: SocketAddr, words: &[&str]) -> String {
 #[test]
 #[ignore = "needs redis-cli and redis-benchmark: make test-clients"]
 fn the_programs_of_redis_work() {
-    let mut cluster = start_cluster(3, &REDIS_FLAGS);
+    let mut cluster = start_default_cluster(3, &REDIS_FLAGS);
     let (node, sentinel) = (cluster.redis_address(2), cluster.sentinel_address(3));
     let cli = |address, words: &[&str]| run(program("REDIS_CLI", "redis-cli"), address, words);
     assert_eq!(cli(node, &["set", "color", "blue"]), "OK");
@@ -211,7 +211,7 @@ fn redis_cli_uses_certificates_and_secrets() {
     add(&["admin", "--no-secret", "admin"]);
     let secret = add(&["alice", "read=app/"]);
     let flags = [&REDIS_FLAGS[..], &[TLS, "--users", users.to_str().unwrap()]].concat();
-    let cluster = start_cluster(3, &flags);
+    let cluster = start_default_cluster(3, &flags);
     let files = cluster.certificates().unwrap().files(&Holder::User("admin".into()));
     let (certificate, key) = files.own.unwrap();
     let cli = |files: &[(&str, &Path)], words: &[&str]| {

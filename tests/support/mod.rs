@@ -1,8 +1,8 @@
 //! Helpers for tests with real processes: clusters on free ports, each in its own directory, whose processes always
 //! end.
 //!
-//! Ports are below the ephemeral range, so that outgoing connections do not use them. If one is taken, other ports are
-//! tried.
+//! A busy machine may pause any process for a second. So the nodes get [`PATIENT_TIMERS`], and a test begins only when
+//! its cluster has settled. The leader then stays until the test removes it.
 
 #![allow(dead_code, unreachable_pub, reason = "each file of tests uses its own part")]
 
@@ -10,17 +10,18 @@ pub(crate) mod examples;
 pub(crate) mod hosts;
 pub(crate) mod load;
 pub(crate) mod pages;
+pub(crate) mod ports;
 pub(crate) mod redis;
 pub(crate) mod signals;
 
+use ports::Ports;
+use serde_json::Value;
 use std::ffi::OsString;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::ops::{Deref, DerefMut};
 use std::path::Path;
 use std::process::ExitStatus;
-use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 use synod::certs::Holder;
 use synod::client::Options as ClientOptions;
@@ -28,69 +29,72 @@ use synod::client::blocking::Client;
 use synod::cluster::local::{ClusterError, LocalCluster, Options};
 use synod::kv::SessionRef;
 use synod::wire::frame;
-use synod::wire::{Frame, Hello, Outcome, Request, RequestOp};
+use synod::wire::{Code, Frame, Hello, Outcome, Request, RequestOp};
 
 /// The node of this build.
 pub const SYNODD: &str = env!("CARGO_BIN_EXE_synodd");
-/// First port. Each block has the nodes' ports, their debug ports 100 higher, their Redis ports 200,
-/// those like a Sentinel's 300, and those of the HTTP API 500.
-const PORT_MIN: u16 = 10_000;
-/// Number of blocks. On Linux, ephemeral ports begin at 32768.
-const BLOCKS: u16 = 54;
-const BLOCK_PORTS: u16 = 400;
-/// Exit code of a node that cannot listen on its port.
-const PORT_TAKEN: i32 = 4;
+
 /// Number of port blocks to try.
 const TRIES: usize = 50;
 /// Tests write little data, and small segments are faster to preallocate.
 const SMALL: [&str; 2] = ["--segment-bytes", "8MiB"];
 /// The flag of `synod cluster` that encrypts all connections. `synodd` does not know it.
 pub const TLS: &str = "--tls";
-/// Time limit for electing a leader on a busy machine.
-const LEADER_TIMEOUT: Duration = Duration::from_secs(20);
-
-/// Time limit for the response to an HTTP request.
-const HTTP_TIMEOUT: Duration = Duration::from_secs(20);
-/// Time limit for the end of a node.
-const END_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time limit for whatever must happen in the end. Only a test that fails waits for so long.
+pub const PATIENCE: Duration = Duration::from_secs(40);
+/// Time after which a node counts as silent.
+const DEBUG_TIMEOUT: Duration = Duration::from_secs(5);
+/// No pause of a busy machine causes an election. A killed leader is still replaced at once.
+pub const LONG_ELECTION_TIMEOUT: [&str; 2] = ["--election-timeout", "2s"];
+/// For a test that waits for election timeouts, and does not depend on who leads.
+pub const SHORT_ELECTION_TIMEOUT: [&str; 2] = ["--election-timeout", "300ms"];
+/// The flags that nodes get unless the test sets them.
+const PATIENT_TIMERS: [[&str; 2]; 1] = [LONG_ELECTION_TIMEOUT];
 
 /// A running cluster with its directory and log, which is printed if the test fails. Dropping it kills the processes.
 pub struct TestCluster {
     pub nodes: LocalCluster,
     log: Vec<String>,
     _directory: tempfile::TempDir,
+    _ports: Ports,
 }
 
-/// Starts `nodes` nodes with `flags` (`{id}` is replaced by a node's id), and waits for a leader.
+/// Starts `nodes` nodes with `flags` (`{id}` is replaced by a node's id), and waits until they have settled.
 ///
 /// [`TLS`] among the flags makes certificates for the nodes and the user `admin`, whom [`LocalCluster::security`] and
 /// [`TestCluster::variables`] speak for.
 pub fn start_cluster(nodes: u16, flags: &[&str]) -> TestCluster {
+    start_cluster_within(nodes, nodes, flags)
+}
+
+/// Starts nodes with the timers that users get, and waits only for a leader, which may change at any time.
+pub fn start_default_cluster(nodes: u16, flags: &[&str]) -> TestCluster {
     start_cluster_of(Path::new(SYNODD), nodes, flags)
 }
 
-/// Like [`start_cluster`], with this `synodd`.
+/// Like [`start_default_cluster`], with this `synodd`.
 pub fn start_cluster_of(synodd: &Path, nodes: u16, flags: &[&str]) -> TestCluster {
-    start_founders(synodd, (nodes, nodes), flags)
+    let mut cluster = launch_build(synodd, directory(), (nodes, nodes), flags);
+    cluster.wait_for_leader();
+    cluster
 }
 
 /// Like [`start_cluster`], with ports and certificates for `all` nodes. The others can be started later.
 pub fn start_cluster_within(founders: u16, all: u16, flags: &[&str]) -> TestCluster {
-    start_founders(Path::new(SYNODD), (founders, all), flags)
+    let flags = with_patient_timers(founders, flags);
+    let mut cluster = launch_build(Path::new(SYNODD), directory(), (founders, all), &flags);
+    cluster.wait_until_settled();
+    cluster
 }
 
-fn start_founders(synodd: &Path, nodes: (u16, u16), flags: &[&str]) -> TestCluster {
-    for _ in 0..TRIES {
-        let mut cluster = launch_build(synodd, directory(), nodes, flags);
-        let TestCluster { nodes, log, .. } = &mut cluster;
-        match nodes.wait_for_leader(LEADER_TIMEOUT, |id, line| log.push(format!("n{id} {line}"))) {
-            Ok(_) => return cluster,
-            // Another process took the port between the check and the node's start.
-            Err(ClusterError::Ended { status, .. }) if status.code() == Some(PORT_TAKEN) => {}
-            Err(error) => panic!("no leader came to be: {error}"),
-        }
-    }
-    panic!("no free ports in {TRIES} tries")
+fn with_patient_timers<'a>(nodes: u16, flags: &[&'a str]) -> Vec<&'a str> {
+    let is_set = |timer: &[&str; 2]| flags.iter().any(|flag| flag.starts_with(timer[0]));
+    // A single node has no rival, and waits for an election timeout at each start.
+    let is_useful = |timer: &[&str; 2]| nodes > 1 || *timer != LONG_ELECTION_TIMEOUT;
+    let timers = PATIENT_TIMERS
+        .into_iter()
+        .filter(|timer| is_useful(timer) && !is_set(timer));
+    timers.flatten().chain(flags.iter().copied()).collect()
 }
 
 /// Starts the node whose data directory is in `tests/fixtures/NAME`. Version 0.2.0 wrote it, so the cluster runs protocol
@@ -128,7 +132,19 @@ fn directory() -> tempfile::TempDir {
 
 /// Starts a cluster with the data directories in `directory`, without waiting for a leader.
 pub fn launch_in(directory: tempfile::TempDir, nodes: u16, flags: &[&str]) -> TestCluster {
-    launch_build(Path::new(SYNODD), directory, (nodes, nodes), flags)
+    launch_build(
+        Path::new(SYNODD),
+        directory,
+        (nodes, nodes),
+        &with_patient_timers(nodes, flags),
+    )
+}
+
+/// A cluster none of whose nodes was started yet.
+pub fn prepare(nodes: u16, flags: &[&str]) -> TestCluster {
+    let mut cluster = launch_build(Path::new(SYNODD), directory(), (0, nodes), flags);
+    cluster.set_listed((1..=nodes).collect());
+    cluster
 }
 
 fn launch_build(
@@ -138,16 +154,19 @@ fn launch_build(
     flags: &[&str],
 ) -> TestCluster {
     for _ in 0..TRIES {
+        let ports = Ports::reserve();
         let options = Options {
             synodd: synodd.into(),
-            ..options(directory.path(), nodes, flags)
+            ..options(directory.path(), &ports, nodes, flags)
         };
         match LocalCluster::start_founders(options, founders) {
-            Ok(nodes) => {
+            Ok(mut nodes) => {
+                nodes.set_debug_timeout(DEBUG_TIMEOUT);
                 return TestCluster {
                     nodes,
                     log: Vec::new(),
                     _directory: directory,
+                    _ports: ports,
                 };
             }
             Err(ClusterError::PortTaken { .. }) => {}
@@ -157,27 +176,18 @@ fn launch_build(
     panic!("no free ports in {TRIES} tries")
 }
 
-/// Options for a test cluster in `directory`, on ports that are probably free.
-pub fn options(directory: &Path, nodes: u16, flags: &[&str]) -> Options {
+/// Options for a test cluster in `directory`.
+pub fn options(directory: &Path, ports: &Ports, nodes: u16, flags: &[&str]) -> Options {
     let small: &[&str] = if flags.contains(&SMALL[0]) { &[] } else { &SMALL };
     let node_flags = small.iter().chain(flags).filter(|flag| **flag != TLS);
     Options {
         nodes,
-        base_port: next_block(),
+        base_port: ports.base,
         data_dir: directory.to_path_buf(),
         synodd: SYNODD.into(),
         flags: node_flags.map(|flag| (*flag).to_string()).collect(),
         is_tls: flags.contains(&TLS),
     }
-}
-
-/// Each call returns another block. The first one is random, because other test processes may run at the same time.
-fn next_block() -> u16 {
-    static NEXT: OnceLock<AtomicU16> = OnceLock::new();
-    let next = NEXT.get_or_init(|| AtomicU16::new(fastrand::u16(0..BLOCKS)));
-    let block = next.fetch_add(1, Ordering::Relaxed) % BLOCKS;
-    // The API's ports reach into the next block, where they fall between the ports in use.
-    PORT_MIN + block * BLOCK_PORTS + block % 2 * 50
 }
 
 impl TestCluster {
@@ -186,8 +196,61 @@ impl TestCluster {
         let log = &mut self.log;
         let leader = self
             .nodes
-            .wait_for_leader(LEADER_TIMEOUT, |id, line| log.push(format!("n{id} {line}")));
+            .wait_for_leader(PATIENCE, |id, line| log.push(format!("n{id} {line}")));
         leader.unwrap_or_else(|error| panic!("{error}\n{}", self.log.join("\n")))
+    }
+
+    /// Waits until all running nodes of a new cluster vote, know each other, and follow one leader in the newest protocol
+    /// version.
+    pub fn wait_until_settled(&mut self) {
+        let ids: Vec<u16> = self.ids().into_iter().filter(|id| self.is_running(*id)).collect();
+        let statuses =
+            |nodes: &LocalCluster| Vec::from_iter(ids.iter().map(|id| nodes.status(*id).unwrap_or_default()));
+        self.wait_for("all nodes vote", |cluster| {
+            statuses(cluster).iter().all(|status| status["voter"] == true)
+        });
+        // Nodes without a leader campaign when a peer connects, and otherwise only after their election timeout.
+        if let [_, .., last] = ids[..]
+            && statuses(self).iter().all(|status| status["promised"].is_null())
+        {
+            self.kill_node(last);
+            self.start_node(last).expect("it starts again");
+        }
+        self.wait_for("the cluster has settled", |cluster| {
+            let all = statuses(cluster);
+            let is_settled = |status: &Value| {
+                status["voter"] == true
+                    && status["has_quorum"] == true
+                    && status["peers_up"].as_array().map(Vec::len) == Some(ids.len() - 1)
+                    && status["protocol_version"] == status["protocol_version_max"]
+                    && ["ballot", "applied"].iter().all(|name| status[name] == all[0][name])
+            };
+            all.iter().all(is_settled)
+        });
+    }
+
+    /// Waits until `is_so` returns true, and fails the test if it never does.
+    #[track_caller]
+    pub fn wait_for(&mut self, what: &str, mut is_so: impl FnMut(&TestCluster) -> bool) {
+        let until = now() + PATIENCE;
+        while !is_so(self) {
+            assert!(now() < until, "timed out: {what}");
+            self.rest(Duration::from_millis(10));
+        }
+    }
+
+    /// Waits for a log line with all these parts. A node writes its log on another thread, so lines come after replies.
+    #[track_caller]
+    pub fn wait_for_line(&mut self, parts: &[&str]) {
+        self.wait_for(&format!("a log line with {parts:?}"), |cluster| {
+            cluster.count_lines(parts) > 0
+        });
+    }
+
+    /// The number of log lines so far with all these parts.
+    pub fn count_lines(&self, parts: &[&str]) -> usize {
+        let has_parts = |line: &&String| parts.iter().all(|part| line.contains(part));
+        self.log.iter().filter(has_parts).count()
     }
 
     /// Waits, and reads the nodes' logs meanwhile.
@@ -209,7 +272,7 @@ impl TestCluster {
 
     /// Waits until node `id`, which was told to end or cannot start, has ended.
     pub fn wait_for_end(&mut self, id: u16) -> ExitStatus {
-        let until = now() + END_TIMEOUT;
+        let until = now() + PATIENCE;
         while now() < until {
             let log = &mut self.log;
             let ended = self
@@ -315,7 +378,7 @@ pub fn http_post(address: SocketAddr, path: &str, body: &str) -> (u16, String) {
 
 fn http(address: SocketAddr, request: &str) -> (u16, String) {
     let mut stream = TcpStream::connect(address).expect("the port is open");
-    stream.set_read_timeout(Some(HTTP_TIMEOUT)).expect("a time limit");
+    stream.set_read_timeout(Some(PATIENCE)).expect("a time limit");
     stream.write_all(request.as_bytes()).expect("the node reads");
     let mut response = String::new();
     stream.read_to_string(&mut response).expect("the node answers in text");
@@ -326,6 +389,16 @@ fn http(address: SocketAddr, request: &str) -> (u16, String) {
 #[expect(clippy::disallowed_methods, reason = "tests of real processes live in real time")]
 pub fn now() -> Instant {
     Instant::now()
+}
+
+/// Waits until `is_so` returns true, and fails the test if it never does.
+#[track_caller]
+pub fn wait_for(what: &str, mut is_so: impl FnMut() -> bool) {
+    let until = now() + PATIENCE;
+    while !is_so() {
+        assert!(now() < until, "timed out: {what}");
+        std::thread::sleep(Duration::from_millis(10));
+    }
 }
 
 /// A connection that sends single frames of the binary protocol, including ones that the client library would not send.
@@ -339,9 +412,7 @@ impl RawClient {
     /// Connects to a node, and performs the handshake of a client.
     pub fn connect(address: &str) -> RawClient {
         let stream = TcpStream::connect(address).expect("the node listens");
-        stream
-            .set_read_timeout(Some(Duration::from_secs(10)))
-            .expect("a timeout");
+        stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
         stream.set_nodelay(true).expect("no delay");
         let mut client = RawClient {
             stream,
@@ -381,12 +452,29 @@ impl RawClient {
         }
     }
 
-    /// Sends a request and waits for its reply; `None` if the connection closed first.
+    /// Sends a request and waits for its reply; `None` if the connection closed first. As the protocol asks of
+    /// every client, it sends the request again after `busy`, which a node answers after a pause of 200 ms.
     pub fn request(&mut self, session: SessionRef, number: u64, op: RequestOp) -> Option<Outcome> {
+        let until = now() + PATIENCE;
+        loop {
+            match self.request_once(session, number, op.clone())? {
+                Outcome::NotDone {
+                    code: Code::Busy,
+                    retry_after_ms,
+                    ..
+                } if now() < until => {
+                    std::thread::sleep(Duration::from_millis(retry_after_ms.into()));
+                }
+                outcome => return Some(outcome),
+            }
+        }
+    }
+
+    fn request_once(&mut self, session: SessionRef, number: u64, op: RequestOp) -> Option<Outcome> {
         self.next_id += 1;
         let id = self.next_id;
         let request = Request {
-            deadline_ms: 5_000,
+            deadline_ms: 30_000,
             session,
             number,
             low: number,

@@ -1,6 +1,6 @@
 //! What the tests of all Redis clients share.
 
-use super::{LEADER_TIMEOUT, TestCluster};
+use super::{PATIENCE, TestCluster};
 use std::time::Duration;
 use synod::cluster::local::{REDIS_ADDRESS, SENTINEL_ADDRESS};
 
@@ -34,7 +34,7 @@ impl Restarts {
             cluster.kill_node(id);
             cluster.rest(self.with_one_less);
             cluster.start_node(id).expect("it starts again");
-            let is_back = cluster.wait_until(LEADER_TIMEOUT, |nodes| {
+            let is_back = cluster.wait_until(PATIENCE, |nodes| {
                 nodes.status(id).is_some_and(|status| status["has_quorum"] == true)
             });
             assert!(is_back, "node {id} finds no leader");

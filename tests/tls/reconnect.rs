@@ -1,6 +1,6 @@
 //! Thousands of clients that connect with TLS at the same time, while a follower restarts.
 
-use crate::support::{TLS, TestCluster, now, start_cluster};
+use crate::support::{TLS, TestCluster, now, start_default_cluster};
 use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token};
 use socket2::{Domain, Socket, Type};
@@ -108,7 +108,7 @@ fn connect_all(
 /// Connects `count` clients to the leader twice, and restarts a follower during the second time. `is_alone`: no other
 /// test takes the time of the processors, so elections and delays have no other cause.
 fn storm(count: usize, is_alone: bool) {
-    let mut cluster = start_cluster(3, &[TLS]);
+    let mut cluster = start_default_cluster(3, &[TLS]);
     let leader = cluster.wait_for_leader();
     let follower = leader % 3 + 1;
     let certificates = cluster.nodes.certificates().expect("it has certificates");
@@ -153,7 +153,7 @@ fn storm(count: usize, is_alone: bool) {
 
 /// Clients of the library connect at once, and each reads a key. They find the leader by themselves.
 fn crowd(count: usize) {
-    let cluster = start_cluster(3, &[TLS]);
+    let cluster = start_default_cluster(3, &[TLS]);
     let security = cluster.security().expect("it has certificates");
     let mut pool = Pool::with_security(security).expect("the system gives a poll");
     let began = now();

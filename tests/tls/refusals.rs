@@ -2,7 +2,6 @@
 
 use super::{PATIENCE, today};
 use crate::support::{TLS, TestCluster, now, start_cluster};
-use rustix::process::Signal;
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Output};
@@ -31,9 +30,8 @@ fn trust(cluster: &mut TestCluster, authority: &Path) {
         let file = folder.files(&Holder::Node(NodeId(id))).ca;
         let both = [fs::read(&file).expect("it is there"), authority.clone()].concat();
         fs::write(&file, both).expect("it can be written");
-        cluster.nodes.signal(id, Signal::HUP);
     }
-    cluster.rest(Duration::from_millis(300));
+    super::reload(cluster);
 }
 
 fn refused(cluster: &mut TestCluster, directory: &Path) -> [Refused; 4] {

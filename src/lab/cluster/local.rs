@@ -33,7 +33,7 @@ pub const API_ADDRESS: &str = "{api}";
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 /// Longer log lines are split.
 const LINE_BYTES_MAX: usize = 16 * 1024;
-/// Timeout for a command at a debug port.
+/// Default timeout for a command at a debug port.
 const DEBUG_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The settings of a local cluster.
@@ -117,6 +117,7 @@ pub struct LocalCluster {
     listed: Vec<u16>,
     certificates: Option<Folder>,
     nodes: BTreeMap<u16, NodeProcess>,
+    debug_timeout: Duration,
 }
 
 impl LocalCluster {
@@ -139,6 +140,7 @@ impl LocalCluster {
             listed: (1..=founders).collect(),
             nodes: BTreeMap::new(),
             certificates: None,
+            debug_timeout: DEBUG_TIMEOUT,
             options,
         };
         let has = |name| cluster.options.flags.iter().any(|flag| flag == name);
@@ -272,6 +274,11 @@ impl LocalCluster {
         self.listed = ids;
     }
 
+    /// Sets how long [`LocalCluster::ask`] and [`LocalCluster::status`] wait for a node. The default is half a second.
+    pub fn set_debug_timeout(&mut self, timeout: Duration) {
+        self.debug_timeout = timeout;
+    }
+
     /// Starts node `id`, which must not be running, with the data in its directory.
     ///
     /// # Errors
@@ -402,13 +409,14 @@ impl LocalCluster {
         }
         let mut ended = Vec::new();
         for (id, node) in &mut self.nodes {
-            node.read_log(|text| line(*id, text));
             if let Some(child) = &mut node.child
                 && let Some(status) = child.try_wait()?
             {
                 node.child = None;
                 ended.push((*id, status));
             }
+            // In this order, the last lines of a node come before the news of its end.
+            node.read_log(|text| line(*id, text));
         }
         Ok(ended)
     }
@@ -416,7 +424,7 @@ impl LocalCluster {
     /// Sends one line to node `id`'s debug port, and returns the whole reply.
     ///
     /// # Errors
-    /// The node does not reply within half a second.
+    /// The node does not reply in time.
     pub fn ask(&self, id: u16, line: &str) -> io::Result<String> {
         // Only a cluster with users asks who this is.
         let has_users = self.options.flags.iter().any(|flag| flag == "--users");
@@ -425,7 +433,7 @@ impl LocalCluster {
         } else {
             Security::default()
         };
-        security.ask_debug(&self.debug_address(id).to_string(), line, DEBUG_TIMEOUT)
+        security.ask_debug(&self.debug_address(id).to_string(), line, self.debug_timeout)
     }
 
     /// The status of node `id`, as in `json status`. `None` if it does not reply.

@@ -4,7 +4,7 @@
 
 use super::ask;
 use super::browser::Browser;
-use crate::support::{TestCluster, start_cluster};
+use crate::support::{TestCluster, start_default_cluster};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -110,7 +110,7 @@ fn responses(cluster: &mut TestCluster) -> u64 {
 
 #[test]
 fn another_site_reads_nothing_and_changes_nothing() {
-    let mut cluster = start_cluster(1, &["--allow-faults", "--api-listen", API_ADDRESS]);
+    let mut cluster = start_default_cluster(1, &["--allow-faults", "--api-listen", API_ADDRESS]);
     ask(&mut cluster, "put script 1");
     let node = cluster.nodes.debug_address(1);
     let site = serve_site();

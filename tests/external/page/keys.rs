@@ -2,7 +2,7 @@
 
 use super::browser::Browser;
 use super::{KEY, ask};
-use crate::support::{TestCluster, client, start_cluster};
+use crate::support::{TestCluster, client, start_default_cluster};
 use serde_json::json;
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -12,7 +12,7 @@ pub(super) const API: [&str; 2] = ["--api-listen", API_ADDRESS];
 const ROWS: &str = "[...document.querySelectorAll('#tree .name')].map((name) => name.textContent)";
 
 fn start(flags: &[&str]) -> (TestCluster, Browser) {
-    let cluster = start_cluster(1, flags);
+    let cluster = start_default_cluster(1, flags);
     let mut browser = Browser::start(&[]);
     browser.open(&format!("http://{}/#keys", cluster.nodes.debug_address(1)));
     browser.wait_for("document.getElementById('keys').checkVisibility()");

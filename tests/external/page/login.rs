@@ -3,7 +3,7 @@
 use super::browser::Browser;
 use super::keys::{API, rows_are};
 use super::open;
-use crate::support::{TLS, start_cluster};
+use crate::support::{TLS, start_default_cluster};
 use serde_json::json;
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -27,7 +27,7 @@ fn an_admin_sees_the_cluster_and_a_user_only_their_keys() {
     };
     add(&["--no-secret", "admin", "admin"]);
     let (shop, ops) = (add(&["shop", "read=shop/"]), add(&["ops", "admin"]));
-    let cluster = start_cluster(
+    let cluster = start_default_cluster(
         1,
         &[TLS, "--users", users.to_str().expect("a path in text"), API[0], API[1]],
     );
@@ -94,7 +94,7 @@ fn relay(mut client: TcpStream, node: SocketAddr) -> io::Result<()> {
 
 #[test]
 fn the_page_works_behind_a_login_proxy() {
-    let cluster = start_cluster(1, &[]);
+    let cluster = start_default_cluster(1, &[]);
     let node = cluster.nodes.debug_address(1);
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let proxy = listener.local_addr().expect("it is bound");

@@ -6,7 +6,7 @@ mod keys;
 mod login;
 mod playground;
 
-use crate::support::{TestCluster, start_cluster};
+use crate::support::{TestCluster, start_default_cluster};
 use browser::Browser;
 use serde_json::{Value, json};
 use std::process::Command;
@@ -43,7 +43,7 @@ fn press(browser: &mut Browser, step: usize) {
 
 #[test]
 fn the_page_shows_the_leader_and_follows_a_write_and_a_dead_node() {
-    let mut cluster = start_cluster(3, &["--allow-faults"]);
+    let mut cluster = start_default_cluster(3, &["--allow-faults"]);
     let leader = cluster.wait_for_leader();
     let node = if leader == 1 { 2 } else { 1 };
     let mut browser = Browser::start(&[]);
@@ -97,7 +97,7 @@ fn the_page_shows_the_leader_and_follows_a_write_and_a_dead_node() {
 
 #[test]
 fn the_page_fits_a_phone_and_the_keyboard_and_changes_nothing_without_permission() {
-    let mut cluster = start_cluster(3, &[]);
+    let mut cluster = start_default_cluster(3, &[]);
     let mut browser = Browser::start(&[]);
     browser.resize(360, 740);
     open(&mut browser, &cluster, 1);
@@ -123,7 +123,7 @@ fn the_page_fits_a_phone_and_the_keyboard_and_changes_nothing_without_permission
 
 #[test]
 fn five_nodes_fit_a_laptop_and_the_tour_rescues_an_accepted_write() {
-    let mut cluster = start_cluster(5, &["--allow-faults", "--election-timeout", "700ms"]);
+    let mut cluster = start_default_cluster(5, &["--allow-faults", "--election-timeout", "700ms"]);
     let leader = cluster.wait_for_leader();
     let mut browser = Browser::start(&[]);
     browser.resize(1366, 768);
@@ -164,7 +164,7 @@ fn five_nodes_fit_a_laptop_and_the_tour_rescues_an_accepted_write() {
 
 #[test]
 fn the_page_follows_a_change_of_members() {
-    let mut cluster = start_cluster(3, &[]);
+    let mut cluster = start_default_cluster(3, &[]);
     let mut browser = Browser::start(&[]);
     open(&mut browser, &cluster, 1);
     ask(&mut cluster, "put color blue");
