@@ -6,6 +6,9 @@
 //! A request to create the key may end as unknown, and take effect later. So each one has a value of its own: whoever
 //! finds one of its own values in the key has the lock, and knows by which request.
 
+#[cfg(test)]
+mod tests;
+
 use super::expiring::Expiring;
 use super::hold::{Hold, held};
 use super::is_kept;

@@ -30,7 +30,7 @@ fn refusal(code: Code) -> End {
 }
 
 /// Runs a request as a cluster with this protocol version does.
-fn serve(log: &mut ClientLog, version: u16, op: RequestOp) -> End {
+pub(super) fn serve(log: &mut ClientLog, version: u16, op: RequestOp) -> End {
     End::Done(Served::Done(match op {
         op if op.version() > version => return refusal(Code::NotSupported),
         RequestOp::Write(op) => log.write(op),
