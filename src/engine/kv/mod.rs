@@ -63,6 +63,8 @@ mod lease_tests;
 mod model_tests;
 #[cfg(test)]
 mod program_tests;
+#[cfg(test)]
+mod serial_tests;
 #[doc(hidden)]
 pub mod testing;
 #[cfg(test)]

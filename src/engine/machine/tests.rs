@@ -6,6 +6,7 @@ mod node_list;
 mod programs;
 mod quota;
 mod read_txn;
+mod serial;
 mod undecodable;
 mod under_load;
 mod upgrade;

@@ -203,6 +203,12 @@ impl Cluster {
         self.deliver();
     }
 
+    /// Delivers the message that has been held longest, if there is one.
+    pub(super) fn release_oldest(&mut self) {
+        self.inputs.extend(self.held.drain(..self.held.len().min(1)));
+        self.deliver();
+    }
+
     /// The true Unix time in milliseconds.
     pub(super) fn unix_ms(&self) -> u64 {
         FIRST_UNIX_MS + self.now.0 / 1_000_000
