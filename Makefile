@@ -42,6 +42,7 @@
 ##   make test-gateway [FILTER=word]                    the unit tests of one package; also
 ##                                                      test-paxos, -proto, -platform, -client, -engine, -redis, -node and -lab
 ##   make scripts                                       record the golden scripts again; review the diff
+##   make redis-recordings [REDIS_SERVER=...]           record the answers of redis-server 7.0 again; review the diff
 ##   make test-reconnect [CONNECTIONS=10000]            TLS clients connect at once while a follower restarts (optimized)
 ##   make soak-memory [SECS=20] [CONNECTIONS=9000]      peak memory with all queues full, against the sum of their bounds
 ##   make check-package                                 package every crate, and build the packages
@@ -103,7 +104,7 @@ UNIT_TESTS = $(addprefix test-,paxos proto platform client engine redis gateway 
 .DEFAULT_GOAL := help
 .PHONY: help help-all c++-compiler build build-lab build-external install install-files run-cluster playground run-workload bench bench-full bench-micro bench-redis-types \
 	$(BENCHES) torture test test-all $(UNIT_TESTS) test-slow test-upgrade test-members test-recipes test-hosts test-reconnect test-promtool test-prometheus test-page test-async test-clients \
-	soak soak-memory sim lessons lessons-page model fuzz lint check-package check-macos scripts clean-data clean deb deb-file test-dist
+	soak soak-memory sim lessons lessons-page model fuzz lint check-package check-macos scripts redis-recordings clean-data clean deb deb-file test-dist
 
 # The Lua interpreter is written in C++. Without this check, Cargo would fail much later, in a long message.
 c++-compiler:
@@ -250,6 +251,10 @@ test-clients: $(REDIS_CLIENTS)/installed build-external
 	REDIS_SERVER=$(REDIS_SERVER) $(TEST) --lib redis:: -- --ignored
 	REDIS_CLI=$(REDIS_CLI) REDIS_BENCHMARK=$(REDIS_BENCHMARK) PYTHON=$(REDIS_CLIENTS)/python/bin/python NODE_PACKAGES=$(REDIS_CLIENTS) \
 		$(TEST) --test all -- --ignored --nocapture redis:: tls::refusals
+
+redis-recordings:
+	RECORD=1 REDIS_SERVER=$(REDIS_SERVER) $(TEST) -p synod-redis -p synod-gateway -p synod-external-tests --lib against_redis::recorded -- --ignored
+	git --no-pager diff --stat -- '*/against_redis/*.txt'
 
 $(REDIS_CLIENTS)/installed: tests/clients/requirements.txt tests/clients/package.json
 	python3 -m venv $(REDIS_CLIENTS)/python

@@ -2,9 +2,11 @@
 
 #![allow(missing_docs, clippy::unwrap_used, reason = "test support")]
 
+mod recording;
 mod server;
 mod value;
 
+pub use recording::{Recording, Side, quoted_words, selection};
 pub use server::{Connection, Server};
 pub use value::Value;
 

@@ -1,20 +1,19 @@
 //! Random commands on collections have the same replies, keyspace events and results as on a real `redis-server`.
 //!
-//! `SEED=n` runs only that sequence, and `SEQUENCES=n` sets their number.
+//! `SEED=n` runs only that sequence, and `SEQUENCES=n` sets their number. `recorded` needs no server.
 
+mod recorded;
 mod replies;
 mod requests;
+mod sides;
 
-use crate::event::Event;
-use crate::executor::{Executor, Options};
-use crate::program::{Body, Outcome};
 use crate::reply::Protocol;
-use crate::testing::{Connection, Server, Store, Value, words};
+use crate::testing::{Server, Value, words};
 use crate::{glob, table};
 use bytes::Bytes;
 use fastrand::Rng;
+use sides::{Redis, Synod, unix_ms};
 use std::collections::{BTreeMap, BTreeSet};
-use synod_engine::kv::What;
 
 const SEQUENCES: u64 = 1_200;
 const REQUESTS: usize = 80;
@@ -34,10 +33,8 @@ const DIFFERENCES: &[(&str, &str, &str)] = &[
 ];
 
 struct Sequence {
-    store: Store,
-    redis: Connection,
-    /// Subscribed to all keyspace events.
-    events: Connection,
+    synod: Synod,
+    redis: Redis,
     history: Vec<String>,
 }
 
@@ -46,92 +43,37 @@ enum End {
     Difference(String),
 }
 
-#[expect(clippy::disallowed_methods, reason = "a real server has a clock")]
-fn unix_ms() -> u64 {
-    std::time::SystemTime::now()
-        .duration_since(std::time::UNIX_EPOCH)
-        .unwrap()
-        .as_millis() as u64
+fn protocol_of(seed: u64) -> Protocol {
+    if seed % 5 < 2 { Protocol::Resp3 } else { Protocol::Resp2 }
+}
+
+/// The commands on collections that are not among these.
+fn missing_commands(succeeded: &BTreeSet<&str>) -> Vec<&'static str> {
+    let groups = ["hash", "set", "list", "sorted-set", "stream"];
+    let names = table::all()
+        .filter(|spec| groups.contains(&spec.group()))
+        .map(|spec| spec.name);
+    names
+        .filter(|name| !succeeded.contains(name) && !name.ends_with("|help"))
+        .collect()
 }
 
 impl Sequence {
     fn new(server: &Server, protocol: Protocol) -> Sequence {
-        let (mut store, mut redis, mut events) = (Store::default(), server.connect(), server.connect());
-        store.program.protocol = protocol;
-        let options = Options::default();
-        options.subscribers.want_new_keys(true);
-        store.executor = Executor::new(options);
-        for line in [
-            "FLUSHALL",
-            "CONFIG SET sanitize-dump-payload yes",
-            "CONFIG SET notify-keyspace-events KAn",
-            &format!("HELLO {}", protocol.number()),
-        ] {
-            redis.call(&words(line));
-        }
-        events.call(&words("PSUBSCRIBE *"));
         Sequence {
-            store,
-            redis,
-            events,
+            synod: Synod::new(protocol),
+            redis: Redis::new(server, protocol),
             history: Vec::new(),
         }
     }
 
-    /// Whether Redis defines the reply to this request.
-    fn is_defined(&mut self, line: &str) -> bool {
-        let request: Vec<&str> = line.split(' ').collect();
-        let has = |word: &str| request.contains(&word);
-        let key = request
-            .get(if request[0] == "ZRANGESTORE" { 2 } else { 1 })
-            .unwrap_or(&"none");
-        if matches!(request[0], "SSCAN" | "ZSCAN") {
-            // Otherwise Redis may return only a page.
-            return request.get(2) == Some(&"0") && line.ends_with(" COUNT 100");
-        }
-        if line.contains("LEX") {
-            return self
-                .store
-                .call(words(&format!("ZRANGE {key} 0 -1")))
-                .strings()
-                .is_sorted();
-        }
-        if request[0].starts_with("SORT") && self.history.iter().any(|line| line.contains("1e999")) {
-            return false; // after that overflow, Redis may refuse valid weights, too
-        }
-        if request[0].starts_with("SORT") && has("BY") {
-            let (kind, by) = (
-                self.store.ask(&format!("TYPE {key}")),
-                request.iter().skip_while(|word| **word != "BY").nth(1),
-            );
-            return match by.is_some_and(|pattern| pattern.contains('*')) {
-                true => !has("ALPHA") || kind == "+list" && !has("LIMIT"),
-                false => kind != "+set" || has("STORE") && !has("ALPHA"),
-            };
-        }
-        // Whether an entry has been idle for a millisecond or two is a race.
-        let idle = match request[0] {
-            "XCLAIM" | "XAUTOCLAIM" => request.get(4),
-            "XPENDING" if has("IDLE") => request.get(4),
-            _ => None,
-        };
-        !idle.is_some_and(|idle| idle.parse().is_ok_and(|idle: u64| (1..1000).contains(&idle)))
-    }
-
     /// Runs a request on both sides and compares them. Returns whether it succeeded.
     fn step(&mut self, line: &str) -> Result<bool, End> {
-        let request = words(line);
-        let applied = self.store.log.state.applied();
-        self.store.log.unix_ms = unix_ms();
-        let may_block = table::find(&request).is_ok_and(table::Spec::is_blocking);
-        let (found, expected) = match self.store.run(vec![Body::Command(request.clone())]).remove(0) {
-            Outcome::Reply(bytes) if may_block && bytes.starts_with(b"-") => self.without_waiting(request),
-            Outcome::Reply(bytes) => (Value::parse(&bytes).unwrap().0, self.redis.call(&request)),
-            Outcome::Blocked(_) => self.without_waiting(request),
-            other => panic!("{line}: {other:?}"),
-        };
+        self.synod.store.log.unix_ms = unix_ms();
+        let ((found, found_events), (expected, expected_events)) = (self.synod.call(line), self.redis.call(line));
         self.history.push(format!("{line}  ->  {expected}"));
-        let [expected_text, found_text] = [&expected, &found].map(|reply| replies::canonical(line, reply).to_string());
+        let [expected_text, found_text] =
+            [&expected, &found].map(|reply| replies::canonical(line, reply, unix_ms()).to_string());
         if expected_text != found_text {
             let like = |pattern: &str, text: &str| glob::matches(pattern.as_bytes(), text.as_bytes());
             let is_intended = DIFFERENCES
@@ -143,19 +85,6 @@ impl Sequence {
                 End::Difference(format!("not {found}"))
             });
         }
-        let notices = self
-            .store
-            .log
-            .state
-            .notices_after(applied)
-            .unwrap()
-            .map(|notice| match &notice.what {
-                What::Event { key, code } => {
-                    format!("{} {}", Event::from_code(*code).unwrap().name(), key.escape_ascii())
-                }
-                other => panic!("{other:?}"),
-            });
-        let (found_events, expected_events) = (notices.collect::<Vec<_>>(), self.take_events());
         if found_events != expected_events {
             return Err(End::Difference(format!(
                 "with events {expected_events:?}, not {found_events:?}"
@@ -167,65 +96,28 @@ impl Sequence {
         Ok(!found_text.starts_with('-'))
     }
 
-    /// The replies of both sides to a request that might block Redis, in a transaction.
-    fn without_waiting(&mut self, request: Vec<Bytes>) -> (Value, Value) {
-        self.redis.call(&words("MULTI"));
-        self.redis.call(&request);
-        let expected = self.redis.call(&words("EXEC")).items()[0].clone();
-        let transaction = Body::Transaction {
-            watched: Vec::new(),
-            commands: vec![request],
-        };
-        match self.store.run(vec![transaction]).remove(0) {
-            Outcome::Committed(replies) => (Value::parse(&replies[0]).unwrap().0, expected),
-            other => panic!("{other:?}"),
-        }
-    }
-
-    fn take_events(&mut self) -> Vec<String> {
-        let (mut events, mut message) = (Vec::new(), self.events.call(&words("PING")));
-        while let [_, _, channel, event] = &message.strings()[..] {
-            events.push(format!(
-                "{} {}",
-                event.escape_ascii(),
-                channel["__keyspace@0__:".len()..].escape_ascii()
-            ));
-            message = self.events.reply();
-        }
-        events
-    }
-
     /// Makes Redis' set lack the members that Synod popped, instead of those that Redis popped.
     fn pop_the_same(&mut self, key: &Bytes, by_redis: Vec<Bytes>, by_synod: Vec<Bytes>) {
         for (command, members) in [("SADD", by_redis), ("SREM", by_synod)] {
-            self.redis.call(&[vec![command.into(), key.clone()], members].concat());
+            self.redis
+                .connection
+                .call(&[vec![command.into(), key.clone()], members].concat());
         }
-        self.take_events();
+        self.redis.take_events();
     }
 
     fn run(&mut self, seed: u64, succeeded: &mut BTreeSet<&'static str>) -> Result<(), End> {
         let rng = &mut Rng::with_seed(seed);
-        let family = requests::FAMILIES[seed as usize % requests::FAMILIES.len()];
         for _ in 0..REQUESTS {
-            let other = requests::FAMILIES[rng.usize(..requests::FAMILIES.len())];
-            let family = if rng.u8(..10) == 0 { other } else { family };
-            let line = requests::request(rng, family);
-            if self.is_defined(&line) && self.step(&line)? {
+            let line = requests::of_sequence(rng, seed);
+            if self.synod.is_defined(&line, &self.history) && self.step(&line)? {
                 succeeded.insert(table::find(&words(&line)).unwrap().name);
             }
         }
         self.step("KEYS *")?;
-        for key in self.store.call(words("KEYS *")).strings() {
-            let key = String::from_utf8_lossy(&key);
+        for key in self.synod.keys() {
             self.step(&format!("TTL {key}"))?;
-            let read = match &*self.store.ask(&format!("TYPE {key}")) {
-                "+hash" => format!("HGETALL {key}"),
-                "+set" => format!("SMEMBERS {key}"),
-                "+list" => format!("LRANGE {key} 0 -1"),
-                "+zset" => format!("ZRANGE {key} 0 -1 WITHSCORES"),
-                "+stream" => format!("XINFO STREAM {key} FULL COUNT 0"),
-                _ => format!("GET {key}"),
-            };
+            let read = self.synod.read_of(&key);
             self.step(&read)?;
             self.exchange_dumps(&key)?;
             self.step(&read)?;
@@ -237,10 +129,14 @@ impl Sequence {
     fn exchange_dumps(&mut self, key: &str) -> Result<(), End> {
         let (dump, restore) = (words(&format!("DUMP {key}")), format!("RESTORE {key} 0"));
         let request = |payload: Value| [words(&restore), payload.strings(), words("REPLACE")].concat();
-        let (of_redis, of_synod) = (request(self.redis.call(&dump)), request(self.store.call(dump)));
-        let replies = [self.redis.call(&of_synod), self.store.call(of_redis)].map(|reply| reply.to_string());
+        let (of_redis, of_synod) = (
+            request(self.redis.connection.call(&dump)),
+            request(self.synod.store.call(dump)),
+        );
+        let replies =
+            [self.redis.connection.call(&of_synod), self.synod.store.call(of_redis)].map(|reply| reply.to_string());
         self.history.push(restore);
-        self.take_events();
+        self.redis.take_events();
         (replies == ["+OK"; 2])
             .then_some(())
             .ok_or(End::Difference(format!("{replies:?}")))
@@ -256,7 +152,7 @@ fn commands_on_collections_behave_as_on_a_real_server() {
     let seeds = variable("SEED").map_or(0..variable("SEQUENCES").unwrap_or(SEQUENCES), |seed| seed..seed + 1);
     let (mut differences, mut succeeded, mut intended) = (BTreeMap::new(), BTreeSet::new(), 0);
     for seed in seeds.clone() {
-        let mut sequence = Sequence::new(&server, if seed % 5 < 2 { Protocol::Resp3 } else { Protocol::Resp2 });
+        let mut sequence = Sequence::new(&server, protocol_of(seed));
         match sequence.run(seed, &mut succeeded) {
             Ok(()) => {}
             Err(End::Intended) => intended += 1,
@@ -284,13 +180,7 @@ fn commands_on_collections_behave_as_on_a_real_server() {
     );
     if seeds.end - seeds.start >= SEQUENCES {
         assert!(intended < seeds.end / 3, "{intended} sequences ended early");
-        let groups = ["hash", "set", "list", "sorted-set", "stream"];
-        let names = table::all()
-            .filter(|spec| groups.contains(&spec.group()))
-            .map(|spec| spec.name);
-        let missed: Vec<_> = names
-            .filter(|name| !succeeded.contains(name) && !name.ends_with("|help"))
-            .collect();
+        let missed = missing_commands(&succeeded);
         assert!(missed.is_empty(), "these commands never succeeded: {missed:?}");
     }
 }

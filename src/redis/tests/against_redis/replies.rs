@@ -5,8 +5,8 @@ use crate::testing::Value;
 /// Times and idle times are compared in these units. The requests use only multiples of it.
 const TIME_UNIT_MS: i64 = 50_000;
 
-/// The reply to a request, without what may differ.
-pub(super) fn canonical(line: &str, reply: &Value) -> Value {
+/// The reply to a request, without what may differ. `unix_ms` is the time at the side that gave it.
+pub(super) fn canonical(line: &str, reply: &Value, unix_ms: u64) -> Value {
     let mut reply = reply.clone();
     let name = line.split(' ').next().unwrap_or_default();
     match (name, &mut reply) {
@@ -20,11 +20,11 @@ pub(super) fn canonical(line: &str, reply: &Value) -> Value {
                 if let Value::Many(_, fields) = item
                     && let [_, _, idle @ Value::Line(_), _] = &mut fields[..]
                 {
-                    round_time(idle);
+                    round_time(idle, unix_ms);
                 }
             }
         }
-        ("XINFO", all) => round_times(all),
+        ("XINFO", all) => round_times(all, unix_ms),
         ("TTL", ttl) if ttl.integer().is_some_and(|ttl| ttl > 0) => *ttl = Value::Line("some".into()),
         _ => {}
     }
@@ -60,27 +60,23 @@ fn drop_sign_of_zero(value: &mut Value) {
 }
 
 /// Turns a recent Unix time into its age, and rounds that.
-fn round_time(value: &mut Value) {
+fn round_time(value: &mut Value, unix_ms: u64) {
     if let Some(time) = value.integer() {
-        let age = if time > 1 << 40 {
-            super::unix_ms() as i64 - time
-        } else {
-            time
-        };
+        let age = if time > 1 << 40 { unix_ms as i64 - time } else { time };
         *value = Value::Line(format!("about {}", age.saturating_add(TIME_UNIT_MS / 2) / TIME_UNIT_MS));
     }
 }
 
-fn round_times(value: &mut Value) {
+fn round_times(value: &mut Value, unix_ms: u64) {
     let Value::Many(_, items) = value else { return };
     let mut name = Vec::new();
     for item in items {
         if name.starts_with(b"radix-tree") {
             *item = Value::Line("any".into());
         } else if name == b"idle" || item.integer().is_some_and(|time| time > 1 << 40) {
-            round_time(item);
+            round_time(item, unix_ms);
         }
-        round_times(item);
+        round_times(item, unix_ms);
         name = if let Value::Bulk(_, bytes) = item {
             bytes.clone()
         } else {

@@ -44,7 +44,7 @@ const JUNK: &str = "''|x|-1|0|1|2|+1|01|1.0|nan|1e999|9223372036854775807|-92233
                     18446744073709551615-18446744073709551615|COUNT|LIMIT|WITHSCORES|NX|REV|NOACK|h1|s1|l1|z1|x1|w_a";
 
 /// The forms by type. Those that add data are listed several times.
-pub(super) const FAMILIES: [&str; 6] = [
+const FAMILIES: [&str; 6] = [
     "HSET %H { %m %v }
      HSET %H { %m %int }
      HMSET %H { %m %v }
@@ -170,8 +170,10 @@ const GENERIC: &str = "TYPE|DEL|EXISTS|PERSIST|GET|STRLEN|INCR %K
      RESTORE %K %i %v [ REPLACE ] [ ABSTTL ] [ IDLETIME|FREQ %i ] [ FREQ %i ]
      MGET %K %K";
 
-/// A request of one family, as a line.
-pub(super) fn request(rng: &mut Rng, family: &str) -> String {
+/// The next request of the sequence with this seed, as a line. Most of a sequence is from one family.
+pub(super) fn of_sequence(rng: &mut Rng, seed: u64) -> String {
+    let (own, other) = (seed as usize % FAMILIES.len(), rng.usize(..FAMILIES.len()));
+    let family = FAMILIES[if rng.u8(..10) == 0 { other } else { own }];
     let forms: Vec<&str> = if rng.u8(..25) == 0 { GENERIC } else { family }.lines().collect();
     let form: Vec<&str> = forms[rng.usize(..forms.len())].split_whitespace().collect();
     let mut words = Vec::new();

@@ -4,9 +4,10 @@
 //! reply must be the same, unless [`differences`] has a row for it. Redis and the store then no longer have the same keys,
 //! so the sequence ends. [`requests`] makes the commands, and `replies` compares the answers.
 //!
-//! `SEED=n` runs only the sequence with this seed.
+//! `SEED=n` runs only the sequence with this seed. `recorded` needs no server.
 
 mod differences;
+mod recorded;
 mod replies;
 mod requests;
 

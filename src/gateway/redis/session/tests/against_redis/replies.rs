@@ -29,7 +29,7 @@ fn is_near(expected: &Value, found: &Value, most: i64) -> bool {
     }
 }
 
-fn sorted(value: &Value) -> Value {
+pub(super) fn sorted(value: &Value) -> Value {
     match value {
         Value::Many(kind, items) => {
             let mut items: Vec<Value> = items.iter().map(sorted).collect();

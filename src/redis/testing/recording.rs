@@ -1,0 +1,139 @@
+//! Requests with the answers of a real `redis-server`, in a text file, so that a comparison needs no server.
+//!
+//! A line is a comment after `#`, or `request  ->  answer`. Blank lines separate sections, each of which begins with an
+//! empty store and a new connection. A new request needs no answer: `make redis-recordings` adds it.
+
+use bytes::Bytes;
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+const ARROW: &str = "  ->  ";
+/// A longer answer is written as its beginning, its length and its checksum.
+const ANSWER_BYTES_MAX: usize = 400;
+/// In a selection, a command's first success is worth this many new kinds of answer.
+const SUCCESS_WEIGHT: usize = 20;
+
+/// Synod or Redis: runs the requests of a section, and returns their answers without what may differ between two runs.
+pub type Side<'a> = dyn Fn(&[&str]) -> Vec<String> + 'a;
+
+pub struct Recording {
+    path: PathBuf,
+    text: String,
+}
+
+impl Recording {
+    pub fn open(path: PathBuf) -> Recording {
+        let text = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+        Recording { path, text }
+    }
+
+    /// All requests that did not get an error.
+    pub fn successes(&self) -> impl Iterator<Item = &str> {
+        let exchanges = self.text.lines().filter_map(|line| line.split_once(ARROW));
+        exchanges.filter_map(|(request, answer)| (!answer.starts_with('-')).then_some(request))
+    }
+
+    /// Panics at every section in which `side` does not give the recorded answers.
+    pub fn check(&self, name: &str, side: &Side<'_>) {
+        let (found, path) = (answered(&self.text, side), self.path.display());
+        let (mut differences, mut is_reported) = (Vec::new(), false);
+        for (number, (recorded, found)) in (1..).zip(self.text.lines().zip(found.lines())) {
+            is_reported &= !recorded.is_empty();
+            if recorded != found && !std::mem::replace(&mut is_reported, true) {
+                differences.push(format!("{path}:{number}\n  recorded: {recorded}\n  {name}: {found}\n"));
+            }
+        }
+        let advice = "after a change of the requests or of redis-server, run `make redis-recordings`";
+        assert!(differences.is_empty(), "{}{advice}", differences.concat());
+    }
+
+    /// Checks the answers against `redis`. If `RECORD` is set, records its answers to `requests` instead, which gets the
+    /// present text.
+    pub fn check_or_record(&self, redis: &Side<'_>, requests: impl FnOnce(&str) -> String) {
+        match std::env::var_os("RECORD") {
+            Some(_) => std::fs::write(&self.path, answered(&requests(&self.text), redis)).unwrap(),
+            None => self.check("redis-server", redis),
+        }
+    }
+}
+
+/// The words of a recorded request. A word between single quotes may be empty or contain spaces.
+pub fn quoted_words(request: &str) -> Vec<Bytes> {
+    let parts = request.split('\'').enumerate();
+    let words = parts.flat_map(|(index, part)| match index % 2 {
+        0 => part.split_whitespace().collect(),
+        _ => vec![part],
+    });
+    words.map(|word| Bytes::copy_from_slice(word.as_bytes())).collect()
+}
+
+/// The text of a recording with about `lines` requests: those of the sequences that show the most kinds of answer. The
+/// index of a sequence is its seed.
+///
+/// A sequence ends before the first answer that differs. The comparison with the server decides whether that is intended.
+pub fn selection(sequences: &[Vec<String>], (synod, redis): (&Side<'_>, &Side<'_>), lines: usize) -> String {
+    let mut candidates = Vec::from_iter(sequences.iter().enumerate().map(|(seed, sequence)| {
+        let mut requests = Vec::from_iter(sequence.iter().map(String::as_str));
+        let answers = redis(&requests).into_iter().zip(synod(&requests));
+        let agreed = Vec::from_iter(answers.map_while(|(redis, synod)| (redis == synod).then_some(redis)));
+        requests.truncate(agreed.len());
+        let exchanges = requests.iter().zip(&agreed);
+        let kinds = BTreeSet::from_iter(exchanges.flat_map(|(request, answer)| kinds(request, answer)));
+        (seed, requests, kinds)
+    }));
+    let mut text = String::from("# Random sequences. Do not edit: `make redis-recordings` selects them again.\n");
+    let (mut seen, mut selected) = (BTreeSet::new(), 0);
+    while selected < lines {
+        let worth = |kinds: &BTreeSet<(usize, String)>| kinds.difference(&seen).map(|kind| kind.0).sum::<usize>();
+        let best = (0..candidates.len()).max_by_key(|index| worth(&candidates[*index].2));
+        let (seed, requests, kinds) = candidates.remove(best.expect("there are enough sequences"));
+        text += &format!("\n# seed {seed}\n{}\n", requests.join("\n"));
+        selected += requests.len();
+        seen.extend(kinds);
+    }
+    text
+}
+
+/// What an exchange shows, each with its weight: that the command can succeed, and its options with the form of the answer.
+fn kinds(request: &str, answer: &str) -> Vec<(usize, String)> {
+    let is_name = |word: &&str| word.len() > 1 && word.bytes().all(|byte| byte.is_ascii_uppercase() || byte == b'_');
+    let command = Vec::from_iter(request.split(' ').take(2).filter(is_name)).join(" ");
+    if answer.starts_with('-') {
+        return vec![(1, format!("{command} {answer:.20}"))];
+    }
+    let options = Vec::from_iter(request.split(' ').filter(is_name)).join(" ");
+    let is_empty = [":0", ":-1", ":-2", "$-1", "*-1", "_", "*[]", "~[]", "%[]", "+QUEUED"].contains(&answer);
+    vec![
+        (SUCCESS_WEIGHT, format!("{command} {is_empty}")),
+        (1, format!("{options} {is_empty} {answer:.1}")),
+    ]
+}
+
+/// `text` with the answers of `side`.
+fn answered(text: &str, side: &Side<'_>) -> String {
+    let section = |section: &str| {
+        let requests = Vec::from_iter(section.lines().filter_map(request_of));
+        let mut answers = side(&requests).into_iter();
+        let lines = section.lines().map(|line| match request_of(line) {
+            Some(request) => format!("{request}{ARROW}{}\n", shortened(answers.next().expect("an answer"))),
+            None => format!("{line}\n"),
+        });
+        String::from_iter(lines)
+    };
+    Vec::from_iter(text.split("\n\n").map(section)).join("\n")
+}
+
+fn request_of(line: &str) -> Option<&str> {
+    let request = line.split(ARROW).next();
+    request.filter(|request| !request.is_empty() && !request.starts_with('#'))
+}
+
+fn shortened(answer: String) -> String {
+    match answer.len() {
+        ..=ANSWER_BYTES_MAX => answer,
+        bytes => format!(
+            "{answer:.100}… ({bytes} bytes, CRC {:08x})",
+            crc32fast::hash(answer.as_bytes())
+        ),
+    }
+}
