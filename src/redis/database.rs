@@ -4,14 +4,7 @@ use crate::error::{self, Error};
 use crate::number;
 use bytes::Bytes;
 
-/// The number of databases.
-pub const COUNT: u8 = 16;
-
-#[rustfmt::skip]
-const PREFIXES: [&str; COUNT as usize] = [
-    "", "__db1__:", "__db2__:", "__db3__:", "__db4__:", "__db5__:", "__db6__:", "__db7__:", "__db8__:", "__db9__:",
-    "__db10__:", "__db11__:", "__db12__:", "__db13__:", "__db14__:", "__db15__:",
-];
+pub use synod_engine::kv::databases::{COUNT, prefix, split};
 
 /// The number of a database, as SELECT takes it.
 pub fn parse(word: &[u8]) -> Result<u8, Error> {
@@ -23,11 +16,6 @@ pub fn parse(word: &[u8]) -> Result<u8, Error> {
         .ok_or(error::DATABASE)
 }
 
-/// The prefix of a database below [`COUNT`].
-pub fn prefix(db: u8) -> &'static [u8] {
-    PREFIXES[usize::from(db)].as_bytes()
-}
-
 /// The key under which the store keeps `key` of a database.
 pub fn stored_key(db: u8, key: &Bytes) -> Bytes {
     if db == 0 {
@@ -35,15 +23,6 @@ pub fn stored_key(db: u8, key: &Bytes) -> Bytes {
     } else {
         [prefix(db), key].concat().into()
     }
-}
-
-/// The database of a stored key, and the key's name there.
-pub fn split(stored: &[u8]) -> (u8, &[u8]) {
-    if !stored.starts_with(b"__db") {
-        return (0, stored);
-    }
-    let found = (1..COUNT).find_map(|db| Some((db, stored.strip_prefix(prefix(db))?)));
-    found.unwrap_or((0, stored))
 }
 
 #[cfg(test)]

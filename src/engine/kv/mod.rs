@@ -18,6 +18,7 @@
 //! * [`state`]: all of this, applied entry by entry.
 //! * `map`: the ordered map below all tables. `key` and `stored`: its keys and values.
 //! * `tree`: the elements of a collection.
+//! * [`databases`]: the key prefixes whose keys are counted separately.
 //! * `usage`: the memory that the quota counts.
 //! * `digest`: the digests that replicas compare.
 //! * [`snapshot`]: the state as of one slot, read while later slots are applied. [`item`]: its parts.
@@ -28,6 +29,7 @@ mod changes;
 pub mod clients;
 mod collection;
 mod cut;
+pub mod databases;
 pub mod decimal;
 pub(crate) mod digest;
 mod draft;

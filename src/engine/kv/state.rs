@@ -462,6 +462,11 @@ impl State {
         self.store.expiring_keys()
     }
 
+    /// The keys of each database. Due keys count until an entry has removed them.
+    pub fn key_counts(&self) -> &super::databases::KeyCounts {
+        self.store.key_counts()
+    }
+
     /// The clients of version 2.
     pub fn clients(&self) -> &Clients {
         &self.clients

@@ -18,6 +18,7 @@ use super::changes::{Changes as RecentChanges, Recorded};
 use super::collection::Collection;
 use super::command::{Answer, Command, Expect, Op, Previous, Refusal, ValueRef};
 use super::cut::MapCut;
+use super::databases::{self, KeyCount, KeyCounts};
 use super::digest::{self, Digest};
 use super::draft::{Content, Draft, Staging};
 use super::expiry::{Expiries, Expiry, LeaseNumber};
@@ -58,6 +59,7 @@ struct Totals {
     elements: u64,
     /// The sum of their digests.
     content: u64,
+    databases: KeyCounts,
 }
 
 /// What the expiry of a key or lease has removed.
@@ -181,6 +183,10 @@ impl Store {
     /// Number of keys.
     pub(super) fn keys(&self) -> usize {
         self.map.len()
+    }
+
+    pub(super) fn key_counts(&self) -> &KeyCounts {
+        &self.totals.databases
     }
 
     /// Bytes of all keys and values.
@@ -590,6 +596,9 @@ impl Totals {
         self.collections += u64::from(stored.collection().is_some());
         self.elements += elements;
         self.content = self.content.wrapping_add(stored.digest());
+        let count = self.database_of(key);
+        count.keys += 1;
+        count.expiring += u64::from(stored.expiry().is_some());
     }
 
     fn subtract(&mut self, key: &[u8], stored: &Stored) {
@@ -598,6 +607,13 @@ impl Totals {
         self.collections -= u64::from(stored.collection().is_some());
         self.elements -= elements;
         self.content = self.content.wrapping_sub(stored.digest());
+        let count = self.database_of(key);
+        count.keys -= 1;
+        count.expiring -= u64::from(stored.expiry().is_some());
+    }
+
+    fn database_of(&mut self, key: &[u8]) -> &mut KeyCount {
+        &mut self.databases[usize::from(databases::split(key).0)]
     }
 }
 

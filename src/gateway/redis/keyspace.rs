@@ -457,7 +457,7 @@ fn other_prefixes() -> Vec<&'static [u8]> {
 }
 
 /// A range with all keys of databases 1 to 15, and hardly any of database 0.
-pub(super) fn other_databases() -> Range {
+fn other_databases() -> Range {
     let prefixes = other_prefixes();
     Range {
         start: prefixes[0].into(),

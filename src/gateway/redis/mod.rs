@@ -3,7 +3,7 @@
 //! * [`resp`]: bytes to requests. [`command`]: the commands that concern a connection or a node.
 //! * [`session`]: one connection: its order, transactions, blocked command, subscriptions and settings.
 //! * [`run`]: data commands as requests to the cluster. [`keyspace`]: commands on all keys, page by page.
-//! * [`shared`]: what the connections of a node share: `waiters`, [`subscribers`], [`scripts`] and `key_counts`.
+//! * [`shared`]: what the connections of a node share: `waiters`, [`subscribers`] and [`scripts`].
 //! * [`channels`], [`notifications`]: channel names and keyspace notifications. [`questions`]: what a node asks its peers.
 //! * [`sentinel`]: a view of the cluster for clients that ask a Sentinel for an address.
 //! * `port`: the figures of the node, and when the ports are open.
@@ -13,7 +13,6 @@
 
 pub mod channels;
 pub mod command;
-mod key_counts;
 pub mod keyspace;
 pub mod notifications;
 pub(crate) mod port;

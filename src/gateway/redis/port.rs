@@ -58,6 +58,7 @@ impl RedisPort {
         facts.uptime = now.since(Time::ZERO);
         facts.clients = (clients, config.max_connections);
         facts.memory_bytes = (state.usage(), state.usage().max(facts.memory_bytes.1));
+        self.shared.key_counts = *state.key_counts();
         facts.expired_keys = machine.expired_keys();
         facts.has_leader = machine.leader_hint().is_some();
         facts.has_had_leader |= facts.has_leader;

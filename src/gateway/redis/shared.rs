@@ -1,7 +1,6 @@
 //! What all Redis connections of a node share, and the work that it does for them in each turn.
 
 use super::error::Error;
-use super::key_counts::KeyCounts;
 use super::keyspace::Cursors;
 use super::questions::Question;
 use super::run::Runner;
@@ -11,6 +10,7 @@ use super::waiters::Waiters;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use synod_engine::kv::State;
+use synod_engine::kv::databases::KeyCounts;
 use synod_engine::program::View;
 use synod_redis::Executor;
 use synod_redis::executor::Options;
@@ -49,6 +49,7 @@ pub struct Shared {
     pub killed: Vec<u64>,
     pub(super) subscribers: Subscribers,
     pub(super) waiters: Waiters,
+    /// For INFO, as of the last command.
     pub(super) key_counts: KeyCounts,
     /// The connections that have a blocked command.
     pub(super) blocked: BTreeSet<u64>,
@@ -67,8 +68,6 @@ pub(super) enum Signal {
     EndSubscriptions(&'static str),
     /// The rights for its subscriptions may have changed.
     CheckRights,
-    /// The keys have been counted for its INFO.
-    KeysCounted,
 }
 
 /// Totals since the start.
@@ -108,12 +107,11 @@ impl Shared {
     pub fn is_due(&self, state: &State) -> bool {
         !self.signals.is_empty()
             || !self.killed.is_empty()
-            || self.key_counts.is_busy()
             || self.subscribers.is_behind(state)
             || self.waiters.is_due(state)
     }
 
-    /// Distributes messages, tries blocked commands and counts keys. `scratch` makes a view of `state` whose changes are
+    /// Distributes messages and tries blocked commands. `scratch` makes a view of `state` whose changes are
     /// thrown away. Each connection in the result must get [`Session::on_notice`](super::session::Session::on_notice).
     pub fn advance<V: View>(&mut self, state: &State, scratch: impl FnOnce() -> V) -> Vec<u64> {
         let has_programs = super::has_programs(state.version());
@@ -126,9 +124,6 @@ impl Shared {
         });
         if self.waiters.is_due(state) {
             noticed.extend(self.waiters.advance(state, &mut scratch(), &mut self.runner.executor));
-        }
-        for connection in self.key_counts.advance(state) {
-            self.signal(connection, Signal::KeysCounted);
         }
         noticed.extend(self.signals.keys());
         noticed

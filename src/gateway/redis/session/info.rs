@@ -2,7 +2,7 @@
 //!
 //! As in the status, only admins see how much data there is.
 
-use super::{COUNTED_ERRORS, Context, Facts, Session, Work};
+use super::{COUNTED_ERRORS, Context, Facts};
 use crate::redis::resp::Reply;
 use bytes::Bytes;
 use std::fmt::Write as _;
@@ -11,22 +11,7 @@ use synod_redis::table::is;
 /// The version of Redis that clients see. They use the features of that version, and no later ones.
 pub(in crate::redis) const REDIS_VERSION: &str = "7.2.4";
 
-/// Whether the keys must be counted for INFO with these sections.
-pub(super) fn needs_key_counts(wanted: &[Bytes], context: &Context<'_>) -> bool {
-    is_wanted("keyspace", wanted) && context.is_admin()
-}
-
-impl Session {
-    pub(super) fn on_keys_counted(&mut self, context: &mut Context<'_>) {
-        if let Work::KeyCounts(sections) = &self.work {
-            let reply = reply(sections, context);
-            self.work = Work::Nothing;
-            self.reply(&reply, context);
-        }
-    }
-}
-
-/// All sections, or those with these names. The numbers of keys are those of the last count.
+/// All sections, or those with these names.
 pub(super) fn reply(wanted: &[Bytes], context: &Context<'_>) -> Reply {
     let facts = &context.node.facts();
     let sections = [
@@ -128,7 +113,7 @@ fn errors(context: &Context<'_>) -> String {
 }
 
 fn keyspace(context: &Context<'_>) -> String {
-    let counts = context.shared.key_counts.last.iter().enumerate();
+    let counts = context.shared.key_counts.iter().enumerate();
     let shown = counts.filter(|(_, count)| count.keys > 0 && context.is_admin());
     shown
         .map(|(db, count)| format!("db{db}:keys={},expires={},avg_ttl=0\n", count.keys, count.expiring))

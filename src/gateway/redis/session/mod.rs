@@ -143,8 +143,6 @@ enum Work {
     /// A read that brings this node up to date, before the next request runs or a blocked command times out.
     CatchUp,
     Peers(Question),
-    /// The numbers of keys, for INFO with these sections.
-    KeyCounts(Vec<Bytes>),
 }
 
 impl Session {
@@ -268,7 +266,7 @@ impl Session {
                 self.on_caught_up(outcome, context);
                 None
             }
-            other @ (Work::Nothing | Work::Peers(_) | Work::KeyCounts(_)) => {
+            other @ (Work::Nothing | Work::Peers(_)) => {
                 self.work = other;
                 None
             }
@@ -303,7 +301,6 @@ impl Session {
                 Signal::Unblock(error) => self.unblock(error, context),
                 Signal::EndSubscriptions(why) => self.end_subscriptions(why, context),
                 Signal::CheckRights => self.check_subscriptions(context),
-                Signal::KeysCounted => self.on_keys_counted(context),
             }
         }
         self.deliver(context);
@@ -416,10 +413,6 @@ impl Session {
             ConnectionCommand::ClientReply(mode) => self.set_reply_mode(mode, context),
             ConnectionCommand::Subscribe { channels } => self.subscribe(channels, context),
             ConnectionCommand::Unsubscribe { names, is_pattern } => self.unsubscribe(names, is_pattern, context),
-            ConnectionCommand::Info { sections } if info::needs_key_counts(&sections, context) => {
-                context.shared.key_counts.request(self.id);
-                self.work = Work::KeyCounts(sections);
-            }
             command => match answers::question(&command, context) {
                 Some(question) => return Some(self.ask_peers(question)),
                 None => {

@@ -56,6 +56,28 @@ fn a_scan_of_database_0_skips_the_others() {
 }
 
 #[test]
+fn info_follows_every_change_of_a_database_without_a_walk() {
+    let (mut store, mut client) = (Store::new(), Client::new());
+    for (lines, counts) in [
+        ("SELECT 3 | SET a 1 EX 9 | RPUSH b 1", "db3:keys=2,expires=1"),
+        ("RPUSH b 2 | EXPIRE b 5 | RPUSH b 3", "db3:keys=2,expires=2"),
+        ("SET a 2", "db3:keys=2,expires=1"),
+        ("MOVE b 15", "db3:keys=1,expires=0 db15:keys=1,expires=1"),
+        ("DEL a", "db15:keys=1,expires=1"),
+    ] {
+        client.talk(&mut store, lines);
+        // A transaction cannot wait for a count.
+        let info = client.talk(&mut store, "MULTI | INFO keyspace | EXEC");
+        assert!(
+            info.replace(",avg_ttl=0", "").ends_with(&format!("Keyspace {counts}")),
+            "{lines}: {info}"
+        );
+    }
+    store.sleep(5_000);
+    assert!(client.talk(&mut store, "INFO keyspace").ends_with("Keyspace"));
+}
+
+#[test]
 fn select_in_a_transaction_lasts_only_if_it_runs() {
     let (mut store, mut client) = (Store::new(), Client::new());
     client.talk(

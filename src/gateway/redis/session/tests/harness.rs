@@ -229,6 +229,7 @@ impl Client {
             self.node.position = Position::of(&store.log.state);
             self.node.has_programs = !self.is_behind && crate::redis::has_programs(store.log.state.version());
         }
+        store.shared.key_counts = *store.log.state.key_counts();
         let mut context = Context {
             now: self.now,
             node: &self.node,

@@ -1,0 +1,39 @@
+//! The key prefixes that Redis clients see as databases: database n > 0 holds the keys that begin with `__dbN__:`.
+//!
+//! The store counts the keys of each, so that INFO need not walk them. No command or digest depends on the counts.
+
+/// The number of databases.
+pub const COUNT: u8 = 16;
+
+#[rustfmt::skip]
+const PREFIXES: [&str; COUNT as usize] = [
+    "", "__db1__:", "__db2__:", "__db3__:", "__db4__:", "__db5__:", "__db6__:", "__db7__:", "__db8__:", "__db9__:",
+    "__db10__:", "__db11__:", "__db12__:", "__db13__:", "__db14__:", "__db15__:",
+];
+
+/// The keys of one database.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct KeyCount {
+    /// All of them.
+    pub keys: u64,
+    /// Those with a TTL or a lease.
+    pub expiring: u64,
+}
+
+/// The keys of each database, by its number.
+pub type KeyCounts = [KeyCount; COUNT as usize];
+
+/// The prefix of a database below [`COUNT`].
+pub fn prefix(db: u8) -> &'static [u8] {
+    PREFIXES[usize::from(db)].as_bytes()
+}
+
+/// The database of a stored key, and the key's name there.
+#[inline]
+pub fn split(stored: &[u8]) -> (u8, &[u8]) {
+    if !stored.starts_with(b"__db") {
+        return (0, stored);
+    }
+    let found = (1..COUNT).find_map(|db| Some((db, stored.strip_prefix(prefix(db))?)));
+    found.unwrap_or((0, stored))
+}
