@@ -143,6 +143,8 @@ impl Machine {
     /// Begins to take part; call once, after the last record.
     pub fn start(&mut self, now: Time, effects: &mut Vec<Effect>) {
         self.started = now;
+        // Clients that have waited for the start get their HELLO before the first turn reads the clock.
+        self.identity.note_log(self.state.version(), self.state.log_time());
         self.identity.synced(0);
         for (node, peer) in self.identity.known_peers() {
             self.replica.know(node, peer.incarnation);

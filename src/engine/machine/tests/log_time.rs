@@ -11,7 +11,7 @@ use bytes::Bytes;
 use std::time::Duration;
 use synod_paxos::{EntryKind, LogTime, Message, NodeId};
 use synod_proto::wire::request::Detail;
-use synod_proto::wire::{Code, Outcome, RequestOp, Served};
+use synod_proto::wire::{Code, HelloKind, Outcome, RequestOp, Served};
 
 const ALL: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const ONLY: NodeId = NodeId(1);
@@ -556,4 +556,22 @@ fn before_version_3_leases_and_comparisons_are_refused_with_the_remedy() {
         };
         assert_eq!(Detail::of(*code, detail), Detail::UpgradeUnfinished);
     }
+}
+
+/// A client of 0.2.0 keeps the time limit that follows from its first HELLO, and a leader of 0.2.0 answers a limit that is
+/// long past with `number_forgotten`.
+#[test]
+fn the_hello_of_a_restarted_node_has_its_log_time_before_the_first_turn() {
+    let (mut cluster, leader) = serving(&[2; 3]);
+    write(&mut cluster, leader, lock("held", 60_000));
+    cluster.run(ms(25_000));
+    (0..2).for_each(|_| drop(write(&mut cluster, leader, put("k", "1"))));
+    let [restarted, _] = others(leader);
+    cluster.stop_node(restarted);
+    cluster.start_node(restarted, 3);
+    let HelloKind::Node(hello) = cluster.machine(restarted).hello_to(None).kind else {
+        panic!("a node sends it");
+    };
+    assert_eq!(hello.version, 2);
+    assert!(hello.log_time >= LogTime(20_000), "{:?}", hello.log_time);
 }
