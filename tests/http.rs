@@ -104,3 +104,12 @@ fn a_request_with_many_cookies_is_answered() {
     let (code, text) = get(cluster.nodes.debug_address(1), "/livez", &host_and_cookies);
     assert_eq!(code, 200, "{text}");
 }
+
+#[test]
+fn nodes_stay_ready_while_all_disks_are_below_the_reserve() {
+    let mut cluster = start_cluster(3, &["--disk-reserve", "1000000GiB"]);
+    let ready = |nodes: &LocalCluster, id| get(nodes.debug_address(id), "/readyz", "localhost");
+    let is_ready_but_full = |(status, reason): (u16, String)| status == 200 && reason.contains("no_space");
+    let are_all = cluster.wait_until(PATIENCE, |nodes| (1..=3).all(|id| is_ready_but_full(ready(nodes, id))));
+    assert!(are_all, "{:?}", [1, 2, 3].map(|id| ready(&cluster.nodes, id)));
+}

@@ -22,8 +22,8 @@ pub struct Readiness {
     pub has_quorum: Part,
     /// As far as it knows, a write that arrives now would be proposed or forwarded.
     pub can_write: Part,
-    /// It is a member, has caught up since it started, votes if it is a voter, and its disk does not hang. Otherwise a
-    /// rolling restart must not stop the next node.
+    /// It is a member, keeps up with the log, votes if it is a voter, and its disk does not hang. Otherwise a rolling
+    /// restart must not stop the next node.
     pub has_joined: Part,
 }
 
@@ -59,19 +59,27 @@ impl Readiness {
         }
     }
 
-    /// Whether all parts hold.
+    /// Whether it serves all that the cluster can serve.
     pub fn is_ready(&self) -> bool {
-        self.parts().iter().all(|part| part.holds)
+        self.obstacle().is_none()
     }
 
-    /// The first part that does not hold, or else `can_write`.
+    /// The part that makes the node not ready, or else `can_write`.
     pub fn decisive(&self) -> &Part {
-        let parts = self.parts();
-        parts.into_iter().find(|part| !part.holds).unwrap_or(&self.can_write)
+        self.obstacle().unwrap_or(&self.can_write)
     }
 
-    fn parts(&self) -> [&Part; 4] {
-        [&self.alive, &self.has_quorum, &self.can_write, &self.has_joined]
+    /// Without disk space at a majority, no other node can write either, and clients need one for reads and deletes.
+    fn obstacle(&self) -> Option<&Part> {
+        let is_cluster_full = self.can_write.reason.starts_with(Code::NoSpace.name());
+        let can_write = (!is_cluster_full).then_some(&self.can_write);
+        let parts = [
+            Some(&self.alive),
+            Some(&self.has_quorum),
+            can_write,
+            Some(&self.has_joined),
+        ];
+        parts.into_iter().flatten().find(|part| !part.holds)
     }
 }
 

@@ -253,13 +253,13 @@ fn observe(context: &Context<'_>, node: &Node<'_>, page: Page) -> Response {
             started_unix_ms: shared.started_unix_ms,
         }));
     }
-    match if page == Page::Live {
-        &readiness.alive
-    } else {
-        readiness.decisive()
-    } {
-        part if part.holds => Response::ok(&format!("ok: {}", part.reason)),
-        part => Response::unavailable(&part.reason),
+    let (is_ok, part) = match page {
+        Page::Live => (readiness.alive.holds, &readiness.alive),
+        _ => (readiness.is_ready(), readiness.decisive()),
+    };
+    match is_ok {
+        true => Response::ok(&format!("ok: {}", part.reason)),
+        false => Response::unavailable(&part.reason),
     }
 }
 
@@ -268,7 +268,7 @@ fn index(config: &Config) -> Response {
         "node {} of the Synod cluster {:?}\n\n\
          /metrics  measurements in Prometheus' text format\n\
          /livez    200 while the node runs, 503 while it shuts down\n\
-         /readyz   200 while it can serve reads and writes, else 503 with the reason",
+         /readyz   200 while it serves all that the cluster can, else 503 with the reason",
         config.node.0, config.cluster_name
     ))
 }
