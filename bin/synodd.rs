@@ -3,7 +3,7 @@
 use clap::Parser;
 use std::process::ExitCode;
 use synod::console;
-use synod::node::flags::{self, Flags};
+use synod::node::flags::{self, Arguments};
 use synod::node::signals::Signals;
 use synod::node::{Node, logging};
 
@@ -12,8 +12,10 @@ const EXIT_USAGE: u8 = 2;
 const EXIT_SYSTEM: u8 = 4;
 
 fn main() -> ExitCode {
-    let flags = match Flags::try_parse() {
-        Ok(flags) => flags,
+    let Arguments {
+        flags, redis_timeout, ..
+    } = match Arguments::try_parse() {
+        Ok(arguments) => arguments,
         // `--help` and `--version` are not errors, and go to standard output.
         Err(asked) if !asked.use_stderr() => asked.exit(),
         Err(error) => return fail(EXIT_USAGE, &flags::one_line(&error)),
@@ -37,6 +39,7 @@ fn main() -> ExitCode {
         Ok(node) => node,
         Err(error) => return fail(error.exit_code(), &error),
     };
+    node.set_redis_timeout(redis_timeout);
     if let Err(error) = node.take_signals(signals) {
         return fail(error.exit_code(), &error);
     }

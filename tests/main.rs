@@ -36,6 +36,7 @@ mod scripts;
 mod shell;
 mod shrink;
 mod sim;
+mod stalls;
 mod tls;
 mod tour;
 mod users;

@@ -4,7 +4,7 @@
 
 use super::{Cli, exit};
 use crate::console::{print, print_error};
-use crate::node::flags::Flags;
+use crate::node::flags::Arguments;
 use clap::builder::{Resettable, StyledStr};
 use clap::{Args, Command, CommandFactory};
 use clap_complete::Shell;
@@ -77,7 +77,7 @@ fn definitions() -> Vec<Command> {
     let mut synod = Cli::command().disable_help_subcommand(true);
     synod.build();
     let commands = descendants(&synod);
-    [synod, Flags::command()].into_iter().chain(commands).collect()
+    [synod, Arguments::command()].into_iter().chain(commands).collect()
 }
 
 /// The commands below this one, at any depth: a page refers to those of its subcommands, such as `synod-lease-run`.

@@ -20,6 +20,7 @@ use crate::shared::Shared;
 use crate::table::{Connection, Table};
 use bytes::Bytes;
 use std::net::SocketAddr;
+use std::time::Duration;
 use synod_engine::connections::Channel;
 use synod_engine::input::TurnInput;
 use synod_engine::machine::{Input, Machine, RequestId};
@@ -71,6 +72,11 @@ impl Gateway {
     /// The executor for this node's machine. With `clocks`, scripts are also charged for the time that they take.
     pub fn executor(&mut self, clocks: Option<crate::redis::Clocks>) -> Box<dyn Executor> {
         Box::new(self.shared.redis.shared.executor(clocks))
+    }
+
+    /// Sets how long a Redis command waits for a majority and for its result.
+    pub fn set_redis_timeout(&mut self, timeout: Duration) {
+        self.shared.redis.shared.timeout = Some(timeout);
     }
 
     /// Reports the address that a port listens on.

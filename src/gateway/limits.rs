@@ -17,9 +17,9 @@ pub const FRAME_TIMEOUT: Duration = Duration::from_secs(10);
 pub const SLOW_READER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Additional time for a Redis client, which may write for long before it reads.
 pub const REDIS_READER_PATIENCE: Duration = Duration::from_secs(50);
-/// A node that has no leader for this time refuses Redis clients.
+/// A node that has no leader for this time, or for `--redis-timeout` if that is longer, refuses Redis clients.
 pub const REDIS_LEADERLESS_MAX: Duration = Duration::from_secs(5);
-/// A node that has no leader for this time disconnects its Redis subscribers, which would miss messages.
+/// The same for disconnecting its Redis subscribers, which would miss messages.
 pub const SUBSCRIBER_LEADERLESS_MAX: Duration = Duration::from_secs(3);
 /// Time for a refused connection to read its error message before it is closed.
 pub const LINGER: Duration = Duration::from_secs(1);

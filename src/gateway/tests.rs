@@ -317,3 +317,20 @@ fn is_busy(frames: &[(u64, Frame)]) -> bool {
     };
     matches!(outcome, Outcome::NotDone { code: Code::Busy, .. })
 }
+
+#[test]
+fn the_time_that_a_redis_command_waits_does_not_count_against_the_next_request() {
+    let mut bench = Bench::new(None);
+    bench.gateway.set_redis_timeout(2 * FRAME_TIMEOUT);
+    let id = bench.connect(Port::Redis, "alice");
+    bench.get(id, Port::Redis);
+    let [(asked, _)] = bench.requests().try_into().expect("one request");
+    bench.send(id, b"*2\r\n$4\r\nECHO\r\n$200000\r\n");
+    bench.send(id, &vec![b'x'; 100_000]);
+    bench.pass(FRAME_TIMEOUT);
+    bench.reply(asked, found("blue"));
+    bench.pass(Duration::from_millis(1));
+    assert_eq!(bench.text(id), "$4\r\nblue\r\n");
+    bench.pass(FRAME_TIMEOUT);
+    assert!(bench.text(id).contains("not finished in time"));
+}

@@ -1,7 +1,7 @@
 //! The command line of `synodd`: all flags with their environment variables and defaults, and checks of their
 //! combinations.
 //!
-//! [`Flags`] is parsed by clap. [`Flags::check`] converts it to a [`Config`], or returns an error of one line. The rest
+//! [`Arguments`] is parsed by clap. [`Flags::check`] converts it to a [`Config`], or returns an error of one line. The rest
 //! of the node sees only the checked [`Config`].
 
 use super::cluster_list::ClusterList;
@@ -21,6 +21,7 @@ use synod_engine::version::VERSION;
 use synod_gateway::command::AcceptorFailures;
 use synod_gateway::config::split_port;
 pub use synod_gateway::config::{Config, DebugListen, TlsConfig, TlsMode};
+use synod_gateway::redis::session::TIMEOUT_MAX;
 use synod_paxos::NodeId;
 use synod_platform as platform;
 use synod_proto::units;
@@ -41,6 +42,9 @@ pub const SEGMENTS_IN_SNAPSHOT_BYTES: u64 = 4;
 /// the whole cluster.
 const QUOTA_BYTES_MIN: u64 = 64 << 10;
 
+/// With less, an ordinary sync would make writes uncertain.
+const REDIS_TIMEOUT_MIN: Duration = Duration::from_millis(100);
+
 const EXIT_CODES: &str = "\
 Exit codes:
   0    clean shutdown after SIGTERM or SIGINT: leadership was handed over and all data synced
@@ -53,6 +57,35 @@ Exit codes:
 
 Durations need a unit (50ms, 5s, 10m). Sizes are in bytes unless they have a unit (64KiB, 8MiB, 1GiB).
 Every flag has an environment variable; the flag takes precedence. An empty variable counts as unset.";
+
+/// Run one node of a Synod cluster
+// Other crates can construct `Flags` and `Config`, so a new field in them would break released programs.
+#[derive(Parser, Debug, Clone)]
+#[command(name = "synodd")]
+#[non_exhaustive]
+pub struct Arguments {
+    /// How long a Redis command waits for a majority and for its result, from 100ms to 59s. Use 10s for job queues such as
+    /// Celery and RQ, and keep it below the time after which clients resend a command
+    #[arg(long, env = "SYNOD_REDIS_TIMEOUT", value_name = "DURATION", default_value = "1500ms", value_parser = redis_timeout, display_order = 15)]
+    pub redis_timeout: Duration,
+
+    /// All other flags. They come last, because their `mut_args` reaches only the flags before it.
+    #[command(flatten)]
+    pub flags: Flags,
+}
+
+fn redis_timeout(text: &str) -> Result<Duration, String> {
+    let timeout = units::parse_positive_duration(text).map_err(|error| error.to_string())?;
+    if timeout < REDIS_TIMEOUT_MIN {
+        return Err(format!("it must be at least {REDIS_TIMEOUT_MIN:?}"));
+    }
+    if timeout > TIMEOUT_MAX {
+        return Err(format!(
+            "it must be at most {TIMEOUT_MAX:?}, because the cluster cannot repeat a write safely for longer"
+        ));
+    }
+    Ok(timeout)
+}
 
 /// Run one node of a Synod cluster
 #[derive(Parser, Debug, Clone)]
@@ -686,6 +719,23 @@ mod tests {
             let error = config(extra).unwrap_err();
             assert!(error.contains(part), "{extra:?}: {error}");
             assert_eq!(error.lines().count(), 1, "{error}");
+        }
+    }
+
+    #[test]
+    fn the_redis_timeout_has_a_default_and_bounds() {
+        let timeout = |extra: &[&str]| {
+            let words = ["synodd", "--data-dir", "d", "--id", "1", "--cluster", THREE];
+            let parsed = Arguments::try_parse_from(words.iter().chain(extra));
+            parsed
+                .map(|parsed| parsed.redis_timeout)
+                .map_err(|error| one_line(&error))
+        };
+        assert_eq!(timeout(&[]), Ok(synod_gateway::redis::session::TIMEOUT));
+        assert_eq!(timeout(&["--redis-timeout", "59s"]), Ok(Duration::from_secs(59)));
+        for (given, words) in [("60s", "at most 59s"), ("99ms", "at least 100ms"), ("10", "unit")] {
+            let error = timeout(&["--redis-timeout", given]).unwrap_err();
+            assert!(error.contains("--redis-timeout") && error.contains(words), "{error}");
         }
     }
 

@@ -111,6 +111,11 @@ impl Node {
         self.server.take_signals(signals).map_err(StartError::Server)
     }
 
+    /// Sets `--redis-timeout`.
+    pub fn set_redis_timeout(&mut self, timeout: Duration) {
+        self.server.set_redis_timeout(timeout);
+    }
+
     /// The address for peers and clients.
     ///
     /// # Errors

@@ -57,7 +57,7 @@ backup:
   size: 20Gi
   className: ""
 
-# Further flags of synodd, as variables: {SYNOD_ELECTION_TIMEOUT: 1s}.
+# Further flags of synodd, as variables: {SYNOD_ELECTION_TIMEOUT: 1s, SYNOD_REDIS_TIMEOUT: 10s}.
 env: {}
 
 # Run the pods without starting the nodes, for `synod restore` and `synod salvage`.

@@ -12,6 +12,7 @@ use super::batch_wait::{BatchWait, Disk};
 use super::clients::{Clients, NextEntry, Requester, check, delayed_forward, not_done, not_founded, not_member, reply};
 use super::identity::{Identity, Origin, Records};
 use super::io::{Effect, Input, Note, RequestId, Settings};
+use super::lag::Lag;
 use super::log_time::{Demand, Stamps, Timekeeper};
 use super::members::Leadership;
 use super::notices::Notices;
@@ -56,6 +57,7 @@ pub struct Machine {
     pub(super) started: Time,
     /// It has applied all that a leader reported as chosen, at some time since it started.
     pub(super) has_caught_up: bool,
+    pub(super) lag: Lag,
     /// An entry could not be applied: nothing is done any more.
     is_halted: bool,
     /// So many keys have expired in this turn that the next entries are left to the next one.
@@ -87,6 +89,7 @@ impl Machine {
             leadership: Leadership::new(settings.prefer_after),
             batch_wait: BatchWait::default(),
             sync_times: SyncTimes::default(),
+            lag: Lag::new(settings.election_timeout),
             watches: Watches::new(settings.page_bytes, settings.election_timeout),
             state: State::under(settings.rules, settings.seed),
             replica: Replica::new(settings.replica_config(membership)),
@@ -373,6 +376,9 @@ impl Machine {
         self.is_pausing = false;
         self.clients.on_turn(now, unix_ms);
         self.state.on_turn();
+        let chosen = self.replica.learner().observed_upto();
+        self.lag
+            .on_turn(now, self.state.applied(), chosen, self.has_quorum(now));
         if self.identity.note_log(self.state.version(), self.log_time(now)) {
             self.refuse_older_builds(effects);
         }

@@ -22,6 +22,7 @@ mod clients;
 mod damage;
 mod identity;
 pub mod io;
+mod lag;
 mod log_time;
 #[expect(clippy::module_inception, reason = "the machine itself, beside what it is made of")]
 mod machine;

@@ -86,6 +86,17 @@ impl Machine {
         if self.replica.is_stalled(now) {
             return Some("a sync of its log has run for an election timeout: check its disk".into());
         }
-        (!self.has_caught_up).then(|| "it has not caught up since it started".into())
+        if !self.has_caught_up {
+            return Some("it has not caught up since it started".into());
+        }
+        self.is_lagging().then(|| {
+            let (applied, chosen) = (self.state.applied(), self.replica.learner().observed_upto());
+            format!("it is seconds behind, at slot {applied} of {chosen}: check whether its disk is full or slow")
+        })
+    }
+
+    /// Whether this node has known for seconds of chosen entries that it has not applied (`lagging-node-sheds-clients`).
+    pub fn is_lagging(&self) -> bool {
+        self.lag.is_lagging()
     }
 }

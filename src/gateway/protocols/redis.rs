@@ -74,7 +74,11 @@ impl RedisSession {
         let was_waiting = self.commands.is_waiting();
         let ask = step(self, context);
         self.go_on(context, ask);
-        context.client.is_paused |= was_waiting && !self.commands.is_waiting();
+        if was_waiting && !self.commands.is_waiting() {
+            context.client.is_paused = true;
+            // The client could not finish its next request while it was not read.
+            context.client.buffers.frame_taken();
+        }
     }
 
     fn ask_peers(&mut self, context: &mut Context<'_>, node: &Node<'_>, question: &Question) {

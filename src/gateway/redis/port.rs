@@ -2,7 +2,8 @@
 //!
 //! Redis clients stay with a node that accepts connections, even if it cannot serve them. So a node without a leader
 //! closes its ports after a moment. The system then refuses clients, and they try the next address that they know. A node
-//! that shuts down or was removed does so at once.
+//! that shuts down or was removed does so at once. One that has stopped applying entries closes only the Redis port
+//! (`lagging-node-sheds-clients`), because it still knows where clients should go.
 
 use super::sentinel::{Place, Switch, Switches, View};
 use super::session::{Facts, Shared};
@@ -37,6 +38,7 @@ pub(crate) struct RedisPort {
     next_look: Time,
     leaderless_since: Option<Time>,
     was_lost: bool,
+    was_lagging: bool,
     /// When the commands were last counted for their rate, and that count.
     sample: (Time, u64),
 }
@@ -77,16 +79,17 @@ impl RedisPort {
         self.facts.has_had_leader |= has_leader;
         self.next_look = now + LOOK_EVERY;
         self.leaderless_since = self.leaderless_since.or(Some(now)).filter(|_| !has_leader);
-        let is_lost = self
-            .leaderless_since
-            .is_some_and(|since| now.since(since) >= REDIS_LEADERLESS_MAX);
+        // For as long as commands wait for a majority, so do connections.
+        let leaderless = self.leaderless_since.map_or(Duration::ZERO, |since| now.since(since));
+        let is_past = |limit: Duration| leaderless >= limit.max(self.shared.timeout());
+        let (is_lost, is_cut_off) = (is_past(REDIS_LEADERLESS_MAX), is_past(SUBSCRIBER_LEADERLESS_MAX));
+        let is_lagging = machine.is_lagging();
         if is_ending {
             self.shared.end_subscriptions("this node is shutting down");
-        } else if self
-            .leaderless_since
-            .is_some_and(|since| now.since(since) >= SUBSCRIBER_LEADERLESS_MAX)
-        {
+        } else if is_cut_off {
             self.shared.end_subscriptions("this node is cut off from the majority");
+        } else if is_lagging {
+            self.shared.end_subscriptions("this node is far behind the others");
         }
         self.update_figures(machine, now);
         let places = places(machine, config.node);
@@ -97,19 +100,26 @@ impl RedisPort {
         self.view = View {
             service: config.cluster_name.clone(),
             is_voter: machine.replica().membership().contains(config.node),
-            is_serving: !is_lost && !is_ending && machine.is_member(),
+            is_serving: !is_lost && !is_lagging && !is_ending && machine.is_member(),
             // The others also have a leader after this node has ended.
             has_leader: leader.is_some() || is_ending,
             leader: leader.or(self.view.leader),
             places,
         };
         self.switch = self.switches.next(&self.view);
-        match (std::mem::replace(&mut self.was_lost, is_lost), is_lost) {
-            (false, true) => log::warn!(
-                "no leader for {REDIS_LEADERLESS_MAX:?}: refusing Redis clients until there is one, so that they try other nodes"
-            ),
-            (true, false) => log::info!("accepting Redis clients again"),
-            _ => {}
+        if !self.view.is_serving {
+            self.shared.dismiss_blocked();
+        }
+        let was_lost = std::mem::replace(&mut self.was_lost, is_lost);
+        let was_lagging = std::mem::replace(&mut self.was_lagging, is_lagging);
+        if is_lost && !was_lost {
+            log::warn!(
+                "no leader for {leaderless:.0?}: refusing Redis clients until there is one, so that they try other nodes"
+            );
+        } else if is_lagging && !was_lagging {
+            log::warn!("this node is seconds behind the log: refusing Redis clients until it has caught up");
+        } else if (was_lost || was_lagging) && self.view.is_serving {
+            log::info!("accepting Redis clients again");
         }
         Some(OpenPorts {
             redis: self.view.is_serving,

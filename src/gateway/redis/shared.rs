@@ -5,10 +5,12 @@ use super::keyspace::Cursors;
 use super::questions::Question;
 use super::run::Runner;
 use super::scripts::Scripts;
+use super::session::TIMEOUT;
 use super::subscribers::{Gap, Subscribers};
 use super::waiters::Waiters;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 use synod_engine::kv::State;
 use synod_engine::kv::databases::KeyCounts;
 use synod_engine::program::View;
@@ -55,6 +57,8 @@ pub struct Shared {
     pub(super) blocked: BTreeSet<u64>,
     /// What connections must learn at their next notice.
     pub(super) signals: BTreeMap<u64, Vec<Signal>>,
+    /// `--redis-timeout`; `None`: [`TIMEOUT`].
+    pub(crate) timeout: Option<Duration>,
     /// Whether the cluster ran programs in the last turn.
     had_programs: bool,
 }
@@ -64,6 +68,8 @@ pub struct Shared {
 pub(super) enum Signal {
     /// CLIENT UNBLOCK, with the error that the client gets instead of a timeout.
     Unblock(Option<Error>),
+    /// The port has closed, so the connection ends as soon as its blocked command has no attempt.
+    Dismiss,
     /// Its subscriptions cannot go on, for this reason.
     EndSubscriptions(&'static str),
     /// The rights for its subscriptions may have changed.
@@ -101,6 +107,11 @@ impl Shared {
         };
         self.runner.executor = Executor::new(options.clone());
         Executor::new(options)
+    }
+
+    /// How long a request waits for a majority and for its result.
+    pub(crate) fn timeout(&self) -> Duration {
+        self.timeout.unwrap_or(TIMEOUT)
     }
 
     /// Whether [`Shared::advance`] has something to do, so that the next turn must not wait.
@@ -143,6 +154,13 @@ impl Shared {
     /// Disconnects all subscribers, so that they subscribe at another node.
     pub fn end_subscriptions(&mut self, why: &'static str) {
         self.signal_subscribers(&Signal::EndSubscriptions(why));
+    }
+
+    /// Disconnects all blocked clients, including those that have sent further commands and so are never idle.
+    pub(super) fn dismiss_blocked(&mut self) {
+        for connection in self.blocked.clone() {
+            self.signal(connection, Signal::Dismiss);
+        }
     }
 
     /// Answers the question of a peer.

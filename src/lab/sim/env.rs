@@ -181,6 +181,10 @@ impl SimEnvironment {
         }
     }
 
+    pub(super) fn set_redis_timeout(&mut self, timeout: Duration) {
+        self.gateway.gateway.set_redis_timeout(timeout);
+    }
+
     /// Sets the build of the node.
     pub(crate) fn set_build(&mut self, build: Build) {
         self.build = build;

@@ -88,6 +88,8 @@ pub(super) struct SimNode {
     pub usual_speed: DiskSpeed,
     /// Whether even a fast disk syncs in the background.
     pub never_blocks: bool,
+    /// Its `--redis-timeout`.
+    pub redis_timeout: Duration,
     /// Its process; `None`: it is down.
     pub process: Option<Process>,
     /// Whether its machine has power. Without power, dials are not even refused.
@@ -114,7 +116,7 @@ pub(super) struct SimNode {
     pub paused_until: Time,
     /// Time of the next scheduled turn.
     pub wake_at: Option<Time>,
-    settings: Settings,
+    pub(super) settings: Settings,
     /// Size of a log segment.
     pub segment_bytes: u32,
     /// Log growth between two snapshots, bytes.
@@ -195,6 +197,7 @@ impl SimNode {
             speed: DiskSpeed::FAST,
             usual_speed: DiskSpeed::FAST,
             never_blocks: false,
+            redis_timeout: synod_gateway::redis::session::TIMEOUT,
             process: None,
             has_power: true,
             is_full: false,
@@ -347,6 +350,7 @@ impl SimNode {
         process.env.boottime = self.boottime;
         process.env.quotas = KnownQuotas::new(self.settings.quota);
         process.env.set_build(self.build());
+        process.env.set_redis_timeout(self.redis_timeout);
         shared.checks.borrow_mut().on_start(self.id, self.settings.version, now);
         // In one turn a node reads much less than a segment from a connection.
         process.env.read_bytes = self.segment_bytes as usize / 4;

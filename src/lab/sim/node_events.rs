@@ -147,7 +147,10 @@ impl World {
                     let acceptor = self.node_at_address_of(usize::from(peer.0) - 1, node);
                     self.dial(connection, Host::Node(node), acceptor, at);
                 }
-                Out::Frame(connection, bytes) => self.send(connection, Host::Node(node), bytes, at),
+                Out::Frame(connection, bytes) => match self.taps.get_mut(&connection) {
+                    Some(tap) => tap.extend_from_slice(&bytes),
+                    None => self.send(connection, Host::Node(node), bytes, at),
+                },
                 Out::Close(connection) => self.close_connection(connection, Host::Node(node), at),
             }
         }

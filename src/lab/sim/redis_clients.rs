@@ -35,7 +35,7 @@ const JITTER_US: u64 = 1_500;
 /// Longest stall in the middle of a command.
 const STALL_MAX: Duration = Duration::from_secs(2);
 const DIAL_TIMEOUT: Duration = Duration::from_millis(500);
-/// Longest wait for the next reply. A command makes at most three requests that each have 1.5 seconds of their own.
+/// Longest wait for the next reply. A command makes at most three requests that each have 1.5 seconds by default.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(6);
 /// One conversation in this number moves to another node without a reason.
 const MOVES: u8 = 20;
@@ -187,7 +187,9 @@ impl World {
             }
             (Some((_, Timer::ReplyTimeout)), Some(conversation), Some(connection)) if state.must_be_served => {
                 let (node, text) = (state.node, format!("a healthy node does not answer: {conversation}"));
-                if self.majority().contains(&node) && self.is_intact(connection) {
+                // A node with a longer timeout may still be waiting for the election. Its client gives up and tries another.
+                let is_overdue = self.nodes[node].redis_timeout < REPLY_TIMEOUT;
+                if is_overdue && self.majority().contains(&node) && self.is_intact(connection) {
                     let rule = "liveness";
                     self.shared
                         .checks

@@ -6,8 +6,10 @@
 //! Every node has a client of its own that reaches no other node, so its writes show whether the node serves.
 
 use super::client::SimClient;
+use super::connections::shown_by;
+use super::env::Arrival;
 use super::faults::FaultSet;
-use super::network::Conditions;
+use super::network::{Conditions, Host};
 use super::node::StopCause;
 use super::options::Options;
 use super::prng::Prng;
@@ -15,9 +17,12 @@ use super::report::Violation;
 use super::syncs::DiskSpeed;
 use super::transcript::Transcript;
 use super::world::World;
+use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use synod_engine::machine::{Machine, Status};
+use synod_gateway::Port;
+use synod_gateway::monitor::readiness::Readiness;
 use synod_paxos::{NodeId, Role};
 
 /// Longer than any scenario.
@@ -37,6 +42,13 @@ pub enum Served {
     ByAny,
     /// Every node that runs.
     ByAll,
+}
+
+/// A connection whose bytes a test writes and reads. It has no latency, and no cut affects it.
+#[derive(Clone, Copy, Debug)]
+pub struct Socket {
+    node: NodeId,
+    id: u64,
 }
 
 impl Scenario {
@@ -149,6 +161,66 @@ impl Scenario {
         self.world.nodes[place(node)].speed = DiskSpeed::between(micros, micros);
     }
 
+    /// No sync of this node ends within `span`. Its event loop goes on.
+    pub fn hang_disk(&mut self, node: NodeId, span: Duration) {
+        let node = &mut self.world.nodes[place(node)];
+        node.speed.hangs_until = self.world.now + span;
+        if let Some(process) = &mut node.process {
+            process.turn.never_block();
+        }
+    }
+
+    /// Leaves this much space on the disk of a node.
+    pub fn set_free_bytes(&mut self, node: NodeId, bytes: u64) {
+        let node = &mut self.world.nodes[place(node)];
+        node.is_full = true;
+        node.disk.set_capacity(node.disk.used_bytes() + bytes);
+    }
+
+    /// Sets `--redis-timeout` for the nodes that start from now on.
+    pub fn set_redis_timeout(&mut self, timeout: Duration) {
+        (self.world.nodes.iter_mut()).for_each(|node| node.redis_timeout = timeout);
+    }
+
+    /// The same for two limits that the seed draws otherwise: of waiting requests, and of records that wait for a sync.
+    pub fn set_queues(&mut self, requests: usize, backlog_bytes: usize) {
+        for node in &mut self.world.nodes {
+            (node.settings.queue_requests, node.settings.backlog_bytes) = (requests, backlog_bytes);
+        }
+    }
+
+    /// Connects to a port of a node. If the port is closed, so is the connection.
+    pub fn connect(&mut self, node: NodeId, port: Port) -> Socket {
+        let id = self.world.shared.numbers.get() + 1;
+        self.world.shared.numbers.set(id);
+        self.world.taps.insert(id, Vec::new());
+        self.deliver(node, Arrival::Accepted(id, port, shown_by(Host::Client(0))));
+        Socket { node, id }
+    }
+
+    /// Writes to a connection.
+    pub fn send(&mut self, socket: Socket, bytes: &[u8]) {
+        if self.is_open(socket) {
+            self.deliver(socket.node, Arrival::Frame(socket.id, Bytes::copy_from_slice(bytes)));
+        }
+    }
+
+    /// Takes what the node has written to a connection.
+    pub fn receive(&mut self, socket: Socket) -> Vec<u8> {
+        self.world.taps.insert(socket.id, Vec::new()).unwrap_or_default()
+    }
+
+    /// Whether the node still has a connection.
+    pub fn is_open(&self, socket: Socket) -> bool {
+        let process = self.world.nodes[place(socket.node)].process.as_ref();
+        process.is_some_and(|process| process.env.connections().contains(&socket.id))
+    }
+
+    fn deliver(&mut self, node: NodeId, arrival: Arrival) {
+        let arrived = self.world.arrive(place(node), arrival);
+        self.check(arrived);
+    }
+
     /// Starts a node that was killed.
     pub fn start(&mut self, node: NodeId) {
         let started = self.world.start(place(node));
@@ -181,6 +253,16 @@ impl Scenario {
         let node = &self.world.nodes[place(node)];
         let machine = node.machine().expect("the node runs");
         machine.status(node.clock.at(self.world.now))
+    }
+
+    /// What `/readyz` of a node shows.
+    ///
+    /// # Panics
+    /// If it is down.
+    pub fn readiness(&self, id: NodeId) -> Readiness {
+        let node = &self.world.nodes[place(id)];
+        let machine = node.machine().expect("the node runs");
+        Readiness::of(machine, &self.status(id), node.clock.at(self.world.now))
     }
 
     /// The leader that a majority follows.

@@ -49,6 +49,8 @@ use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
 const CLUSTERS_OF_OLDER_VERSIONS: u8 = 2;
 /// One cluster in this number has leases.
 const CLUSTERS_WITH_LEASES: u8 = 3;
+/// One cluster in this number has a `--redis-timeout` of 10 s.
+const CLUSTERS_WITH_PATIENT_REDIS: u8 = 4;
 /// Offset of the checksum in a frame.
 const CRC_AT: usize = 4;
 
@@ -78,6 +80,8 @@ pub struct World {
     pub(super) users: Option<ChangingUsers>,
     /// `None`: the members never change.
     pub(super) operator: Option<Operator>,
+    /// The unread output of the connections that a [`Scenario`](super::Scenario) has opened beside the network.
+    pub(super) taps: BTreeMap<u64, Vec<u8>>,
     digest: Digest,
 }
 
@@ -141,6 +145,7 @@ impl World {
             http: HttpClients::default(),
             users: None,
             operator: None,
+            taps: BTreeMap::new(),
             digest: Digest::default(),
             options: options.clone(),
             prng,
@@ -150,6 +155,10 @@ impl World {
         {
             let version = prng.stream(Stream::Settings, 3, 1).u16(1..PROTOCOL_VERSION_MAX);
             world.nodes.iter_mut().for_each(|node| node.downgrade(version));
+        }
+        if prng.stream(Stream::Settings, 4, 0).u8(0..CLUSTERS_WITH_PATIENT_REDIS) == 0 {
+            let nodes = world.nodes.iter_mut();
+            nodes.for_each(|node| node.redis_timeout = Duration::from_secs(10));
         }
         world.schedule_start();
         world

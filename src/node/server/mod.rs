@@ -245,6 +245,10 @@ impl Server {
         }
     }
 
+    pub(crate) fn set_redis_timeout(&mut self, timeout: Duration) {
+        self.gateway.set_redis_timeout(timeout);
+    }
+
     /// The executor for the machine, with this computer's clocks.
     pub(crate) fn executor(&mut self) -> Box<dyn synod_engine::program::Executor> {
         self.gateway.executor(Some(synod_gateway::redis::Clocks {

@@ -3,7 +3,7 @@
 
 use super::command;
 use crate::command::render::quote;
-use crate::config::{Config, DebugListen};
+use crate::config::DebugListen;
 use crate::context::Context;
 use crate::host::Node;
 use crate::monitor::readiness::Readiness;
@@ -31,7 +31,7 @@ pub(super) fn help() -> Value {
     json!({ "commands": commands })
 }
 
-/// The parts of readiness with reasons, and whether all hold.
+/// The parts of readiness with reasons, and whether the node is ready.
 pub(super) fn ready(context: &Context<'_>, node: &Node<'_>) -> (Value, bool) {
     let status = node.machine.status(context.now);
     let readiness = Readiness::of(node.machine, &status, context.now);
@@ -212,7 +212,8 @@ pub(super) fn timers(context: &Context<'_>, node: &Node<'_>) -> Value {
     json!({ "timers": rows.collect::<Vec<Value>>() })
 }
 
-pub(super) fn config(config: &Config) -> Value {
+pub(super) fn config(context: &Context<'_>) -> Value {
+    let config = &context.shared.config;
     let members = config.members.iter();
     let members: Vec<String> = members
         .map(|member| {
@@ -246,6 +247,7 @@ pub(super) fn config(config: &Config) -> Value {
         "users": config.users.as_ref().map(|path| path.to_string_lossy()),
         "redis_listen": config.redis_listen,
         "redis_steps": config.redis_steps,
+        "redis_timeout": format_duration(context.shared.redis.shared.timeout()),
         "redis_scripts": config.redis_scripts,
         "redis_advertise": config.redis_listen.as_ref().map(|_| &config.redis_advertise.store),
         "sentinel_listen": config.sentinel_listen,

@@ -102,7 +102,7 @@ impl Session {
             .filter(|blocked| blocked.phase == Phase::Waiting)?;
         blocked.phase = Phase::Ending;
         context.shared.waiters.remove(blocked.ticket);
-        Some(self.catch_up())
+        Some(self.catch_up(context))
     }
 
     pub(super) fn block(&mut self, command: DataCommand, context: &mut Context<'_>) -> Option<Ask> {

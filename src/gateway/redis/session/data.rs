@@ -1,7 +1,7 @@
 //! Data commands: how they form batches, and how their replies are written in order.
 
 use super::transaction::Slot;
-use super::{Ask, Context, OUTPUT_BYTES_MAX, Session, TIMEOUT, Work, blocking, overload, scripts};
+use super::{Ask, Context, OUTPUT_BYTES_MAX, Session, Work, blocking, overload, scripts};
 use crate::redis::error::{self, Error};
 use crate::redis::keyspace::{self, Task};
 use crate::redis::resp::Reply;
@@ -108,7 +108,7 @@ impl Session {
     pub(super) fn begin_batch(&mut self, context: &mut Context<'_>) -> Option<Ask> {
         let watched = (!self.watches_by_revision(context)).then(|| self.watched.clone());
         self.batch.prepare(self.protocol, context.grants(), watched);
-        self.deadline = context.now + TIMEOUT;
+        self.deadline = context.now + context.shared.timeout();
         let next = self.batch.begin(context.unix_ms());
         self.go_on(next, context)
     }
@@ -147,7 +147,7 @@ impl Session {
                 return None;
             }
             // Each part has its own time.
-            self.deadline = context.now + TIMEOUT;
+            self.deadline = context.now + context.shared.timeout();
             next = self.batch.begin(context.unix_ms());
         };
         // Earlier steps of the same command may have changed keys.
@@ -277,6 +277,7 @@ impl Session {
             return None;
         };
         self.work = Work::Keyspace(task);
-        Some(Ask::Cluster { op, timeout: TIMEOUT })
+        let timeout = context.shared.timeout();
+        Some(Ask::Cluster { op, timeout })
     }
 }

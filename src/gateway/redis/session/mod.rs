@@ -47,12 +47,16 @@ use pubsub::Subscriptions;
 use std::collections::VecDeque;
 use std::time::Duration;
 use synod_paxos::time::Time;
+use synod_proto::kv::command::VALID_MS_MAX;
 use synod_proto::kv::{Done, Query};
 use synod_proto::wire::{Code, Outcome, RequestOp};
 use transaction::{Transaction, Watching};
 
-/// Time for a request. Some clients send a command again after two seconds without an answer.
+/// Default time for a request. Some clients send a command again after two seconds without an answer.
 pub const TIMEOUT: Duration = Duration::from_millis(1500);
+/// Longest time for a request. A write is valid for a second beyond its deadline, and for a minute at most. A repeat after
+/// that might no longer find out whether an earlier attempt has run.
+pub const TIMEOUT_MAX: Duration = Duration::from_millis(VALID_MS_MAX - 1_000);
 /// While a connection has this many bytes of unread replies, its commands are refused.
 pub const OUTPUT_BYTES_MAX: usize = 64 << 20;
 
@@ -299,6 +303,7 @@ impl Session {
         for signal in context.shared.signals.remove(&self.id).unwrap_or_default() {
             match signal {
                 Signal::Unblock(error) => self.unblock(error, context),
+                Signal::Dismiss => self.has_ended = true,
                 Signal::EndSubscriptions(why) => self.end_subscriptions(why, context),
                 Signal::CheckRights => self.check_subscriptions(context),
             }
@@ -379,7 +384,7 @@ impl Session {
             self.ahead = Some(item);
             return Some(match work {
                 Work::Peers(question) => self.ask_peers(question),
-                _ => self.catch_up(),
+                _ => self.catch_up(context),
             });
         }
         match item {
@@ -431,11 +436,11 @@ impl Session {
 
     /// A read of no key finds the end of the log. This node has then applied it, unless it is so far behind that it has
     /// forwarded the read.
-    fn catch_up(&mut self) -> Ask {
+    fn catch_up(&mut self, context: &Context<'_>) -> Ask {
         self.work = Work::CatchUp;
         Ask::Cluster {
             op: RequestOp::Query(Query::Keys(Vec::new())),
-            timeout: TIMEOUT,
+            timeout: context.shared.timeout(),
         }
     }
 

@@ -1,7 +1,7 @@
 //! MULTI, EXEC and WATCH.
 
 use super::data::{self, Pending};
-use super::{Ask, Context, OUTPUT_BYTES_MAX, Session, TIMEOUT, Work, answers};
+use super::{Ask, Context, OUTPUT_BYTES_MAX, Session, Work, answers};
 use crate::redis::command::{ConnectionCommand, TransactionCommand};
 use crate::redis::error::{self, Error};
 use crate::redis::resp::reply::{OK, Reply};
@@ -177,7 +177,7 @@ impl Session {
                 OK
             }
             TransactionCommand::Watch { .. } if is_open => Error::new("ERR WATCH inside MULTI is not allowed").into(),
-            TransactionCommand::Watch { keys } => match self.watch(&keys, self.watches_by_revision(context)) {
+            TransactionCommand::Watch { keys } => match self.watch(&keys, context) {
                 Ok(Some(ask)) => return Some(ask),
                 Ok(None) => OK,
                 Err(error) => {
@@ -211,7 +211,8 @@ impl Session {
     }
 
     /// `None`: all keys are watched already. `self.watched` is sorted by key.
-    fn watch(&mut self, names: &[Bytes], by_revision: bool) -> Result<Option<Ask>, Error> {
+    fn watch(&mut self, names: &[Bytes], context: &Context<'_>) -> Result<Option<Ask>, Error> {
+        let by_revision = self.watches_by_revision(context);
         let prefix = database::prefix(self.db);
         if names
             .iter()
@@ -249,17 +250,21 @@ impl Session {
                 version: None,
             })
             .collect();
-        Ok(Some(self.ask_versions(Box::new(Watching {
-            query,
-            watched,
-            revision: None,
-        }))))
+        Ok(Some(self.ask_versions(
+            Box::new(Watching {
+                query,
+                watched,
+                revision: None,
+            }),
+            context,
+        )))
     }
 
-    fn ask_versions(&mut self, watching: Box<Watching>) -> Ask {
+    fn ask_versions(&mut self, watching: Box<Watching>, context: &Context<'_>) -> Ask {
         let op = RequestOp::Query(watching.query.clone());
         self.work = Work::Watch(watching);
-        Ask::Cluster { op, timeout: TIMEOUT }
+        let timeout = context.shared.timeout();
+        Ask::Cluster { op, timeout }
     }
 
     /// Handles the revision and the versions of keys that are to be watched.
@@ -283,7 +288,7 @@ impl Session {
                 }
                 if let Some(query) = watching.query.after(&page) {
                     watching.query = query;
-                    return Some(self.ask_versions(watching));
+                    return Some(self.ask_versions(watching, context));
                 }
                 self.watched.extend(
                     watching
@@ -296,7 +301,7 @@ impl Session {
             }
             Err(failure) if failure.code == Code::WrongType && !self.has_met_collection => {
                 (self.has_met_collection, watching.query) = (true, Query::Keys(Vec::new()));
-                return Some(self.ask_versions(watching));
+                return Some(self.ask_versions(watching, context));
             }
             Err(failure) => {
                 self.has_failed_watch = true;

@@ -1,6 +1,6 @@
 //! A store in memory, and clients whose sessions use it.
 
-use super::super::{Ask, Context, Facts, Node, Session, Shared, TIMEOUT};
+use super::super::{Ask, Context, Facts, Node, Session, Shared};
 use crate::access::{Identity, Users};
 use crate::redis::subscribers::Position;
 use bytes::{Bytes, BytesMut};
@@ -249,7 +249,7 @@ impl Client {
             store.held_most = store.held_most.max(self.session.held_bytes());
             match asked {
                 Ask::Cluster { op, timeout } => {
-                    assert!(timeout <= TIMEOUT);
+                    assert_eq!(timeout, store.shared.timeout(), "no time passes during a request");
                     let outcome = store.serve(op);
                     self.node.is_starting = false;
                     ask = self.step(store, |session, _, context| session.on_outcome(outcome, context));

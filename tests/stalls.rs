@@ -1,0 +1,143 @@
+//! Redis clients, watches and readiness while the majority or a single node stalls, in simulated time.
+
+use std::time::Duration;
+use synod::kv::Range;
+use synod::node::Port;
+use synod::paxos::NodeId;
+use synod::sim::Scenario;
+use synod::sim::scenario::{Served, Socket};
+use synod::wire::{Frame, Hello, Request, RequestOp, frame};
+
+const SEEDS: std::ops::Range<u64> = 0..4;
+const SECOND: Duration = Duration::from_secs(1);
+
+/// A cluster of three that serves, its leader, and the two followers.
+fn started(seed: u64, redis_timeout: Duration) -> (Scenario, [NodeId; 3]) {
+    println!("seed {seed}");
+    let mut cluster = Scenario::new(3, seed);
+    cluster.set_redis_timeout(redis_timeout);
+    cluster.set_queues(1_000, 16 << 10);
+    assert!(cluster.served(Served::ByAll, 10 * SECOND).is_some());
+    cluster.run_for(SECOND);
+    let leader = cluster.leader().expect("it has served");
+    (cluster, [0, 1, 2].map(|next| NodeId((leader.0 - 1 + next) % 3 + 1)))
+}
+
+/// A new Redis connection that has sent these lines.
+fn redis(cluster: &mut Scenario, node: NodeId, lines: &str) -> Socket {
+    let socket = cluster.connect(node, Port::Redis);
+    send(cluster, socket, lines);
+    socket
+}
+
+fn send(cluster: &mut Scenario, socket: Socket, lines: &str) {
+    cluster.send(socket, (lines.replace(" | ", "\r\n") + "\r\n").as_bytes());
+}
+
+/// The replies since the last call, in one line.
+fn replies(cluster: &mut Scenario, socket: Socket) -> String {
+    let text = String::from_utf8_lossy(&cluster.receive(socket)).into_owned();
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+fn talk(cluster: &mut Scenario, node: NodeId, lines: &str) -> String {
+    let socket = redis(cluster, node, lines);
+    cluster.run_for(SECOND);
+    replies(cluster, socket)
+}
+
+#[test]
+fn with_a_longer_timeout_every_kind_of_command_outlasts_a_stall_of_the_majority() {
+    let exchanges = [
+        ("GET zk", "$1 v"),
+        ("SET zs v NX", "+OK"),
+        ("INCR zn | GET zn | INCR zn", ":1 $1 1 :2"),
+        ("WATCH zk", "+OK"),
+        ("MULTI | INCR zm | EXEC", "+OK +QUEUED *1 :1"),
+        ("KEYS zk", "*1 $2 zk"),
+        ("BLPOP zempty 1", "*-1"),
+        ("SUBSCRIBE news", "*3 $9 subscribe $4 news :1"),
+    ];
+    for seed in SEEDS {
+        let (mut cluster, mut nodes) = started(seed, 10 * SECOND);
+        nodes.rotate_left(seed as usize % 2); // the leader or a follower is left alone
+        let [alone, paused @ ..] = nodes;
+        assert_eq!(talk(&mut cluster, alone, "SET zk v"), "+OK");
+        let waiting = ["BLPOP zjobs 0", "SUBSCRIBE other"].map(|line| redis(&mut cluster, alone, line));
+        cluster.run_for(SECOND);
+
+        paused.into_iter().for_each(|node| cluster.pause(node, 6 * SECOND));
+        let sockets = exchanges.map(|(lines, _)| redis(&mut cluster, alone, lines));
+        cluster.run_for(SECOND * 11 / 2);
+        let late = redis(&mut cluster, alone, "RPUSH zjobs job");
+        cluster.run_for(SECOND * 9 / 2);
+
+        for (socket, (lines, expected)) in sockets.into_iter().zip(exchanges) {
+            let found = replies(&mut cluster, socket);
+            assert_eq!(found, expected, "{lines}");
+        }
+        assert_eq!(replies(&mut cluster, late), ":1");
+        assert_eq!(replies(&mut cluster, waiting[0]), "*2 $5 zjobs $3 job");
+        assert!(cluster.is_open(waiting[1]));
+    }
+}
+
+#[test]
+fn a_stall_that_outlasts_the_timeout_ends_commands_and_closes_the_port() {
+    let (mut cluster, [leader, alone, other]) = started(0, 10 * SECOND);
+    [leader, other]
+        .into_iter()
+        .for_each(|node| cluster.pause(node, 20 * SECOND));
+    let sockets = ["INCR zn", "GET zn"].map(|line| redis(&mut cluster, alone, line));
+    cluster.run_for(9 * SECOND);
+    assert_eq!(sockets.map(|socket| replies(&mut cluster, socket)), ["", ""]);
+    cluster.run_for(2 * SECOND);
+    let [write, read] = sockets.map(|socket| replies(&mut cluster, socket));
+    assert!(write.starts_with("-UNCERTAIN "), "{write}");
+    assert!(read.starts_with("-LOADING "), "{read}");
+    assert!(!sockets.into_iter().any(|socket| cluster.is_open(socket)));
+}
+
+#[test]
+fn a_node_that_stops_applying_sends_its_waiting_clients_away_until_it_has_caught_up() {
+    for seed in SEEDS {
+        let (mut cluster, [leader, stalled, other]) = started(seed, 10 * SECOND);
+        let lines = ["BLPOP zjobs 0", "BLPOP zjobs 0 | PING", "SUBSCRIBE news"];
+        let waiting = lines.map(|lines| redis(&mut cluster, stalled, lines));
+        let elsewhere = redis(&mut cluster, other, "BLPOP zidle 0");
+        let watcher = cluster.connect(stalled, Port::Binary);
+        let (range, after) = (Range::of_prefix("z"), cluster.status(stalled).revision);
+        let watch = Frame::Request(Request::without_session(RequestOp::Watch { range, after }));
+        for frame in [Frame::Hello(Hello::of_client(String::new(), 0)), watch] {
+            cluster.send(watcher, &frame::encode_to_bytes(&frame, 1));
+        }
+        cluster.run_for(SECOND);
+        assert_eq!(cluster.status(stalled).watches, 1);
+        assert!(cluster.readiness(stalled).is_ready());
+
+        match seed % 2 {
+            0 => cluster.set_free_bytes(stalled, 0),
+            _ => cluster.hang_disk(stalled, 60 * SECOND),
+        }
+        let writer = cluster.connect(leader, Port::Redis);
+        for number in 0..400 {
+            send(&mut cluster, writer, &format!("SET zballast {number:01000}"));
+            cluster.run_for(Duration::from_millis(5));
+        }
+        assert_eq!(talk(&mut cluster, leader, "RPUSH zjobs job"), ":1");
+        cluster.run_for(3 * SECOND);
+
+        assert!(cluster.status(stalled).has_quorum, "it still hears the leader");
+        assert!(!cluster.readiness(stalled).is_ready());
+        assert_eq!(waiting.map(|socket| cluster.is_open(socket)), [false; 3]);
+        assert_eq!(cluster.status(stalled).watches, 0);
+        assert_eq!(talk(&mut cluster, stalled, "PING"), "", "the port is closed");
+        assert!(cluster.readiness(other).is_ready() && cluster.is_open(elsewhere));
+
+        cluster.set_free_bytes(stalled, 1 << 40);
+        let is_ready = |cluster: &Scenario| cluster.readiness(stalled).is_ready();
+        assert!(cluster.run_until(70 * SECOND, is_ready).is_some());
+        cluster.run_for(SECOND);
+        assert_eq!(talk(&mut cluster, stalled, "BLPOP zjobs 0"), "*2 $5 zjobs $3 job");
+    }
+}
