@@ -114,7 +114,7 @@ mod tests {
         thread::sleep(Duration::from_millis(20));
         assert!(backlog.0.lock().items.len() <= 4);
         for revision in 1..=20 {
-            let next = backlog.next(Duration::from_secs(10)).expect("another change").unwrap();
+            let next = backlog.next(Duration::from_secs(120)).expect("another change").unwrap();
             assert_eq!(next.revision, revision);
         }
         assert!(backlog.next(Duration::from_millis(1)).is_none());

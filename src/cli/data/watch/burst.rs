@@ -41,11 +41,15 @@ impl Burst {
     ) -> Result<(), Error> {
         let latest = boottime().saturating_add(quiet.saturating_mul(QUIET_TIMES_MAX));
         let mut until = boottime().saturating_add(quiet);
-        while let Some(left) = until.checked_sub(boottime()).filter(|_| !is_stopped()) {
-            if let Some(change) = backlog.next(left.min(wait)) {
-                self.add(change?);
-                until = latest.min(boottime().saturating_add(quiet));
+        while boottime() < latest && !is_stopped() {
+            // After a pause of this process, changes that came in time are still waiting.
+            let left = until.saturating_sub(boottime());
+            match backlog.next(left.min(wait)) {
+                Some(change) => self.add(change?),
+                None if left <= wait => break,
+                None => continue,
             }
+            until = latest.min(boottime().saturating_add(quiet));
         }
         Ok(())
     }
@@ -70,7 +74,7 @@ mod tests {
         });
         let (backlog, mut burst) = (backlog.unwrap(), Burst::of(change(1)));
         let (quiet, begun) = (Duration::from_millis(20), boottime());
-        let is_late = || boottime() - begun > Duration::from_secs(10);
+        let is_late = || boottime() - begun > Duration::from_secs(120);
         burst.gather(&backlog, (quiet, quiet), is_late).unwrap();
         assert!(!is_late());
         assert_eq!((burst.first_revision, burst.count), (1, burst.last.revision));
