@@ -244,6 +244,14 @@ mod tests {
         (connection, far)
     }
 
+    /// Waits until `bytes` are in the socket. For zero, waits for the end of the stream.
+    fn wait_for_input(connection: &mut Connection, bytes: usize) {
+        let mut peeked = vec![0; bytes.max(1)];
+        while !connection.stream().peek(&mut peeked).is_ok_and(|count| count == bytes) {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    }
+
     /// Loopback delivers without our help, but not at once.
     fn fill_until(connection: &mut Connection, bytes: usize) {
         let mut buffers = Buffers::default();
@@ -270,7 +278,7 @@ mod tests {
         ));
         assert!(!connection.may_read());
         far.write_all(&vec![2; 100_000]).unwrap();
-        std::thread::sleep(Duration::from_millis(20));
+        wait_for_input(&mut connection, 20_000 + 2 * SCRATCH);
         connection.note_ready(true, false, false);
         let (count, fill) = connection.fill(&mut Buffers::default(), Time::ZERO, 20_000, &mut scratch);
         assert!(matches!(fill, Fill::Budget), "{fill:?}");
@@ -297,7 +305,7 @@ mod tests {
     fn the_end_of_the_stream_is_told() {
         let (mut connection, far) = pair();
         drop(far);
-        std::thread::sleep(Duration::from_millis(20));
+        wait_for_input(&mut connection, 0);
         assert!(matches!(
             connection.fill(&mut Buffers::default(), Time::ZERO, 100, &mut [0; SCRATCH]),
             (0, Fill::End)
@@ -309,7 +317,13 @@ mod tests {
         let (mut connection, mut far) = pair();
         far.write_all(b"bye").unwrap();
         drop(far);
-        std::thread::sleep(Duration::from_millis(20));
+        let (mut poll, mut events) = (mio::Poll::new().unwrap(), mio::Events::with_capacity(1));
+        poll.registry()
+            .register(connection.stream(), mio::Token(0), mio::Interest::READABLE)
+            .unwrap();
+        while !events.iter().any(mio::event::Event::is_read_closed) {
+            poll.poll(&mut events, None).unwrap();
+        }
         connection.note_ready(true, false, true);
         let (count, fill) = connection.fill(&mut Buffers::default(), Time::ZERO, 100, &mut [0; SCRATCH]);
         assert!(count == 3 && matches!(fill, Fill::End), "{count} bytes, {fill:?}");

@@ -149,7 +149,7 @@ mod tests {
     use std::os::unix::net::UnixStream;
     use std::sync::atomic::{AtomicU64, Ordering};
 
-    const SOON: Duration = Duration::from_secs(10);
+    const SOON: Duration = Duration::from_secs(120);
 
     /// Waits until the thread has taken the first line. Its write then blocks, because nothing reads.
     fn wait_until_stuck(queue: &LogQueue) {

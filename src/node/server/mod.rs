@@ -73,6 +73,8 @@ pub struct Server {
     poll: Poll,
     events: Events,
     origin: Instant,
+    /// Reads the time since `origin`. Tests replace it.
+    elapsed: fn(&Instant) -> Duration,
     /// The time that the clock last showed. It is read when a part of the turn begins, and after the poll; everything
     /// in between happens at this time.
     clock: Time,
@@ -176,6 +178,7 @@ impl Server {
             poll,
             events: Events::with_capacity(EVENTS_PER_POLL),
             origin: Instant::now(),
+            elapsed: Instant::elapsed,
             clock: Time::ZERO,
             awake_since: None,
             waker,
@@ -269,7 +272,7 @@ impl Server {
     }
 
     fn time(&self) -> Time {
-        Time(u64::try_from(self.origin.elapsed().as_nanos()).unwrap_or(u64::MAX))
+        Time(u64::try_from((self.elapsed)(&self.origin).as_nanos()).unwrap_or(u64::MAX))
     }
 
     /// Measures how long the loop was busy since the last poll. A sync waits for the disk.

@@ -1,6 +1,7 @@
 //! Clients that follow the protocol, and clients that do not.
 
 use super::*;
+use synod_engine::machine::PROGRESS_EVERY;
 
 #[test]
 fn a_client_says_hello_and_is_served() {
@@ -366,7 +367,7 @@ fn new_clients_that_ask_for_much_at_once_and_read_nothing_stay_within_the_bound_
     }
     assert!((100..200).contains(&refused.len()), "{} were refused", refused.len());
     let is_found = |client: &mut Client| matches!(client.ask(2, get(b"big")).outcome, Outcome::Done(_));
-    assert!((0..100).any(|_| is_found(&mut refused[0])));
+    wait_for("a refused client is served", || is_found(&mut refused[0]));
 }
 
 #[test]
@@ -426,22 +427,22 @@ fn a_burst_of_clients_has_places_in_the_queue_of_a_busy_node() {
         std::fs::read_to_string("/proc/sys/net/core/somaxconn").map_or(128, |text| text.trim().parse().unwrap());
     let (address, debug, count) = (node.address, node.debug, 400.min(longest));
     // The closure keeps the node's thread busy, so the node accepts no connection meanwhile.
-    let connected = node.ask(move |_| {
-        [address, debug].map(|port| {
+    node.ask(move |_| {
+        for port in [address, debug] {
             let streams: Vec<_> = (0..count)
                 .map(|_| mio::net::TcpStream::connect(port).unwrap())
                 .collect();
-            std::thread::sleep(Duration::from_millis(50));
-            streams.iter().filter(|stream| stream.peer_addr().is_ok()).count()
-        })
+            wait_for("all are connected", || {
+                streams.iter().all(|stream| stream.peer_addr().is_ok())
+            });
+        }
     });
-    assert_eq!(connected, [count, count]);
 }
 
 #[test]
 fn without_descriptors_the_loop_rests_and_then_accepts_again() {
     let node = OneNode::start(100);
-    let (wait, pause) = node.ask(|node| {
+    let exhaust = |node: &mut Node| {
         let server = node.server_mut();
         server.listeners.note_ready(0);
         let now = server.read_clock();
@@ -452,11 +453,16 @@ fn without_descriptors_the_loop_rests_and_then_accepts_again() {
         // Other work of this turn would reduce the wait to zero.
         server.ready = PendingIds::default();
         (server.wait(None), server.listeners.resumes_at().map(|at| at.since(now)))
+    };
+    // So does a timer that happens to be due.
+    wait_for("the loop rests", || {
+        let (wait, pause) = node.ask(exhaust);
+        assert!(
+            wait.is_some() && wait <= pause,
+            "the poll waits {wait:?}, the pause is {pause:?}"
+        );
+        wait > Some(Duration::ZERO)
     });
-    assert!(
-        wait > Some(Duration::ZERO) && wait <= pause,
-        "the poll waits {wait:?}, the pause is {pause:?}"
-    );
     node.assert_serves();
 }
 
@@ -504,18 +510,8 @@ fn a_slow_reader_receives_every_change_and_an_ended_watch_leaves_nothing_in_flig
     };
     watcher.send(1, &watch());
     for number in 1..=CHANGES {
-        // On an overloaded machine, the node may have no leader for a moment. The watcher would wait for ever for a
-        // change that was refused.
-        let request = put(session, number, b"key", &vec![b'v'; 900_000]);
-        let is_done = |_| match writer.ask(number, request.clone()).outcome {
-            Outcome::Done(_) => true,
-            Outcome::NotDone { code, .. } if !code.is_retryable() => panic!("put {number}: {code:?}"),
-            _ => {
-                std::thread::sleep(Duration::from_millis(50));
-                false
-            }
-        };
-        assert!((0..200).any(is_done), "put {number}");
+        let reply = writer.ask(number, put(session, number, b"key", &vec![b'v'; 900_000]));
+        assert!(matches!(reply.outcome, Outcome::Done(_)), "put {number}: {reply:?}");
     }
     let mut revisions = Vec::new();
     while revisions.len() < CHANGES as usize {
@@ -533,6 +529,9 @@ fn a_slow_reader_receives_every_change_and_an_ended_watch_leaves_nothing_in_flig
         revisions.extend(list.changes.iter().map(|change| change.revision));
     }
     assert_eq!(revisions, (1..=CHANGES).collect::<Vec<_>>());
+    // Now a progress report comes before the reply.
+    node.move_clock(PROGRESS_EVERY);
+    node.ask(|_| ());
     let unwatch = Request::without_session(RequestOp::Unwatch { request_id: 1 });
     assert_eq!(watcher.ask(2, unwatch).outcome, Outcome::Done(Served::Unwatched));
     let watches = node.ask(|node| node.machine().status(Time::ZERO).watches);

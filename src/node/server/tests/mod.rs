@@ -2,6 +2,7 @@
 //! its timers.
 
 mod clients;
+mod clock;
 mod http;
 mod peers;
 mod tls;
@@ -29,6 +30,19 @@ use synod_proto::wire::{Code, Hello, HelloKind, Outcome, Reply, Request, Request
 
 /// The minimum of `--buffer-bytes`.
 const BUFFER_BYTES: usize = 8 << 20;
+
+/// Time limit in real time for whatever must happen in the end. `make test` runs these tests at the lowest priority.
+const PATIENCE: Duration = Duration::from_secs(120);
+
+/// Waits until `is_so` returns true.
+#[track_caller]
+fn wait_for(what: &str, mut is_so: impl FnMut() -> bool) {
+    let began = synod_platform::boottime();
+    while !is_so() {
+        assert!(synod_platform::boottime() - began < PATIENCE, "timed out: {what}");
+        std::thread::sleep(Duration::from_millis(1));
+    }
+}
 
 type Errand = Box<dyn FnOnce(&mut Node) + Send>;
 
@@ -73,7 +87,20 @@ impl OneNode {
         let (errands, inbox) = mpsc::channel::<Option<Errand>>();
         let (started, addresses) = mpsc::channel();
         let thread = std::thread::spawn(move || {
+            let (is_alone, election_timeout) = (config.members.len() == 1, config.election_timeout);
             let mut node = Node::start(config).unwrap();
+            let server = node.server_mut();
+            server.elapsed = clock::elapsed;
+            server.read_clock();
+            if is_alone {
+                clock::advance(2 * election_timeout);
+            }
+            let waker = Arc::downgrade(&server.waker);
+            std::thread::spawn(move || {
+                while waker.upgrade().is_some_and(|waker| waker.wake().is_ok()) {
+                    std::thread::sleep(clock::STEP);
+                }
+            });
             let [debug, http] = [Port::Debug, Port::Http].map(|port| node.server().address(port).unwrap());
             started.send((node.local_address().unwrap(), debug, http)).unwrap();
             loop {
@@ -101,8 +128,8 @@ impl OneNode {
         let (answers, inbox) = mpsc::channel();
         let errand: Errand = Box::new(move |node| answers.send(question(node)).unwrap());
         self.errands.send(Some(errand)).unwrap();
-        let _wake = TcpStream::connect(self.debug).unwrap();
-        inbox.recv_timeout(Duration::from_secs(10)).expect("the node answers")
+
+        inbox.recv_timeout(PATIENCE).expect("the node answers")
     }
 
     fn errors(&self, code: ErrorCode) -> u64 {
@@ -120,10 +147,7 @@ impl OneNode {
     }
 
     fn move_clock(&self, span: Duration) {
-        self.ask(move |node| {
-            let server = node.server_mut();
-            server.origin = server.origin.checked_sub(span).unwrap();
-        });
+        self.ask(move |_| clock::advance(span));
     }
 
     fn connect(&self) -> Client {
@@ -170,7 +194,7 @@ impl OneNode {
 impl Drop for OneNode {
     fn drop(&mut self) {
         let _ = self.errands.send(None);
-        let _wake = TcpStream::connect(self.debug);
+
         let ended = self.thread.take().is_none_or(|thread| thread.join().is_ok());
         assert!(ended || std::thread::panicking(), "the node's thread panicked");
     }
@@ -185,7 +209,7 @@ struct Client {
 
 impl Client {
     fn new(stream: TcpStream) -> Client {
-        stream.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
         Client {
             stream,
             tls: None,
@@ -222,18 +246,34 @@ impl Client {
         }
     }
 
+    /// The next frame other than the PING that a node sends to its peers at fixed intervals.
+    fn receive_past_pings(&mut self) -> Option<(u64, Frame)> {
+        std::iter::from_fn(|| self.receive()).find(|(_, frame)| !matches!(frame, Frame::Ping { .. }))
+    }
+
     fn ask(&mut self, id: u64, request: Request) -> Reply {
         self.send(id, &Frame::Request(request));
-        match self.receive() {
-            Some((answered, Frame::Reply(reply))) if answered == id => reply,
-            other => panic!("{other:?} instead of a reply"),
+        loop {
+            match self.receive() {
+                Some((answered, Frame::Reply(reply))) if answered == id => return reply,
+                // An open watch may report its progress at any time.
+                Some((
+                    _,
+                    Frame::Reply(Reply {
+                        outcome: Outcome::Done(Served::Changes(list)),
+                        ..
+                    }),
+                )) if list.changes.is_empty() => {}
+                other => panic!("{other:?} instead of a reply"),
+            }
         }
     }
 
     /// Opens a session. Repeats the request while the node is not the leader yet.
     fn open(&mut self) -> SessionRef {
         let id = fastrand::u128(1..);
-        for _ in 0..200 {
+        let mut session = None;
+        wait_for("the node leads", || {
             let request = Request {
                 session: SessionRef { id, opened: Slot::ZERO },
                 op: RequestOp::Write(Op::Open),
@@ -245,11 +285,11 @@ impl Client {
                 ..
             })) = reply.outcome
             {
-                return SessionRef { id, opened };
+                session = Some(SessionRef { id, opened });
             }
-            std::thread::sleep(Duration::from_millis(10));
-        }
-        panic!("no leader within two seconds");
+            session.is_some()
+        });
+        session.unwrap()
     }
 
     /// Reads to the end of the stream. Returns the last error that the node sent.
@@ -283,7 +323,7 @@ fn client_hello(cluster_name: &str) -> Frame {
 
 fn get(key: &'static [u8]) -> Request {
     Request {
-        deadline_ms: 5000,
+        deadline_ms: 600_000,
         session: SessionRef::default(),
         number: 0,
         low: 0,

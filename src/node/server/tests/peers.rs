@@ -120,7 +120,7 @@ fn a_peers_newer_connection_replaces_its_older_one() {
     let mut newer = newer;
     newer.send(0, &Frame::Ping { nonce: 77 });
     assert_eq!(
-        newer.receive(),
+        newer.receive_past_pings(),
         Some((0, Frame::Pong { nonce: 77 })),
         "pong on the same connection"
     );
@@ -145,7 +145,7 @@ fn a_short_answer_goes_back_where_the_question_came_from_if_the_peer_takes_it_th
         let answer = promised(round);
         node.ask(move |node| node.server_mut().send(NodeId(2), 0, answer));
         let asked_on = if round == 7 { &mut accepted } else { &mut dialled };
-        assert_eq!(asked_on.receive(), Some((0, promised(round))));
+        assert_eq!(asked_on.receive_past_pings(), Some((0, promised(round))));
     }
     // On a connection that the node opened, the peer may send answers, but no requests.
     let (answer, question) = (
@@ -180,17 +180,13 @@ fn a_closed_link_is_redialled_at_once_and_a_refused_redial_is_a_death() {
     );
     drop(listener);
     drop(link);
-    for _ in 0..2000 {
-        if happened(&node, Event::PeerDied(NodeId(2))) {
-            assert!(
-                !happened(&node, Event::PeerDied(NodeId(3))),
-                "who was never met cannot die"
-            );
-            return;
-        }
-        std::thread::sleep(Duration::from_millis(1));
-    }
-    panic!("the refused redial was not noticed");
+    wait_for("the refused redial is noticed", || {
+        happened(&node, Event::PeerDied(NodeId(2)))
+    });
+    assert!(
+        !happened(&node, Event::PeerDied(NodeId(3))),
+        "who was never met cannot die"
+    );
 }
 
 #[test]
@@ -326,7 +322,7 @@ fn a_host_name_that_no_server_answers_for_hinders_nobody() {
             .set(&["three.test:7003".into()]);
         server.connections.hurry_dial(server.clock, NodeId(3));
     });
-    assert_eq!(asked.recv_timeout(Duration::from_secs(10)).unwrap(), "three.test:7003");
+    assert_eq!(asked.recv_timeout(PATIENCE).unwrap(), "three.test:7003");
     // The lookup blocks from now on. Other peers can still connect.
     drop(link);
     let _link = take_dialled(&node, &listener);
@@ -342,7 +338,7 @@ fn the_system_looks_after_machines_that_vanish_on_every_connection() {
     let _dialled = take_dialled(&node, &listener);
     let _client = node.client();
     let _debug = TcpStream::connect(node.debug).unwrap();
-    while node.gauges().debug == 0 {}
+    wait_for("it is accepted", || node.gauges().debug > 0);
     let options = node.ask(|node| {
         let server = node.server_mut();
         let numbers = FIRST_CONNECTION..server.links.next_number();
