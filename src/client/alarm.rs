@@ -43,18 +43,21 @@ mod tests {
     use crate::pool::Pool;
 
     #[test]
-    fn a_poll_wakes_in_time_and_not_before() {
+    fn a_short_wait_ends_by_the_timer_and_not_before() {
         let mut pool = Pool::new().unwrap();
-        let mut late = Vec::new();
-        for micros in [200, 700, 1_300, 4_900, 6_200] {
-            let until = pool.now() + Duration::from_micros(micros);
-            while pool.now() < until {
-                pool.turn(Some(until), &mut Vec::new()).unwrap();
-            }
-            late.push(pool.now().since(until));
+        let (mut poll, mut events) = (mio::Poll::new().unwrap(), mio::Events::with_capacity(1));
+        let alarm = Alarm::new(poll.registry(), Token(7)).unwrap();
+        for wait in [200, 700, 1_300, 4_900].map(Duration::from_micros) {
+            let until = pool.now() + wait;
+            pool.turn(Some(until), &mut Vec::new()).unwrap();
+            assert!(pool.now() >= until, "{wait:?}");
+
+            let until = pool.now() + wait;
+            poll.poll(&mut events, alarm.timeout(wait)).unwrap();
+            assert!(pool.now() >= until, "{wait:?}");
+            let is_timer = events.iter().any(|event| event.token() == Token(7));
+            assert_eq!(is_timer, cfg!(target_os = "linux"), "{wait:?}");
         }
-        // On a busy machine any wait may be late. If all are late by a millisecond, the timer does not work.
-        assert!(late.iter().any(|late| *late < Duration::from_micros(900)), "{late:?}");
     }
 
     #[test]

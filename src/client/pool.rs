@@ -560,7 +560,7 @@ mod tests {
         pool.names.keep("a.test:7001".into(), Ok(addresses));
         let options = Options::random().expect("randomness");
         let client = pool.add(ClientMachine::new(vec!["a.test:7001".into()], options));
-        pool.submit(pool.now(), client, 1, RequestOp::Status, Duration::from_secs(20));
+        pool.submit(pool.now(), client, 1, RequestOp::Status, Duration::from_secs(120));
         let mut completions = Vec::new();
         while completions.is_empty() {
             pool.turn(None, &mut completions).expect("a turn");

@@ -1,6 +1,6 @@
 //! The async client against nodes without agreement, and without a runtime.
 
-use super::blocking::{cluster_of_version, options};
+use super::blocking::{PATIENCE, cluster_of_version, options, wait_until};
 use super::node::FakeNode;
 use crate::asynchronous::{BACKLOG_BYTES_MAX, CALLS_MAX, Cas, Client, Entries, Error, Lease, Lock, Settled, Watch};
 use crate::{Cause, Options};
@@ -23,9 +23,8 @@ impl Wake for Unpark {
     }
 }
 
-/// Runs a future on this thread, and fails if it is not woken within half a minute.
+/// Runs a future on this thread, and fails if it is not woken in time.
 pub(super) fn block_on<T>(future: impl Future<Output = T> + Send) -> T {
-    const LIMIT: Duration = Duration::from_secs(30);
     let waker = Waker::from(Arc::new(Unpark(thread::current())));
     let mut future = pin!(future);
     loop {
@@ -33,8 +32,11 @@ pub(super) fn block_on<T>(future: impl Future<Output = T> + Send) -> T {
             return output;
         }
         let parked = synod_platform::boottime();
-        thread::park_timeout(LIMIT);
-        assert!(synod_platform::boottime() - parked < LIMIT, "nothing woke the future");
+        thread::park_timeout(PATIENCE);
+        assert!(
+            synod_platform::boottime() - parked < PATIENCE,
+            "nothing woke the future"
+        );
     }
 }
 
@@ -46,25 +48,14 @@ fn start<F: Future>(future: F) -> Pin<Box<F>> {
     future
 }
 
-fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
-    for _ in 0..10_000 {
-        if is_so() {
-            return;
-        }
-        thread::sleep(Duration::from_millis(2));
-    }
-    panic!("never: {what}");
-}
-
 fn connect(options: Options) -> (FakeNode, Client) {
     let (mut nodes, addresses) = cluster_of_version(2, 1);
     (nodes.remove(0), Client::connect(&addresses, options).unwrap())
 }
 
-/// Options for a node that is silent for a while, on a busy machine.
-fn patient() -> Options {
+/// Options for a node that is silent for a while.
+fn persistent() -> Options {
     Options {
-        timeout: Duration::from_secs(20),
         attempt_timeout: Duration::from_millis(200),
         ..options()
     }
@@ -91,7 +82,7 @@ fn handles_and_streams_can_move_between_threads() {
 
 #[test]
 fn a_program_uses_keys_and_ranges() {
-    let (_node, client) = connect(patient());
+    let (_node, client) = connect(options());
     block_on(async {
         let version = client.put("a", "1").await.unwrap();
         assert!(!client.put_if_absent("a", "2").await.unwrap());
@@ -128,7 +119,7 @@ fn a_program_uses_keys_and_ranges() {
 
 #[test]
 fn calls_beyond_the_limit_wait_in_line_and_only_those_can_be_withdrawn() {
-    let (node, client) = connect(patient());
+    let (node, client) = connect(persistent());
     node.conduct.is_silent.store(true, SeqCst);
     let mut sent: Vec<_> = (0..CALLS_MAX).map(|_| start(client.incr("sent", 1))).collect();
     let waiting: Vec<_> = (0..10).map(|_| start(client.incr("waiting", 1))).collect();
@@ -167,18 +158,23 @@ fn a_call_that_waits_for_its_whole_timeout_is_refused() {
 fn an_unknown_write_is_settled_by_the_token_in_its_error() {
     let timeout = Duration::from_millis(800);
     let (node, client) = connect(Options { timeout, ..options() });
-    block_on(client.put("k", "0")).unwrap();
     node.conduct.is_silent.store(true, SeqCst);
-    let write = block_on(client.put("k", "1")).unwrap_err().unknown_write().unwrap();
+    // Until the client is connected, a write is certainly not done.
+    let write = std::iter::repeat_with(|| block_on(client.put("k", "1")).unwrap_err())
+        .find_map(|error| error.unknown_write())
+        .unwrap();
+    wait_until("the node has the write", || {
+        node.state.lock().unwrap().get(b"k").is_some()
+    });
     node.conduct.is_silent.store(false, SeqCst);
-    let other = Client::connect(&[&node.address], patient()).unwrap();
+    let other = Client::connect(&[&node.address], options()).unwrap();
     assert!(matches!(block_on(other.settle(write)), Ok(Settled::Done(_))));
 }
 
 /// This node reports changes only when a watch begins, so the later ones prove that the watch was resumed.
 #[test]
 fn a_watch_that_is_not_read_pauses_and_resumes_without_a_gap() {
-    let (node, client) = connect(patient());
+    let (node, client) = connect(options());
     let put = |number: u8| block_on(client.put("k", vec![number; BACKLOG_BYTES_MAX / 4])).unwrap();
     let mut revisions: Vec<u64> = (0..4).map(put).collect();
     let mut watch = block_on(client.watch(Range::default(), Some(0))).unwrap();
@@ -198,7 +194,7 @@ fn a_watch_that_is_not_read_pauses_and_resumes_without_a_gap() {
 
 #[test]
 fn a_watch_returns_its_changes_before_its_error_and_then_ends() {
-    let (node, client) = connect(patient());
+    let (node, client) = connect(options());
     node.conduct.is_forgetful.store(true, SeqCst);
     block_on(async {
         client.put("k", "v").await.unwrap();
@@ -211,7 +207,7 @@ fn a_watch_returns_its_changes_before_its_error_and_then_ends() {
 
 #[test]
 fn closing_ends_the_watches_and_later_calls_of_all_clones() {
-    let (node, client) = connect(patient());
+    let (node, client) = connect(options());
     let clone = client.clone();
     let mut watch = block_on(clone.watch(Range::default(), None)).unwrap();
     drop(node);
@@ -229,7 +225,7 @@ fn closing_ends_the_watches_and_later_calls_of_all_clones() {
 fn dropping_the_last_handle_closes_the_session() {
     let (nodes, addresses) = cluster_of_version(1, 1);
     let sessions = || nodes[0].state.lock().unwrap().sessions();
-    let client = Client::connect(&addresses, patient()).unwrap();
+    let client = Client::connect(&addresses, options()).unwrap();
     block_on(client.clone().put("k", "v")).unwrap();
     assert_eq!(sessions(), 1);
     drop(client);

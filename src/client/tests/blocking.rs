@@ -14,10 +14,26 @@ use std::time::Duration;
 use synod_proto::kv::{Action, ActionAnswer, Answer, Condition, Expect, Op, Range, Ttl, Txn};
 use synod_proto::wire::RequestOp;
 
+/// Time limit for whatever must happen in the end. `make test` runs these tests at the lowest priority.
+pub(super) const PATIENCE: Duration = Duration::from_secs(120);
+
+/// Options with which a slow node causes no failure, and no request is sent twice.
 pub(super) fn options() -> Options {
-    let mut options = Options::random().expect("randomness");
-    options.timeout = Duration::from_secs(3);
-    options
+    Options {
+        timeout: PATIENCE,
+        connect_timeout: PATIENCE,
+        attempt_timeout: PATIENCE,
+        ..Options::random().expect("randomness")
+    }
+}
+
+#[track_caller]
+pub(super) fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
+    let began = synod_platform::boottime();
+    while !is_so() {
+        assert!(synod_platform::boottime() - began < PATIENCE, "never: {what}");
+        thread::sleep(Duration::from_millis(2));
+    }
 }
 
 fn cluster(count: u16) -> (Vec<FakeNode>, Vec<String>) {
@@ -47,7 +63,9 @@ fn a_program_puts_gets_compares_and_deletes() {
     assert!(client.del("k").expect("del"));
     assert!(!client.del("k").expect("del"));
     client.close().expect("closes");
-    assert_eq!(nodes[0].state.lock().expect("state").sessions(), 0);
+    wait_until("the session is closed", || {
+        nodes[0].state.lock().expect("state").sessions() == 0
+    });
 }
 
 #[test]
@@ -60,6 +78,9 @@ fn a_write_of_a_new_process_is_one_log_entry() {
         let mut client = Client::connect(&addresses, options()).expect("a client");
         client.put("k", "v").expect("put");
         client.close().expect("closes");
+        wait_until("the node has read all", || {
+            nodes[0].conduct.connections.load(Ordering::SeqCst) == 0
+        });
         assert_eq!(applied() - before, entries, "version {version}");
     }
 }
@@ -72,7 +93,7 @@ fn a_program_watches_keys_until_the_nodes_have_forgotten_changes() {
         client.put(key, value).expect("put");
     }
     let mut watch = client.watch(Range::of_prefix("a/"), Some(0)).expect("a watch");
-    let first = watch.next_within(Duration::from_secs(10)).expect("it goes on");
+    let first = watch.next_within(PATIENCE).expect("it goes on");
     assert_eq!(first.map(|change| change.revision), Some(1));
     assert_eq!(watch.revision(), 2, "the change at 3 was not returned yet");
     // What has arrived needs no time.
@@ -172,21 +193,26 @@ fn a_program_reads_counts_and_deletes_ranges() {
 fn an_unknown_write_is_named_and_another_client_settles_it() {
     for applied in [true, false] {
         let (nodes, addresses) = cluster_of_version(2, 1);
-        let mut options = options();
-        options.timeout = Duration::from_millis(300);
-        let mut client = Client::connect(&addresses, options.clone()).expect("a client");
-        client.put("k", "0").expect("put");
+        let mut other = Client::connect(&addresses, options()).expect("a client");
+        other.put("k", "0").expect("put");
+        let timeout = Duration::from_millis(300);
+        let mut client = Client::connect(&addresses, Options { timeout, ..options() }).expect("a client");
         let conduct = &nodes[0].conduct;
         conduct.is_silent.store(true, Ordering::SeqCst);
         conduct.is_deaf.store(!applied, Ordering::SeqCst);
-        let error = client.put("k", "1").expect_err("no answer");
+        // Until the client is connected, a write is certainly not done.
+        let mut errors = std::iter::repeat_with(|| client.put("k", "1").expect_err("no answer"));
+        let error = errors.find(Error::is_maybe_done).expect("there is no end");
         let write = client.unknown_write().expect("it has a name");
         assert!(matches!(&error, Error::Unknown(_)), "{error}");
         assert!(error.to_string().contains(&write.to_string()), "{error}");
+        drop(client);
+        wait_until("the node has read all", || {
+            conduct.connections.load(Ordering::SeqCst) == 1
+        });
         conduct.is_silent.store(false, Ordering::SeqCst);
         conduct.is_deaf.store(false, Ordering::SeqCst);
 
-        let mut other = Client::connect(&addresses, self::options()).expect("a client");
         let settled = other.settle(write).expect("it is decided");
         assert_eq!(
             matches!(&settled, Settled::Done(done) if matches!(done.answer, Answer::Written { .. })),
@@ -224,17 +250,18 @@ fn a_forked_process_does_not_use_the_connections_of_its_parent() {
 #[test]
 fn an_operation_is_interrupted_and_the_client_goes_on() {
     let (nodes, addresses) = cluster_of_version(2, 1);
-    let mut options = options();
-    options.timeout = Duration::from_secs(60);
-    let mut client = Client::connect(&addresses, options).expect("a client");
+    let mut client = Client::connect(&addresses, options()).expect("a client");
     let interrupt = Arc::new(AtomicBool::new(false));
     client.interrupt_by(interrupt.clone());
     client.put("k", "0").expect("put");
     nodes[0].conduct.is_silent.store(true, Ordering::SeqCst);
     let interrupter = thread::spawn({
-        let interrupt = interrupt.clone();
+        let (interrupt, conduct) = (interrupt.clone(), nodes[0].conduct.clone());
+        let before = conduct.requests.load(Ordering::SeqCst);
         move || {
-            thread::sleep(Duration::from_millis(50));
+            wait_until("the write was sent", || {
+                conduct.requests.load(Ordering::SeqCst) > before
+            });
             interrupt.store(true, Ordering::SeqCst);
         }
     });
@@ -318,7 +345,7 @@ fn many_clients_share_one_loop_and_every_operation_ends_once() {
             want_previous: false,
         });
         let now = pool.now();
-        pool.submit(now, client, token, op, Duration::from_secs(5));
+        pool.submit(now, client, token, op, PATIENCE);
         now
     };
     let mut begun = Vec::new();
@@ -338,8 +365,8 @@ fn many_clients_share_one_loop_and_every_operation_ends_once() {
             }
         }
     }
-    pool.close(Duration::from_secs(2), &mut completions).expect("closes");
-    let state = nodes[0].state.lock().expect("state");
-    assert_eq!(state.revision(), CLIENTS as u64 * EACH);
-    assert_eq!(state.sessions(), 0);
+    pool.close(PATIENCE, &mut completions).expect("closes");
+    let state = || nodes[0].state.lock().expect("state");
+    assert_eq!(state().revision(), CLIENTS as u64 * EACH);
+    wait_until("the sessions are closed", || state().sessions() == 0);
 }

@@ -33,6 +33,8 @@ pub(crate) struct Conduct {
     /// Numbers of requests so far: those that end a watch, and the others.
     pub(crate) unwatches: AtomicU64,
     pub(crate) requests: AtomicU64,
+    /// Number of connections that the node still reads.
+    pub(crate) connections: AtomicU64,
     stop: AtomicBool,
 }
 
@@ -68,7 +70,11 @@ impl FakeNode {
                         stream.set_nodelay(true).expect("a socket option");
                         let stream = Stream::accept(stream, credentials.as_ref());
                         let (state, rules) = (shared.clone(), rules.clone());
-                        served.push(thread::spawn(move || serve(stream, node, &state, &rules)));
+                        rules.connections.fetch_add(1, Ordering::SeqCst);
+                        served.push(thread::spawn(move || {
+                            serve(stream, node, &state, &rules);
+                            rules.connections.fetch_sub(1, Ordering::SeqCst);
+                        }));
                     }
                     Err(_) => thread::sleep(Duration::from_millis(1)),
                 }

@@ -1,17 +1,17 @@
 //! Clients with TLS, against nodes without agreement.
 
+use super::blocking::{PATIENCE, options};
 use super::node::FakeNode;
 use super::script::{Script, get};
 use super::store;
 use crate::blocking::{Client, Error};
 use crate::tls::testing::Authority;
 use crate::tls::{Credentials, Files};
-use crate::{Cause, Options, Security};
+use crate::{Cause, Security};
 use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::Duration;
 use synod_paxos::NodeId;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Frame, frame};
@@ -47,13 +47,13 @@ fn a_program_reads_and_writes_with_tls() {
     let admin = admin_files(&ca);
     for own in [None, admin.own.clone()] {
         let security = security(Files { own, ..admin.clone() });
-        let options = Options::random().unwrap();
-        let mut client = Client::connect_with(&[&node.address], options, security.clone()).unwrap();
+
+        let mut client = Client::connect_with(&[&node.address], options(), security.clone()).unwrap();
         let long = vec![b'v'; 1 << 20]; // more than TLS takes at once
         client.put("k", long.clone()).unwrap();
         assert!(client.get("k").unwrap().is_some_and(|found| found.value == long));
         client.close().unwrap();
-        let hello = security.hello(&node.address, Duration::from_secs(5)).unwrap();
+        let hello = security.hello(&node.address, PATIENCE).unwrap();
         assert_eq!(hello.node, NodeId(1));
     }
 }
@@ -63,7 +63,7 @@ fn the_async_client_uses_tls_and_host_names() {
     let ca = Authority::new();
     let node = node(Credentials::load(&node_files(&ca)).unwrap());
     let endpoints = [node.address.replace("127.0.0.1", "localhost")];
-    let (options, security) = (Options::random().unwrap(), security(admin_files(&ca)));
+    let (options, security) = (options(), security(admin_files(&ca)));
     let client = crate::asynchronous::Client::connect_with(&endpoints, options, security).unwrap();
     assert_eq!(super::asynchronous::block_on(client.incr("k", 2)).unwrap(), 2);
 }
@@ -76,7 +76,7 @@ fn a_client_reads_changed_files_once_they_fit() {
     let security = security(files.clone());
     let hello = || {
         security
-            .hello(&node.address, Duration::from_secs(5))
+            .hello(&node.address, PATIENCE)
             .map_err(|error| error.to_string())
     };
     assert!(hello().is_ok());
@@ -150,9 +150,7 @@ fn a_node_without_tls_is_named() {
 
 /// Both kinds of connections fail at once, with these words.
 fn check_refusal(name: &str, security: &Security, address: &str, words: &str) {
-    let mut options = Options::random().unwrap();
-    options.timeout = Duration::from_secs(20);
-    let mut client = Client::connect_with(&[address], options, security.clone()).unwrap();
+    let mut client = Client::connect_with(&[address], options(), security.clone()).unwrap();
     match client.put("k", "v") {
         Err(Error::NotDone(failure)) => {
             assert_eq!(failure.cause, Cause::Protocol, "{name}: {failure}");
@@ -160,7 +158,7 @@ fn check_refusal(name: &str, security: &Security, address: &str, words: &str) {
         }
         other => panic!("{name}: {other:?}"),
     }
-    let error = security.hello(address, Duration::from_secs(5)).unwrap_err();
+    let error = security.hello(address, PATIENCE).unwrap_err();
     assert!(error.to_string().contains(words), "{name}: {error}");
 }
 
