@@ -3,10 +3,12 @@
 //! `make test-upgrade` runs it. It is no part of `make test`, because it compiles the releases first.
 
 mod builds;
+mod queue;
 #[path = "../support/mod.rs"]
 mod support;
 
 use builds::{Build, Release};
+use queue::Queue;
 use std::fs;
 use std::path::Path;
 use std::process::Output;
@@ -15,6 +17,7 @@ use std::time::{Duration, Instant};
 use support::load::Load;
 use support::{TestCluster, start_cluster_of};
 use synod::cluster::LocalCluster;
+use synod::cluster::local::REDIS_ADDRESS;
 use synod::wire::hello::PROTOCOL_VERSION_MAX;
 
 /// Time limit for a node to start, catch up and vote, on a busy machine.
@@ -35,6 +38,12 @@ fn a_cluster_of_2011561_is_upgraded_under_load() {
     upgrade(Release { commit, protocol });
 }
 
+#[test]
+fn a_cluster_of_0aa015b_is_upgraded_under_load() {
+    let (commit, protocol) = ("0aa015b", 3);
+    upgrade(Release { commit, protocol });
+}
+
 fn upgrade(from: Release) {
     // The compiler of one test would starve the nodes of the other.
     static TURN: Mutex<()> = Mutex::new(());
@@ -42,8 +51,15 @@ fn upgrade(from: Release) {
     let (release, present) = (Build::release(from), Build::present());
     let directory = tempfile::tempdir().expect("the system has room for a directory");
     salvage_release(&release, &present, directory.path());
-    let mut cluster = start_cluster_of(&release.synodd, 3, &[]);
+    let has_scripts = from.protocol >= 3;
+    let flags: &[&str] = if has_scripts {
+        &["--redis-listen", REDIS_ADDRESS]
+    } else {
+        &[]
+    };
+    let mut cluster = start_cluster_of(&release.synodd, 3, flags);
     let endpoints = cluster.endpoints();
+    let mut queue = has_scripts.then(|| Queue::at(&cluster));
     for (build, key) in [(&release, "by-release"), (&present, "by-present")] {
         succeed(&build.synod(&endpoints, &["put", key, "value"]));
     }
@@ -53,6 +69,7 @@ fn upgrade(from: Release) {
     }
     let mut check = || {
         counter.iter_mut().for_each(Counter::step);
+        queue.iter_mut().for_each(Queue::step);
         verify(&present, &endpoints);
     };
     let loads = [("release", &release), ("present", &present)]
@@ -71,7 +88,9 @@ fn upgrade(from: Release) {
     check();
 
     stop(&mut cluster, 2);
-    assert_refused(&finish_upgrade(&mut cluster, &present), "not connected: n2");
+    if from.protocol < NEWEST {
+        assert_refused(&finish_upgrade(&mut cluster, &present), "not connected: n2");
+    }
     start(&mut cluster, 2, &present);
     succeed(&finish_upgrade(&mut cluster, &present));
     check();
@@ -86,7 +105,14 @@ fn upgrade(from: Release) {
     let has_code = |line: &&String| codes.iter().any(|code| line.contains(code));
     assert_eq!(cluster.log().iter().find(has_code), None);
 
-    refuse_release(&mut cluster, &release, &present);
+    if from.protocol < NEWEST {
+        refuse_release(&mut cluster, &release, &present);
+    } else {
+        cluster
+            .ids()
+            .into_iter()
+            .for_each(|id| restart(&mut cluster, id, &release));
+    }
     assert_eq!(versions(&cluster), [NEWEST; 3]);
     loads.into_iter().for_each(Load::finish_in_time);
     check();
