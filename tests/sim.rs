@@ -133,8 +133,29 @@ fn lost_entries_show_that_effects_need_their_base() {
 
 fn missing(total: &Counts) -> Vec<&'static str> {
     let faults = Fault::ALL.into_iter().filter(|fault| total.of(*fault) == 0);
-    let events = EVENTS.iter().copied().filter(|event| total.marked(event) == 0);
+    let events = EVENTS.iter().copied().chain(sim::service_events());
+    let events = events.filter(|event| total.marked(event) == 0);
     faults.map(Fault::name).chain(events).collect()
+}
+
+/// Few seeds begin with an old protocol version or have a node that must wait for an outcome, so the search goes on until all
+/// pairs have occurred.
+#[test]
+fn after_every_refusal_on_every_port_a_connection_is_as_good_as_new() {
+    let mut total = Counts::default();
+    let missing = |total: &Counts| Vec::from_iter(sim::service_events().filter(|event| total.marked(event) == 0));
+    let is_covered = (1..=24).any(|seed| {
+        let options = Options {
+            service: Some(true),
+            faults: FaultSet::NONE.with(Fault::OtherBuild),
+            fault_duration: Duration::ZERO,
+            nodes: Some(3),
+            ..Options::new(seed)
+        };
+        total += &run(&options).counts;
+        missing(&total).is_empty()
+    });
+    assert!(is_covered, "no write followed these: {:?}", missing(&total));
 }
 
 #[test]

@@ -95,6 +95,9 @@ pub struct SimArgs {
     /// Whether an operator changes the members [default: random]
     #[arg(long)]
     pub members: Option<bool>,
+    /// Whether long-lived connections meet every kind of refusal after the faults [default: random]
+    #[arg(long)]
+    pub service: Option<bool>,
     /// Read lease duration, or 0s for none [default: random]
     #[arg(long, value_name = "DURATION", value_parser = crate::units::parse_duration)]
     pub read_lease: Option<Duration>,
@@ -337,6 +340,7 @@ impl SimArgs {
             users: self.users,
             leases: self.leases,
             members: self.members,
+            service: self.service,
             mute: self.mute.iter().fold(FaultSet::NONE, |set, fault| set.with(*fault)),
             keep_faults: self.keep_faults.clone(),
             keep_ops: self.keep_ops.clone(),
@@ -508,6 +512,7 @@ mod tests {
                 users: Some(true),
                 leases: Some(true),
                 members: Some(true),
+                service: Some(true),
                 luck: 3,
                 mute: FaultSet::NONE.with(Fault::Loss),
                 keep_faults: Some([3, 17].into()),

@@ -4,7 +4,8 @@
 //! is this node, whose machine serves or forwards each request. Time is an argument; nothing here waits.
 //!
 //! `number-names-one-write`: No client id is used with the same number for two requests, or the second would get the reply
-//! of the first without running. So a client and its id are made together, and last as long as the connection.
+//! of the first without running. So a client and its id are made together, and last as long as the connection. No
+//! outcome leaves anything behind that could fail the next operation (`ordinary-requests-succeed`).
 
 use std::time::Duration;
 use synod_client::machine::FirstAttempt;

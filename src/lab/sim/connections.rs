@@ -66,6 +66,7 @@ impl World {
             last: [Time::ZERO; 2],
             stalled_until: [Time::ZERO; 2],
             port: match dialler {
+                Host::Client(_) if self.sockets.contains_key(&connection) => self.sockets[&connection].port,
                 Host::Client(client) if self.redis.contains(client) => Port::Redis,
                 Host::Client(client) if self.http.contains(client) => Port::Api,
                 Host::Client(_) | Host::Node(_) => Port::Binary,
@@ -223,6 +224,10 @@ impl World {
         match dialler {
             Host::Node(node) if refused => self.arrive(node, Arrival::DialFailed(connection, DialFailure::Refused)),
             Host::Node(node) => self.arrive(node, Arrival::Connected(connection)),
+            Host::Client(_) if self.sockets.contains_key(&connection) => match refused {
+                true => self.close_at(connection, dialler),
+                false => Ok(()),
+            },
             Host::Client(client) if self.redis.contains(client) => match refused {
                 true => self.close_at(connection, dialler),
                 false => self.continue_conversation(client),
@@ -263,6 +268,7 @@ impl World {
             let text = || match port {
                 Port::Redis => Some(format!("RESP {}", bytes.escape_ascii())),
                 Port::Api => Some(format!("HTTP {}", bytes.escape_ascii())),
+                Port::Debug => Some(format!("DEBUG {}", bytes.escape_ascii())),
                 _ => text_of(&bytes),
             };
             self.shared.transcript.message(self.now, (from, to), way, text);
@@ -296,6 +302,10 @@ impl World {
             return Ok(());
         }
         told(Transit::Arrived(sent));
+        if let (Host::Client(_), Some(socket)) = (to, self.sockets.get_mut(&connection)) {
+            socket.input.extend_from_slice(&bytes);
+            return Ok(());
+        }
         match to {
             Host::Node(node) => self.arrive(node, Arrival::Frame(connection, bytes)),
             Host::Client(client) if port == Port::Redis => self.on_redis_bytes(client, &bytes),
@@ -341,6 +351,9 @@ impl World {
                     return Ok(());
                 };
                 self.clients[client].connections.remove(&endpoint);
+                if self.sockets.contains_key(&connection) {
+                    return Ok(());
+                }
                 if self.redis.contains(client) {
                     return self.end_conversation(client);
                 }

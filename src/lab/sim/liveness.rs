@@ -318,7 +318,7 @@ impl World {
         Ok(())
     }
 
-    fn describe(&self, node: &SimNode) -> String {
+    pub(super) fn describe(&self, node: &SimNode) -> String {
         let Some(process) = &node.process else {
             return format!("{} is down", node.id);
         };

@@ -27,6 +27,7 @@
 //! | `queue` | future events |
 //! | `faults`, `plan`, `nemesis`, `disk_loss` | the kinds of faults, their schedule and their effects |
 //! | `liveness` | the end of a run: faults end, and every request must be served |
+//! | `service` | after that: connections meet every refusal, and must be served as if they were new |
 //! | `checks` | what must hold after each step |
 //! | [`report`], `transcript`, [`narrate`], `mermaid` | the result of a run, and its story |
 //! | [`scenario`] | a cluster whose faults a test chooses |
@@ -70,6 +71,7 @@ mod redis_clients;
 pub mod report;
 pub mod salvage;
 pub mod scenario;
+mod service;
 pub mod shrink;
 mod sockets;
 mod syncs;
@@ -84,6 +86,7 @@ pub use network::Host;
 pub use options::Options;
 pub use report::{Report, Violation};
 pub use scenario::Scenario;
+pub use service::service_events;
 pub use transcript::{Line, LineKind, Transcript, Transit};
 
 use std::any::Any;

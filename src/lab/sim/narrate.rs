@@ -191,7 +191,7 @@ fn txn(txn: &Txn) -> String {
     }
 }
 
-fn op(op: &Op) -> String {
+pub(super) fn op(op: &Op) -> String {
     match op {
         Op::Txn(of) => txn(of),
         Op::Settle => "settle".into(),
@@ -371,7 +371,7 @@ pub(super) fn note(note: &Note) -> (String, bool) {
 
 /// The invariants that the checker knows (`docs/invariants.md`), and the reason for each. The last two are no
 /// invariants of the store.
-pub const RULES: [(&str, &str); 64] = [
+pub const RULES: [(&str, &str); 66] = [
     (
         "never-accept-below-promise",
         "a new leader relies on the promise: whatever is accepted below it, the leader does not see",
@@ -552,6 +552,14 @@ pub const RULES: [(&str, &str); 64] = [
     (
         "liveness",
         "faults have stopped for a connected majority: every request must be served in time",
+    ),
+    (
+        "number-names-one-write",
+        "a write with a number that the cluster knows gets the earlier write's reply, and does not run",
+    ),
+    (
+        "ordinary-requests-succeed",
+        "a healthy cluster must serve a request, whatever its connection has met and whatever other clients do",
     ),
     (
         "queues-are-bounded",

@@ -144,6 +144,13 @@ impl Network {
         }
     }
 
+    /// Removes all cuts, and makes space for more clients.
+    pub(super) fn renew(&mut self, clients: usize, prng: Prng) {
+        let conditions = self.conditions;
+        *self = Network::new(self.nodes, clients, prng, 0);
+        self.conditions = conditions;
+    }
+
     /// The random stream of a direction.
     fn link(&mut self, (from, to): (Host, Host)) -> &mut Rng {
         let ends = self.links.len().isqrt();

@@ -273,6 +273,11 @@ impl SimNode {
         self.settings.quota = quota;
     }
 
+    /// From the next start on, a few waiting requests are no overload.
+    pub(super) fn allow_long_queues(&mut self) {
+        self.settings.queue_requests = self.settings.queue_requests.max(1_000);
+    }
+
     /// Selects the newest build for the next starts.
     pub(super) fn upgrade(&mut self) {
         self.set_build(BUILDS[0]);

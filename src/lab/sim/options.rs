@@ -41,6 +41,8 @@ pub struct Options {
     pub leases: Option<bool>,
     /// Whether an operator changes the members; `None`: drawn. Some nodes are spare machines then.
     pub members: Option<bool>,
+    /// Whether the run ends with the service phase; `None`: drawn.
+    pub service: Option<bool>,
     /// Kinds that stay in the plan but are not injected. Unlike kinds that are missing from `faults`, they do not
     /// change the rest of the plan.
     pub mute: FaultSet,
@@ -86,6 +88,7 @@ impl Options {
             users: None,
             leases: None,
             members: None,
+            service: None,
             mute: FaultSet::NONE,
             keep_faults: None,
             keep_ops: None,
@@ -113,6 +116,12 @@ impl Options {
     pub fn has_leases(&self) -> bool {
         let drawn = Prng::new(self.seed).stream(Stream::Shape, 1, 0).bool();
         self.leases.unwrap_or(drawn && self.faults == FaultSet::ALL)
+    }
+
+    /// Whether the run ends with the service phase. By default, a quarter of the runs with all kinds of faults do.
+    pub fn has_service_phase(&self) -> bool {
+        let drawn = Prng::new(self.seed).stream(Stream::Shape, 3, 0).u8(0..4) == 0;
+        self.service.unwrap_or(drawn && self.faults == FaultSet::ALL)
     }
 
     /// Whether a fault of the plan is injected.
@@ -158,6 +167,7 @@ impl Options {
         flags.extend(self.users.map(|users| format!("--users {users}")));
         flags.extend(self.leases.map(|leases| format!("--leases {leases}")));
         flags.extend(self.members.map(|members| format!("--members {members}")));
+        flags.extend(self.service.map(|service| format!("--service {service}")));
         flags.extend(
             self.read_lease
                 .map(|lease| format!("--read-lease {}", format_duration(lease))),

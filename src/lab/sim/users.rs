@@ -196,13 +196,20 @@ impl World {
         if !has_users(&self.options, self.prng) {
             return;
         }
-        let everybody = vec![Permission::Everything; self.clients.len()];
+        self.set_users(None);
+        self.queue.push(self.now, Event::UsersChange);
+    }
+
+    fn set_users(&mut self, reader: Option<usize>) {
+        let mut permissions = vec![Permission::Everything; self.clients.len()];
+        reader
+            .into_iter()
+            .for_each(|reader| permissions[reader] = Permission::Read);
         self.users = Some(ChangingUsers {
-            present: Rc::new(UsersVersion::new(everybody)),
+            present: Rc::new(UsersVersion::new(permissions)),
             barred: BTreeMap::new(),
             rng: self.prng.stream(Stream::Shape, 0, 7),
         });
-        self.queue.push(self.now, Event::UsersChange);
     }
 
     /// A user gets other rights, or is removed. Each node learns it later.
@@ -256,10 +263,15 @@ impl World {
 
     /// At the end, every request must be served.
     pub(super) fn permit_everything(&mut self) -> Result<(), Violation> {
-        let Some(users) = &mut self.users else { return Ok(()) };
-        let everybody = vec![Permission::Everything; users.present.permissions.len()];
-        users.present = Rc::new(UsersVersion::new(everybody));
-        users.barred.clear();
+        match self.users {
+            Some(_) => self.permit_all_but(None),
+            None => Ok(()),
+        }
+    }
+
+    /// All clients become users who may do everything, except one who may only read.
+    pub(super) fn permit_all_but(&mut self, reader: Option<usize>) -> Result<(), Violation> {
+        self.set_users(reader);
         (0..self.nodes.len()).try_for_each(|node| self.take_users(node))
     }
 }

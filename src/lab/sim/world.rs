@@ -23,6 +23,7 @@ use super::prng::{Prng, Stream};
 use super::queue::{Event, Queue};
 use super::redis_clients::{self, RedisClients};
 use super::report::{Counts, Digest, Report, Violation};
+use super::service::Socket;
 use super::syncs::DiskSpeed;
 use super::transcript::{LineKind, Transcript};
 use super::users::ChangingUsers;
@@ -76,6 +77,8 @@ pub struct World {
     pub(super) lockers: Lockers,
     pub(super) redis: RedisClients,
     pub(super) http: HttpClients,
+    /// The connections of the service phase.
+    pub(super) sockets: BTreeMap<u64, Socket>,
     /// `None`: nodes have no users file, and every client may do everything.
     pub(super) users: Option<ChangingUsers>,
     /// `None`: the members never change.
@@ -143,6 +146,7 @@ impl World {
             lockers: Lockers::default(),
             redis: RedisClients::new(prng),
             http: HttpClients::default(),
+            sockets: BTreeMap::new(),
             users: None,
             operator: None,
             taps: BTreeMap::new(),
@@ -212,7 +216,11 @@ impl World {
         self.finish_watches()?;
         self.lockers = Lockers::default(); // nobody writes any more
         let checked = self.check_quiet_expiry();
-        self.shared.checks.borrow().unless_ignored(checked)
+        self.shared.checks.borrow().unless_ignored(checked)?;
+        match self.options.has_service_phase() {
+            true => self.check_service(),
+            false => Ok(()),
+        }
     }
 
     /// Runs the next event.

@@ -6,11 +6,13 @@
 
 use super::replies::name_of as name_of_write;
 use super::{CheckResult, Checks, fail};
+use crate::sim::narrate;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use synod_client::lock;
 use synod_paxos::Slot;
 use synod_proto::kv::{Action, Command, Op};
+use synod_proto::wire::Request;
 
 /// Fills values up to their length. The name of the operation comes before it.
 pub(in crate::sim) const PADDING: u8 = b'+';
@@ -23,6 +25,8 @@ pub(super) struct Operations {
     /// Operations of which a client was told that they did not run, and never will.
     denied: BTreeSet<Bytes>,
     transactions: u64,
+    /// What each number was first sent with, by client id and the slot of its session.
+    sent: BTreeMap<(u128, Slot, u64), Op>,
 }
 
 /// The name of an operation: the beginning of the value that it writes, or the last key of a transaction's other list.
@@ -47,6 +51,24 @@ impl Operations {
     /// Number of transactions that ran.
     pub(super) fn transactions(&self) -> u64 {
         self.transactions
+    }
+
+    /// `number-names-one-write`. A keyed write has the number of its HTTP request, and a settle that of another write.
+    pub(super) fn on_request(&mut self, request: &Request) -> CheckResult {
+        let is_numbered = |op: &&Op| request.number > 0 && !request.is_keyed() && **op != Op::Settle;
+        let Some(op) = request.op.write().filter(is_numbered) else {
+            return Ok(());
+        };
+        let Request { session, number, .. } = request;
+        let first = (self.sent.entry((session.id, session.opened, *number))).or_insert_with(|| op.clone());
+        if first == op {
+            return Ok(());
+        }
+        let (first, op) = (narrate::op(first), narrate::op(op));
+        fail(
+            "number-names-one-write",
+            format!("a client's write {number} is {op}, and was {first} before"),
+        )
     }
 
     /// A command runs for the first time under its number.

@@ -108,6 +108,9 @@ impl Checks {
     pub(crate) fn on_request(&mut self, request: &Request, now: Time, read_at: Time) -> Option<ExpectedReply> {
         self.time.on_request(request, read_at);
         self.programs.on_request(request);
+        if let Err(violation) = self.operations.on_request(request) {
+            self.found(violation);
+        }
         let read = || ExpectedReply::Read {
             read: request.op.clone(),
             acknowledged: self.acknowledged.by(now),

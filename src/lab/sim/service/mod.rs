@@ -1,0 +1,281 @@
+//! The service phase: long-lived connections meet every kind of refusal, and must then be served as if they were new.
+//!
+//! While faults are injected, any request may be refused, as long as it has not run. This phase follows them, on the cluster
+//! that they have left behind, and checks the other half:
+//! * `ordinary-requests-succeed`: In a healthy cluster, an ordinary request succeeds, whatever happened earlier on its
+//!   connection, and whatever other clients do short of real overload.
+//!
+//! `refusals`: their kinds and causes. `resident`: one connection and the check of its replies. `dialect`: the bytes of
+//! each port. `neighbour`: a client that misbehaves.
+
+mod dialect;
+mod neighbour;
+mod refusals;
+mod resident;
+
+pub use refusals::service_events;
+
+use super::client::{Mix, SimClient};
+use super::env::Arrival;
+use super::network::Host;
+use super::node::StopCause;
+use super::prng::Stream;
+use super::report::Violation;
+use super::world::World;
+use dialect::{Dialect, Request};
+use fastrand::Rng;
+use refusals::{Cause, REFUSALS, Refusal};
+use resident::Resident;
+use std::time::Duration;
+use synod_engine::machine::{Machine, Quota};
+use synod_gateway::Port;
+use synod_paxos::time::Time;
+use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
+use synod_proto::wire::{self, Frame, RequestOp, frame};
+
+/// The number of the first host of this phase, which selects its random streams.
+const FIRST_NAME: usize = 300;
+/// Space that the quota leaves, bytes.
+const FREE_BYTES: u64 = 512 << 10;
+/// A cluster is healthy once its nodes have followed one leader for this time, which outlasts their reports and redials.
+const STEADY: Duration = Duration::from_millis(2_500);
+/// Longest time until it is.
+const PATIENCE: Duration = Duration::from_secs(40);
+/// Longest time for one request. It exceeds the timeout of every port.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(15);
+/// Longer than a dial, or than a change of the users takes to reach a node.
+const MOMENT: Duration = Duration::from_millis(5);
+
+/// A connection of this phase, at the client's end.
+#[derive(Debug)]
+pub(super) struct Socket {
+    pub(super) port: Port,
+    /// Bytes that have arrived.
+    pub(super) input: Vec<u8>,
+}
+
+struct Service<'a> {
+    world: &'a mut World,
+    /// The host, and so the user, of all residents. The neighbour's is the next one.
+    host: usize,
+    residents: Vec<Resident>,
+    rng: Rng,
+}
+
+impl World {
+    /// Runs the phase. All other clients have been served, and stay silent.
+    pub(super) fn check_service(&mut self) -> Result<(), Violation> {
+        self.log(|| "the service phase begins".into());
+        let mut service = Service::begin(self)?;
+        let mut refusals: Vec<&Refusal> = REFUSALS.iter().collect();
+        service.rng.shuffle(&mut refusals);
+        refusals.sort_by_key(|refusal| refusal.cause != Cause::OldVersion); // the others need the newest version
+        refusals.into_iter().try_for_each(|refusal| service.meet(refusal))
+    }
+
+    /// Opens a connection. It can be used after a [`MOMENT`].
+    fn connect(&mut self, host: usize, node: usize, port: Port) -> u64 {
+        let connection = self.shared.numbers.get() + 1;
+        self.shared.numbers.set(connection);
+        self.clients[host].connections.insert(connection as usize, connection);
+        let input = Vec::new();
+        self.sockets.insert(connection, Socket { port, input });
+        self.dial(connection, Host::Client(host), node, self.now);
+        connection
+    }
+
+    fn disconnect(&mut self, host: usize, connection: u64) {
+        self.sockets.remove(&connection);
+        if self.clients[host].connections.remove(&(connection as usize)).is_some() {
+            self.close_connection(connection, Host::Client(host), self.now);
+        }
+    }
+
+    fn rest(&mut self, span: Duration) -> Result<(), Violation> {
+        self.run_to(self.now + span)
+    }
+
+    /// Lets time pass until the members have followed one leader for [`STEADY`], in at least this protocol version.
+    fn await_health(&mut self, version: u16) -> Result<(), Violation> {
+        let (begun, mut steady) = (self.now, (None, self.now));
+        while self.now.since(steady.1) < STEADY {
+            let members = self.majority();
+            let leader_of = |node: &usize| {
+                let machine = self.nodes[*node].machine()?;
+                machine
+                    .replica()
+                    .leader()
+                    .filter(|_| machine.state().version() >= version)
+            };
+            let leader =
+                leader_of(&members[0]).filter(|first| members.iter().all(|node| leader_of(node) == Some(*first)));
+            if leader.is_none() || leader != steady.0 {
+                steady = (leader, self.now);
+            }
+            if self.now.since(begun) > PATIENCE {
+                let roles: Vec<String> = self.nodes.iter().map(|node| self.describe(node)).collect();
+                let text = format!("the cluster is not healthy after {PATIENCE:?}: {}", roles.join("; "));
+                return Err(Violation { rule: "liveness", text });
+            }
+            if self.shared.checks.borrow().version() < version {
+                let request = Frame::Request(wire::Request::without_session(RequestOp::FinishUpgrade));
+                self.send_as_operator(members[0], "a request", frame::encode_to_bytes(&request, 1))?;
+            }
+            self.rest(STEADY / 10)?;
+        }
+        Ok(())
+    }
+}
+
+impl Service<'_> {
+    /// Ends the remaining faults, and restarts every node with the newest build and a quota.
+    fn begin(world: &mut World) -> Result<Service<'_>, Violation> {
+        let mut rng = world.prng.stream(Stream::LivenessPhase, 0, 2);
+        let host = world.clients.len();
+        (0..host).try_for_each(|client| world.replace_client(client))?;
+        for name in FIRST_NAME..FIRST_NAME + 2 {
+            let mix = Mix::draw(1, &mut rng); // it is never used
+            let client = SimClient::new(name, 0, world.nodes.len(), mix, world.prng);
+            world.clients.push(client);
+        }
+        world.network.renew(world.clients.len(), world.prng);
+        let machines = world.nodes.iter().filter_map(|node| node.machine());
+        let usage = machines.map(|machine: &Machine| machine.state().usage()).max();
+        let (bytes, is_explicit) = (usage.unwrap_or(0) + FREE_BYTES, true);
+        for node in 0..world.nodes.len() {
+            world.repair_node(node);
+            world.nodes[node].upgrade();
+            world.nodes[node].set_quota(Quota { bytes, is_explicit });
+            world.nodes[node].allow_long_queues();
+            world.stop_process(node, StopCause::Killed);
+        }
+        world.permit_all_but(None)?;
+        world.await_health(1)?;
+        let members = world.majority();
+        let ports = Dialect::ALL.into_iter().cycle().take(2 * Dialect::ALL.len());
+        let resident = |(name, dialect)| Resident::new(name, dialect, members[rng.usize(..members.len())]);
+        Ok(Service {
+            residents: ports.enumerate().map(resident).collect(),
+            world,
+            host,
+            rng,
+        })
+    }
+
+    /// Every resident meets a refusal, and goes on.
+    fn meet(&mut self, refusal: &'static Refusal) -> Result<(), Violation> {
+        let is_upgraded = self.world.shared.checks.borrow().version() == PROTOCOL_VERSION_MAX;
+        if refusal.cause == Cause::OldVersion && is_upgraded {
+            return Ok(());
+        }
+        self.world.log(|| format!("the residents meet: {}", refusal.events[0]));
+        self.reconnect_some()?;
+        if refusal.cause == Cause::Request {
+            if refusal.request(Dialect::Redis).contains("LIST") {
+                self.send_each(true, &[Dialect::Redis], Request::Push)?;
+            }
+            self.talk(true, |resident, rng| resident.around(refusal, rng))?;
+        } else {
+            // A node without a leader closes its Redis port before a request on another port has timed out.
+            let groups: &[&[Dialect]] = match refusal.cause {
+                Cause::Cut { .. } => &[&[Dialect::Http, Dialect::Debug], &[Dialect::Redis]],
+                _ => &[&Dialect::ALL],
+            };
+            for dialects in groups {
+                self.set_cause(refusal.cause, true)?;
+                self.send_each(false, dialects, Request::Refused(refusal))?;
+                self.set_cause(refusal.cause, false)?;
+                self.world.await_health(PROTOCOL_VERSION_MAX)?;
+                self.reconnect_after(refusal.cause)?;
+            }
+        }
+        neighbour::misbehave(self.world, self.host + 1, &mut self.rng)?;
+        (0..2).try_for_each(|_| self.talk(true, Resident::ordinary))
+    }
+
+    /// Begins or ends the state of the cluster that causes a refusal.
+    fn set_cause(&mut self, cause: Cause, is_on: bool) -> Result<(), Violation> {
+        let (nodes, world) = (0..self.world.nodes.len(), &mut *self.world);
+        let mut delay = MOMENT;
+        match cause {
+            Cause::Request | Cause::OldVersion => {}
+            Cause::NoRight => world.permit_all_but(is_on.then_some(self.host))?,
+            Cause::FullDisks if is_on => {
+                for node in &mut world.nodes {
+                    node.is_full = true;
+                    node.disk.set_capacity(node.disk.used_bytes() + (12 << 10));
+                }
+                delay = STEADY;
+            }
+            Cause::FullDisks => nodes.for_each(|node| world.free_disk(node)),
+            Cause::FullBuffers => {
+                for node in nodes {
+                    world.arrive(node, Arrival::MemoryShortage(if is_on { 3 } else { 0 }, PATIENCE))?;
+                }
+            }
+            Cause::Cut { since } if is_on => {
+                for from in nodes.clone() {
+                    nodes.clone().for_each(|to| world.network.cut(from, to, world.now));
+                }
+                delay = since;
+            }
+            Cause::Cut { .. } => world.network.heal(),
+        }
+        world.rest(delay)
+    }
+
+    /// Some refusals should meet a connection that has written only once.
+    fn reconnect_some(&mut self) -> Result<(), Violation> {
+        for resident in &mut self.residents {
+            if !resident.has_connected() || self.rng.u8(..4) == 0 {
+                resident.connect(self.world, self.host);
+            }
+        }
+        self.world.rest(MOMENT)
+    }
+
+    /// A full disk may have ended a node, and a long cut sends Redis clients away. Nothing else may end a connection.
+    fn reconnect_after(&mut self, cause: Cause) -> Result<(), Violation> {
+        for resident in &mut self.residents {
+            let may_be_sent_away = resident.dialect == Dialect::Redis && matches!(cause, Cause::Cut { .. });
+            if resident.has_lost_its_node(self.world)
+                || may_be_sent_away && !resident.is_connected(self.world, self.host)
+            {
+                resident.connect(self.world, self.host);
+            }
+        }
+        self.world.rest(MOMENT)
+    }
+
+    /// The residents on some ports send one request.
+    fn send_each(&mut self, is_healthy: bool, dialects: &[Dialect], request: Request) -> Result<(), Violation> {
+        self.talk(is_healthy, |resident, _| {
+            Vec::from_iter(dialects.contains(&resident.dialect).then_some(request))
+        })
+    }
+
+    /// Each resident sends some requests at once, and checks their replies.
+    fn talk(
+        &mut self,
+        is_healthy: bool,
+        requests: impl Fn(&mut Resident, &mut Rng) -> Vec<Request>,
+    ) -> Result<(), Violation> {
+        let mut deadline = Time::ZERO;
+        for resident in &mut self.residents {
+            let requests = requests(resident, &mut self.rng);
+            deadline = deadline.max(self.world.now + REPLY_TIMEOUT * requests.len() as u32);
+            if let Some((connection, bytes)) = resident.send(requests) {
+                self.world
+                    .send(connection, Host::Client(self.host), bytes, self.world.now);
+            }
+        }
+        while self.residents.iter().any(Resident::is_waiting) {
+            self.world.step()?;
+            for resident in self.residents.iter_mut().filter(|resident| resident.is_waiting()) {
+                let checked = resident.receive(self.world, self.host, is_healthy, deadline);
+                self.world.shared.checks.borrow().unless_ignored(checked)?;
+            }
+        }
+        Ok(())
+    }
+}
