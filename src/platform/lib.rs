@@ -5,7 +5,7 @@
 //! | subject | examples |
 //! |---|---|
 //! | clocks | [`boottime`], which keeps counting during suspend; [`Timer`], which wakes a poll within microseconds |
-//! | memory and CPU | [`memory_limit`], [`resident_bytes`], the module [`mod@process`] |
+//! | memory and CPU | [`MemoryLimits`], [`MemoryGauge`], [`resident_bytes`], the module [`mod@process`] |
 //! | files and sockets | [`drop_cached_pages`], [`file_system_magic`], [`limit_unsent_data`] |
 //! | processes and signals | [`processes`], [`adopt_orphans`], [`signal_when_parent_dies`], [`own_program`] |
 //!
@@ -52,8 +52,43 @@ fn read(clock: ClockId) -> Duration {
 /// The most memory that this process can use, bytes: the lowest of RAM, the limits of its control groups, `RLIMIT_AS` and
 /// `RLIMIT_DATA`. `None`: none of them is known.
 pub fn memory_limit() -> Option<u64> {
-    let of_process = [Resource::As, Resource::Data].map(|resource| getrlimit(resource).current);
-    of_process.into_iter().chain([system_memory()]).flatten().min()
+    let MemoryLimits { resident, data, mapped } = MemoryLimits::read();
+    [resident, data, mapped].into_iter().flatten().min()
+}
+
+/// The limits on the fields of [`MemoryUse`] with the same names, bytes. `None`: no limit is known.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MemoryLimits {
+    /// The lowest of RAM and the limits of the control groups.
+    pub resident: Option<u64>,
+    /// `RLIMIT_DATA`.
+    pub data: Option<u64>,
+    /// `RLIMIT_AS`.
+    pub mapped: Option<u64>,
+}
+
+impl MemoryLimits {
+    /// The current limits of this process.
+    pub fn read() -> MemoryLimits {
+        MemoryLimits {
+            resident: system_memory(),
+            data: getrlimit(Resource::Data).current,
+            mapped: getrlimit(Resource::As).current,
+        }
+    }
+}
+
+/// The memory of a process, bytes: see [`MemoryGauge`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MemoryUse {
+    /// What is in RAM.
+    pub resident: u64,
+    /// The part of it that belongs to files, such as the program.
+    pub resident_files: u64,
+    /// Heap and stacks, whether they are in RAM or not.
+    pub data: u64,
+    /// Its whole address space.
+    pub mapped: u64,
 }
 
 /// An entry of the process table: see [`processes`].

@@ -1,6 +1,6 @@
 //! The calls of Linux.
 
-use super::Process;
+use super::{MemoryUse, Process};
 use mio::unix::SourceFd;
 use mio::{Interest, Registry, Token};
 use rustix::io::Errno;
@@ -12,6 +12,7 @@ use std::ffi::OsStr;
 use std::num::NonZeroU64;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -76,18 +77,24 @@ pub fn is_off_network(error: &io::Error) -> bool {
 
 /// RAM, or the lowest limit of this process's control groups, bytes.
 pub(super) fn system_memory() -> Option<u64> {
+    memory_below(Path::new("/"))
+}
+
+/// The same, by the system's files below `root`.
+fn memory_below(root: &Path) -> Option<u64> {
     let machine = rustix::system::sysinfo();
     let ram = u64::try_from(u128::from(machine.totalram) * u128::from(machine.mem_unit)).ok();
-    let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    ram.into_iter()
-        .chain(cgroup_memory(&groups, Path::new("/sys/fs/cgroup")))
-        .min()
+    let groups = fs::read_to_string(root.join("proc/self/cgroup")).unwrap_or_default();
+    let of_groups = cgroup_memory(&groups, &root.join("sys/fs/cgroup"));
+    // A container that cannot see its control group may be shown the limit here, as by LXCFS.
+    let shown = labelled_bytes(&root.join("proc/meminfo"), "MemTotal:");
+    [ram, of_groups, shown].into_iter().flatten().min()
 }
 
 /// The lowest memory limit of `groups`, the lines of `/proc/self/cgroup`, and of all groups above them. In a container the
 /// directory of the group itself may be mounted at `root`.
 fn cgroup_memory(groups: &str, root: &Path) -> Option<u64> {
-    let mut files = Vec::new();
+    let mut limits = Vec::new();
     for line in groups.lines() {
         let mut fields = line.splitn(3, ':').skip(1);
         let (Some(controllers), Some(group)) = (fields.next(), fields.next()) else {
@@ -101,18 +108,64 @@ fn cgroup_memory(groups: &str, root: &Path) -> Option<u64> {
             _ => continue,
         };
         for group in Path::new(group.trim_start_matches('/')).ancestors() {
-            files.extend(names.iter().map(|name| mount.join(group).join(name)));
+            let directory = mount.join(group);
+            // A group without a limit has the text "max".
+            limits.extend(names.iter().map(|name| labelled_bytes(&directory.join(name), "")));
+            if !controllers.is_empty() {
+                // Version 1 also reports the limits of groups above the mounted one.
+                limits.push(labelled_bytes(
+                    &directory.join("memory.stat"),
+                    "hierarchical_memory_limit ",
+                ));
+            }
         }
     }
-    // A group without a limit has the text "max".
-    let limit = |file| fs::read_to_string(file).ok()?.trim().parse().ok();
-    files.iter().filter_map(limit).min()
+    limits.into_iter().flatten().min()
+}
+
+/// The size in the first line of `file` that begins with `label`. Its unit is bytes, unless it ends in `kB`.
+fn labelled_bytes(file: &Path, label: &str) -> Option<u64> {
+    let text = fs::read_to_string(file).ok()?;
+    let size = text.lines().find_map(|line| line.strip_prefix(label))?.trim();
+    match size.strip_suffix(" kB") {
+        Some(kib) => kib.parse::<u64>().ok()?.checked_mul(1024),
+        None => size.parse().ok(),
+    }
+}
+
+/// Reads the memory of this process with one system call, which needs neither memory nor a further descriptor.
+#[derive(Debug)]
+pub struct MemoryGauge {
+    statm: fs::File,
+    page_bytes: u64,
+}
+
+impl MemoryGauge {
+    /// `None`: `/proc` is not mounted.
+    pub fn open() -> Option<MemoryGauge> {
+        let statm = fs::File::open("/proc/self/statm").ok()?;
+        let page_bytes = rustix::fs::fstatvfs(&statm).ok()?.f_bsize; // a block of `/proc` is a page
+        Some(MemoryGauge { statm, page_bytes })
+    }
+
+    /// The current use.
+    pub fn read(&self) -> Option<MemoryUse> {
+        let mut line = [0; 160];
+        let length = self.statm.read_at(&mut line, 0).ok()?;
+        let line = std::str::from_utf8(&line[..length]).ok()?;
+        let field = |index| Some(line.split(' ').nth(index)?.parse::<u64>().ok()? * self.page_bytes);
+        Some(MemoryUse {
+            mapped: field(0)?,
+            resident: field(1)?,
+            resident_files: field(2)?,
+            data: field(5)?,
+        })
+    }
 }
 
 /// Resident memory of this process, bytes.
 pub fn resident_bytes() -> Option<u64> {
-    let kib: u64 = own_status("VmRSS:")?.strip_suffix("kB")?.trim().parse().ok()?;
-    Some(kib * 1024)
+    labelled_bytes(Path::new("/proc/self/status"), "VmRSS:")
 }
 
 /// Whether this process ignores a signal, as it does SIGHUP under `nohup`.
@@ -173,12 +226,6 @@ pub fn processes() -> Option<Vec<Process>> {
     Some(pids.filter_map(process).collect())
 }
 
-/// The value of a line of `/proc/self/status`.
-fn own_status(label: &str) -> Option<String> {
-    let status = fs::read_to_string("/proc/self/status").ok()?;
-    Some(status.lines().find_map(|line| line.strip_prefix(label))?.trim().into())
-}
-
 /// Parses `/proc/PID/stat`. The second field is a name in parentheses, which may contain any bytes.
 fn parse_stat(stat: &[u8]) -> Option<Process> {
     let stat = String::from_utf8_lossy(stat);
@@ -235,6 +282,8 @@ mod tests {
             ("a/memory.max", "700\n"),
             ("c/memory.max", "max\n"),
             ("memory/memory.limit_in_bytes", "500\n"),
+            ("cpu,memory/memory.limit_in_bytes", "9223372036854771712\n"),
+            ("cpu,memory/memory.stat", "cache 0\nhierarchical_memory_limit 300\n"),
         ] {
             let file = root.path().join(file);
             fs::create_dir_all(file.parent().unwrap()).unwrap();
@@ -244,9 +293,35 @@ mod tests {
             ("0::/a/b\n", Some(700)),
             ("0::/c\n", None),
             ("5:cpu,cpuacct:/a\n4:memory:/docker/1f\n0::/c\n", Some(500)),
+            ("4:cpu,memory:/task/1f\n", Some(300)),
             ("", None),
         ] {
             assert_eq!(cgroup_memory(groups, root.path()), limit, "{groups}");
         }
+    }
+
+    #[test]
+    fn a_limit_that_shows_only_in_meminfo_counts() {
+        let root = tempfile::tempdir().unwrap();
+        fs::create_dir(root.path().join("proc")).unwrap();
+        fs::write(
+            root.path().join("proc/meminfo"),
+            "MemTotal:    2048 kB\nMemFree: 1 kB\n",
+        )
+        .unwrap();
+        assert_eq!(memory_below(root.path()), Some(2 << 20));
+    }
+
+    #[test]
+    fn the_gauge_reads_bytes() {
+        let block = std::hint::black_box(vec![1_u8; 4 << 20]);
+        let found = MemoryGauge::open().unwrap().read().unwrap();
+        let sizes = [
+            block.len() as u64,
+            found.resident - found.resident_files,
+            found.data,
+            found.mapped,
+        ];
+        assert!(sizes.is_sorted(), "{found:?}");
     }
 }

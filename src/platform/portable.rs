@@ -1,6 +1,6 @@
 //! Substitutes for the calls of Linux, which `linux.rs` describes.
 
-use super::Process;
+use super::{MemoryUse, Process};
 use mio::{Registry, Token};
 use rustix::process::{Pid, Signal};
 use rustix::time::ClockId;
@@ -63,6 +63,22 @@ pub(super) fn system_memory() -> Option<u64> {
     let mut sysctl = Command::new("/usr/sbin/sysctl");
     let output = sysctl.args(["-n", "hw.memsize"]).output().ok()?;
     std::str::from_utf8(&output.stdout).ok()?.trim().parse().ok()
+}
+
+/// A gauge that cannot be opened: only the configured quota protects a node.
+#[derive(Debug)]
+pub struct MemoryGauge(());
+
+impl MemoryGauge {
+    /// Unsupported.
+    pub fn open() -> Option<MemoryGauge> {
+        None
+    }
+
+    /// Unknown.
+    pub fn read(&self) -> Option<MemoryUse> {
+        None
+    }
 }
 
 /// Unknown.
