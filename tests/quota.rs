@@ -5,6 +5,7 @@
 use crate::support::{SYNODD, TestCluster, client, http_get, now, start_cluster, start_cluster_of};
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::Duration;
 use synod::client::blocking::Client;
@@ -47,20 +48,20 @@ impl Filler {
         assert!(matches!(end, End::Done(_)), "group {group}: {end}");
     }
 
-    /// Writes new groups until the quota refuses one, and returns their number.
-    fn fill(&mut self, cluster: &mut TestCluster) -> usize {
+    /// Writes new groups until the quota refuses one, and returns their number and the refusal.
+    fn fill(&mut self, cluster: &mut TestCluster, bytes_max: u64) -> (usize, String) {
         let (mut groups, until) = (0, now() + 4 * TIMEOUT);
         let group_bytes = self.keys_per_group * (160 + self.value_bytes);
         while now() < until {
             assert!(
-                (groups * group_bytes) as u64 <= QUOTA_BYTES,
+                (groups * group_bytes) as u64 <= bytes_max,
                 "{groups} groups exceed the quota"
             );
             match self.hasty.run(self.op(groups, false)).unwrap() {
                 End::Done(_) => groups += 1,
                 End::NotDone(failure) if failure.cause == Cause::Code(Code::NoSpace) => {
                     assert!(failure.detail.starts_with("memory quota"), "{failure}");
-                    return groups;
+                    return (groups, failure.detail);
                 }
                 _ => cluster.rest(Duration::from_millis(1)), // a busy machine; fails if a node has ended
             }
@@ -75,15 +76,21 @@ fn numbers(nodes: &LocalCluster, field: &str) -> Vec<u64> {
     nodes.ids().into_iter().map(|id| number(id).unwrap_or(0)).collect()
 }
 
-#[test]
-fn nodes_with_a_memory_limit_survive_being_filled_also_during_snapshots() {
-    let directory = tempfile::tempdir().unwrap();
-    let limited = directory.path().join("synodd");
+/// A program in `directory` that runs a node with [`MEMORY_KIB`].
+fn limited_synodd(directory: &Path) -> PathBuf {
+    let limited = directory.join("synodd");
     // Another process writes it: a program cannot start while a child of this one has inherited it open for writing.
     let script = format!("#!/bin/sh\nulimit -c 0\nulimit -d {MEMORY_KIB}\nexec '{SYNODD}' \"$@\"");
     let mut write = Command::new("sh");
     write.args(["-c", r#"printf '%s\n' "$1" >"$0" && chmod +x "$0""#]);
     assert!(write.arg(&limited).arg(script).status().unwrap().success());
+    limited
+}
+
+#[test]
+fn nodes_with_a_memory_limit_survive_being_filled_also_during_snapshots() {
+    let directory = tempfile::tempdir().unwrap();
+    let limited = limited_synodd(directory.path());
     let mut cluster = start_cluster_of(&limited, 3, &["--snapshot-bytes", "16MiB"]);
     assert!(cluster.wait_until(TIMEOUT, |nodes| numbers(nodes, "quota_bytes") == [QUOTA_BYTES; 3]));
 
@@ -94,7 +101,7 @@ fn nodes_with_a_memory_limit_survive_being_filled_also_during_snapshots() {
             keys_per_group,
             value_bytes,
         };
-        let groups = filler.fill(&mut cluster);
+        let (groups, _) = filler.fill(&mut cluster, QUOTA_BYTES);
         let is_full = |used: &u64| (QUOTA_BYTES / 10 * 8..=QUOTA_BYTES).contains(used);
         assert!(cluster.wait_until(TIMEOUT, |nodes| numbers(nodes, "quota_used_bytes").iter().all(is_full)));
         // A snapshot keeps a copy of each key that changes before it was written. Those at its end change first.
@@ -160,4 +167,45 @@ fn a_full_quota_shows_in_redis_errors_metrics_doctor_and_finish_upgrade() {
 
     writer.del("first").unwrap();
     assert_eq!(set(), "+OK\r\n");
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_follower_that_is_short_of_real_memory_stops_writes_until_keys_are_deleted() {
+    let mut cluster = start_cluster(3, &["--quota", "1GiB", "--snapshot-bytes", "1GiB"]);
+    let follower = cluster.wait_for_leader() % 3 + 1;
+    let directory = tempfile::tempdir().unwrap();
+    cluster.nodes.set_synodd(limited_synodd(directory.path()));
+    cluster.nodes.kill_node(follower);
+    cluster.nodes.start_node(follower).unwrap();
+    let is_known = |nodes: &LocalCluster| numbers(nodes, "quota_node") == [u64::from(follower); 3];
+    assert!(cluster.wait_until(TIMEOUT, |nodes| {
+        is_known(nodes)
+            && numbers(nodes, "quota_bytes")
+                .iter()
+                .all(|bytes| *bytes < MEMORY_KIB << 10)
+    }));
+    // Replies pass through the follower, so the writes cannot outrun it, however slow it is.
+    let address = [cluster.address(follower).to_string()];
+    let mut filler = Filler {
+        patient: client(&address, TIMEOUT),
+        hasty: client(&address, Duration::from_millis(400)),
+        keys_per_group: 1,
+        value_bytes: 500_000,
+    };
+    let (groups, detail) = filler.fill(&mut cluster, MEMORY_KIB << 10);
+    assert!(detail.contains(&format!("n{follower} is short of memory")), "{detail}");
+    let (_, metrics) = http_get(cluster.debug_address(follower), "/metrics", "localhost");
+    assert!(metrics.contains("\nsynod_quota_lowered 1\n"), "{metrics}");
+    let doctor = String::from_utf8(synod(&cluster, &["doctor"]).stdout).unwrap();
+    assert!(doctor.contains("defragment"), "{doctor}");
+
+    // The last values stay, so the allocator cannot return the others to the system.
+    let used = |nodes: &LocalCluster| numbers(nodes, "memory_used_bytes")[usize::from(follower) - 1];
+    let (full, deleted) = (used(&cluster.nodes), groups - 4);
+    (0..deleted).for_each(|group| filler.run(group, true));
+    let freed = (deleted * filler.value_bytes) as u64;
+    assert!(cluster.wait_until(TIMEOUT, |nodes| (1..full - freed / 8).contains(&used(nodes))));
+    (0..deleted / 2).for_each(|group| filler.run(group, false));
+    cluster.rest(Duration::from_millis(1)); // fails if a node has ended
 }

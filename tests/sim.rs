@@ -33,6 +33,8 @@ const EVENTS: &[&str] = &[
     "counts downtime",
     "needs a newer build",
     "refused by the quota",
+    "is short of memory",
+    "has enough memory again",
     "keys expired while idle",
     "keys expired after a lull",
     "Redis rounds checked",

@@ -8,8 +8,6 @@ use std::time::Duration;
 
 /// From this share of the quota on, operators are warned.
 const WARN_PERCENT: u64 = 80;
-/// What a warning advises.
-pub(super) const ADVICE: &str = "delete keys, or restart that node with more memory or a higher --quota";
 /// Time limit for the status of the nodes. A node that does not answer prevents the upgrade anyway.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -21,6 +19,8 @@ pub(super) struct Usage {
     /// The node with that quota.
     pub(super) node: u64,
     is_enforced: bool,
+    /// Whether that node has lowered it, because of its real memory.
+    is_lowered: bool,
 }
 
 impl Usage {
@@ -32,6 +32,7 @@ impl Usage {
                 quota: status["quota_bytes"].as_u64()?,
                 node: status["quota_node"].as_u64()?,
                 is_enforced: status["quota_enforced"] == true,
+                is_lowered: status["quota_lowered"] == true,
             })
         };
         // The quota of a read replica limits no write.
@@ -55,7 +56,18 @@ impl Usage {
             (true, false) => "; after the upgrade, writes that exceed it are refused",
         };
         let (percent, node) = (self.percent(), self.node);
-        format!("the data uses {used}, {percent}% of the {quota} memory quota of n{node}{consequence}")
+        let cause = match self.is_lowered {
+            true => ", which is lowered to what its real memory can hold",
+            false => "",
+        };
+        format!("the data uses {used}, {percent}% of the {quota} memory quota of n{node}{cause}{consequence}")
+    }
+
+    pub(super) fn advice(&self) -> &'static str {
+        match self.is_lowered {
+            true => "delete keys, restart that node to defragment its memory, or give it more",
+            false => "delete keys, or restart that node with more memory or a higher --quota",
+        }
     }
 }
 
@@ -65,6 +77,6 @@ pub(super) fn warn_before_upgrade(global: &Global) {
     // The upgrade itself reports why nodes cannot be asked.
     let usage = Usage::fullest(answers.iter().flatten().flatten());
     if let Some(usage) = usage.filter(Usage::is_high) {
-        print_note(format!("synod: warning: {}: {ADVICE}", usage.text()));
+        print_note(format!("synod: warning: {}: {}", usage.text(), usage.advice()));
     }
 }

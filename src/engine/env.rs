@@ -6,7 +6,7 @@
 use super::input::TurnInput;
 use crate::damage::DamageLog;
 use crate::event::Event;
-use crate::machine::{Machine, RequestId};
+use crate::machine::{Machine, Memory, RequestId};
 use crate::scrub::ScrubView;
 use crate::snapshots::SnapshotView;
 use crate::snapshots::transfer::FetchView;
@@ -43,6 +43,11 @@ pub trait Environment<File> {
 
     /// Unix time in milliseconds.
     fn unix_ms(&mut self) -> u64;
+
+    /// Measures the real memory of the process. `None`: it is unknown.
+    fn memory(&mut self) -> Option<Memory> {
+        None
+    }
 
     /// Waits until something arrives, at most for `wait` (`None`: without a limit; zero: not at all), and appends all
     /// inputs, in order of arrival on each connection. `machine` is in the state after the last turn: handshakes and

@@ -22,6 +22,8 @@ pub const DIAL_HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 pub const LINK_SETTLED: Duration = Duration::from_secs(1);
 /// Time between two measurements of the free disk space.
 pub const FREE_SPACE_EVERY: Duration = Duration::from_secs(1);
+/// Shortest time between two measurements of the real memory.
+pub const MEMORY_EVERY: Duration = Duration::from_millis(25);
 /// Maximum bytes of a snapshot written in one turn. The amount equals what the turn appended to the log, but is at least
 /// one block.
 pub const SNAPSHOT_SLICE_MAX_BYTES: u64 = 1 << 20;

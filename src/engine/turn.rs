@@ -31,7 +31,7 @@ use super::snapshots::{Snapshots, TurnContext};
 use crate::env::StorageStatus;
 use crate::event::Event;
 use crate::kv::item::Summary;
-use crate::limits::{FREE_PAUSE, FREE_TIME};
+use crate::limits::{FREE_PAUSE, FREE_TIME, MEMORY_EVERY};
 use crate::machine::{DamageFinding, Effect, Input, Machine};
 use crate::storage::scrub::Pace;
 use crate::storage::{Damage, Files, Storage, StorageError};
@@ -71,6 +71,8 @@ pub struct Turn<F: Files> {
     proposal_bytes: u64,
     /// When the free space is measured next.
     free_space_at: Time,
+    /// When the real memory is measured next.
+    memory_at: Time,
     /// Whether the last reported free space was less than the machine may propose.
     is_short: bool,
     /// Whether the last turn has left memory to free.
@@ -132,6 +134,7 @@ impl<F: Files> Turn<F> {
             reads: Reads::default(),
             proposal_bytes,
             free_space_at: Time::ZERO,
+            memory_at: Time::ZERO,
             is_short: false,
             has_garbage: false,
             finished: false,
@@ -285,7 +288,22 @@ impl<F: Files> Turn<F> {
         }
         let gathered = env.gather(&self.machine, wait, &mut self.inputs);
         gathered.map_err(Fatal::Poll)?;
-        self.after_gather(env)
+        let now = self.after_gather(env)?;
+        self.measure_memory(now, env);
+        Ok(now)
+    }
+
+    /// A snapshot that is being loaded does not lower the quota: it replaces the state, and refused writes would not make
+    /// it smaller.
+    fn measure_memory(&mut self, now: Time, env: &mut impl Environment<F::File>) {
+        if now < self.memory_at {
+            return;
+        }
+        self.memory_at = now + MEMORY_EVERY;
+        let Some(memory) = env.memory() else { return };
+        if !self.snapshots.is_loading() {
+            self.machine.step(now, Input::Memory(memory), &mut self.effects);
+        }
     }
 
     /// Takes the inputs that have arrived meanwhile.

@@ -37,7 +37,7 @@
 //! | `address`, `resolver` | where peers are |
 //! | [`flags`], [`cluster_list`], [`own_id`], `memory`, [`environment`] | the command line and its defaults |
 //! | `certificates`, [`users_file`], `file_watch` | files that may change while the node runs |
-//! | [`logging`], `log_queue`, [`signals`], [`rlimit`] | the process |
+//! | [`logging`], `log_queue`, [`signals`], [`rlimit`], `memory_meter` | the process |
 //! | [`certs`], [`file_replace`], [`console`] | for the commands and tools: making certificates, replacing files, printing |
 //!
 //! Not here: the order of a turn ([`synod_engine::turn`]), and any client protocol ([`synod_gateway`]).
@@ -60,6 +60,7 @@ mod link;
 mod log_queue;
 pub mod logging;
 mod memory;
+mod memory_meter;
 pub mod own_id;
 mod peer_addresses;
 mod pending_ids;

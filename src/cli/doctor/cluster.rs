@@ -4,7 +4,7 @@
 
 use super::Finding;
 use crate::cli::observe::{Facts, Node, Observation};
-use crate::cli::quota::{self, Usage};
+use crate::cli::quota::Usage;
 use crate::cli::{status, verify};
 use crate::client::probe::NoStatus;
 use crate::machine::awaits_confirmation;
@@ -202,7 +202,7 @@ fn free_space(node: &Facts) -> Option<Finding> {
 fn memory(facts: &[&Facts]) -> Option<Finding> {
     let usage = Usage::fullest(facts.iter().map(|node| &node.status))?;
     Some(match usage.is_high() {
-        true => Finding::change("quota", usage.text(), quota::ADVICE).at(usage.node),
+        true => Finding::change("quota", usage.text(), usage.advice()).at(usage.node),
         false => Finding::fine("quota", usage.text()),
     })
 }

@@ -1,5 +1,6 @@
 //! The inputs, effects and settings of the machine.
 
+use super::memory::Memory;
 use super::quota::Quota;
 use crate::kv::query::PAGE_BYTES;
 use crate::limits::OVERLAY_BYTES;
@@ -14,6 +15,7 @@ use synod_paxos::replica::{BACKLOG_BYTES, Config, PART_BYTES};
 use synod_paxos::rules::Rules;
 use synod_paxos::time::Boottime;
 use synod_paxos::{self as paxos, Entry, Incarnation, LogTime, Membership, NodeId, Slot, Start};
+use synod_proto::units::round_size;
 use synod_proto::wire::hello::{Base, FEATURES, PROTOCOL_VERSION_MAX, RedisAddresses};
 use synod_proto::wire::transfer::CHUNK_BYTES;
 use synod_proto::wire::{Hello, Progress, Record, Reply, Request, RosterEntry, body};
@@ -117,6 +119,8 @@ pub enum Input {
     },
     /// Free bytes on the disk, at the start and at intervals.
     FreeSpace { bytes: u64 },
+    /// The real memory of the process, at intervals.
+    Memory(Memory),
     /// The acceptor fails, and loses what it has only in memory. Between turns, when all records are synced.
     AcceptorDown,
     /// The failed acceptor restarts, and reads its state from the disk.
@@ -223,6 +227,10 @@ pub enum Note {
     Removed { config: u64 },
     /// A sync of the log has not ended for a long time.
     DiskHangs,
+    /// Real memory has lowered this node's quota to little more than the usage, or below it.
+    MemoryShort { memory: Memory, usage: u64, quota: u64 },
+    /// That shortage has ended.
+    MemoryAvailable,
     /// This node lost its durable state, and must not vote.
     LostMemory { reason: String },
     /// A new leader has advanced log time by the time in which no leader did.
@@ -442,12 +450,14 @@ impl Note {
             Note::Paxos(note) => note.is_alarm(),
             Note::LostMemory { .. }
             | Note::DiskHangs
+            | Note::MemoryShort { .. }
             | Note::WaitsForMemory { .. }
             | Note::SnapshotPutOff { .. }
             | Note::SnapshotRefused { .. }
             | Note::DamageFound(_) => true,
             Note::Founded { .. }
             | Note::Removed { .. }
+            | Note::MemoryAvailable
             | Note::WaitsFor { .. }
             | Note::CountedDowntime { .. }
             | Note::SnapshotTaken { .. }
@@ -477,6 +487,15 @@ impl fmt::Display for Note {
                 f,
                 "records have waited over a second for the disk: this node cannot vote until they are synced"
             ),
+            Note::MemoryShort { memory, usage, quota } => {
+                let [used, limit, usage, quota] = [memory.used, memory.limit, *usage, *quota].map(round_size);
+                write!(
+                    f,
+                    "short of memory: the process uses {used} of {limit} for {usage} of data, so its quota is lowered to \
+                     {quota}; delete keys, restart this node to defragment its memory, or give it more"
+                )
+            }
+            Note::MemoryAvailable => write!(f, "no longer short of memory"),
             Note::LostMemory { reason } => write!(f, "must not vote: {reason}"),
             Note::CountedDowntime { span } => write!(f, "downtime counts towards TTLs, ms={}", span.as_millis()),
             Note::SnapshotTaken { slot, bytes, took } => {

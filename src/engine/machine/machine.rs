@@ -15,6 +15,7 @@ use super::io::{Effect, Input, Note, RequestId, Settings};
 use super::lag::Lag;
 use super::log_time::{Demand, Stamps, Timekeeper};
 use super::members::Leadership;
+use super::memory::RealMemory;
 use super::notices::Notices;
 use super::progress::Reports;
 use super::quota::QuotaCheck;
@@ -47,6 +48,7 @@ pub struct Machine {
     pub(super) clients: Clients,
     pub(super) time: Timekeeper,
     pub(super) reports: Reports,
+    pub(super) memory: RealMemory,
     pub(super) leadership: Leadership,
     batch_wait: BatchWait,
     pub(super) sync_times: SyncTimes,
@@ -86,6 +88,7 @@ impl Machine {
             clients: Clients::new(&settings),
             time: Timekeeper::new(&settings),
             reports: Reports::default(),
+            memory: RealMemory::default(),
             leadership: Leadership::new(settings.prefer_after),
             batch_wait: BatchWait::default(),
             sync_times: SyncTimes::default(),
@@ -214,6 +217,7 @@ impl Machine {
             // What follows from it, follows the turn's `Gathered`.
             Input::Clock { clock, unix_ms } => return self.on_turn(now, clock, unix_ms, effects),
             Input::FreeSpace { bytes } => self.on_free_space(now, bytes),
+            Input::Memory(memory) => return self.on_memory(memory, effects),
             Input::ChosenRead { to, first, entries } => self.replica.send_chosen(to, first, entries, &mut self.out),
             Input::Reread { records, more } => {
                 let parts = records.into_iter().flat_map(translate::parts);
@@ -374,6 +378,7 @@ impl Machine {
             self.time.on_suspend();
         }
         self.is_pausing = false;
+        self.reports.forget_lowered_quotas(now);
         self.clients.on_turn(now, unix_ms);
         self.state.on_turn();
         let chosen = self.replica.learner().observed_upto();

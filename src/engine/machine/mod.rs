@@ -27,6 +27,7 @@ mod log_time;
 #[expect(clippy::module_inception, reason = "the machine itself, beside what it is made of")]
 mod machine;
 mod members;
+mod memory;
 mod node_list;
 mod notices;
 mod progress;
@@ -50,6 +51,7 @@ pub use clients::{QUEUE_WAIT_MAX, ReadIndexCounts, busy_for};
 pub use identity::{DialList, Identity, Origin, ReadLeaseView};
 pub use io::{DamageFinding, Effect, Input, Note, RequestId, Settings};
 pub use machine::Machine;
+pub use memory::{Memory, is_quota_lowered};
 pub use notices::awaits_confirmation;
 pub use quota::{Quota, QuotaView};
 pub use status::Status;

@@ -1,17 +1,23 @@
 //! The PROGRESS reports of this node and of its peers.
 //!
-//! A report is replaced only by the next one, so that of an absent voter stays until this process ends.
+//! A report is replaced only by the next one, so that of an absent voter stays until this process ends. Only a lowered
+//! quota lapses.
 //!
 //! Not here: what follows from the reports (`quota`, `views`, `members`).
 
 use super::io::Effect;
 use super::machine::Machine;
+use super::memory::is_quota_lowered;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_paxos::{Health, NodeId, Slot};
 use synod_proto::wire::Progress;
 use synod_proto::wire::hello::FEATURE_PROGRESS;
+
+/// A lowered quota lapses after this time without a report. Its node has probably ended, and will start with a compact
+/// heap. Until then it could not raise the quota again, however much is deleted.
+const LOWERED_QUOTA_LASTS: Duration = Duration::from_secs(10);
 
 /// What this node has heard, and what it needs for its own next report.
 #[derive(Debug, Default)]
@@ -28,6 +34,8 @@ pub(super) struct Reports {
 struct Report {
     progress: Progress,
     at: Time,
+    /// The last reported quota that was not lowered; `u64::MAX`: none.
+    configured_quota_bytes: u64,
     /// Since when the peer is connected, healthy and keeps up with the log; `None`: it does not.
     keeps_up_since: Option<Time>,
 }
@@ -54,6 +62,15 @@ impl Reports {
     pub(super) fn on_link_down(&mut self, peer: NodeId) {
         if let Some(report) = self.last.get_mut(&peer) {
             report.keeps_up_since = None;
+        }
+    }
+
+    /// See [`LOWERED_QUOTA_LASTS`].
+    pub(super) fn forget_lowered_quotas(&mut self, now: Time) {
+        for report in self.last.values_mut() {
+            if now.since(report.at) >= LOWERED_QUOTA_LASTS {
+                report.progress.quota_bytes = report.configured_quota_bytes;
+            }
         }
     }
 
@@ -111,7 +128,12 @@ impl Machine {
                 .is_some_and(|(_, upto)| progress.applied >= *upto);
         let before = self.reports.recent(from, now, self.report_age_max());
         let since = before.and(self.reports.keeps_up_since(from)).unwrap_or(now);
+        let configured_quota_bytes = match is_quota_lowered(progress.quota_bytes) {
+            true => (self.reports.last.get(&from)).map_or(u64::MAX, |report| report.configured_quota_bytes),
+            false => progress.quota_bytes,
+        };
         let report = Report {
+            configured_quota_bytes,
             progress,
             at: now,
             keeps_up_since: keeps_up.then_some(since),
@@ -148,7 +170,7 @@ impl Machine {
             is_stopping: self.shutdown.is_some(),
             is_stalled: self.replica.is_stalled(now),
             clock_ms: self.replica.clock_ms(now),
-            quota_bytes: self.settings.quota.bytes,
+            quota_bytes: self.own_quota_bytes(),
             sync_median_us: u32::try_from(self.sync_times.median().as_micros()).unwrap_or(u32::MAX),
             connected: connected.filter(|node| members.is_member(*node)).collect(),
             config: self.identity.announcement(),

@@ -6,9 +6,11 @@
 //!
 //! Applying never consults the quota, so replicas with different quotas cannot differ, and a node above its quota starts.
 //!
-//! Not here: what counts as usage (`kv::usage`), and the default (`node::memory`).
+//! Not here: what counts as usage (`kv::usage`), how real memory lowers a quota (`memory`), and the default
+//! (`node::memory`).
 
 use super::machine::Machine;
+use super::memory::{is_quota_lowered, unmarked};
 use crate::kv::{Op, State};
 use synod_paxos::NodeId;
 use synod_proto::units::round_size;
@@ -32,9 +34,9 @@ pub struct Quota {
 pub struct QuotaView {
     /// See [`State::usage`].
     pub usage: u64,
-    /// The quota of this node, bytes.
+    /// The configured quota of this node, bytes.
     pub own: u64,
-    /// The lowest quota of a voter in bytes, and that voter.
+    /// The lowest quota of a voter in bytes, and that voter. It may be [lowered](is_quota_lowered).
     pub lowest: (u64, NodeId),
     /// Whether the cluster's version of the protocol enforces `lowest`.
     pub is_enforced: bool,
@@ -76,10 +78,16 @@ impl QuotaCheck<'_> {
         if used + growth <= limit {
             return Ok(());
         }
+        let advice = match is_quota_lowered(limit) {
+            true => format!(
+                "{node} is short of memory and has lowered its quota: delete keys, restart it to defragment its memory, \
+                 or give it more"
+            ),
+            false => "delete keys, or raise --quota".into(),
+        };
         let [limit, used, growth] = [limit, used, growth].map(round_size);
         Err(format!(
-            "{QUOTA_DETAIL} of {node}: {used} of {limit} are in use, and this write may add {growth}; delete keys, or \
-             raise --quota"
+            "{QUOTA_DETAIL} of {node}: {used} of {limit} are in use, and this write may add {growth}; {advice}"
         ))
     }
 }
@@ -87,12 +95,12 @@ impl QuotaCheck<'_> {
 impl Machine {
     /// The usage, and the quotas that this node knows of.
     pub fn quota(&self) -> QuotaView {
-        let own = (self.settings.quota.bytes, self.settings.node);
+        let own = (self.own_quota_bytes(), self.settings.node);
         let voters = self.replica.membership().voters().iter();
         let reported = voters.filter_map(|node| Some((self.reports.of(*node)?.quota_bytes, *node)));
         QuotaView {
             usage: self.state.usage(),
-            own: own.0,
+            own: self.settings.quota.bytes,
             lowest: reported.fold(own, Ord::min),
             is_enforced: self.state.version() >= VERSION_WITH_QUOTA,
         }
@@ -103,7 +111,7 @@ impl Machine {
         let view = self.quota();
         match (view.is_enforced, self.settings.quota.is_explicit) {
             (true, _) => view.lowest,
-            (false, true) => (view.own, self.settings.node),
+            (false, true) => (unmarked(view.own), self.settings.node),
             (false, false) => (Quota::NONE.bytes, self.settings.node),
         }
     }

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod log_time;
+mod memory;
 mod node_list;
 mod programs;
 mod quota;

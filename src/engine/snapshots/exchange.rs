@@ -77,6 +77,11 @@ impl<Fs: Files> Snapshots<Fs> {
         self.transfer.deadline()
     }
 
+    /// Whether a fetched snapshot is being loaded beside the state.
+    pub(crate) fn is_loading(&self) -> bool {
+        self.transfer.is_loading()
+    }
+
     /// The progress of the snapshot that is fetched.
     pub(crate) fn fetch_view(&self) -> Option<FetchView> {
         self.transfer.view()

@@ -222,12 +222,11 @@ impl<F: File> SnapshotTransfer<F> {
         let fetch = self.fetch.as_ref();
         let source = fetch.and_then(|fetch| fetch.source);
         let is_known = fetch.is_some_and(|fetch| fetch.offer == offer);
-        let is_loading = fetch.is_some_and(|fetch| !fetch.file.is_receiving());
         let is_useful = offer.slot > context.machine.replica().learner().chosen_upto() && offer.bytes > 0;
         let is_declined = self
             .declined
             .is_some_and(|(node, until)| context.now < until && node.is_none_or(|node| node == from));
-        if !is_useful || is_loading || is_declined {
+        if !is_useful || self.is_loading() || is_declined {
             return false;
         }
         // It answers a request for entries, or the source no longer has the requested snapshot and offers its next one.
@@ -385,7 +384,12 @@ impl<F: File> SnapshotTransfer<F> {
 
     /// Whether there is work that does not wait for a message or a deadline.
     pub fn is_busy(&self) -> bool {
-        !self.requests.is_empty() || self.fetch.as_ref().is_some_and(|fetch| !fetch.file.is_receiving())
+        !self.requests.is_empty() || self.is_loading()
+    }
+
+    /// Whether all pieces of a fetched snapshot are here.
+    pub(crate) fn is_loading(&self) -> bool {
+        self.fetch.as_ref().is_some_and(|fetch| !fetch.file.is_receiving())
     }
 
     /// The progress of the fetch.

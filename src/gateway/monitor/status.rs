@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use std::time::SystemTime;
 use synod_client::tls::date;
 use synod_engine::env::StorageStatus;
-use synod_engine::machine::{DamageFinding, Machine, Status};
+use synod_engine::machine::{DamageFinding, Machine, Memory, Status, is_quota_lowered};
 use synod_paxos::time::Time;
 use synod_paxos::{Ballot, NodeId};
 use synod_platform::process;
@@ -93,7 +93,7 @@ pub fn json(
         leases(&status),
         snapshots(storage, now),
         versions(&status),
-        quota(&status),
+        quota(&status, machine.memory()),
         tls(security, now),
     ] {
         if let (Value::Object(fields), Value::Object(more)) = (&mut fields, more) {
@@ -144,14 +144,17 @@ fn members(machine: &Machine, status: &Status, now: Time) -> Value {
     })
 }
 
-fn quota(status: &Status) -> Value {
+fn quota(status: &Status, memory: Option<Memory>) -> Value {
     let (bytes, node) = status.quota.lowest;
     json!({
         "quota_used_bytes": status.quota.usage,
         "quota_bytes": bytes,
         "quota_node": node.0,
+        "quota_lowered": is_quota_lowered(bytes),
         "quota_enforced": status.quota.is_enforced,
         "own_quota_bytes": status.quota.own,
+        "memory_used_bytes": memory.map(|memory| memory.used),
+        "memory_limit_bytes": memory.map(|memory| memory.limit),
     })
 }
 

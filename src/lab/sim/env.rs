@@ -8,6 +8,7 @@
 use super::checks::{Checks, ExpectedReply, KnownQuotas};
 use super::clock::{Clock, true_unix_ms};
 use super::gateway::SimGateway;
+use super::heap::Heap;
 use super::narrate;
 use super::network::Host;
 use super::node::Build;
@@ -27,7 +28,7 @@ use synod_engine::connections::{Channel, DialFailure, Role};
 use synod_engine::env::{Environment, Synced};
 use synod_engine::event::Event;
 use synod_engine::input::TurnInput;
-use synod_engine::machine::{DamageFinding, Input, Machine, Note, Quota, RequestId};
+use synod_engine::machine::{DamageFinding, Input, Machine, Memory, Note, Quota, RequestId};
 use synod_engine::storage::sim::{SimDisk, SimFile};
 use synod_gateway::{Node, Port};
 use synod_paxos::time::{Boottime, Time};
@@ -99,6 +100,10 @@ const SLOW_US: u64 = 400_000;
 pub(super) struct SimEnvironment {
     /// The quotas that this process knows of.
     pub(super) quotas: KnownQuotas,
+    /// `None`: its real memory is unknown.
+    pub(super) heap: Option<Heap>,
+    /// Whether it fetches a snapshot. Kept current only while it has a `heap`.
+    pub(super) is_fetching: bool,
     node: NodeId,
     /// Simulated time within the present turn of this node.
     pub now: Time,
@@ -153,6 +158,8 @@ impl SimEnvironment {
         let sockets = Sockets::new(clock.at(now), seed.rotate_left(32), last);
         SimEnvironment {
             quotas: KnownQuotas::new(Quota::NONE),
+            heap: None,
+            is_fetching: false,
             node,
             now,
             clock,
@@ -284,7 +291,10 @@ impl SimEnvironment {
     /// Processes arrivals. The next turn, which does not wait, processes those beyond the limit.
     fn read_inbox(&mut self, machine: &Machine, inputs: &mut Vec<TurnInput>) {
         self.quotas
-            .on_gather(machine.state().version(), machine.replica().membership());
+            .on_gather(self.local(), machine.state().version(), machine.replica().membership());
+        if let Some(heap) = &mut self.heap {
+            heap.hold(machine.state().usage());
+        }
         // Reading takes a little time, in which more input may arrive.
         self.now = self.now + Duration::from_nanos(self.rng.u64(1_000..20_000));
         let (local, unix_us) = (self.local(), self.unix_ms() * 1000);
@@ -440,7 +450,7 @@ impl SimEnvironment {
                         self.shared.checks.borrow_mut().on_receive(self.node, from, message);
                     }
                     if let (Role::From(from), Frame::Progress(progress)) = (role, &frame) {
-                        self.quotas.on_report(from, progress.quota_bytes);
+                        self.quotas.on_report(local, from, progress.quota_bytes);
                     }
                     inputs.extend(role.peer_input(request_id, frame));
                 }
@@ -543,6 +553,8 @@ impl SimEnvironment {
             Note::WaitsFor { .. } => "waits to be founded",
             Note::Removed { .. } => "is no member",
             Note::DiskHangs => "waits for its disk",
+            Note::MemoryShort { .. } => "is short of memory",
+            Note::MemoryAvailable => "has enough memory again",
             Note::LostMemory { .. } => "knows that memory is lost",
             Note::CountedDowntime { .. } => "counts downtime",
             Note::SnapshotTaken { .. } => "takes a snapshot",
@@ -600,6 +612,12 @@ impl Environment<SimFile> for SimEnvironment {
         Boottime(self.boottime.at(self.now).0)
     }
 
+    fn memory(&mut self) -> Option<Memory> {
+        let (memory, usage_max) = self.heap?.measure(self.now);
+        self.quotas.on_measurement(usage_max, self.is_fetching);
+        Some(memory)
+    }
+
     fn gather(&mut self, machine: &Machine, _: Option<Duration>, inputs: &mut Vec<TurnInput>) -> io::Result<()> {
         self.syncs.begin_turn();
         self.take_users(machine, inputs);
@@ -635,6 +653,9 @@ impl Environment<SimFile> for SimEnvironment {
                 .checks
                 .borrow_mut()
                 .on_proposal(*slot, entry, self.quotas.limit(), self.now);
+        }
+        if let Frame::Progress(progress) = &frame {
+            self.report(self.quotas.check_report(self.node, progress.quota_bytes));
         }
         self.sockets.send(to, request_id, &frame);
     }

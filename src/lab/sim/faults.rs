@@ -93,7 +93,8 @@ pub enum Fault {
     Impostor,
     /// Two nodes campaign against each other, without asking first.
     Duel,
-    /// A node restarts with a memory quota of its own, which the data may already exceed.
+    /// A node restarts with a memory quota of its own, which the data may already exceed. Or its real memory runs short
+    /// for a while, so that it lowers its quota.
     SmallQuota,
     /// The memory for connections runs short, so that clients are paused or refused as busy.
     MemoryShortage,

@@ -15,6 +15,7 @@
 //! | `world` | the event loop |
 //! | `node_events`, `connections`, `client_events` | events of nodes, connections and clients |
 //! | `node`, `env`, `clock` | one node with its disk, environment and clock |
+//! | `heap` | its real memory |
 //! | `sockets`, `gateway` | its connections with peers, and with clients |
 //! | `client`, `operations` | one client, and what it asks for |
 //! | `watchers`, `lockers` | clients that watch a range, or take turns at a lock |
@@ -49,6 +50,7 @@ mod env;
 mod faults;
 mod gap;
 mod gateway;
+mod heap;
 mod http_clients;
 mod leases;
 pub mod lessons;

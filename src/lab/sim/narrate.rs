@@ -371,7 +371,7 @@ pub(super) fn note(note: &Note) -> (String, bool) {
 
 /// The invariants that the checker knows (`docs/invariants.md`), and the reason for each. The last two are no
 /// invariants of the store.
-pub const RULES: [(&str, &str); 66] = [
+pub const RULES: [(&str, &str); 67] = [
     (
         "never-accept-below-promise",
         "a new leader relies on the promise: whatever is accepted below it, the leader does not see",
@@ -500,6 +500,10 @@ pub const RULES: [(&str, &str); 66] = [
     (
         "lease-ends-whole",
         "a lease is there until it expires or is revoked, and its keys go with it in one revision",
+    ),
+    (
+        "quota-fits-memory",
+        "a node must not report a quota that its real memory cannot hold",
     ),
     (
         "data-fits-quota",

@@ -205,6 +205,11 @@ impl World {
             Fault::SmallQuota => {
                 self.fault(kind);
                 let (bytes, is_explicit) = (rng.u64(256..512) << rng.u32(0..10), rng.bool());
+                if rng.bool() {
+                    self.nodes[node].limit_memory(bytes, until);
+                    self.log_at(Host::Node(node), || format!("has only {bytes} B of memory"));
+                    return Ok(());
+                }
                 self.nodes[node].set_quota(Quota { bytes, is_explicit });
                 self.log_at(Host::Node(node), || {
                     format!("is to come back with a quota of {bytes} B")

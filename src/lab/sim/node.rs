@@ -7,6 +7,7 @@ use super::checks::KnownQuotas;
 use super::clock::Clock;
 use super::disk_loss::DirectoryCopy;
 use super::env::{Shared, SimEnvironment};
+use super::heap::Heap;
 use super::narrate;
 use super::network::Host;
 use super::report::Violation;
@@ -278,6 +279,13 @@ impl SimNode {
         self.settings.queue_requests = self.settings.queue_requests.max(1_000);
     }
 
+    /// Limits the real memory of the running process.
+    pub(super) fn limit_memory(&mut self, bytes: u64, until: Time) {
+        if let Some(process) = &mut self.process {
+            process.env.heap = Some(Heap::limited(bytes, until));
+        }
+    }
+
     /// Selects the newest build for the next starts.
     pub(super) fn upgrade(&mut self) {
         self.set_build(BUILDS[0]);
@@ -389,6 +397,7 @@ impl SimNode {
         process.env.boottime = self.boottime;
         process.env.wall_clock_error_ms = self.wall_clock_error_ms;
         process.env.syncs.speed = self.speed;
+        process.env.is_fetching = process.env.heap.is_some() && process.turn.storage_status().fetch.is_some();
         let ran = process.turn.run(&mut process.env);
         process.env.syncs.check_untouched(self.id)?;
         let told = std::mem::take(&mut process.env.told_of);

@@ -14,7 +14,7 @@ use synod_engine::connections::Role;
 use synod_engine::env::{Environment, StorageStatus, Synced};
 use synod_engine::event::{Event, FrameSummary, Place};
 use synod_engine::input::TurnInput;
-use synod_engine::machine::{Machine, Note, RequestId};
+use synod_engine::machine::{Machine, Memory, Note, RequestId};
 use synod_gateway::buffers::{Flush, Output};
 use synod_gateway::faults::Delivery;
 use synod_paxos::time::{Boottime, Time};
@@ -74,6 +74,10 @@ impl Environment<File> for Server {
 
     fn unix_ms(&mut self) -> u64 {
         unix_ms()
+    }
+
+    fn memory(&mut self) -> Option<Memory> {
+        self.memory.as_mut()?.measure(self.clock)
     }
 
     fn gather(&mut self, machine: &Machine, wait: Option<Duration>, inputs: &mut Vec<TurnInput>) -> io::Result<()> {

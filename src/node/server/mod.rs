@@ -31,6 +31,7 @@ use super::limits::{
     TURN_INPUTS_MAX, TURN_READ_BYTES,
 };
 use super::link::{Link, Overdue};
+use super::memory_meter::MemoryMeter;
 use super::peer_addresses::PeerAddresses;
 use super::pending_ids::PendingIds;
 use super::resolver::Resolver;
@@ -82,6 +83,8 @@ pub struct Server {
     awake_since: Option<Time>,
     waker: Arc<Waker>,
     syncer: Syncer,
+    /// `None`: the system does not report the memory of a process.
+    memory: Option<MemoryMeter>,
     config: Config,
     /// Maximum number of open connections of all kinds. The remaining descriptors are for files.
     sockets_max: usize,
@@ -183,6 +186,7 @@ impl Server {
             awake_since: None,
             waker,
             syncer,
+            memory: MemoryMeter::open(),
             config: config.clone(),
             sockets_max,
             listeners,

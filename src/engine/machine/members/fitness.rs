@@ -6,6 +6,7 @@
 //!   one still has its majority.
 
 use super::plan::{self, names};
+use crate::machine::is_quota_lowered;
 use crate::machine::machine::Machine;
 use std::time::Duration;
 use synod_paxos::time::Time;
@@ -85,7 +86,10 @@ impl Fitness<'_> {
                 settings.disk_reserve >> 20
             )),
             Some(report) if report.quota_bytes < state.usage().min(self.machine.quota().lowest.0) => {
-                Err(format!("the data exceeds the --quota of {node}"))
+                Err(match is_quota_lowered(report.quota_bytes) {
+                    true => format!("{node} is short of memory"),
+                    false => format!("the data exceeds the --quota of {node}"),
+                })
             }
             _ if current_for < span.max(self.machine.identity.read_lease_length()) => {
                 Err(format!("{node} has only just caught up"))

@@ -2,7 +2,7 @@
 //! build, and cuts them off.
 
 use crate::kv::{Op, SessionRef};
-use crate::machine::{Effect, Input, Machine, Quota, RequestId, Settings};
+use crate::machine::{Effect, Input, Machine, Memory, Quota, RequestId, Settings};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use synod_paxos::time::{Boottime, Time};
@@ -238,6 +238,17 @@ impl Cluster {
     /// Tells a node how much space its disk has.
     pub(super) fn set_free_bytes(&mut self, id: NodeId, bytes: u64) {
         self.turn(id, Input::FreeSpace { bytes });
+    }
+
+    /// Returns the notes that the measurement causes.
+    pub(super) fn measure_memory(&mut self, id: NodeId, memory: Memory) -> Vec<String> {
+        let (now, mut effects) = (self.now, Vec::new());
+        self.machine_mut(id).step(now, Input::Memory(memory), &mut effects);
+        let text = |effect| match effect {
+            Effect::Note(note) => note.to_string(),
+            other => panic!("{other:?}"),
+        };
+        effects.into_iter().map(text).collect()
     }
 
     /// Why a node would refuse a write now.

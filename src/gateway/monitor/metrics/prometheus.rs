@@ -10,7 +10,7 @@ use crate::redis::session::COUNTED_ERRORS;
 use std::fmt::{self, Display, Write};
 use std::time::UNIX_EPOCH;
 use synod_engine::env::StorageStatus;
-use synod_engine::machine::Status;
+use synod_engine::machine::{Status, is_quota_lowered};
 use synod_paxos::Ballot;
 use synod_platform::process as usage;
 use synod_proto::wire::Code;
@@ -184,6 +184,11 @@ fn store(page: &mut Page, now: &Observation<'_>) {
         "synod_quota_bytes",
         "The lowest memory quota of a voter. Writes that would exceed it are refused.",
         now.status.quota.lowest.0,
+    );
+    page.gauge(
+        "synod_quota_lowered",
+        "1 if that voter has lowered its quota, because its real memory cannot hold the configured one.",
+        u8::from(is_quota_lowered(now.status.quota.lowest.0)),
     );
     page.gauge(
         "synod_expiring_keys",

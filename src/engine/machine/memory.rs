@@ -1,0 +1,92 @@
+//! Real memory: how a node lowers its quota to what its process can still hold.
+//!
+//! The usage counts data, but the process also holds buffers, copies for a snapshot, and the gaps that deleted values leave
+//! in the heap. Each node measures that overhead for itself, because its heap depends on its own history. Invariant:
+//! * `quota-fits-memory`: The quota that a node applies and reports leaves room for its measured overhead and a reserve.
+//!
+//! Not here: the measurement (`node::memory_meter`), and which quota counts (`quota`).
+
+use super::io::{Effect, Note};
+use super::machine::Machine;
+
+/// The reserve takes what arrives before the leader hears of a shortage, and serves reads and deletes afterwards. It is
+/// this fraction of the memory, up to [`RESERVE_BYTES_MAX`], and the same fraction of the usage.
+///
+/// Because of the second part, every delete makes room, even if the allocator returns nothing to the system. Writes that
+/// reuse the freed memory then go on, and the others stop again.
+const RESERVE_FRACTION: u64 = 8;
+const RESERVE_BYTES_MAX: u64 = 512 << 20;
+/// The lowest byte of a lowered quota. PROGRESS has no field for the cause, and older builds refuse unknown flags.
+const LOWERED_MARK: u64 = 0x4d;
+/// A shortage is logged when the usage reaches the first share of a lowered quota, and its end below the second.
+const SHORT_PERCENT: (u64, u64) = (90, 80);
+
+/// One measurement of a process's memory, bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Memory {
+    /// The limit that the process is closest to.
+    pub limit: u64,
+    /// What counts against that limit, without memory that is known to be reusable.
+    pub used: u64,
+}
+
+/// What a node knows of its real memory.
+#[derive(Debug, Default)]
+pub(super) struct RealMemory {
+    /// The last measurement, and the highest usage that it allows. `None`: the system does not say.
+    last: Option<(Memory, u64)>,
+    /// Whether the log's last word is a shortage.
+    is_short: bool,
+}
+
+impl Memory {
+    /// The highest usage that leaves the reserve free, if the overhead stays as it is at `usage`.
+    fn usage_max(self, usage: u64) -> u64 {
+        let overhead = self.used.saturating_sub(usage);
+        let left = (self.limit - self.reserve()).saturating_sub(overhead);
+        left / (RESERVE_FRACTION + 1) * RESERVE_FRACTION
+    }
+
+    fn reserve(self) -> u64 {
+        (self.limit / RESERVE_FRACTION).min(RESERVE_BYTES_MAX)
+    }
+}
+
+/// Whether a node has lowered this quota because of its real memory.
+pub fn is_quota_lowered(quota_bytes: u64) -> bool {
+    quota_bytes & 0xff == LOWERED_MARK
+}
+
+/// A configured quota, one byte lower if it would look lowered.
+pub(super) fn unmarked(quota_bytes: u64) -> u64 {
+    quota_bytes - u64::from(is_quota_lowered(quota_bytes))
+}
+
+impl Machine {
+    /// The last measurement of this node's memory.
+    pub fn memory(&self) -> Option<Memory> {
+        self.memory.last.map(|(memory, _)| memory)
+    }
+
+    /// `quota-fits-memory`: the configured quota, or what the memory can hold if that is less.
+    pub(super) fn own_quota_bytes(&self) -> u64 {
+        let configured = unmarked(self.settings.quota.bytes);
+        let lowered = |(_, usage_max): (Memory, u64)| usage_max.saturating_sub(0xff) & !0xff | LOWERED_MARK;
+        self.memory
+            .last
+            .map_or(configured, |last| lowered(last).min(configured))
+    }
+
+    pub(super) fn on_memory(&mut self, memory: Memory, effects: &mut Vec<Effect>) {
+        let usage = self.state.usage();
+        self.memory.last = Some((memory, memory.usage_max(usage)));
+        let (quota, was_short) = (self.own_quota_bytes(), self.memory.is_short);
+        let percent = if was_short { SHORT_PERCENT.1 } else { SHORT_PERCENT.0 };
+        self.memory.is_short = is_quota_lowered(quota) && usage >= quota / 100 * percent;
+        match (was_short, self.memory.is_short) {
+            (false, true) => effects.push(Effect::Note(Note::MemoryShort { memory, usage, quota })),
+            (true, false) => effects.push(Effect::Note(Note::MemoryAvailable)),
+            _ => {}
+        }
+    }
+}

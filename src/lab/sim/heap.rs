@@ -1,0 +1,47 @@
+//! The real memory of a simulated process: a heap that wastes a third of its size, and never shrinks.
+
+use synod_engine::machine::Memory;
+use synod_paxos::time::Time;
+
+/// The limit once the shortage has ended, bytes.
+const PLENTY_BYTES: u64 = 1 << 31;
+
+/// The memory of a process that runs short of it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Heap {
+    limit_bytes: u64,
+    /// When the limit is lifted.
+    until: Time,
+    /// The usage of the process's state, and the highest one so far.
+    usage: u64,
+    usage_peak: u64,
+}
+
+impl Heap {
+    pub(super) fn limited(limit_bytes: u64, until: Time) -> Heap {
+        Heap {
+            limit_bytes,
+            until,
+            usage: 0,
+            usage_peak: 0,
+        }
+    }
+
+    pub(super) fn hold(&mut self, usage: u64) {
+        (self.usage, self.usage_peak) = (usage, usage.max(self.usage_peak));
+    }
+
+    /// A measurement, and the usage at which only an eighth of the memory would be left.
+    pub(super) fn measure(&self, now: Time) -> (Memory, u64) {
+        let limit = if now < self.until {
+            self.limit_bytes
+        } else {
+            PLENTY_BYTES
+        };
+        let used = self.usage_peak * 3 / 2;
+        (
+            Memory { limit, used },
+            (self.usage + limit - limit / 8).saturating_sub(used),
+        )
+    }
+}

@@ -1,0 +1,109 @@
+//! Measures how close this process is to its memory limits.
+//!
+//! Not here: what follows from a measurement ([`synod_engine::machine`]), and the default sizes (`memory`).
+
+use std::hint::black_box;
+use std::time::Duration;
+use synod_engine::machine::Memory;
+use synod_paxos::time::Time;
+use synod_platform::{MemoryGauge, MemoryLimits, MemoryUse};
+
+/// Time between two readings of the limits, which can change while the process runs.
+const LIMITS_EVERY: Duration = Duration::from_secs(2);
+/// Smallest block that counts as reusable. The largest value fits into it.
+const BLOCK_BYTES_MIN: u64 = 2 << 20;
+/// Most blocks that one measurement allocates. Each costs a few microseconds.
+const BLOCKS_MAX: u64 = 256;
+
+/// The limits of this process, and the means to read its use.
+#[derive(Debug)]
+pub(super) struct MemoryMeter {
+    gauge: MemoryGauge,
+    limits: MemoryLimits,
+    limits_at: Time,
+}
+
+impl MemoryMeter {
+    /// `None`: the system does not report the memory of a process.
+    pub(super) fn open() -> Option<MemoryMeter> {
+        Some(MemoryMeter {
+            gauge: MemoryGauge::open()?,
+            limits: MemoryLimits::read(),
+            limits_at: Time::ZERO,
+        })
+    }
+
+    pub(super) fn measure(&mut self, now: Time) -> Option<Memory> {
+        if now.since(self.limits_at) >= LIMITS_EVERY {
+            (self.limits, self.limits_at) = (MemoryLimits::read(), now);
+        }
+        let in_use = self.gauge.read()?;
+        let Memory { limit, used } = closest(self.limits, in_use, 0)?;
+        // Half of the memory is more than any reserve, so there is no need to know of more.
+        let reusable = self.reusable_bytes(in_use, used.saturating_sub(limit / 2));
+        closest(self.limits, in_use, reusable)
+    }
+
+    /// Finds up to `wanted` bytes that the allocator holds in large free blocks. The system counts them as used, so a
+    /// past peak would otherwise stop writes for good. The allocator has no cheap call for this, so blocks are allocated
+    /// until the process grows. They are not written to.
+    fn reusable_bytes(&self, before: MemoryUse, wanted: u64) -> u64 {
+        let block_bytes = (wanted / BLOCKS_MAX).max(BLOCK_BYTES_MIN);
+        let mut blocks = Vec::new();
+        while (blocks.len() as u64) < wanted / block_bytes {
+            let mut block = Vec::<u8>::new();
+            let is_allocated = block.try_reserve_exact(block_bytes as usize).is_ok();
+            let block = black_box(block);
+            if !is_allocated || self.gauge.read().is_none_or(|after| after.data > before.data) {
+                break;
+            }
+            blocks.push(block);
+        }
+        blocks.len() as u64 * block_bytes
+    }
+}
+
+/// The limit with the least room below it, if `reusable` bytes of the heap are free.
+fn closest(limits: MemoryLimits, in_use: MemoryUse, reusable: u64) -> Option<Memory> {
+    let data = in_use.data.saturating_sub(reusable);
+    // Free blocks need not be resident, so they cannot simply be subtracted from the resident memory.
+    let resident = in_use.resident.min(data + in_use.resident_files);
+    let all = [
+        (limits.resident, resident),
+        (limits.data, data),
+        (limits.mapped, in_use.mapped.saturating_sub(reusable)),
+    ];
+    let known = all
+        .into_iter()
+        .filter_map(|(limit, used)| Some(Memory { limit: limit?, used }));
+    known.min_by_key(|memory| i128::from(memory.limit) - i128::from(memory.used))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_limit_is_compared_with_the_use_that_it_bounds() {
+        let in_use = MemoryUse {
+            resident: 500,
+            resident_files: 20,
+            data: 600,
+            mapped: 900,
+        };
+        for ([resident, data, mapped], reusable, expected) in [
+            ([None, None, None], 0, None),
+            ([Some(1000), None, None], 0, Some((1000, 500))),
+            ([Some(1000), Some(1050), None], 0, Some((1050, 600))),
+            ([Some(1000), Some(1050), Some(1200)], 0, Some((1200, 900))),
+            ([None, Some(1000), None], 300, Some((1000, 300))),
+            ([None, None, Some(1000)], 300, Some((1000, 600))),
+            ([Some(1000), None, None], 100, Some((1000, 500))),
+            ([Some(1000), None, None], 300, Some((1000, 320))),
+        ] {
+            let limits = MemoryLimits { resident, data, mapped };
+            let found = closest(limits, in_use, reusable).map(|memory| (memory.limit, memory.used));
+            assert_eq!(found, expected, "{limits:?}, {reusable} reusable");
+        }
+    }
+}
