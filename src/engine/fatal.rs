@@ -12,6 +12,8 @@ pub enum Fatal {
     Poll(io::Error),
     /// The machine cannot go on.
     Halt(String),
+    /// A fetched snapshot does not fit into memory beside the old state. It is stored, and the next start loads it alone.
+    NeedsRestart,
 }
 
 impl fmt::Display for Fatal {
@@ -20,6 +22,10 @@ impl fmt::Display for Fatal {
             Fatal::Storage(error) => write!(f, "the log cannot go on: {error}"),
             Fatal::Poll(error) => write!(f, "the system's poll failed: {error}"),
             Fatal::Halt(reason) => write!(f, "stopped rather than be wrong: {reason}"),
+            Fatal::NeedsRestart => f.write_str(
+                "the fetched snapshot does not fit into memory beside the old data; it is stored: start this node again \
+                 to continue from it",
+            ),
         }
     }
 }
@@ -29,7 +35,7 @@ impl std::error::Error for Fatal {
         match self {
             Fatal::Storage(error) => Some(error),
             Fatal::Poll(error) => Some(error),
-            Fatal::Halt(_) => None,
+            Fatal::Halt(_) | Fatal::NeedsRestart => None,
         }
     }
 }

@@ -2,8 +2,8 @@
 //!
 //! This file connects the pure machine to everything outside it. The node and the simulator run the same code: sockets
 //! and clocks are an [`Environment`], files are the storage's `Files`. Invariants:
-//! * `halt-needs-cause`: The loop ends by itself only for a failed disk ([`Fatal::Storage`]) or a broken invariant
-//!   ([`Fatal::Halt`]).
+//! * `halt-needs-cause`: The loop ends by itself only for a failed disk ([`Fatal::Storage`]), a broken invariant
+//!   ([`Fatal::Halt`]), or a snapshot that only a new process has the memory for ([`Fatal::NeedsRestart`]).
 //! * `deadlines-after-inputs`: A deadline counts only after everything was read that had arrived before it. So a node
 //!   that was blocked, by its disk or by the scheduler, first reads the heartbeats that wait in its sockets.
 //! * `apply-in-same-turn`: Chosen entries are applied in the same turn. Clients that wait for them are answered before
@@ -303,6 +303,8 @@ impl<F: Files> Turn<F> {
         let Some(memory) = env.memory() else { return };
         if !self.snapshots.is_loading() {
             self.machine.step(now, Input::Memory(memory), &mut self.effects);
+        } else if memory.is_nearly_exhausted() {
+            self.snapshots.stop_loading();
         }
     }
 

@@ -40,6 +40,11 @@ pub(super) struct RealMemory {
 }
 
 impl Memory {
+    /// Whether half of the reserve is gone.
+    pub(crate) fn is_nearly_exhausted(self) -> bool {
+        self.used > self.limit - self.reserve() / 2
+    }
+
     /// The highest usage that leaves the reserve free, if the overhead stays as it is at `usage`.
     fn usage_max(self, usage: u64) -> u64 {
         let overhead = self.used.saturating_sub(usage);

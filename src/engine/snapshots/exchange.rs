@@ -82,6 +82,11 @@ impl<Fs: Files> Snapshots<Fs> {
         self.transfer.is_loading()
     }
 
+    /// Memory is too short for two states. The fetched snapshot is only checked and stored, for the next start.
+    pub(crate) fn stop_loading(&mut self) {
+        self.transfer.stop_loading();
+    }
+
     /// The progress of the snapshot that is fetched.
     pub(crate) fn fetch_view(&self) -> Option<FetchView> {
         self.transfer.view()

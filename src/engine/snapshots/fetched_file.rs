@@ -2,9 +2,10 @@
 
 use super::info::Offer;
 use crate::kv::State;
+use crate::kv::snapshot::Checker;
 use crate::limits::{SNAPSHOT_LOAD_BLOCKS, SNAPSHOT_SYNC_BYTES};
 use crate::machine::Machine;
-use crate::storage::snapshot::{BLOCK_BYTES_MAX, Loading, temporary_name};
+use crate::storage::snapshot::{BLOCK_BYTES_MAX, Header, Loading, SnapshotReader, temporary_name};
 use crate::storage::{Failure, File, Files, OpenError};
 use std::io::IoSlice;
 
@@ -15,6 +16,8 @@ pub(super) struct FetchedFile<F> {
     file: F,
     unsynced_bytes: u64,
     stage: Stage<F>,
+    /// Whether the memory has room for its state beside the old one, as far as is known.
+    may_load: bool,
 }
 
 #[derive(Debug)]
@@ -23,8 +26,17 @@ enum Stage<F> {
     /// All pieces are here.
     Syncing,
     Loading(Box<Loading<F>>),
-    /// The state is the offered one.
+    /// Its items are read without being kept.
+    Checking(Box<(SnapshotReader<F>, Checker)>),
+    Proven(Proven),
+}
+
+/// A file that holds the offered state.
+#[derive(Debug)]
+pub(super) enum Proven {
     Loaded(Box<State>),
+    /// There was no memory for the state.
+    Checked,
 }
 
 /// Why a file cannot be used.
@@ -45,6 +57,7 @@ impl<F: File> FetchedFile<F> {
             file,
             unsynced_bytes: 0,
             stage: Stage::Receiving,
+            may_load: true,
         }
     }
 
@@ -58,6 +71,14 @@ impl<F: File> FetchedFile<F> {
         self.stage = Stage::Syncing;
     }
 
+    /// Frees what is loaded. The file is then checked from its beginning.
+    pub(super) fn stop_loading(&mut self) {
+        self.may_load = false;
+        if let Stage::Loading(_) = self.stage {
+            self.stage = Stage::Syncing;
+        }
+    }
+
     /// Writes a piece.
     pub(super) fn write<Fs: Files<File = F>>(&mut self, offset: u64, bytes: &[u8], files: &Fs) -> Result<(), Failure> {
         let written = self.file.write_all_at(&mut [IoSlice::new(bytes)], offset);
@@ -66,18 +87,28 @@ impl<F: File> FetchedFile<F> {
         written.map_err(|source| Failure::new("write to", self.path(files), source))
     }
 
-    /// Does the next bounded part of syncing and loading. Returns the state once it is loaded and proven. After an
+    /// Does the next bounded part of syncing and loading. Returns the result once the file is proven. After an
     /// error, the file receives pieces again.
-    pub(super) fn step<Fs: Files<File = F>>(&mut self, files: &Fs, machine: &Machine) -> Result<Option<State>, Defect> {
+    pub(super) fn step<Fs: Files<File = F>>(
+        &mut self,
+        files: &Fs,
+        machine: &Machine,
+    ) -> Result<Option<Proven>, Defect> {
         self.sync(files)?;
         match std::mem::replace(&mut self.stage, Stage::Receiving) {
             Stage::Receiving => {}
+            Stage::Syncing if !self.may_load => {
+                let reader = SnapshotReader::open(files, &temporary_name(self.offer.slot))?;
+                let checker = Checker::new(reader.header().summary);
+                self.stage = Stage::Checking(Box::new((reader, checker)));
+            }
             Stage::Syncing => {
                 let loading = Loading::begin(files, &temporary_name(self.offer.slot), machine.empty_state())?;
                 self.stage = Stage::Loading(Box::new(loading));
             }
             Stage::Loading(loading) => self.stage = self.load(loading, machine)?,
-            Stage::Loaded(state) => return Ok(Some(*state)),
+            Stage::Checking(checking) => self.stage = self.check_block(checking, machine)?,
+            Stage::Proven(proven) => return Ok(Some(proven)),
         }
         Ok(None)
     }
@@ -96,16 +127,37 @@ impl<F: File> FetchedFile<F> {
     fn load(&self, mut loading: Box<Loading<F>>, machine: &Machine) -> Result<Stage<F>, Defect> {
         for _ in 0..SNAPSHOT_LOAD_BLOCKS {
             if let Some(state) = loading.step()? {
-                self.check(&state, loading.reader().header().cluster_id, machine.cluster_id())?;
-                return Ok(Stage::Loaded(Box::new(state)));
+                self.check_header(loading.reader().header(), machine.cluster_id())?;
+                return Ok(Stage::Proven(Proven::Loaded(Box::new(state))));
             }
         }
         Ok(Stage::Loading(loading))
     }
 
-    /// Whether the loaded state is the offered one, and of this node's cluster. An id of 0 is unknown.
-    fn check(&self, state: &State, cluster_id: u64, own_id: u64) -> Result<(), Defect> {
-        if state.content() != self.offer.content {
+    fn check_block(
+        &self,
+        mut checking: Box<(SnapshotReader<F>, Checker)>,
+        machine: &Machine,
+    ) -> Result<Stage<F>, Defect> {
+        let (reader, checker) = &mut *checking;
+        let begin = reader.at();
+        let Some(block) = reader.next_block()? else {
+            checker
+                .finish()
+                .map_err(|error| reader.damage(begin, error.to_string()))?;
+            self.check_header(reader.header(), machine.cluster_id())?;
+            return Ok(Stage::Proven(Proven::Checked));
+        };
+        let checked = block.for_each(|item| checker.add(&item).map_err(|error| error.to_string()));
+        checked.map_err(|what| reader.damage(begin, what))?;
+        Ok(Stage::Checking(checking))
+    }
+
+    /// Whether the header, which the items have matched, is that of the offered state and of this node's cluster. An id of
+    /// 0 is unknown.
+    fn check_header(&self, header: &Header, own_id: u64) -> Result<(), Defect> {
+        let cluster_id = header.cluster_id;
+        if header.summary.content != self.offer.content {
             Err(Defect::Wrong("it is not the state that was offered".into()))
         } else if cluster_id != own_id && cluster_id != 0 && own_id != 0 {
             let reason = format!("it is of cluster {cluster_id:016x}, this is {own_id:016x}");

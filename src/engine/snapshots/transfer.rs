@@ -9,21 +9,21 @@
 //! * `snapshot-pieces-are-checked`: Few pieces are requested at once, and each is checked. A piece that is damaged or
 //!   does not arrive is requested again. So a lost connection costs no more than these pieces.
 //! * `install-only-whole-snapshot`: A fetched file keeps its temporary name, and its state is not used, until all of it
-//!   is synced, proven and loaded. So a file that a start finds under a snapshot's name is complete, however it came
+//!   is synced and proven. So a file that a start finds under a snapshot's name is complete, however it came
 //!   there.
 //! * `no-leader-while-installing`: A node that fetches a snapshot neither leads nor campaigns: other nodes can serve
 //!   sooner.
 //!
 //! Not here: room for the file, and its final name (`snapshots`); the request for entries (`paxos::replica::catch_up`).
 
-use super::fetched_file::{Defect, FetchedFile};
+use super::fetched_file::{Defect, FetchedFile, Proven};
 use super::info::{Offer, SnapshotInfo};
 use super::pieces::Pieces;
 use crate::fatal::Fatal;
 use crate::kv::State;
 use crate::limits::{CHUNKS_WAITING_MAX, SERVE_TURN_BYTES};
 use crate::machine::{Effect, Machine, Note};
-use crate::storage::snapshot::snapshot_name;
+use crate::storage::snapshot::{publish, snapshot_name};
 use crate::storage::{Failure, File, Files, StorageError};
 use bytes::Bytes;
 use std::collections::VecDeque;
@@ -305,7 +305,7 @@ impl<F: File> SnapshotTransfer<F> {
     /// proven. The file has its temporary name then, and is complete and durable.
     ///
     /// # Errors
-    /// [`Fatal`]: this node's disk failed.
+    /// [`Fatal`]: this node's disk failed, or the file was only checked, and has got its name for the next start.
     pub fn load<Fs: Files<File = F>>(
         &mut self,
         context: &mut TransferContext<'_, Fs>,
@@ -313,16 +313,27 @@ impl<F: File> SnapshotTransfer<F> {
         let Some(fetch) = &mut self.fetch else { return Ok(None) };
         match fetch.file.step(context.files, context.machine) {
             Ok(None) => {}
-            Ok(Some(state)) => {
+            Ok(Some(Proven::Checked)) => {
+                publish(context.files, fetch.offer.slot).map_err(failed)?;
+                return Err(Fatal::NeedsRestart);
+            }
+            Ok(Some(Proven::Loaded(state))) => {
                 let slot = fetch.offer.slot;
                 self.fetch = None;
-                return Ok(Some((slot, state)));
+                return Ok(Some((slot, *state)));
             }
             Err(Defect::Failed(failure)) => return Err(failed(failure)),
             Err(Defect::Damaged { first, last, reason }) => self.on_damage(first, last, reason, context),
             Err(Defect::Wrong(reason)) => self.give_up(None, reason, context),
         }
         Ok(None)
+    }
+
+    /// See [`FetchedFile::stop_loading`].
+    pub(super) fn stop_loading(&mut self) {
+        if let Some(fetch) = &mut self.fetch {
+            fetch.file.stop_loading();
+        }
     }
 
     /// The loading of the file found damage: these pieces are requested again, unless that has happened too often.

@@ -43,6 +43,7 @@ struct RecordingEnvironment {
     /// The segment whose sync runs in the background, and whether that ends in the next turn.
     syncing: Option<SimFile>,
     ends_sync: bool,
+    memory: Option<crate::machine::Memory>,
 }
 
 impl Environment<SimFile> for RecordingEnvironment {
@@ -57,6 +58,10 @@ impl Environment<SimFile> for RecordingEnvironment {
 
     fn boottime(&mut self) -> Boottime {
         Boottime(self.now.0)
+    }
+
+    fn memory(&mut self) -> Option<crate::machine::Memory> {
+        self.memory
     }
 
     fn gather(&mut self, _: &Machine, wait: Option<Duration>, inputs: &mut Vec<TurnInput>) -> io::Result<()> {

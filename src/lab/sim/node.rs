@@ -175,6 +175,8 @@ pub(super) enum Exit {
     Damaged,
     /// The cluster uses a version of the protocol that the build does not know.
     Outdated,
+    /// It has stored a fetched snapshot for which it had no memory.
+    NeedsRestart,
     /// It was asked to shut down.
     Finished,
 }
@@ -586,6 +588,9 @@ impl SimNode {
             (Fatal::Storage(StorageError::Damage(_)), _) if self.flipped_bit.is_some() => Ok(Exit::Damaged),
             (Fatal::Storage(_), _) if self.is_full => Ok(Exit::NoSpace),
             (Fatal::Storage(_), Some(ending)) => Ok(ending),
+            (Fatal::NeedsRestart, _) if self.process.as_ref().is_some_and(|process| process.env.heap.is_some()) => {
+                Ok(Exit::NeedsRestart)
+            }
             (Fatal::Halt(reason), _) if self.is_told_to_upgrade(reason) => Ok(Exit::Outdated),
             _ => Err(Violation {
                 rule: "halt-needs-cause",
@@ -614,6 +619,7 @@ impl fmt::Display for Exit {
             Exit::NoSpace => "its disk is full",
             Exit::Damaged => "its log is damaged",
             Exit::Outdated => "the cluster needs a newer build",
+            Exit::NeedsRestart => "it has no memory for two states",
             Exit::Finished => "it was told to",
         })
     }

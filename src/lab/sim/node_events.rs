@@ -182,7 +182,7 @@ impl World {
                 self.shared.counts.borrow_mut().mark("ends for lack of space");
                 StopCause::Killed
             }
-            Exit::Damaged => StopCause::Killed, // the next start sees to it
+            Exit::Damaged | Exit::NeedsRestart => StopCause::Killed, // the next start sees to it
             Exit::Outdated => {
                 self.shared.counts.borrow_mut().mark("needs a newer build");
                 self.nodes[node].upgrade();
