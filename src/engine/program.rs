@@ -15,6 +15,8 @@ use synod_paxos::LogTime;
 
 /// Default budget of a unit: about 100 ms, a third of the election timeout. A step is worth about 10 ns.
 pub const UNIT_STEPS: u64 = 10_000_000;
+/// A script may take this long for each step of its budget. That is 250 ms by default, less than an election timeout.
+pub const STEP_NANOS_MAX: u64 = 25;
 /// Bytes that can be copied, compared or hashed in one step.
 pub const BYTES_PER_STEP: usize = 32;
 
@@ -24,6 +26,18 @@ pub trait Executor: fmt::Debug {
     /// [`View::undo_unit`], and returns the reply. At [`Stop::Later`] it undoes the unit and returns the reply of the units
     /// before it. If there are none it returns `None`, and is called again later.
     fn run(&mut self, program: &Bytes, view: &mut dyn View) -> Option<Vec<u8>>;
+
+    /// Whose turn it is when the first unit of `program` runs from the slow queue.
+    fn origin(&self, program: &Bytes) -> Origin;
+}
+
+/// The groups between which slow units alternate, each as a hash of its name.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Origin {
+    /// The user.
+    pub user: u64,
+    /// The script or command.
+    pub script: u64,
 }
 
 /// The keys as a program sees them. A key whose deadline has passed is absent.
@@ -58,6 +72,17 @@ pub trait View {
 
     /// Takes steps from the unit's budget.
     fn spend(&mut self, steps: u64) -> Result<(), Stop>;
+
+    /// Counts work that is done already, whether or not the budget covers it.
+    fn charge(&mut self, steps: u64) {
+        _ = self.spend(steps.min(self.steps_left()));
+    }
+
+    /// Announces work of about this many steps that cannot be interrupted. Fails with [`Stop::Later`] if this attempt is
+    /// too short for it, and a longer one can follow.
+    fn expect(&mut self, _steps: u64) -> Result<(), Stop> {
+        Ok(())
+    }
 
     /// The steps that are left of the unit's budget.
     fn steps_left(&self) -> u64;
@@ -104,7 +129,7 @@ pub enum Value<'a> {
 /// Why a unit cannot go on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Stop {
-    /// It must run in a later entry or turn. This is no error: the client does not see it.
+    /// It must run in a later entry, turn or attempt. This is no error: the client does not see it.
     Later,
     /// It has spent its budget of this many steps.
     Steps(u64),

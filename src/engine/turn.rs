@@ -86,6 +86,8 @@ pub struct Turn<F: Files> {
     report_at: Time,
     /// Replies since the last poll.
     answered: usize,
+    /// The steps of programs that the environment knows of.
+    reported_steps: u64,
     /// See [`GATHER_AGAIN_MIN`].
     gather_again_min: usize,
     scrub: Scrubber<F>,
@@ -121,6 +123,7 @@ impl<F: Files> Turn<F> {
             ended: Time::ZERO,
             report_at: Time::ZERO,
             answered: 0,
+            reported_steps: 0,
             gather_again_min: GATHER_AGAIN_MIN,
             machine,
             storage,
@@ -443,6 +446,8 @@ impl<F: Files> Turn<F> {
 
     /// Carries out effects in order. Records wait for the next unit, and reads for the sync of the records before them.
     fn carry_out(&mut self, now: Time, env: &mut impl Environment<F::File>) -> Result<(), Fatal> {
+        let steps = self.machine.program_steps();
+        env.worked(steps - std::mem::replace(&mut self.reported_steps, steps));
         let learner = self.machine.replica().learner();
         env.progress(now, learner.chosen_upto(), learner.applied());
         if self.effects.is_empty() && self.outgoing.is_empty() {

@@ -179,6 +179,19 @@ impl<'a> Context<'a> {
             .map_err(|stop| remember(&mut self.halt, stop.into()))
     }
 
+    /// See [`View::charge`].
+    pub fn charge(&mut self, steps: u64) {
+        self.view.charge(steps);
+    }
+
+    /// See [`View::expect`].
+    pub fn expect(&mut self, steps: u64) -> Result<(), Error> {
+        self.check()?;
+        self.view
+            .expect(steps)
+            .map_err(|stop| remember(&mut self.halt, stop.into()))
+    }
+
     /// What remains of the unit's budget.
     pub fn steps_left(&self) -> u64 {
         self.view.steps_left()

@@ -9,12 +9,14 @@ use crate::subscribers::SubscriberCounts;
 use crate::table;
 use bytes::Bytes;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use synod_engine::program::{self, View};
+use synod_engine::program::{self, BYTES_PER_STEP, Origin, View};
 use synod_proto::kv::effect::PROGRAM_REPLY_BYTES_MAX;
 use synod_proto::kv::txn::ANSWER_BYTES_MAX;
 
 /// The longest reply of a unit. The rest is for the program's framing.
 const UNIT_REPLY_BYTES_MAX: usize = PROGRAM_REPLY_BYTES_MAX - 16;
+/// A reply is copied into RESP, into the program's reply, and into the output of a connection.
+const REPLY_COPIES: usize = 3;
 
 /// Runs Redis commands and scripts for a node.
 #[derive(Debug, Default)]
@@ -43,6 +45,28 @@ impl program::Executor for Executor {
             )))],
         };
         (!outcomes.is_empty()).then(|| Outcome::encode_all(&outcomes))
+    }
+
+    fn origin(&self, program: &Bytes) -> Origin {
+        let program = Program::decode(program).unwrap_or_default();
+        let commands = match program.units.first().map(|unit| &unit.body) {
+            Some(Body::Command(words)) => std::slice::from_ref(words),
+            Some(Body::Transaction { commands, .. }) => commands,
+            None => &[],
+        };
+        let mut script = crc32fast::Hasher::new();
+        for words in commands {
+            let is_call = table::find(words).is_ok_and(|spec| spec.name.starts_with("eval"));
+            let name = words.iter().take(1 + usize::from(is_call));
+            name.for_each(|word| script.update(word));
+        }
+        Origin {
+            user: program
+                .user
+                .map_or(0, |user| crc32fast::hash(user.name.as_bytes()))
+                .into(),
+            script: script.finalize().into(),
+        }
     }
 }
 
@@ -90,7 +114,9 @@ impl Executor {
                     "ERR nothing was done: internal error, see the log of the node",
                 )))
             });
-            let ran = ran.and_then(|outcome| match outcome.encoded_bytes() {
+            let bytes = ran.as_ref().map_or(0, Outcome::encoded_bytes);
+            view.charge((REPLY_COPIES * bytes / BYTES_PER_STEP) as u64);
+            let ran = ran.and_then(|outcome| match bytes {
                 bytes if bytes > UNIT_REPLY_BYTES_MAX => Err(Halt::Failed(error::REPLY_TOO_LONG)),
                 bytes if space.is_some_and(|space| bytes > space) => Err(Halt::Later),
                 _ => Ok(outcome),

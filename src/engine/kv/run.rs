@@ -92,6 +92,9 @@ pub struct Ran {
 /// Counts steps, and remembers why a unit must end.
 struct Meter {
     unit_steps: u64,
+    /// The part of `unit_steps` that a unit gets in this attempt, and whether one has needed more.
+    attempt_steps: u64,
+    is_cut_short: bool,
     /// Steps of the program, and their number when this unit began.
     spent: u64,
     spent_before: u64,
@@ -146,6 +149,8 @@ impl<'a> Run<'a> {
             terms,
             meter: Meter {
                 unit_steps: terms.unit_steps,
+                attempt_steps: terms.unit_steps,
+                is_cut_short: false,
                 spent: 0,
                 spent_before: 0,
                 waits_by: clock.map(|clock| (clock, state.applied().next())),
@@ -158,6 +163,16 @@ impl<'a> Run<'a> {
             is_conditional: false,
             growth: 0,
         }
+    }
+
+    /// Makes a unit that needs more than `steps` stop with [`Stop::Later`], unless that is its whole budget.
+    pub(crate) fn limit_attempt(&mut self, steps: u64) {
+        self.meter.attempt_steps = steps.min(self.meter.unit_steps);
+    }
+
+    /// Whether a unit has stopped at that limit.
+    pub(crate) fn is_cut_short(&self) -> bool {
+        self.meter.is_cut_short
     }
 
     /// Ends the program. A unit that has not ended is undone.
@@ -347,6 +362,14 @@ impl View for Run<'_> {
         self.meter.spend(steps)
     }
 
+    fn charge(&mut self, steps: u64) {
+        self.meter.spent += steps;
+    }
+
+    fn expect(&mut self, steps: u64) -> Result<(), Stop> {
+        self.meter.expect(steps)
+    }
+
     fn steps_left(&self) -> u64 {
         self.meter.left()
     }
@@ -389,13 +412,22 @@ impl View for Run<'_> {
 
 impl Meter {
     fn left(&self) -> u64 {
-        self.unit_steps - (self.spent - self.spent_before)
+        self.attempt_steps.saturating_sub(self.spent - self.spent_before)
     }
 
-    fn spend(&mut self, steps: u64) -> Result<(), Stop> {
+    fn expect(&mut self, steps: u64) -> Result<(), Stop> {
         if let Some(stop) = &self.stopped {
             return Err(stop.clone());
         }
+        if steps > self.left() && self.attempt_steps < self.unit_steps {
+            self.is_cut_short = true;
+            return Err(self.stop(Stop::Later));
+        }
+        Ok(())
+    }
+
+    fn spend(&mut self, steps: u64) -> Result<(), Stop> {
+        self.expect(steps)?;
         // Work is charged before it is done, so work that exceeds the budget takes no time from the turn.
         if steps > self.left() {
             return Err(self.stop(Stop::Steps(self.unit_steps)));

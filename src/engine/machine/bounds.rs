@@ -39,7 +39,11 @@ impl Machine {
         let waiting = self.clients.waiting();
         let row = |what, held, most| Bounded { what, held, most };
         [
-            row("writes that wait to be proposed", waiting.writes, requests),
+            row(
+                "writes that wait to be proposed",
+                waiting.writes + waiting.slow_writes,
+                requests,
+            ),
             row("bytes of writes that wait", waiting.write_bytes, bytes),
             row("reads that wait", waiting.reads, requests),
             row(

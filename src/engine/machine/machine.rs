@@ -277,6 +277,9 @@ impl Machine {
         if is_of_configuration {
             self.time.on_message(now, from, &message);
         }
+        if let Message::Accept { .. } | Message::ReadPosition { .. } = message {
+            self.clients.on_peer_demand();
+        }
         match message {
             Message::ReadPosition { ask, confirmation } => self.on_read_index_request(from, ask, confirmation),
             Message::Recover {
@@ -597,6 +600,9 @@ impl Machine {
             self.clients
                 .request_read_index(now, &agreement, confirmation, &mut self.out, effects);
         }
+        if self.clients.announce_slow_unit() {
+            self.replica.begin_round(now, &mut self.out);
+        }
         self.replica.on_gathered(&mut self.out);
     }
 
@@ -648,12 +654,13 @@ impl Machine {
 
     /// The stamps for the next batch, if writes wait and one can be proposed now.
     pub(super) fn stamps_for_batch(&self) -> Option<Stamps> {
-        if self.clients.waiting().writes == 0 {
+        let waiting = self.clients.waiting();
+        if waiting.writes + waiting.slow_writes == 0 {
             return None;
         }
         let agreement = Agreement::of(&self.replica, &self.identity);
         let is_held = self.next_batch_at().is_some() || self.leadership.holds_writes() || !self.replica.has_window();
-        if !self.clients.writes.can_propose(&agreement) || is_held {
+        if !self.clients.writes.can_propose(&self.clients.runner, &agreement) || is_held {
             return None;
         }
         self.time.next_stamps(&self.state)

@@ -8,6 +8,7 @@ mod programs;
 mod quota;
 mod read_txn;
 mod serial;
+mod slow_units;
 mod undecodable;
 mod under_load;
 mod upgrade;

@@ -1,7 +1,9 @@
 //! A node's monotonic clock: it has its own origin and rate, and may jump forward, as after a suspended machine wakes
 //! up. Also the true date, from which wall clocks differ.
 
+use std::cell::Cell;
 use std::time::Duration;
+use synod_gateway::redis::Clocks;
 use synod_paxos::time::Time;
 
 const MILLION: u64 = 1_000_000;
@@ -10,6 +12,23 @@ const MILLION: u64 = 1_000_000;
 pub(super) const FIRST_UNIX_MS: u64 = 1_800_000_000_000;
 /// A wall clock counts as right if its error is at most this.
 pub(super) const WALL_CLOCK_ERROR_MS: u64 = 400;
+
+/// Simulated time for one step of a program.
+pub(super) const STEP_NANOS: u64 = 10;
+/// What a call or a loop iteration of a script takes by [`SCRIPT_CLOCKS`].
+const SCRIPT_TICK: Duration = Duration::from_micros(10);
+
+thread_local! {
+    static SCRIPT_TIME: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+}
+
+/// Clocks by which scripts are slow, so that an endless one reaches its time limit after little real work. They advance
+/// only while a script runs, and only differences matter, so earlier runs on the same thread change nothing.
+pub(super) const SCRIPT_CLOCKS: Clocks = Clocks {
+    wall: || SCRIPT_TIME.get(),
+    coarse: || SCRIPT_TIME.replace(SCRIPT_TIME.get() + SCRIPT_TICK) + SCRIPT_TICK,
+    cpu: || SCRIPT_TIME.get(),
+};
 
 /// The true Unix time at a simulated time, in milliseconds.
 pub(super) fn true_unix_ms(now: Time) -> u64 {

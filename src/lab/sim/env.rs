@@ -6,7 +6,7 @@
 //! ([`SimGateway`]). [`Checks`] compares every claim with what the disk holds at that moment.
 
 use super::checks::{Checks, ExpectedReply, KnownQuotas};
-use super::clock::{Clock, true_unix_ms};
+use super::clock::{Clock, SCRIPT_CLOCKS, STEP_NANOS, true_unix_ms};
 use super::gateway::SimGateway;
 use super::heap::Heap;
 use super::narrate;
@@ -348,7 +348,7 @@ impl SimEnvironment {
 
     /// The executor for the machine.
     pub(super) fn executor(&mut self) -> Box<dyn synod_engine::program::Executor> {
-        self.gateway.gateway.executor(None)
+        self.gateway.gateway.executor(Some(SCRIPT_CLOCKS))
     }
 
     /// Whether the connection is open at this end.
@@ -749,6 +749,10 @@ impl Environment<SimFile> for SimEnvironment {
         self.report(self.syncs.check_untouched(self.node));
         self.now = self.now.max(self.syncs.ends_at().filter(|_| wait).unwrap_or(self.now));
         self.syncs.end(self.now)
+    }
+
+    fn worked(&mut self, steps: u64) {
+        self.now = self.now + Duration::from_nanos(steps * STEP_NANOS);
     }
 
     fn sliced(&mut self, _: Duration) {}

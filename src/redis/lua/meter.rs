@@ -6,15 +6,15 @@
 
 use std::cell::Cell;
 use std::time::Duration;
-use synod_engine::program::BYTES_PER_STEP;
+use synod_engine::program::{BYTES_PER_STEP, STEP_NANOS_MAX};
 
-/// A script may take this long for each step of its budget. That is 250 ms by default, less than an election timeout.
-const STEP_NANOS_MAX: u64 = 25;
-/// After that time, a script is ended once it has had the CPU for one part in this many of it. On a busy machine, a long
+/// After the time for its budget, a script is ended once it has had the CPU for one part in this many of it. On a busy machine, a long
 /// script must not cost the leadership, and a short one must not fail because other processes ran.
 const CPU_SHARE: u32 = 10;
 /// A shorter time is not worth another reading of the CPU clock.
 const SHORT: Duration = Duration::from_millis(1);
+/// The coarse clock may stand still for about as long as this many steps take. A smaller budget needs the exact one.
+const COARSE_STEPS: u64 = 400_000;
 
 /// The clocks of a real node.
 #[derive(Clone, Copy, Debug)]
@@ -96,7 +96,7 @@ impl Meter {
     fn is_overdue(&self) -> bool {
         let Some(clocks) = &self.clocks else { return false };
         let tick = (clocks.coarse)();
-        if self.tick.replace(tick) == tick {
+        if self.tick.replace(tick) == tick && self.budget.get() >= COARSE_STEPS {
             return false;
         }
         let now = (clocks.wall)();

@@ -44,6 +44,8 @@ const CACHE_BYTES_MAX: usize = 8 << 20;
 const SCRIPT_OVERHEAD_BYTES: usize = 1024;
 /// Steps for starting a script.
 const START_STEPS: u64 = 200;
+/// Steps for compiling one byte of a typical script. The true cost is known only afterwards.
+const COMPILE_STEPS_PER_BYTE: u64 = 8;
 const HASH_BYTES: usize = 40;
 
 /// The error of a node that runs no scripts.
@@ -191,8 +193,9 @@ fn load(cx: &mut Context<'_>, vm: &Vm, hash: &str, text: Option<&Bytes>) -> Resu
     let Some(text) = text.or_else(carried) else {
         return Err(cx.halt(context::Halt::NeedsScript(Bytes::copy_from_slice(hash.as_bytes()))));
     };
-    // A failure has no count of tokens, so it is charged by its length.
-    let compiled = compile(text).or_else(|error| cx.spend(8 * text.len() as u64).and(Err(error)))?;
+    let estimate = COMPILE_STEPS_PER_BYTE * text.len() as u64;
+    cx.expect(estimate)?;
+    let compiled = compile(text).inspect_err(|_| cx.charge(estimate))?;
     vm.meter.start(u64::MAX);
     let function = vm.load(&compiled.bytecode).map_err(|failure| halt(cx, failure))?;
     let script = Script {
@@ -200,7 +203,8 @@ fn load(cx: &mut Context<'_>, vm: &Vm, hash: &str, text: Option<&Bytes>) -> Resu
         is_read_only: compiled.is_read_only,
     };
     cx.caches.scripts.keep(hash, &script, compiled.bytecode.len());
-    cx.spend(compiled.steps.max(vm.meter.total())).map(|()| script)
+    cx.charge(compiled.steps.max(vm.meter.total()));
+    Ok(script)
 }
 
 fn run(
@@ -228,10 +232,10 @@ fn run(
         host.serve(env, request)
     });
     let steps = vm.meter.total().saturating_sub(host.charged);
+    cx.charge(steps);
     (cx.db, cx.protocol) = (db, protocol);
     let ended = vm.meter.halt().map_or(ended, |why| Err(why.into()));
     let ended = ended.map_err(|failure| halt(cx, failure))?;
-    cx.spend(steps)?;
     match ended {
         Ended::Returned(reply) => Ok(reply),
         Ended::Raised(text, None) => Err(Error::new(text)),

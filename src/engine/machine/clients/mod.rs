@@ -18,7 +18,9 @@ mod read_queue;
 mod reads;
 mod relays;
 mod reply;
+mod rotation;
 mod runner;
+mod slow_queue;
 #[cfg(test)]
 mod tests;
 mod write_queue;
@@ -38,9 +40,10 @@ use crate::kv::{Command, Op, State};
 use read_queue::{Lookup, Read};
 use relays::{Relay, Relays};
 use runner::Runner;
+use slow_queue::{Attempt, Connection, Kind, no_turn};
 use std::time::Duration;
 use synod_paxos::message::Confirmation;
-use synod_paxos::time::Time;
+use synod_paxos::time::{Time, earliest};
 use synod_paxos::{Entry, EntryKind, NodeId, Outbox, Role, Slot};
 use synod_proto::wire::hello::{FEATURE_CLOCKS, FEATURE_READ_POSITIONS};
 use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Served};
@@ -53,6 +56,8 @@ const SWEEP: Duration = Duration::from_millis(20);
 const DEADLINE_MAX: Duration = Duration::from_secs(600);
 /// With at most this number of reads that wait for peers, and nothing else, a node has no other work meanwhile.
 const FEW_READS: usize = 4;
+/// Programs above this size may fill only half of `queue_bytes`, because they can wait for long. Bytes.
+const LARGE_PROGRAM_BYTES: usize = 16 << 10;
 
 /// Everything that waits for clients at this node.
 #[derive(Debug)]
@@ -77,6 +82,8 @@ pub(super) struct Clients {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Waiting {
     pub(super) writes: usize,
+    /// Writes in the slow queue. They count towards `write_bytes`, but not towards `writes`.
+    pub(super) slow_writes: usize,
     pub(super) write_bytes: usize,
     pub(super) proposed_batches: usize,
     pub(super) reads: usize,
@@ -105,13 +112,27 @@ impl Clients {
     /// A turn begins. `unix_ms`: this node's wall clock.
     pub(super) fn on_turn(&mut self, now: Time, unix_ms: u64) {
         self.reads.on_turn(now);
-        self.writes.programs.on_turn();
-        self.runner.on_turn(unix_ms);
+        self.runner.on_turn(now, unix_ms);
+    }
+
+    /// A peer needs this node's vote or read index, so no slow unit is alone.
+    pub(super) fn on_peer_demand(&mut self) {
+        self.runner.slow.on_demand(None);
+    }
+
+    /// See [`slow_queue::SlowQueue::announce`].
+    pub(super) fn announce_slow_unit(&mut self) -> bool {
+        self.runner.slow.announce()
+    }
+
+    /// Number of attempts with the whole budget since the start.
+    pub(super) fn slow_units(&self) -> u64 {
+        self.runner.slow.full_attempts()
     }
 
     /// Whether reads or programs are left to the next turn, because others have taken enough of this one.
     pub(super) fn is_pausing(&self) -> bool {
-        self.reads.is_pausing() || self.writes.programs.is_pausing()
+        self.reads.is_pausing() || self.runner.is_pausing()
     }
 
     /// See [`State::free_garbage`].
@@ -131,7 +152,14 @@ impl Clients {
     ) {
         let deadline = now + self.time_for(&request);
         let is_stale = request.op.is_stale_read();
-        let result = if is_stale || agreement.role.keeps_clients() {
+        let connection = Connection::of(requester, request.writer().map(|writer| writer.id()));
+        self.runner.slow.on_demand(Some(connection));
+        let result = if self.is_crowding(&request) {
+            Err(refuse(
+                Code::Busy,
+                "too many large commands or scripts are waiting".into(),
+            ))
+        } else if is_stale || agreement.role.keeps_clients() {
             self.queue(now, requester, request, deadline, agreement, state)
         } else if self.is_full(request_bytes(&request)) {
             Err(not_done(Code::Busy))
@@ -161,10 +189,18 @@ impl Clients {
         }
     }
 
+    /// Whether `request` is a large program, and would take space that is kept for other requests.
+    fn is_crowding(&self, request: &Request) -> bool {
+        matches!(request.op.write(), Some(Op::Program(program)) if program.len() > LARGE_PROGRAM_BYTES)
+            && self.is_full(self.queue_bytes / 2)
+    }
+
     /// Whether a further request of this size would exceed the bounds of what waits.
     pub(super) fn is_full(&self, request_bytes: usize) -> bool {
         let waiting = self.waiting();
-        let requests = waiting.writes.max(waiting.reads).max(waiting.relays);
+        let requests = (waiting.writes + waiting.slow_writes)
+            .max(waiting.reads)
+            .max(waiting.relays);
         let bytes = waiting.write_bytes.max(waiting.relay_bytes) + request_bytes;
         requests >= self.queue_requests || bytes > self.queue_bytes
     }
@@ -199,7 +235,7 @@ impl Clients {
         let bytes = request_bytes(&request);
         match request.op {
             RequestOp::GetStale { .. } | RequestOp::QueryStale { .. }
-                if self.reads.queue().len() >= self.queue_requests =>
+                if self.waiting().reads >= self.queue_requests =>
             {
                 return Err(not_done(Code::Busy));
             }
@@ -232,6 +268,8 @@ impl Clients {
                     since: now,
                     deadline,
                     bytes,
+                    attempt: Attempt::First,
+                    has_waited: false,
                 };
                 self.writes.push(write, QUEUE_WAIT_MAX, agreement).map_err(busy_for)?;
             }
@@ -414,6 +452,9 @@ impl Clients {
         for requester in self.writes.end_all(agreement, effects) {
             reply(requester, not_done(code), agreement, effects);
         }
+        for job in self.runner.slow.take_all() {
+            reply(job.requester(), not_done(code), agreement, effects);
+        }
         self.reads.refuse_all(code, agreement, effects);
     }
 
@@ -432,7 +473,7 @@ impl Clients {
 
     /// When [`Clients::on_deadline`] is due; `None` while nothing waits.
     pub(super) fn deadline(&self) -> Option<Time> {
-        self.sweep_at
+        earliest([self.sweep_at, self.runner.slow.deadline()])
     }
 
     fn sweep_soon(&mut self, now: Time) {
@@ -446,6 +487,9 @@ impl Clients {
         }
         for requester in self.writes.take_expired(now) {
             reply(requester, not_done(Code::Expired), agreement, effects);
+        }
+        for job in self.runner.slow.take_overdue(now) {
+            reply(job.requester(), no_turn(), agreement, effects);
         }
         for (requester, outcome) in self.reads.take_expired(now) {
             reply(requester, outcome, agreement, effects);
@@ -462,7 +506,7 @@ impl Clients {
 
     /// Whether no request waits.
     pub(super) fn is_idle(&self) -> bool {
-        self.writes.is_empty() && self.reads.queue().len() == 0 && self.relays.len() == 0
+        self.writes.is_empty() && self.reads.queue().len() + self.relays.len() + self.runner.slow.len() == 0
     }
 
     /// Whether requests wait for a slot to be applied.
@@ -483,16 +527,17 @@ impl Clients {
             Input::Client { request, .. } | Input::Forward { request, .. } => Some(request_bytes(request)),
             _ => None,
         });
-        self.writes.queue().bytes() + requested.sum::<usize>()
+        self.waiting().write_bytes + requested.sum::<usize>()
     }
 
     #[inline]
     pub(super) fn waiting(&self) -> Waiting {
         Waiting {
             writes: self.writes.queue().len(),
-            write_bytes: self.writes.queue().bytes(),
+            slow_writes: self.runner.slow.len_of(Kind::Write),
+            write_bytes: self.writes.queue().bytes() + self.runner.slow.write_bytes(),
             proposed_batches: self.writes.proposed_batches(),
-            reads: self.reads.queue().len(),
+            reads: self.reads.queue().len() + self.runner.slow.len_of(Kind::Read),
             read_index_requests: self.reads.pending_requests(),
             relays: self.relays.len(),
             relay_bytes: self.relays.bytes(),

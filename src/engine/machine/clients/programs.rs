@@ -5,7 +5,7 @@
 //! Invariants:
 //! * `done-after-apply`: A program is answered only after its entry is applied, even if it changed nothing. The overlay
 //!   that it has seen may never be chosen.
-//! * `programs-make-progress`: A program that must wait stays first in the queue, so no new native write can mark its keys
+//! * `programs-make-progress`: A program that waits for a slot stays ahead of the native writes, so none can mark its keys
 //!   again. None runs while open effects are known not to apply, or for a number that would not run.
 //!
 //! Not here: the view that a program gets (`kv::run`), and replies that the log does not keep (`large_replies`).
@@ -13,7 +13,8 @@
 #![expect(clippy::disallowed_types, reason = "the hash table is never iterated")]
 
 use super::reply::refuse;
-use super::runner::{End, Runner};
+use super::runner::{Call, End, Runner};
+use super::slow_queue::Attempt;
 use crate::kv::effect::EFFECTS_BYTES_MAX;
 use crate::kv::txn::ANSWER_BYTES_MAX;
 use crate::kv::{Access, Command, Op, Overlay, Terms, Writer};
@@ -28,8 +29,6 @@ use synod_paxos::{Ballot, Entry, Slot};
 use synod_proto::wire::body::{self, BODY_BYTES_MAX, Batch};
 use synod_proto::wire::{Code, Outcome};
 
-/// A turn begins no further unit after this many steps, about 10 ms.
-const TURN_STEPS: u64 = 1_000_000;
 /// Upper bound on the bytes of a command beside its effects and its reply.
 const COMMAND_HEAD_BYTES: usize = 128;
 /// A program runs only in a batch up to this size, so that its effects always fit.
@@ -53,8 +52,8 @@ pub(super) struct Programs {
     slots: HashMap<(u128, u64), Slot, FixedState>,
     /// The first program in the queue runs again once this slot is applied.
     waits_for: Option<Slot>,
-    /// Steps that programs have taken in this turn.
-    steps: u64,
+    /// The slot of the last native write.
+    last_native: Slot,
 }
 
 #[derive(Debug)]
@@ -86,6 +85,8 @@ pub(super) enum Prepared {
     },
     /// It stays first in the queue, and the batch ends.
     Wait,
+    /// It was undone, and needs this larger attempt.
+    Slow(Attempt),
     Refuse(Outcome),
 }
 
@@ -106,23 +107,14 @@ impl Programs {
         self.overlay = old.overlay.into_empty(self.seed);
     }
 
-    pub(super) fn on_turn(&mut self) {
-        self.steps = 0;
-    }
-
     /// See [`Overlay::free_garbage`].
     pub(super) fn free_garbage(&mut self) -> bool {
         self.overlay.free_garbage()
     }
 
-    /// Whether programs have taken enough of this turn.
-    pub(super) fn is_pausing(&self) -> bool {
-        self.steps >= TURN_STEPS
-    }
-
-    /// Whether the first program in the queue may run now.
-    pub(super) fn can_run(&self) -> bool {
-        self.waits_for.is_none() && !self.is_pausing()
+    /// Whether no program may run until a slot is applied.
+    pub(super) fn is_waiting(&self) -> bool {
+        self.waits_for.is_some()
     }
 
     /// A batch of `ballot` is begun.
@@ -134,9 +126,10 @@ impl Programs {
         self.unmarked_from = None;
     }
 
-    /// A native write is about to join `batch`.
-    pub(super) fn on_native_write(&mut self, batch: &Batch) {
-        self.unmarked_from.get_or_insert(batch.bytes());
+    /// A native write has joined the batch for `slot`, which had `batch_bytes` before.
+    pub(super) fn on_native_write(&mut self, batch_bytes: usize, slot: Slot) {
+        self.last_native = slot;
+        self.unmarked_from.get_or_insert(batch_bytes);
     }
 
     /// The batch has become the entry of `slot`.
@@ -161,7 +154,7 @@ impl Programs {
     /// usage.
     pub(super) fn prepare(
         &mut self,
-        (command, program): (&Command, &Bytes),
+        (command, call): (&Command, Call<'_>),
         (batch, next): (&Batch, &NextEntry<'_>),
         pending: u64,
         runner: &mut Runner,
@@ -171,7 +164,7 @@ impl Programs {
             return Prepared::Refuse(refuse(Code::BadRequest, "a session cannot run a program".into()));
         };
         let number = (id, command.number);
-        if !self.can_run() || batch.bytes() > BATCH_BYTES_MAX {
+        if self.is_waiting() || batch.bytes() > BATCH_BYTES_MAX {
             return Prepared::Wait;
         }
         // An open copy may still fail, and a `Settle` after it would then end the number for good.
@@ -198,6 +191,10 @@ impl Programs {
         {
             return self.wait_for(last.slot);
         }
+        // A mark could undo it after all its work.
+        if call.attempt == Attempt::Full && self.last_native > state.applied() {
+            return self.wait_for(self.last_native);
+        }
         self.mark_native_writes(batch, next.slot);
         let has_space = |growth| match next.has_disk_space {
             true => next.quota.check(growth, pending).map_err(Stop::OverQuota),
@@ -207,14 +204,12 @@ impl Programs {
             slot: next.slot,
             unix_ms: unix_ms.unwrap_or(0),
             seed: Terms::seed_of(command),
-            turn_steps: TURN_STEPS - self.steps,
             access: Access::Write(&has_space),
             ..runner.terms(state, stamp.time)
         };
-        let (end, ran) = runner.run(program, state, std::mem::take(&mut self.overlay), terms);
+        let (end, ran) = runner.run(call, state, std::mem::take(&mut self.overlay), terms);
         let mut effects = ran.effects(state.applied(), None);
         self.overlay = ran.overlay;
-        self.steps = self.steps.saturating_add(ran.steps);
         let mut large_reply = None;
         match end {
             End::Reply(reply) => {
@@ -227,10 +222,8 @@ impl Programs {
             // The overlay has the effects of the finished units, so the log must have them too.
             _ if !effects.encoded.is_empty() => {}
             End::Later if ran.waits_for > state.applied() => return self.wait_for(ran.waits_for),
-            End::Later => {
-                self.steps = TURN_STEPS;
-                return Prepared::Wait;
-            }
+            End::Later => return Prepared::Wait,
+            End::Slow(attempt) => return Prepared::Slow(attempt),
             End::Failed(refusal) => return Prepared::Refuse(refusal),
         }
         let (slot, base) = (next.slot, effects.base);

@@ -10,6 +10,7 @@
 //! other node takes the prefix from the leader (`read_index`). A stale read waits at most for a given slot.
 
 use super::reply::Requester;
+use super::slow_queue::Attempt;
 use crate::kv::Query;
 use bytes::Bytes;
 use std::collections::VecDeque;
@@ -69,6 +70,27 @@ impl From<Lookup> for Request {
     }
 }
 
+/// A read-only program that waits only for time to run.
+#[derive(Debug)]
+pub(super) struct ReadyProgram {
+    pub(super) requester: Requester,
+    pub(super) program: Bytes,
+    pub(super) deadline: Time,
+    /// See [`ReadIndex::clock`].
+    pub(super) clock: Option<LogTime>,
+    pub(super) attempt: Attempt,
+}
+
+impl From<ReadyProgram> for Read {
+    fn from(ready: ReadyProgram) -> Read {
+        Read {
+            requester: ready.requester,
+            what: Lookup::Program(ready.program.into()),
+            deadline: ready.deadline,
+        }
+    }
+}
+
 /// A read with what it waits for.
 #[derive(Debug)]
 struct Waiting<For> {
@@ -110,6 +132,8 @@ pub(super) struct ReadQueue {
     indexed: VecDeque<Waiting<ReadIndex>>,
     /// Reads that have met a due key, in order of the slots after which they are tried again.
     deferred: VecDeque<Waiting<ReadIndex>>,
+    /// Programs that wait for their first attempt. Other reads do not wait for them.
+    pub(super) programs: VecDeque<ReadyProgram>,
     /// Stale reads, each with the slot that must be applied first.
     stale: Vec<(Read, Slot)>,
 }
@@ -133,7 +157,8 @@ impl ReadQueue {
     }
 
     pub(super) fn linearizable(&self) -> usize {
-        self.new.len() + self.confirming.len() + self.requested.len() + self.indexed.len() + self.deferred.len()
+        let unready = self.new.len() + self.confirming.len() + self.requested.len() + self.indexed.len();
+        unready + self.deferred.len() + self.programs.len()
     }
 
     /// Whether reads wait for a read index that was requested.
@@ -247,6 +272,9 @@ impl ReadQueue {
         take_expired_of(&mut self.requested, now, &mut expired);
         take_expired_of(&mut self.indexed, now, &mut expired);
         take_expired_of(&mut self.deferred, now, &mut expired);
+        let (gone, kept): (VecDeque<_>, _) = self.programs.drain(..).partition(|ready| now >= ready.deadline);
+        self.programs = kept;
+        expired.extend(gone.into_iter().map(Read::from));
         expired
     }
 
@@ -255,6 +283,7 @@ impl ReadQueue {
         self.restart();
         let indexed = self.indexed.drain(..).chain(self.deferred.drain(..));
         self.new.extend(indexed.map(|waiting| waiting.read));
+        self.new.extend(self.programs.drain(..).map(Read::from));
         std::mem::take(&mut self.new)
     }
 

@@ -7,9 +7,10 @@
 
 use super::elements::Exports;
 use super::read_index::{PENDING_MAX, PendingReadIndex, ReadIndexCounts, ReadIndexRequest};
-use super::read_queue::{Lookup, Read, ReadIndex, ReadQueue};
+use super::read_queue::{Lookup, Read, ReadIndex, ReadQueue, ReadyProgram};
 use super::reply::{Requester, WRONG_TYPE, not_done, refuse, reply, wrong_type};
-use super::runner::{End, Runner};
+use super::runner::{Call, End, Runner};
+use super::slow_queue::{Attempt, Connection, Job, Kind};
 use crate::kv::elements::elements_bytes;
 use crate::kv::query::{PAGE_BYTES, PAGE_KEYS_MAX};
 use crate::kv::{Access, Answer, Done, Filled, Overlay, Page, Query, State, Terms, TxnAnswer};
@@ -30,8 +31,6 @@ use synod_proto::wire::{Code, Outcome, Served};
 const WORK_MAX: usize = 4 * PAGE_KEYS_MAX;
 /// Bytes of values that take as long as a key.
 const BYTES_PER_KEY: usize = PAGE_BYTES / PAGE_KEYS_MAX;
-/// Steps of a program that take as long as a key.
-const STEPS_PER_KEY: u64 = 25;
 
 /// All reads that wait at this node, and at a leader the read index requests of other nodes.
 #[derive(Debug)]
@@ -225,18 +224,72 @@ impl Reads {
         while self.work_left > 0
             && let Some((read, clock)) = self.queue.next_ready(confirmed, state.applied(), || clocks.0)
         {
-            match self.look_up(&read.what, (state, runner), clock, || clocks.1) {
-                Some(Ok(done)) if !fits_frame(read.requester, &done) => {
-                    let words = "the reply is too large for a node that is behind to get it from the leader";
-                    reply(read.requester, refuse(Code::Busy, words.into()), agreement, effects);
-                }
+            if let Lookup::Program(program) = &read.what
+                && !program.is_empty()
+            {
+                self.queue.programs.push_back(ReadyProgram {
+                    requester: read.requester,
+                    program: (**program).clone(),
+                    deadline: read.deadline,
+                    clock,
+                    attempt: Attempt::First,
+                });
+                continue;
+            }
+            match self.look_up(&read.what, state, clock, || clocks.1) {
                 Some(Ok(done)) => reply(read.requester, Outcome::Done(Served::Done(done)), agreement, effects),
                 Some(Err(refusal)) => reply(read.requester, refusal, agreement, effects),
-                None => {
-                    let slot = state.applied().next();
-                    self.queue.defer(read, ReadIndex { slot, clock });
-                }
+                None => self.defer(read, clock, state),
             }
+        }
+        while let Some(ready) = self.next_program(runner) {
+            let requester = ready.requester;
+            if let Some(outcome) = self.run(ready, (state, runner), clocks.1) {
+                reply(requester, outcome, agreement, effects);
+            }
+        }
+    }
+
+    /// Tries a read that has met a due key again after the next slot.
+    fn defer(&mut self, read: Read, clock: Option<LogTime>, state: &State) {
+        let slot = state.applied().next();
+        self.queue.defer(read, ReadIndex { slot, clock });
+    }
+
+    fn next_program(&mut self, runner: &mut Runner) -> Option<ReadyProgram> {
+        match runner.slow.pop(Kind::Read) {
+            Some(Job::Read(ready)) => Some(ready),
+            _ if runner.has_time(Kind::Read) => self.queue.programs.pop_front(),
+            _ => None,
+        }
+    }
+
+    /// Makes the next attempt of a program. `None`: it waits again.
+    fn run(&mut self, ready: ReadyProgram, (state, runner): (&State, &mut Runner), now: LogTime) -> Option<Outcome> {
+        let (requester, clock) = (ready.requester, ready.clock);
+        let terms = Terms {
+            seed: runner.seed(),
+            access: Access::Read { clock },
+            ..runner.terms(state, now)
+        };
+        let call = Call {
+            program: &ready.program,
+            connection: Connection::of(requester, None),
+            attempt: ready.attempt,
+            share: runner.slow.share(self.queue.programs.len()),
+        };
+        match runner.run(call, state, Overlay::default(), terms).0 {
+            End::Reply(reply) if reply.len() > BODY_BYTES_MAX && matches!(requester, Requester::Peer { .. }) => {
+                let words = "the reply is too large for a node that is behind to get it from the leader";
+                Some(refuse(Code::Busy, words.into()))
+            }
+            End::Reply(reply) => Some(Outcome::Done(Served::Done(state.done(Answer::Program(reply))))),
+            End::Later => {
+                self.defer(ready.into(), clock, state);
+                None
+            }
+            End::Slow(attempt) => runner.postpone(Job::Read(ready), attempt).err(),
+            End::Failed(refusal) => Some(refusal),
         }
     }
 
@@ -244,7 +297,7 @@ impl Reads {
     fn look_up(
         &mut self,
         what: &Lookup,
-        (state, runner): (&State, &mut Runner),
+        state: &State,
         clock: Option<LogTime>,
         log_time: impl FnOnce() -> LogTime,
     ) -> Option<Result<Done, Outcome>> {
@@ -297,22 +350,8 @@ impl Reads {
                 let done = answer.map(|answer| state.done(Answer::Txn(answer)));
                 Some(done.map_err(|_| refuse(Code::WrongType, WRONG_TYPE.into())))
             }
-            Lookup::Program(program) if program.is_empty() => Some(Ok(state.done(Answer::Program(Bytes::new())))),
-            Lookup::Program(program) => {
-                let terms = Terms {
-                    seed: runner.seed(),
-                    turn_steps: self.work_left as u64 * STEPS_PER_KEY,
-                    access: Access::Read { clock },
-                    ..runner.terms(state, log_time())
-                };
-                let (end, ran) = runner.run(program, state, Overlay::default(), terms);
-                self.work_left = self.work_left.saturating_sub((ran.steps / STEPS_PER_KEY) as usize);
-                match end {
-                    End::Reply(reply) => Some(Ok(state.done(Answer::Program(reply)))),
-                    End::Later => None,
-                    End::Failed(refusal) => Some(Err(refusal)),
-                }
-            }
+            // Only the empty program comes here.
+            Lookup::Program(_) => Some(Ok(state.done(Answer::Program(Bytes::new())))),
         }
     }
 
@@ -428,11 +467,6 @@ fn work_in(keys: usize, bytes: usize) -> usize {
 /// Whether a stale read waits until the due keys are removed. A range or a list of changes could be misleading until then.
 fn waits_for_backlog(what: &Lookup, state: &State) -> bool {
     matches!(what, Lookup::Query(query) if !matches!(**query, Query::Keys(_))) && state.has_expiry_backlog()
-}
-
-/// Whether `done` can be sent to its requester. Only the reply of a forwarded program may not.
-fn fits_frame(requester: Requester, done: &Done) -> bool {
-    !matches!((requester, &done.answer), (Requester::Peer { .. }, Answer::Program(reply)) if reply.len() > BODY_BYTES_MAX)
 }
 
 fn page_done(state: &State, filled: Filled) -> Result<Done, Outcome> {

@@ -1,17 +1,22 @@
-//! Calls the executor, for writes and for reads.
+//! Calls the executor, for writes and for reads, and counts its work.
 //!
 //! `programs-cannot-stop-nodes`: A panic of the executor undoes the unit and fails the request. No start or replay runs
 //! a program.
 
 use super::reply::{not_supported, refuse};
+use super::slow_queue::{Attempt, Connection, FAST_STEPS, Job, Kind, SlowQueue};
 use crate::kv::effect::PROGRAM_REPLY_BYTES_MAX;
-use crate::kv::{Overlay, Ran, Run, State, Terms};
+use crate::kv::{Access, Overlay, Ran, Run, State, Terms};
 use crate::machine::io::Settings;
-use crate::program::Executor;
+use crate::program::{Executor, Origin};
 use bytes::Bytes;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use synod_paxos::LogTime;
+use synod_paxos::time::Time;
 use synod_proto::wire::{Code, Outcome};
+
+/// Bytes of a program that are decoded in one step.
+const PROGRAM_BYTES_PER_STEP: usize = 8;
 
 /// The executor, and what all its programs have in common.
 #[derive(Debug)]
@@ -21,6 +26,21 @@ pub(in crate::machine) struct Runner {
     /// This node's wall clock in this turn.
     unix_ms: u64,
     random: fastrand::Rng,
+    pub(super) slow: SlowQueue,
+    /// Steps of the first and full attempts in this turn, by kind.
+    turn_steps: [u64; 2],
+    /// Steps of all programs since the start.
+    total_steps: u64,
+}
+
+/// One attempt to run a program.
+#[derive(Clone, Copy)]
+pub(super) struct Call<'a> {
+    pub(super) program: &'a Bytes,
+    pub(super) connection: Connection,
+    pub(super) attempt: Attempt,
+    /// The steps that it gets if it is a first attempt.
+    pub(super) share: u64,
 }
 
 /// How a call of the executor ended.
@@ -29,6 +49,8 @@ pub(super) enum End {
     Reply(Bytes),
     /// No unit could run yet.
     Later,
+    /// The first unit needs this larger attempt.
+    Slow(Attempt),
     /// There is no reply, for this reason.
     Failed(Outcome),
 }
@@ -40,6 +62,9 @@ impl Runner {
             unit_steps: settings.unit_steps,
             unix_ms: 0,
             random: fastrand::Rng::with_seed(settings.seed),
+            slow: SlowQueue::new(settings),
+            turn_steps: [0; 2],
+            total_steps: 0,
         }
     }
 
@@ -47,8 +72,34 @@ impl Runner {
         self.executor = Some(executor);
     }
 
-    pub(super) fn on_turn(&mut self, unix_ms: u64) {
-        self.unix_ms = unix_ms;
+    pub(super) fn on_turn(&mut self, now: Time, unix_ms: u64) {
+        (self.unix_ms, self.turn_steps) = (unix_ms, [0; 2]);
+        self.slow.on_turn(now);
+    }
+
+    /// Whether this turn has time for another first attempt of this kind.
+    pub(super) fn has_time(&self, kind: Kind) -> bool {
+        self.turn_steps[kind as usize] < FAST_STEPS
+    }
+
+    /// Whether programs are left to the next turn, which should follow at once.
+    pub(super) fn is_pausing(&self) -> bool {
+        !self.has_time(Kind::Write) || !self.has_time(Kind::Read) || self.slow.is_pausing()
+    }
+
+    pub(in crate::machine) fn total_steps(&self) -> u64 {
+        self.total_steps
+    }
+
+    /// See [`SlowQueue::push`].
+    pub(super) fn postpone(&mut self, job: Job, attempt: Attempt) -> Result<(), Outcome> {
+        let program = match &job {
+            Job::Write(write) => write.program(),
+            Job::Read(ready) => Some(&ready.program),
+        };
+        let known = self.executor.as_ref().zip(program);
+        let origin = known.map_or(Origin::default(), |(executor, program)| executor.origin(program));
+        self.slow.push(job, attempt, origin)
     }
 
     /// The terms of a program that runs at `now` on `state`, by this node's wall clock.
@@ -64,10 +115,39 @@ impl Runner {
         self.random.u64(..)
     }
 
-    pub(super) fn run(&mut self, program: &Bytes, state: &State, overlay: Overlay, terms: Terms<'_>) -> (End, Ran) {
-        let mut run = Run::new(state, overlay, terms);
+    pub(super) fn run(&mut self, call: Call<'_>, state: &State, overlay: Overlay, terms: Terms<'_>) -> (End, Ran) {
+        let kind = match terms.access {
+            Access::Write(_) => Kind::Write,
+            Access::Read { .. } => Kind::Read,
+        };
+        let turn_left = FAST_STEPS.saturating_sub(self.turn_steps[kind as usize]);
+        let (attempt_steps, turn_steps) = match call.attempt {
+            Attempt::First => (call.share, call.share.min(turn_left)),
+            Attempt::Second => (FAST_STEPS, FAST_STEPS),
+            Attempt::Full => (self.unit_steps, FAST_STEPS),
+        };
+        let mut run = Run::new(state, overlay, Terms { turn_steps, ..terms });
+        run.limit_attempt(attempt_steps);
+        let end = match self.execute(call.program, &mut run) {
+            End::Later if run.is_cut_short() && attempt_steps < FAST_STEPS => End::Slow(Attempt::Second),
+            End::Later if run.is_cut_short() => End::Slow(Attempt::Full),
+            end => end,
+        };
+        let ran = run.finish();
+        let steps = ran.steps + (call.program.len() / PROGRAM_BYTES_PER_STEP) as u64;
+        self.total_steps += steps;
+        // Second attempts have their own part of the turn, so that neither they nor first ones can take all of it.
+        if call.attempt != Attempt::Second {
+            self.turn_steps[kind as usize] += steps;
+        }
+        let has_reply = matches!(end, End::Reply(_));
+        self.slow.on_run(kind, call.attempt, call.connection, steps, has_reply);
+        (end, ran)
+    }
+
+    fn execute(&mut self, program: &Bytes, run: &mut Run<'_>) -> End {
         let executor = self.executor.as_mut();
-        let end = match executor.map(|executor| catch_unwind(AssertUnwindSafe(|| executor.run(program, &mut run)))) {
+        match executor.map(|executor| catch_unwind(AssertUnwindSafe(|| executor.run(program, run)))) {
             None => End::Failed(not_supported("this node runs no programs".into())),
             Some(Ok(None)) => End::Later,
             Some(Ok(Some(reply))) if reply.len() <= PROGRAM_REPLY_BYTES_MAX => End::Reply(reply.into()),
@@ -76,7 +156,6 @@ impl Runner {
                 End::Failed(refuse(Code::TooLarge, words))
             }
             Some(Err(_)) => End::Failed(refuse(Code::BadRequest, "the program panicked: this is a bug".into())),
-        };
-        (end, run.finish())
+        }
     }
 }

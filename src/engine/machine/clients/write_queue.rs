@@ -1,6 +1,7 @@
 //! Writes that wait to be proposed.
 
 use super::reply::Requester;
+use super::slow_queue::{Attempt, Connection};
 use crate::kv::elements::elements_bytes;
 use crate::kv::{Command, Expect, LeaseQuery, Op, Query};
 use bytes::Bytes;
@@ -18,6 +19,22 @@ pub(super) struct QueuedWrite {
     pub(super) since: Time,
     pub(super) deadline: Time,
     pub(super) bytes: usize,
+    /// For a program: its next attempt, and whether it has waited for a slot.
+    pub(super) attempt: Attempt,
+    pub(super) has_waited: bool,
+}
+
+impl QueuedWrite {
+    pub(super) fn program(&self) -> Option<&Bytes> {
+        match &self.command.op {
+            Op::Program(program) => Some(program),
+            _ => None,
+        }
+    }
+
+    pub(super) fn connection(&self) -> Connection {
+        Connection::of(self.requester, Some(self.command.writer.id()))
+    }
 }
 
 /// A queue of writes, in order of arrival.
@@ -25,6 +42,7 @@ pub(super) struct QueuedWrite {
 pub(super) struct WriteQueue {
     queue: VecDeque<QueuedWrite>,
     bytes: usize,
+    programs: usize,
 }
 
 impl WriteQueue {
@@ -40,6 +58,11 @@ impl WriteQueue {
         self.bytes
     }
 
+    /// How many of the writes are programs.
+    pub(super) fn programs(&self) -> usize {
+        self.programs
+    }
+
     /// How long the first write has waited: about as long as one that arrives now would.
     pub(super) fn wait(&self, now: Time) -> Duration {
         self.queue
@@ -49,19 +72,21 @@ impl WriteQueue {
 
     pub(super) fn push(&mut self, write: QueuedWrite) {
         self.bytes += write.bytes;
+        self.programs += usize::from(write.program().is_some());
         self.queue.push_back(write);
     }
 
     /// Puts back the write that was taken last.
     pub(super) fn push_front(&mut self, write: QueuedWrite) {
         self.bytes += write.bytes;
+        self.programs += usize::from(write.program().is_some());
         self.queue.push_front(write);
     }
 
-    pub(super) fn begins_with_program(&self) -> bool {
-        self.queue
-            .front()
-            .is_some_and(|first| matches!(first.command.op, Op::Program(_)))
+    /// The next attempt of the first write, if that is a program.
+    pub(super) fn first_attempt(&self) -> Option<Attempt> {
+        let first = self.queue.front()?;
+        first.program().map(|_| first.attempt)
     }
 
     /// The next write, if it fits into `free_bytes` or `is_first` in its batch: one command always fits.
@@ -72,6 +97,7 @@ impl WriteQueue {
         }
         let write = self.queue.pop_front()?;
         self.bytes -= write.bytes;
+        self.programs -= usize::from(write.program().is_some());
         Some(write)
     }
 
@@ -86,11 +112,12 @@ impl WriteQueue {
 
     fn take_if(&mut self, is_taken: impl Fn(&QueuedWrite) -> bool) -> Vec<Requester> {
         let mut taken = Vec::new();
-        let bytes = &mut self.bytes;
+        let (bytes, programs) = (&mut self.bytes, &mut self.programs);
         self.queue.retain(|write| {
             let is_taken = is_taken(write);
             if is_taken {
                 *bytes -= write.bytes;
+                *programs -= usize::from(write.program().is_some());
                 taken.push(write.requester);
             }
             !is_taken

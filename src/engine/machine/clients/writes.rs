@@ -7,7 +7,8 @@
 use super::large_replies::{HELD_BYTES_MAX, LargeReplies};
 use super::programs::{NextEntry, Prepared, Programs};
 use super::reply::{Requester, check_valid_until, not_done, refuse, refused, reply};
-use super::runner::Runner;
+use super::runner::{Call, Runner};
+use super::slow_queue::{Attempt, Job, Kind};
 use super::write_queue::{QueuedWrite, WriteQueue};
 use crate::kv::{Answer, Applied, Command, Op, State};
 use crate::machine::agreement::Agreement;
@@ -61,6 +62,15 @@ struct Forming<'a> {
     /// Bytes of the large replies that are held for other entries.
     held_bytes: usize,
     large_replies: BTreeMap<usize, Bytes>,
+}
+
+/// What has become of a write that was offered to a batch.
+enum Offered {
+    Added,
+    /// It must wait for a later batch.
+    Later,
+    /// It is a program that needs this larger attempt.
+    Slow(Attempt),
 }
 
 /// An entry that was applied with its commands, and their results.
@@ -120,9 +130,13 @@ impl Writes {
 
     /// Whether another batch can be proposed. Batches that are chosen and wait for an earlier slot to be applied count
     /// as open: while a new leader fetches such slots, the memory of waiting requests stays bounded.
-    pub(in crate::machine) fn can_propose(&self, agreement: &Agreement<'_>) -> bool {
-        let is_waiting = self.queue.begins_with_program() && !self.programs.can_run();
-        matches!(agreement.role, Role::Leader(_)) && !self.queue.is_empty() && !is_waiting && self.has_window(agreement)
+    pub(in crate::machine) fn can_propose(&self, runner: &Runner, agreement: &Agreement<'_>) -> bool {
+        let has_next = match self.queue.first_attempt() {
+            Some(_) if self.programs.is_waiting() => false,
+            Some(attempt) => attempt != Attempt::First || runner.has_time(Kind::Write),
+            None => !self.queue.is_empty() || !self.programs.is_waiting() && runner.slow.due(Kind::Write).is_some(),
+        };
+        matches!(agreement.role, Role::Leader(_)) && has_next && self.has_window(agreement)
     }
 
     /// Whether writes are queued, and a batch has room for more.
@@ -163,27 +177,7 @@ impl Writes {
             large_replies: BTreeMap::new(),
         };
         self.programs.begin_batch(stamp.ballot);
-        while let Some(write) = self.queue.pop_fitting(
-            self.batch_bytes.saturating_sub(forming.bytes),
-            forming.waiters.is_empty(),
-        ) {
-            let added = if now >= write.deadline {
-                Err(not_done(Code::Expired))
-            } else if now.since(write.since) > self.queued_max {
-                // Its client may have lost the connection and be reading to learn the outcome (`uncertain-write-is-decided`).
-                Err(not_done(Code::Busy))
-            } else {
-                forming.add(&write, &mut self.programs, runner)
-            };
-            match added {
-                Ok(true) => {}
-                Ok(false) => {
-                    self.queue.push_front(write);
-                    break;
-                }
-                Err(refusal) => reply(write.requester, refusal, agreement, effects),
-            }
-        }
+        self.fill(now, &mut forming, runner, agreement, effects);
         if forming.waiters.is_empty() {
             return None;
         }
@@ -195,6 +189,64 @@ impl Writes {
             growth: forming.growth,
             large_replies: forming.large_replies,
         })
+    }
+
+    /// Offers writes to the batch until it is full, or one must wait.
+    fn fill(
+        &mut self,
+        now: Time,
+        forming: &mut Forming<'_>,
+        runner: &mut Runner,
+        agreement: &Agreement<'_>,
+        effects: &mut Vec<Effect>,
+    ) {
+        // Programs for which this turn has no time. Native writes go before them.
+        let mut passed = Vec::new();
+        while let Some(mut write) = self.next_write(forming, runner) {
+            let requester = write.requester;
+            let offered = if now >= write.deadline {
+                Err(not_done(Code::Expired))
+            } else if now.since(write.since) > self.queued_max {
+                // Its client may have lost the connection and be reading to learn the outcome (`uncertain-write-is-decided`).
+                Err(not_done(Code::Busy))
+            } else if write.program().is_none() || write.attempt != Attempt::First || runner.has_time(Kind::Write) {
+                forming.add(&write, self.queue.programs(), &mut self.programs, runner)
+            } else if !write.has_waited && self.queue.len() > self.queue.programs() {
+                passed.push(write);
+                continue;
+            } else {
+                Ok(Offered::Later)
+            };
+            let refusal = match offered {
+                Ok(Offered::Added) => None,
+                Ok(Offered::Later) => {
+                    write.has_waited |= self.programs.is_waiting();
+                    self.queue.push_front(write);
+                    break;
+                }
+                Ok(Offered::Slow(attempt)) => runner.postpone(Job::Write(write), attempt).err(),
+                Err(refusal) => Some(refusal),
+            };
+            if let Some(refusal) = refusal {
+                reply(requester, refusal, agreement, effects);
+            }
+        }
+        passed.into_iter().rev().for_each(|write| self.queue.push_front(write));
+    }
+
+    /// The next write that fits into the batch. A program whose turn in the slow queue has come goes first.
+    fn next_write(&mut self, forming: &Forming<'_>, runner: &mut Runner) -> Option<QueuedWrite> {
+        if !self.programs.is_waiting()
+            && self
+                .queue
+                .first_attempt()
+                .is_none_or(|attempt| attempt == Attempt::First)
+            && let Some(Job::Write(write)) = runner.slow.pop(Kind::Write)
+        {
+            self.queue.push_front(write);
+        }
+        let free_bytes = self.batch_bytes.saturating_sub(forming.bytes);
+        self.queue.pop_fitting(free_bytes, forming.waiters.is_empty())
     }
 
     /// Whether a change of version or members is proposed and not applied.
@@ -324,23 +376,38 @@ impl Writes {
 }
 
 impl Forming<'_> {
-    /// Adds a write, or what takes the place of a program. Returns false if it must wait for a later batch. Every check
+    /// Adds a write, or what takes the place of a program. `behind`: the number of programs that wait behind it. Every check
     /// comes before the push: a command in the batch must have a waiter.
-    fn add(&mut self, write: &QueuedWrite, programs: &mut Programs, runner: &mut Runner) -> Result<bool, Outcome> {
+    fn add(
+        &mut self,
+        write: &QueuedWrite,
+        behind: usize,
+        programs: &mut Programs,
+        runner: &mut Runner,
+    ) -> Result<Offered, Outcome> {
         let (command, pending) = (&write.command, self.open_growth + self.growth);
         check_valid_until(command, self.next.stamps.0.time)?;
         if let Op::Program(program) = &command.op {
-            if self.held_bytes >= HELD_BYTES_MAX {
+            let is_full = self.held_bytes >= HELD_BYTES_MAX;
+            if is_full && write.attempt != Attempt::First {
                 return Err(refuse(Code::Busy, "large replies fill their memory".into()));
             }
+            let call = Call {
+                program,
+                connection: write.connection(),
+                attempt: write.attempt,
+                // The least share is too small for a large reply, so ordinary commands can go on.
+                share: runner.slow.share(if is_full { usize::MAX } else { behind }),
+            };
             let (op, growth, large_reply) =
-                match programs.prepare((command, program), (&self.batch, self.next), pending, runner) {
+                match programs.prepare((command, call), (&self.batch, self.next), pending, runner) {
                     Prepared::Propose {
                         op,
                         growth,
                         large_reply,
                     } => (op, growth, large_reply),
-                    Prepared::Wait => return Ok(false),
+                    Prepared::Wait => return Ok(Offered::Later),
+                    Prepared::Slow(attempt) => return Ok(Offered::Slow(attempt)),
                     Prepared::Refuse(refusal) => return Err(refusal),
                 };
             self.growth += growth + self.next.quota.state.growth_max(&op);
@@ -360,8 +427,9 @@ impl Forming<'_> {
                 Err(_) if self.next.quota.state.clients().is_key_used(command) => 0,
                 Err(detail) => return Err(over_quota(detail)),
             };
-            programs.on_native_write(&self.batch);
+            let batch_bytes = self.batch.bytes();
             self.batch.try_push(command).map_err(undecodable)?;
+            programs.on_native_write(batch_bytes, self.next.slot);
             self.growth += growth;
             self.bytes += write.bytes;
         }
@@ -369,7 +437,7 @@ impl Forming<'_> {
             requester: Some(write.requester),
             deadline: write.deadline,
         });
-        Ok(true)
+        Ok(Offered::Added)
     }
 }
 

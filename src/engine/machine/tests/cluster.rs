@@ -35,6 +35,8 @@ pub(super) struct Cluster {
     pub(super) wall_clock_errors: BTreeMap<NodeId, i64>,
     /// The deadline of the requests that are sent from now on.
     pub(super) deadline_ms: u32,
+    /// Their connection.
+    pub(super) connection: u64,
     /// Changes the settings of the nodes that start from now on.
     pub(super) adjust: fn(&mut Settings),
     /// Connections that were refused after their handshake: by whom, to whom, and why.
@@ -52,6 +54,8 @@ struct Node {
     records: Vec<Record>,
     /// Number of the last record of this process.
     appended: u64,
+    /// The steps of its programs by which the clock has advanced.
+    steps: u64,
 }
 
 impl Cluster {
@@ -70,6 +74,7 @@ impl Cluster {
             held: Vec::new(),
             wall_clock_errors: BTreeMap::new(),
             deadline_ms: 1_000,
+            connection: 1,
             adjust: |_| {},
             refusals: Vec::new(),
             halted: BTreeMap::new(),
@@ -115,6 +120,7 @@ impl Cluster {
             machine,
             records,
             appended: 0,
+            steps: 0,
         };
         self.nodes.insert(id, node);
         self.disks.insert(id, (Vec::new(), starts + 1));
@@ -228,7 +234,7 @@ impl Cluster {
             op,
         };
         let id = RequestId {
-            connection: 1,
+            connection: self.connection,
             request: self.requests,
         };
         self.inputs.push_back((to, Input::Client { id, request }));
@@ -267,7 +273,10 @@ impl Cluster {
         while self.now < until {
             self.deliver();
             let awake = self.nodes.iter().filter(|(id, _)| !self.paused.contains(id));
-            let deadlines = awake.filter_map(|(_, node)| node.machine.deadline());
+            let deadlines = awake.filter_map(|(_, Node { machine, .. })| match machine.is_pausing() {
+                true => Some(self.now),
+                false => machine.deadline(),
+            });
             let next = deadlines.min().unwrap_or(until).min(until);
             self.now = next.max(self.now + Duration::from_millis(1));
             for id in self.nodes.keys().copied().collect::<Vec<_>>() {
@@ -291,6 +300,14 @@ impl Cluster {
         self.decide(id, own.into_iter().map(|(_, input)| input));
         self.now = self.now + sync;
         self.sync(id);
+    }
+
+    /// Each node takes one turn with all its inputs and its deadline. Each sync takes this long.
+    pub(super) fn round(&mut self, sync: Duration) {
+        for id in self.ids.clone() {
+            self.inputs.push_back((id, Input::Deadline));
+            self.turn_with_all(id, sync);
+        }
     }
 
     /// The receivers of the inputs that are on their way.
@@ -338,6 +355,10 @@ impl Cluster {
     }
 
     fn carry_out(&mut self, from: NodeId, effects: Vec<Effect>) {
+        if let Some(Node { machine, steps, .. }) = self.nodes.get_mut(&from) {
+            let before = std::mem::replace(steps, machine.program_steps());
+            self.now = self.now + Duration::from_nanos(10 * (*steps - before));
+        }
         for effect in effects {
             match effect {
                 Effect::Append(record) => {

@@ -5,7 +5,7 @@ use super::upgrade::others;
 use crate::kv::testing::put;
 use crate::kv::{Answer, Deadline, Effect, Op, Query, Range, RangeContent};
 use crate::machine::{Input, Quota};
-use crate::program::{Executor, Stop, Value, View};
+use crate::program::{Executor, Origin, Stop, Value, View};
 use bytes::Bytes;
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -33,6 +33,14 @@ impl Executor for Words {
         }
         view.undo_unit();
         (!reply.is_empty()).then(|| reply.into_bytes())
+    }
+
+    /// The key names the user and the script, as `user.script`.
+    fn origin(&self, program: &Bytes) -> Origin {
+        let key = program.split(|byte| *byte == b' ').nth(1).unwrap();
+        let user = key.split(|byte| *byte == b'.').next().unwrap();
+        let [user, script] = [user, key].map(|name| crc32fast::hash(name).into());
+        Origin { user, script }
     }
 }
 
@@ -64,6 +72,11 @@ fn run_unit(words: &[&str], view: &mut dyn View) -> Result<String, Stop> {
             view.emit(Effect::SetDeadline { key, deadline })?;
         }
         "spend" => view.spend(number())?,
+        "loop" => (0..number()).try_for_each(|_| view.spend(1_000))?,
+        "grind" => {
+            run_unit(&["append", words[1], "x"], view)?;
+            run_unit(&["loop", words[1], words[2]], view)?;
+        }
         "repeat" => return Ok("0123456789".repeat(number() as usize)),
         _ => {
             view.emit(Effect::Remove { key })?;
@@ -73,19 +86,19 @@ fn run_unit(words: &[&str], view: &mut dyn View) -> Result<String, Stop> {
     Ok(text)
 }
 
-fn started() -> (Cluster, NodeId) {
+pub(super) fn started() -> (Cluster, NodeId) {
     let mut cluster = Cluster::start(&[3; 3]);
     let leader = cluster.leader();
     cluster.run(SOON);
     (cluster, leader)
 }
 
-fn program(text: &str) -> Op {
+pub(super) fn program(text: &str) -> Op {
     Op::Program(Bytes::copy_from_slice(text.as_bytes()))
 }
 
 /// The answer to a request and its slot, or the code of its failure.
-fn answer(cluster: &Cluster, request: u64) -> Result<(Answer, Slot), Code> {
+pub(super) fn answer(cluster: &Cluster, request: u64) -> Result<(Answer, Slot), Code> {
     match &cluster.reply(request).expect("it is answered").outcome {
         Outcome::Done(Served::Done(done)) => Ok((done.answer.clone(), done.slot)),
         Outcome::NotDone { code, .. } | Outcome::Unknown { code } => Err(*code),
@@ -93,7 +106,7 @@ fn answer(cluster: &Cluster, request: u64) -> Result<(Answer, Slot), Code> {
     }
 }
 
-fn reply(cluster: &Cluster, request: u64) -> String {
+pub(super) fn reply(cluster: &Cluster, request: u64) -> String {
     match answer(cluster, request) {
         Ok((Answer::Program(reply), _)) => String::from_utf8(reply.to_vec()).unwrap(),
         other => format!("{other:?}"),
@@ -112,7 +125,7 @@ fn ask(cluster: &mut Cluster, at: NodeId, op: RequestOp) -> Result<Answer, Code>
     answer(cluster, request).map(|(answer, _)| answer)
 }
 
-fn hold_votes(cluster: &mut Cluster) {
+pub(super) fn hold_votes(cluster: &mut Cluster) {
     let is_vote = |_, input: &Input| {
         matches!(
             input,
@@ -188,11 +201,11 @@ fn a_full_overlay_runs_empty_before_the_next_program() {
 #[test]
 fn a_turn_begins_no_unit_after_its_steps_and_the_next_turn_goes_on() {
     let (mut cluster, leader) = started();
-    let requests = ["spend k 2000000; get k", "append k a"].map(|text| cluster.write(leader, program(text)));
+    let requests = ["loop k 600; loop k 600; get k", "append k a"].map(|text| cluster.write(leader, program(text)));
     cluster.turn_with_all(leader, Duration::ZERO);
     assert!(cluster.machine(leader).is_pausing() && cluster.machine(leader).clients.waiting().writes == 1);
     cluster.run(SOON);
-    assert_eq!(requests.map(|request| reply(&cluster, request)), [";", ";"]);
+    assert_eq!(requests.map(|request| reply(&cluster, request)), [";;", ";"]);
     let limit = "it exceeds the limit of 10000000 steps (--redis-steps);a;";
     assert_eq!(write(&mut cluster, leader, "spend k 20000000; get k"), limit);
 }

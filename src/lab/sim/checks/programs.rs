@@ -73,11 +73,14 @@ impl Programs {
     }
 }
 
-/// Whether the keys decide this outcome. The others have no effect, and depend on the leader: on its space, on the scripts
-/// that it knows, or on how many changes it remembers.
+/// Whether the keys decide this outcome. The others have no effect, and depend on the leader: on its space and speed, on the
+/// scripts that it knows, or on how many changes it remembers.
 fn follows_from_keys(outcome: &Outcome) -> bool {
     match outcome {
-        Outcome::Reply(reply) => !reply.starts_with(b"-OOM") && !reply.starts_with(b"-MISCONF"),
+        Outcome::Reply(reply) => {
+            let is_at_limit = reply.ends_with(b"(--redis-steps)\r\n");
+            !is_at_limit && !reply.starts_with(b"-OOM") && !reply.starts_with(b"-MISCONF")
+        }
         Outcome::Committed(_) | Outcome::Blocked(_) => true,
         Outcome::Aborted | Outcome::NeedsScript(_) => false,
     }

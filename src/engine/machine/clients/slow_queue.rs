@@ -1,0 +1,410 @@
+//! Programs whose first unit needed more work than it was given. It was undone, and waits here for a larger attempt.
+//!
+//! | attempt | work | when |
+//! |---|---|---|
+//! | first | 10 ms; less if many programs wait | in order of arrival |
+//! | second, if the first got less | 10 ms | after one that was undone and took a time d, none starts for 3d |
+//! | full | `--redis-steps` | after one that took a time d, none starts for 3d, unless its connection is alone |
+//!
+//! Invariants:
+//! * `first-attempts-are-short`: The first attempts of all waiting programs share about 50 ms. Nothing tells an endless
+//!   script from a short one but running it, so this is what a new connection waits for.
+//! * `slow-units-are-rationed`: Full attempts take at most a quarter of a node's time while anything else asks for service,
+//!   and so do second attempts that are undone. A leader sends a heartbeat before each full attempt.
+//!
+//! Both queues alternate between users, and between a user's scripts. A connection has one request at a time, so its later
+//! units wait behind it, and connections alternate by arrival. Second attempts first alternate between three classes: the
+//! connections whose last unit was fast, those whose last unit was slow, and the others.
+//!
+//! Not here: the queues of first attempts (`writes`, `reads`), and running a program (`runner`).
+
+use super::SWEEP;
+use super::read_queue::ReadyProgram;
+use super::reply::Requester;
+use super::rotation::Rotation;
+use super::write_queue::QueuedWrite;
+use crate::machine::io::Settings;
+use crate::program::{Origin, STEP_NANOS_MAX};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use synod_paxos::NodeId;
+use synod_paxos::time::{Time, earliest};
+use synod_proto::wire::{Code, Outcome};
+
+/// A unit that needs at most this many steps, about 10 ms, is fast. A turn begins no further attempt of one kind after as
+/// many.
+pub(super) const FAST_STEPS: u64 = 1_000_000;
+/// The steps that the first attempts of all waiting programs share.
+const SHARED_STEPS: u64 = 5 * FAST_STEPS;
+/// The least share, which is enough for a script with about twenty commands.
+const SHARE_STEPS_MIN: u64 = 5_000;
+/// A pause lasts this many times as long as the attempt before it.
+const PAUSE_FACTOR: u32 = 3;
+/// A program leaves this long before its deadline, so that its client learns in time that nothing was done.
+const DEADLINE_MARGIN: Duration = Duration::from_millis(500);
+/// How long the node of a refused program waits before it repeats it, milliseconds.
+const RETRY_AFTER_MS: u32 = 1_000;
+
+/// Which attempt of a program's first unit is next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Attempt {
+    First,
+    Second,
+    Full,
+}
+
+/// Whether a program may write. The two kinds run at different points of a turn.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Write,
+    Read,
+}
+
+/// The connection of a request, as far as this node can tell.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Connection {
+    /// One of this node's own.
+    Local(u64),
+    /// A peer's connection, by the client id of its writes.
+    Writer(u128),
+    /// All reads that a peer forwards.
+    Peer(NodeId),
+}
+
+/// A program with its request.
+#[derive(Debug)]
+pub(super) enum Job {
+    Write(QueuedWrite),
+    Read(ReadyProgram),
+}
+
+/// All programs that wait for a second or a full attempt.
+#[derive(Debug)]
+pub(super) struct SlowQueue {
+    second: Lane,
+    full: Lane,
+    write_bytes: usize,
+    /// Steps of the second attempts in this turn, by kind.
+    second_steps: [u64; 2],
+    heartbeat: Heartbeat,
+    /// The connection of the last full attempt, as long as nothing else has asked for service since.
+    alone: Option<Connection>,
+    /// What the last unit of a connection was, unless it was tiny. When the first map is full it replaces the second.
+    speeds: [BTreeMap<Connection, Speed>; 2],
+    /// When this turn began.
+    now: Time,
+    /// Number of full attempts since the start.
+    full_attempts: u64,
+    /// Bound for the programs here, and for each map of `speeds`.
+    capacity: usize,
+    /// `uncertain-write-is-decided`: how long a write may be queued, less the delay of the sweep that removes it.
+    queued_max: Duration,
+}
+
+/// The programs that wait for one kind of attempt.
+#[derive(Debug, Default)]
+struct Lane {
+    /// By kind.
+    waiting: [Rotation<Waiting>; 2],
+    /// The end of the pause.
+    not_before: Time,
+    /// The pause after an attempt at its time limit. If its turn took longer, something else was the cause.
+    pause_max: Duration,
+    /// The last attempt that caused a pause began in the turn of this time. The next turn shows how long it took.
+    unmeasured: Option<Time>,
+    /// The kind of that attempt. The other kind goes next.
+    last: Option<Kind>,
+}
+
+#[derive(Debug)]
+struct Waiting {
+    job: Job,
+    leaves_at: Time,
+}
+
+/// The heartbeat before a full attempt, which gives that attempt the whole election timeout.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Heartbeat {
+    Needed,
+    /// It leaves at the end of this turn.
+    Queued,
+    Sent,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Speed {
+    Fast,
+    Unknown,
+    /// It needed a full attempt, or did not get its turn in time.
+    Slow,
+}
+
+impl Connection {
+    /// `writer`: the client id of a write.
+    pub(super) fn of(requester: Requester, writer: Option<u128>) -> Connection {
+        match requester {
+            Requester::Client(id) => Connection::Local(id.connection),
+            Requester::Peer { node, .. } => writer.map_or(Connection::Peer(node), Connection::Writer),
+        }
+    }
+}
+
+impl Job {
+    pub(super) fn requester(&self) -> Requester {
+        match self {
+            Job::Write(write) => write.requester,
+            Job::Read(ready) => ready.requester,
+        }
+    }
+
+    fn connection(&self) -> Connection {
+        match self {
+            Job::Write(write) => write.connection(),
+            Job::Read(ready) => Connection::of(ready.requester, None),
+        }
+    }
+
+    fn write_bytes(&self) -> usize {
+        match self {
+            Job::Write(write) => write.bytes,
+            Job::Read(_) => 0,
+        }
+    }
+}
+
+impl SlowQueue {
+    pub(super) fn new(settings: &Settings) -> SlowQueue {
+        SlowQueue {
+            second: Lane::new(FAST_STEPS),
+            full: Lane::new(settings.unit_steps),
+            write_bytes: 0,
+            second_steps: [0; 2],
+            heartbeat: Heartbeat::Needed,
+            alone: None,
+            speeds: Default::default(),
+            now: Time::ZERO,
+            full_attempts: 0,
+            capacity: settings.queue_requests.div_ceil(2),
+            queued_max: settings.time_slack() - SWEEP,
+        }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.second.len() + self.full.len()
+    }
+
+    pub(super) fn len_of(&self, kind: Kind) -> usize {
+        self.second.waiting[kind as usize].len() + self.full.waiting[kind as usize].len()
+    }
+
+    pub(super) fn write_bytes(&self) -> usize {
+        self.write_bytes
+    }
+
+    pub(super) fn full_attempts(&self) -> u64 {
+        self.full_attempts
+    }
+
+    /// `first-attempts-are-short`: the steps for a first attempt while `others` wait for theirs.
+    pub(super) fn share(&self, others: usize) -> u64 {
+        let programs = (others as u64).saturating_add(1 + self.len() as u64);
+        (SHARED_STEPS / programs).clamp(SHARE_STEPS_MIN, FAST_STEPS)
+    }
+
+    /// A turn begins.
+    pub(super) fn on_turn(&mut self, now: Time) {
+        (self.now, self.second_steps) = (now, [0; 2]);
+        for lane in [&mut self.second, &mut self.full] {
+            if let Some(began) = lane.unmeasured.take() {
+                lane.not_before = now + (now.since(began) * PAUSE_FACTOR).min(lane.pause_max);
+            }
+        }
+        if self.heartbeat == Heartbeat::Queued {
+            self.heartbeat = Heartbeat::Sent;
+        }
+    }
+
+    /// Something asks for service: a connection, or with `None` a peer.
+    pub(super) fn on_demand(&mut self, connection: Option<Connection>) {
+        self.alone.take_if(|alone| Some(*alone) != connection);
+    }
+
+    /// Adds a program whose attempt was undone. `attempt` is its next one.
+    ///
+    /// # Errors
+    /// The queue is full.
+    pub(super) fn push(&mut self, mut job: Job, attempt: Attempt, origin: Origin) -> Result<(), Outcome> {
+        if self.len() >= self.capacity {
+            return Err(no_turn());
+        }
+        let before = |deadline: Time| deadline - DEADLINE_MARGIN.min(deadline.since(self.now) / 2);
+        let (kind, leaves_at) = match &mut job {
+            Job::Write(write) => {
+                write.attempt = attempt;
+                (Kind::Write, before(write.deadline).min(write.since + self.queued_max))
+            }
+            Job::Read(ready) => {
+                ready.attempt = attempt;
+                (Kind::Read, before(ready.deadline))
+            }
+        };
+        self.write_bytes += job.write_bytes();
+        let (lane, class) = match attempt {
+            Attempt::Full => (&mut self.full, Speed::Slow),
+            Attempt::First | Attempt::Second => {
+                let known = self.speeds.iter().find_map(|speeds| speeds.get(&job.connection()));
+                (&mut self.second, known.copied().unwrap_or(Speed::Unknown))
+            }
+        };
+        lane.waiting[kind as usize].push(&[class as u64, origin.user, origin.script], Waiting { job, leaves_at });
+        Ok(())
+    }
+
+    /// Whether a full attempt is due, so that a leader must send a heartbeat now. The attempt follows in the next turn.
+    pub(super) fn announce(&mut self) -> bool {
+        let is_due = self.needs_heartbeat();
+        if is_due {
+            self.heartbeat = Heartbeat::Queued;
+        }
+        is_due
+    }
+
+    fn needs_heartbeat(&self) -> bool {
+        self.heartbeat == Heartbeat::Needed && self.full.len() > 0 && self.is_full_rested()
+    }
+
+    fn is_full_rested(&self) -> bool {
+        self.full.unmeasured.is_none() && (self.now >= self.full.not_before || self.alone.is_some() && self.len() == 1)
+    }
+
+    /// The attempt that a program of this kind may make now.
+    pub(super) fn due(&self, kind: Kind) -> Option<Attempt> {
+        let is_second_rested =
+            self.second.unmeasured.or(self.full.unmeasured).is_none() && self.now >= self.second.not_before;
+        if self.heartbeat == Heartbeat::Sent && self.full.is_next(kind) && self.is_full_rested() {
+            Some(Attempt::Full)
+        } else if self.second.is_next(kind) && is_second_rested && self.second_steps[kind as usize] < FAST_STEPS {
+            Some(Attempt::Second)
+        } else {
+            None
+        }
+    }
+
+    /// Takes the program whose attempt is [due](SlowQueue::due).
+    pub(super) fn pop(&mut self, kind: Kind) -> Option<Job> {
+        let lane = match self.due(kind)? {
+            Attempt::Full => {
+                // A write may first wait for open entries. No other full attempt starts meanwhile.
+                (self.heartbeat, self.alone) = (Heartbeat::Needed, None);
+                self.full.not_before = self.now + self.full.pause_max;
+                &mut self.full
+            }
+            Attempt::First | Attempt::Second => &mut self.second,
+        };
+        let job = lane.waiting[kind as usize].pop()?.job;
+        self.write_bytes -= job.write_bytes();
+        Some(job)
+    }
+
+    /// An attempt has taken `steps`. `has_reply`: it was not undone.
+    pub(super) fn on_run(&mut self, kind: Kind, attempt: Attempt, connection: Connection, steps: u64, has_reply: bool) {
+        match attempt {
+            Attempt::First => {}
+            Attempt::Second => {
+                self.second_steps[kind as usize] += steps;
+                if !has_reply {
+                    self.second.pause_after(kind, self.now);
+                }
+            }
+            Attempt::Full => {
+                self.full.pause_after(kind, self.now);
+                self.alone = Some(connection);
+                self.full_attempts += 1;
+            }
+        }
+        if attempt == Attempt::Full && steps > FAST_STEPS {
+            self.note(connection, Speed::Slow);
+        } else if has_reply && steps > SHARE_STEPS_MIN {
+            self.note(connection, Speed::Fast);
+        }
+    }
+
+    fn note(&mut self, connection: Connection, speed: Speed) {
+        if self.speeds[0].len() >= self.capacity {
+            self.speeds[1] = std::mem::take(&mut self.speeds[0]);
+        }
+        self.speeds[0].insert(connection, speed);
+    }
+
+    /// Whether the next turn should follow at once. Writes that are due ask for it when they can be proposed.
+    pub(super) fn is_pausing(&self) -> bool {
+        self.second.unmeasured.or(self.full.unmeasured).is_some()
+            || self.second_steps.iter().any(|steps| *steps >= FAST_STEPS)
+            || self.heartbeat == Heartbeat::Queued
+            || self.needs_heartbeat()
+            || self.due(Kind::Read).is_some()
+    }
+
+    /// When a pause ends for which programs wait.
+    pub(super) fn deadline(&self) -> Option<Time> {
+        let end = |lane: &Lane| Some(lane.not_before).filter(|end| *end > self.now && lane.len() > 0);
+        earliest([end(&self.second), end(&self.full)])
+    }
+
+    /// Takes the programs that have not got their turn in time. They are refused with [`no_turn`].
+    pub(super) fn take_overdue(&mut self, now: Time) -> Vec<Job> {
+        let jobs = self.take_if(|waiting| now >= waiting.leaves_at);
+        for job in &jobs {
+            self.note(job.connection(), Speed::Slow);
+        }
+        jobs
+    }
+
+    pub(super) fn take_all(&mut self) -> Vec<Job> {
+        self.take_if(|_| true)
+    }
+
+    fn take_if(&mut self, is_taken: impl Fn(&Waiting) -> bool) -> Vec<Job> {
+        let mut taken = Vec::new();
+        for rotation in self.second.waiting.iter_mut().chain(&mut self.full.waiting) {
+            rotation.take_if(&is_taken, &mut taken);
+        }
+        if self.full.len() == 0 {
+            self.heartbeat = Heartbeat::Needed;
+        }
+        self.write_bytes -= taken.iter().map(|waiting| waiting.job.write_bytes()).sum::<usize>();
+        taken.into_iter().map(|waiting| waiting.job).collect()
+    }
+}
+
+impl Lane {
+    fn new(attempt_steps: u64) -> Lane {
+        Lane {
+            pause_max: Duration::from_nanos(attempt_steps.saturating_mul(STEP_NANOS_MAX)) * PAUSE_FACTOR,
+            ..Lane::default()
+        }
+    }
+
+    fn len(&self) -> usize {
+        self.waiting.iter().map(Rotation::len).sum()
+    }
+
+    /// Whether a program of this kind waits, and it is not the other kind's turn.
+    fn is_next(&self, kind: Kind) -> bool {
+        let own = self.waiting[kind as usize].len();
+        own > 0 && (self.last != Some(kind) || own == self.len())
+    }
+
+    fn pause_after(&mut self, kind: Kind, began: Time) {
+        (self.unmeasured, self.last) = (Some(began), Some(kind));
+    }
+}
+
+/// Refuses a program that cannot get its turn.
+pub(super) fn no_turn() -> Outcome {
+    Outcome::NotDone {
+        code: Code::Busy,
+        retry_after_ms: RETRY_AFTER_MS,
+        detail: "too many slow commands or scripts wait for their turn".into(),
+    }
+}

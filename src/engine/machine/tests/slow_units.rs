@@ -1,0 +1,238 @@
+//! Clients beside faulty programs. The cluster's clock advances by the steps that programs take.
+
+use super::cluster::Cluster;
+use super::programs::{answer, hold_votes, program, reply, started};
+use super::upgrade::others;
+use crate::kv::testing::put;
+use crate::kv::{Answer, Op};
+use crate::machine::Input;
+use bytes::Bytes;
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+use synod_paxos::{Message, NodeId};
+use synod_proto::wire::{Code, RequestOp};
+
+const MS: Duration = Duration::from_millis(1);
+const AT_LIMIT: &str = "it exceeds the limit of 10000000 steps (--redis-steps);";
+
+/// What a connection sends.
+#[derive(Clone)]
+enum Ask {
+    Write(Op),
+    Read(RequestOp),
+}
+
+fn write(text: &str) -> Ask {
+    Ask::Write(program(text))
+}
+
+fn read(text: &str) -> Ask {
+    Ask::Read(RequestOp::ReadProgram(Bytes::copy_from_slice(text.as_bytes())))
+}
+
+fn send(cluster: &mut Cluster, connection: u64, at: NodeId, ask: &Ask) -> u64 {
+    (cluster.connection, cluster.deadline_ms) = (connection, 1_500);
+    match ask.clone() {
+        Ask::Write(op) => cluster.write(at, op),
+        Ask::Read(op) => cluster.request(at, op),
+    }
+}
+
+/// A cluster with connections that repeat their request as soon as it has ended.
+struct Flood {
+    cluster: Cluster,
+    leader: NodeId,
+    at: NodeId,
+    /// What each connection asks, and its open request. Their numbers are the indexes.
+    faulty: Vec<(Ask, u64)>,
+    /// The number of the last new connection.
+    last: u64,
+}
+
+impl Flood {
+    fn start(connections: u64, is_at_leader: bool, ask: impl Fn(u64) -> Ask) -> Flood {
+        let (mut cluster, leader) = started();
+        let at = if is_at_leader { leader } else { others(leader)[0] };
+        let open = |index| (ask(index), send(&mut cluster, index, at, &ask(index)));
+        let faulty = (0..connections).map(open).collect();
+        Flood {
+            cluster,
+            leader,
+            at,
+            faulty,
+            last: 10_000,
+        }
+    }
+
+    fn step(&mut self) {
+        for (connection, (ask, request)) in (0..).zip(&mut self.faulty) {
+            if self.cluster.reply(*request).is_some() {
+                assert!(matches!(answer(&self.cluster, *request), Ok(_) | Err(Code::Busy)));
+                *request = send(&mut self.cluster, connection, self.at, ask);
+            }
+        }
+        self.cluster.round(MS);
+    }
+
+    fn run(&mut self, ms: u64) {
+        let until = self.cluster.unix_ms() + ms;
+        while self.cluster.unix_ms() < until {
+            self.step();
+        }
+    }
+
+    /// Asserts that the first attempt of a request succeeds within `ms`.
+    #[track_caller]
+    fn assert_serves(&mut self, connection: u64, ask: &Ask, ms: u64) {
+        let (began, request) = (
+            self.cluster.unix_ms(),
+            send(&mut self.cluster, connection, self.at, ask),
+        );
+        while self.cluster.reply(request).is_none() {
+            self.step();
+        }
+        let (answer, _) = answer(&self.cluster, request).expect("it is served");
+        assert!(!matches!(answer, Answer::Program(reply) if reply.starts_with(b"it exceeds")));
+        let took = self.cluster.unix_ms() - began;
+        assert!(took <= ms, "{took} ms");
+    }
+
+    #[track_caller]
+    fn assert_serves_newcomer(&mut self, ask: &Ask, ms: u64) {
+        self.last += 1;
+        self.assert_serves(self.last, ask, ms);
+    }
+}
+
+#[test]
+fn beside_a_thousand_faulty_connections_new_ones_are_served() {
+    let faults: [fn(u64) -> Ask; 5] = [
+        |_| write("loop app.bad 99999"),
+        |_| read("loop app.bad 99999"),
+        |index| [write, read][index as usize % 2]("loop app.bad 99999"),
+        |_| write(&["loop app.bad 4"; 50].join(";")),
+        |_| write("loop app.bad 900"),
+    ];
+    let ordinary = [
+        Ask::Write(put("k", "v")),
+        Ask::Read(RequestOp::Get { key: "k".into() }),
+        write("add app.bad element"),
+        read("get app.bad"),
+        write("loop app.good 500"),
+        read("loop app.good 500"),
+    ];
+    for (fault, is_at_leader) in faults.iter().flat_map(|fault| [(fault, true), (fault, false)]) {
+        let mut flood = Flood::start(1_000, is_at_leader, fault);
+        // At the first burst, and when its requests are refused and come again.
+        for pause_ms in [0, 600] {
+            flood.run(pause_ms);
+            ordinary.iter().for_each(|ask| flood.assert_serves_newcomer(ask, 500));
+        }
+        assert_eq!(flood.cluster.leader(), flood.leader);
+    }
+}
+
+#[test]
+fn a_fast_connection_goes_before_faulty_ones_that_call_its_script_and_a_new_one_does_once_they_are_known() {
+    let mut flood = Flood::start(0, true, |_| unreachable!());
+    let fast = write("loop app.jobs 500");
+    flood.assert_serves(5_000, &fast, 20);
+    let endless = write("loop app.jobs 99999");
+    let open = |index| (endless.clone(), send(&mut flood.cluster, index, flood.at, &endless));
+    flood.faulty = (0..1_000).map(open).collect();
+    flood.step();
+    flood.assert_serves(5_000, &fast, 300);
+    flood.run(1_500);
+    flood.assert_serves_newcomer(&fast, 300);
+}
+
+#[test]
+fn slow_units_take_a_quarter_of_the_time_and_alternate_between_users() {
+    let endless = |index: u64| [write, read][index as usize % 2](&format!("loop app.{index} 99999"));
+    let mut flood = Flood::start(20, true, endless);
+    flood.run(4_000);
+    let units = flood.cluster.machine(flood.leader).slow_units();
+    assert!((8..=11).contains(&units), "{units} units of 100 ms");
+    let mut flood = Flood::start(20, true, |index| write(&format!("loop app.{index} 99999")));
+    for _ in 0..5 {
+        flood.assert_serves(5_000, &write("loop other.report 3000"), 1_000);
+    }
+}
+
+#[test]
+fn a_slow_connection_gets_no_pause_until_something_else_asks_for_service() {
+    let mut flood = Flood::start(0, true, |_| unreachable!());
+    let slow = write("loop k 5000");
+    (0..5).for_each(|_| flood.assert_serves(1, &slow, 80));
+    flood.assert_serves(2, &Ask::Read(RequestOp::Get { key: "k".into() }), 10);
+    let began = flood.cluster.unix_ms();
+    flood.assert_serves(1, &slow, 250);
+    assert!(flood.cluster.unix_ms() - began >= 180);
+}
+
+#[test]
+fn native_writes_go_before_programs_for_which_the_turn_has_no_time() {
+    let (mut cluster, leader) = started();
+    for connection in 0..4 {
+        send(&mut cluster, connection, leader, &write("loop k 900"));
+    }
+    cluster.write(leader, put("lock", "renewed"));
+    cluster.turn_with_all(leader, Duration::ZERO);
+    let clients = &cluster.machine(leader).clients;
+    assert_eq!((clients.waiting().writes, clients.waiting().proposed_batches), (2, 1));
+}
+
+#[test]
+fn a_slow_unit_has_no_effect_before_its_full_attempt_which_follows_a_heartbeat_and_the_open_native_writes() {
+    let (mut cluster, leader) = started();
+    let heartbeats = Rc::new(Cell::new(0));
+    let seen = Rc::clone(&heartbeats);
+    cluster.holds = Some(Box::new(move |_, input| {
+        let is_heartbeat = matches!(input, Input::Paxos { message, .. } if matches!(message, Message::Heartbeat(_)));
+        seen.set(seen.get() + u32::from(is_heartbeat));
+        false
+    }));
+    cluster.write(leader, put("other", "a"));
+    let request = cluster.write(leader, program("grind k 99999"));
+    cluster.turn_with_all(leader, Duration::ZERO);
+    assert_eq!(heartbeats.get(), 2);
+    hold_votes(&mut cluster);
+    cluster.run(20 * MS);
+    assert_eq!(cluster.machine(leader).slow_units(), 0);
+    cluster.release();
+    cluster.run(200 * MS);
+    assert_eq!(reply(&cluster, request), AT_LIMIT);
+    let requests = ["grind k 2000", "get k"].map(|text| {
+        let request = cluster.write(leader, program(text));
+        cluster.run(500 * MS);
+        request
+    });
+    assert_eq!(requests.map(|request| reply(&cluster, request)), [";", "x;"]);
+}
+
+#[test]
+fn a_write_leaves_the_slow_queue_within_a_second_however_late_its_deadline() {
+    let (mut cluster, leader) = started();
+    cluster.deadline_ms = 60_000;
+    let requests = Vec::from_iter((0..20).map(|connection| {
+        cluster.connection = connection;
+        cluster.write(leader, program("loop k 99999"))
+    }));
+    cluster.turn_with_all(leader, Duration::ZERO);
+    cluster.run(1_150 * MS);
+    let refused = requests
+        .iter()
+        .filter(|request| answer(&cluster, **request) == Err(Code::Busy));
+    assert_eq!(refused.count() as u64 + cluster.machine(leader).slow_units(), 20);
+    assert!(cluster.machine(leader).clients.is_idle());
+}
+
+#[test]
+fn large_programs_that_wait_leave_space_for_other_writes() {
+    let large = write(&format!("loop app.bad 99999{}", " ".repeat(1 << 20)));
+    for is_at_leader in [true, false] {
+        let mut flood = Flood::start(70, is_at_leader, |_| large.clone());
+        flood.assert_serves_newcomer(&Ask::Write(put("k", &"v".repeat(1 << 20))), 500);
+    }
+}
