@@ -50,6 +50,12 @@ pub trait View {
     /// The Unix time at [`View::now`], in milliseconds.
     fn unix_ms(&self) -> u64;
 
+    /// The Unix time of this unit, in microseconds. At a leader it is later than that of every unit before it
+    /// (`unit-times-increase`), so unlike [`View::unix_ms`] it does not follow from the log.
+    fn unix_us(&mut self) -> Result<u64, Stop> {
+        Ok(self.unix_ms().saturating_mul(1_000))
+    }
+
     /// The next of a sequence of random numbers.
     fn random(&mut self) -> u64;
 

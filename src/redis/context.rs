@@ -236,6 +236,13 @@ impl<'a> Context<'a> {
         self.view.unix_ms()
     }
 
+    /// See [`View::unix_us`].
+    pub fn unix_us(&mut self) -> Result<u64, Error> {
+        self.view
+            .unix_us()
+            .map_err(|stop| remember(&mut self.halt, stop.into()))
+    }
+
     /// A random number.
     pub fn random(&mut self) -> u64 {
         self.view.random()

@@ -79,6 +79,7 @@ pub use key::Key;
 pub use notices::{Notice, What};
 pub use overlay::Overlay;
 pub(crate) use pages::Filled;
+pub(crate) use run::UnitTimes;
 pub use run::{Access, Ran, Run, SpaceCheck, Terms};
 pub use state::State;
 pub use stored::Stored;

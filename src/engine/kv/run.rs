@@ -12,6 +12,7 @@ use super::state::State;
 use super::unit_keys::UnitKeys;
 use crate::program::{BYTES_PER_STEP, Found, Stop, UNIT_STEPS, Value, View, Visitor};
 use bytes::Bytes;
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use synod_paxos::{LogTime, Slot};
@@ -59,12 +60,23 @@ pub enum Access<'a> {
     },
 }
 
+/// The Unix times, in microseconds, that the units of one entry may see. Each unit that asks gets the next one.
+#[derive(Debug, Default)]
+pub(crate) struct UnitTimes {
+    pub(crate) next: Cell<u64>,
+    pub(crate) end: u64,
+}
+
 /// The [`View`] of one program.
 pub struct Run<'a> {
     keys: UnitKeys<'a>,
     terms: Terms<'a>,
     meter: Meter,
     random: fastrand::Rng,
+    /// `None`: all units see [`Terms::unix_ms`].
+    times: Option<&'a UnitTimes>,
+    /// The time that this unit has taken from them.
+    unit_us: Option<u64>,
     effects: EffectWriter,
     /// Bytes of the effects before this unit.
     unit_start: usize,
@@ -158,11 +170,18 @@ impl<'a> Run<'a> {
                 waits_for: Slot::ZERO,
             },
             random: fastrand::Rng::with_seed(terms.seed),
+            times: None,
+            unit_us: None,
             effects: EffectWriter::default(),
             unit_start: 0,
             is_conditional: false,
             growth: 0,
         }
+    }
+
+    /// Gives each unit its own time. A unit for which none is left waits for the next entry.
+    pub(crate) fn set_times(&mut self, times: Option<&'a UnitTimes>) {
+        self.times = times;
     }
 
     /// Makes a unit that needs more than `steps` stop with [`Stop::Later`], unless that is its whole budget.
@@ -246,6 +265,15 @@ impl View for Run<'_> {
 
     fn unix_ms(&self) -> u64 {
         self.terms.unix_ms
+    }
+
+    fn unix_us(&mut self) -> Result<u64, Stop> {
+        match (self.unit_us, self.times) {
+            (Some(time), _) => Ok(time),
+            (None, None) => Ok(self.terms.unix_ms.saturating_mul(1_000)),
+            (None, Some(times)) if times.next.get() >= times.end => Err(self.meter.stop(Stop::Later)),
+            (None, Some(times)) => Ok(*self.unit_us.insert(times.next.replace(times.next.get() + 1))),
+        }
     }
 
     fn random(&mut self) -> u64 {
@@ -376,6 +404,7 @@ impl View for Run<'_> {
 
     fn begin_unit(&mut self) -> Result<(), Stop> {
         self.undo_unit();
+        self.unit_us = None;
         let meter = &mut self.meter;
         if meter.spent >= self.terms.turn_steps || meter.stopped == Some(Stop::Later) {
             return Err(meter.stop(Stop::Later));

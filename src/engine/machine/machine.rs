@@ -672,9 +672,11 @@ impl Machine {
         while let Some(stamps) = self.stamps_for_batch() {
             let agreement = Agreement::of(&self.replica, &self.identity);
             let (state, limit) = (&self.state, self.quota_limit());
+            let times = self.time.unit_times(stamps);
             let next = NextEntry {
                 slot: self.replica.first_open(),
                 stamps,
+                times: &times,
                 quota: QuotaCheck { state, limit },
                 has_disk_space: self.replica.has_room_at_quorum(self.clients.disk_space_for_data()),
             };
@@ -682,6 +684,7 @@ impl Machine {
             let Some(batch) = writes.next_batch(now, &next, runner, &agreement, effects) else {
                 return;
             };
+            self.time.on_times_used(&times);
             let disk = Disk {
                 sync_median: self.sync_times.median(),
                 is_fast: self.is_disk_fast(),

@@ -71,6 +71,7 @@ fn select(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 }
 
 fn time(cx: &mut Context<'_>, _: &[Bytes]) -> Result<Reply, Error> {
-    let parts = [cx.unix_ms() / 1000, cx.unix_ms() % 1000 * 1000];
+    let unix_us = cx.unix_us()?;
+    let parts = [unix_us / 1_000_000, unix_us % 1_000_000];
     Ok(Reply::Array(parts.map(|part| Reply::text(part.to_string())).into()))
 }

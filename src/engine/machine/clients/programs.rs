@@ -17,7 +17,7 @@ use super::runner::{Call, End, Runner};
 use super::slow_queue::Attempt;
 use crate::kv::effect::EFFECTS_BYTES_MAX;
 use crate::kv::txn::ANSWER_BYTES_MAX;
-use crate::kv::{Access, Command, Op, Overlay, Terms, Writer};
+use crate::kv::{Access, Command, Op, Overlay, Terms, UnitTimes, Writer};
 use crate::machine::log_time::Stamps;
 use crate::machine::quota::QuotaCheck;
 use crate::program::Stop;
@@ -68,6 +68,7 @@ struct Open {
 pub(in crate::machine) struct NextEntry<'a> {
     pub(in crate::machine) slot: Slot,
     pub(in crate::machine) stamps: Stamps,
+    pub(in crate::machine) times: &'a UnitTimes,
     pub(in crate::machine) quota: QuotaCheck<'a>,
     /// Whether the disks of a quorum have space for writes that add data.
     pub(in crate::machine) has_disk_space: bool,

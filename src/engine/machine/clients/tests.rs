@@ -110,6 +110,7 @@ impl Node {
         let next = NextEntry {
             slot: Slot(1),
             stamps: (LogTime(1).into(), None),
+            times: &Default::default(),
             quota: QuotaCheck { state, limit },
             has_disk_space: true,
         };

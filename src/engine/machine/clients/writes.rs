@@ -398,6 +398,7 @@ impl Forming<'_> {
                 attempt: write.attempt,
                 // The least share is too small for a large reply, so ordinary commands can go on.
                 share: runner.slow.share(if is_full { usize::MAX } else { behind }),
+                times: Some(self.next.times),
             };
             let (op, growth, large_reply) =
                 match programs.prepare((command, call), (&self.batch, self.next), pending, runner) {

@@ -9,6 +9,8 @@
 //! * `expire-without-writes`: While keys are due, the leader keeps enough entries open to remove them.
 //! * `forward-is-recent`: A leader takes a forwarded write only if the forwarder had a recent heartbeat of this ballot.
 //! * `reads-wait-for-old-writes`: A read waits for the writes that have been open for an election timeout.
+//! * `unit-times-increase`: Each unit that may write sees a later Unix time than those before it. None is beyond the latest
+//!   date of its entry or of a later one, and a new leader begins after that date.
 //!
 //! Together with `void-older-ballots` and `log-time-never-gains`, these give the two promises to users, `no-early-expiry` and
 //! `uncertain-write-is-decided`. The argument is in `docs/safety.md`.
@@ -22,7 +24,7 @@ mod wall_clocks;
 
 use super::io::{Note, RESERVE_FOR_VOTES, Settings};
 use crate::kv::state::EXPIRED_KEYS_MAX;
-use crate::kv::{Stamp, State};
+use crate::kv::{Stamp, State, UnitTimes};
 use clock::LogClock;
 use rounds::RecentRounds;
 use std::collections::VecDeque;
@@ -31,6 +33,7 @@ use synod_paxos::message::HeartbeatId;
 use synod_paxos::time::{Boottime, SUSPEND_ERROR, Time};
 use synod_paxos::{Ballot, LogTime, Message, NodeId, Outbox, Replica, Role, Slot};
 use synod_proto::wire::body;
+use synod_proto::wire::bytes::COUNT_MAX;
 use wall_clocks::{Dates, Reading, WallClocks};
 
 /// While anything can expire, an idle leader stamps a no-op at this interval.
@@ -90,6 +93,8 @@ struct Term {
     open_writes: VecDeque<(Slot, Boottime)>,
     rounds: RecentRounds,
     wall_clocks: WallClocks,
+    /// The earliest Unix time that the next unit may see, in microseconds.
+    next_unix_us: u64,
 }
 
 /// What waits at the leader, as far as it decides about no-ops.
@@ -249,6 +254,31 @@ impl Timekeeper {
         self.stamps(state).filter(|_| self.is_serving(state))
     }
 
+    /// The times for the units of an entry with these stamps. There is at least one.
+    pub(super) fn unit_times(&self, (stamp, unix_ms): Stamps) -> UnitTimes {
+        UnitTimes {
+            next: self.first_unix_us(unix_ms.unwrap_or(0)).into(),
+            end: (stamp.latest_unix_ms + 1).saturating_mul(1_000),
+        }
+    }
+
+    /// The units of an entry have taken their times.
+    pub(super) fn on_times_used(&mut self, times: &UnitTimes) {
+        if let Some(term) = &mut self.term {
+            term.next_unix_us = times.next.get();
+        }
+    }
+
+    /// The time of the first unit at the date `unix_ms`. If the clocks were set back by far, time follows them, because it
+    /// would otherwise stand still for as long.
+    fn first_unix_us(&self, unix_ms: u64) -> u64 {
+        // An absurd date must leave room to count on.
+        let date_us = unix_ms.min(COUNT_MAX / 1_000) * 1_000;
+        let next_us = self.term.as_ref().map(|term| term.next_unix_us);
+        let near = date_us..date_us + 2 * self.slack.as_micros() as u64;
+        next_us.filter(|next_us| near.contains(next_us)).unwrap_or(date_us)
+    }
+
     /// An entry with the stamps of [`Timekeeper::next_stamps`] was proposed in `slot`.
     pub(super) fn on_write_proposed(&mut self, now: Time, slot: Slot, state: &State) {
         self.on_stamped(now, slot, false, state);
@@ -301,7 +331,11 @@ impl Timekeeper {
         let mut note = None;
         if !term.is_past_barrier {
             if state.has_timeline() {
-                note = self.count_downtime(self.dates()?, replica, state);
+                let dates = self.dates()?;
+                note = self.count_downtime(dates, replica, state);
+                // A single wrong clock may have set the state's date, so it counts only up to the slack.
+                let first_ms = (state.timeline().unix_ms + 1).min(dates.earliest + self.slack.as_millis() as u64);
+                self.term.as_mut()?.next_unix_us = first_ms.saturating_mul(1_000);
             }
             self.term.as_mut()?.is_past_barrier = true;
             // Clients must not see the revision of a backup. And without a date, an outage could not be counted.
@@ -336,6 +370,7 @@ impl Timekeeper {
             open_writes: VecDeque::new(),
             rounds: RecentRounds::new(self.slack),
             wall_clocks: WallClocks::new(self.slack),
+            next_unix_us: 0,
         });
         (term.barrier, term.has_timeline) = (slot, has_timeline);
         (term.is_past_barrier, term.is_serving) = (false, false);
@@ -422,7 +457,7 @@ impl Timekeeper {
         let stamp = Stamp {
             time,
             ballot: self.term.as_ref()?.ballot,
-            latest_unix_ms: dates.latest,
+            latest_unix_ms: dates.latest.max(self.first_unix_us(dates.earliest) / 1_000),
         };
         Some((stamp, Some(dates.earliest)))
     }

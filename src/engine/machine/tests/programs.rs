@@ -77,6 +77,7 @@ fn run_unit(words: &[&str], view: &mut dyn View) -> Result<String, Stop> {
             run_unit(&["append", words[1], "x"], view)?;
             run_unit(&["loop", words[1], words[2]], view)?;
         }
+        "time" => return Ok(view.unix_us().and(view.unix_us())?.to_string()),
         "repeat" => return Ok("0123456789".repeat(number() as usize)),
         _ => {
             view.emit(Effect::Remove { key })?;
@@ -208,6 +209,48 @@ fn a_turn_begins_no_unit_after_its_steps_and_the_next_turn_goes_on() {
     assert_eq!(requests.map(|request| reply(&cluster, request)), [";;", ";"]);
     let limit = "it exceeds the limit of 10000000 steps (--redis-steps);a;";
     assert_eq!(write(&mut cluster, leader, "spend k 20000000; get k"), limit);
+}
+
+/// The times that a program of this many units sees, as far as it runs.
+fn times(cluster: &mut Cluster, at: NodeId, units: usize) -> Vec<u64> {
+    let request = cluster.write(at, program(&vec!["time k"; units].join(";")));
+    cluster.deliver();
+    let reply = reply(cluster, request);
+    reply.split_terminator(';').map(|time| time.parse().unwrap()).collect()
+}
+
+#[test]
+fn each_unit_sees_a_later_time_also_at_a_new_leader_whose_clocks_are_behind() {
+    let (mut cluster, leader) = started();
+    let mut seen = Vec::from_iter((0..8).flat_map(|_| times(&mut cluster, leader, 3_000)));
+    assert!(seen[0].abs_diff(cluster.unix_ms() * 1_000) < 50_000 && seen.len() > 8_000);
+    cluster.wall_clock_errors.extend((1..=3).map(|id| (NodeId(id), -900)));
+    for _ in 0..2 {
+        // Its last entry has no program.
+        let old = cluster.leader();
+        cluster.run(Duration::from_millis(60));
+        cluster.write(old, put("k", "v"));
+        cluster.deliver();
+        cluster.stop_node(old);
+        let new = cluster.leader();
+        cluster.start_node(old, 3);
+        cluster.run(Duration::from_millis(60));
+        seen.extend(times(&mut cluster, new, 2));
+    }
+    assert_eq!(seen.windows(2).find(|pair| pair[0] >= pair[1]), None);
+}
+
+#[test]
+fn the_time_of_units_follows_clocks_that_were_set_back_by_far() {
+    let (mut cluster, leader) = started();
+    for error_ms in [3_600_000, 0] {
+        cluster
+            .wall_clock_errors
+            .extend((1..=3).map(|id| (NodeId(id), error_ms)));
+        cluster.run(SOON);
+        let time_ms = times(&mut cluster, leader, 1)[0] / 1_000;
+        assert!(time_ms.abs_diff(cluster.unix_ms() + error_ms as u64) < 5);
+    }
 }
 
 #[test]

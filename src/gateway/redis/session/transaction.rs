@@ -140,6 +140,17 @@ impl Session {
             } if answers::is_accepted(login.as_ref(), context) => {
                 transaction.queue_both(command, ("hello", protocol.number()), self.request_bytes)
             }
+            // The transaction's scripts see the same time.
+            ConnectionCommand::Time if context.node.has_programs() => {
+                let words = vec![Bytes::from("time")];
+                let spec = synod_redis::table::find(&words).expect("programs know TIME");
+                let script = None;
+                transaction.queue(
+                    Slot::Data,
+                    Some(DataCommand { spec, words, script }),
+                    self.request_bytes,
+                )
+            }
             // Later commands of the transaction may call the script.
             ConnectionCommand::ScriptLoad { ref text } => {
                 let _ = super::scripts::load(text, context.shared); // EXEC reports the error

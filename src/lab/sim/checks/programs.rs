@@ -1,5 +1,7 @@
 //! `effects-need-their-base`: each program that takes effect runs a second time, on the true state at its place in the log.
 //! It must give the reply and the effects that its leader logged.
+//!
+//! The microseconds of TIME are not in the log, so no simulated program may depend on them.
 
 use super::expected::{Expected, PlainView};
 use super::replies::name_of;
