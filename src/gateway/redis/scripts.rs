@@ -2,11 +2,19 @@
 
 use bytes::Bytes;
 use std::collections::BTreeMap;
+use std::time::Duration;
+use synod_paxos::time::Time;
+use synod_redis::error::Error;
+use synod_redis::lua;
 
 /// Maximum memory of all scripts. Those that were not used for the longest time make way, and clients load them again.
 const CACHE_BYTES_MAX: usize = 32 << 20;
 /// Memory of a script in addition to its text.
 const ENTRY_BYTES: usize = 256;
+/// Checks of new scripts take one part in this many of a node's time.
+const CHECK_SHARE: u32 = 4;
+/// After a quiet time, they may take this long at once.
+const CHECK_BURST: Duration = Duration::from_millis(20);
 
 /// Scripts by their SHA-1 in lower-case hexadecimal digits.
 #[derive(Debug, Default)]
@@ -16,6 +24,8 @@ pub struct Scripts {
     by_use: BTreeMap<u64, Bytes>,
     uses: u64,
     bytes: usize,
+    /// The checks so far have used their share of the time until then.
+    checked_until: Time,
 }
 
 #[derive(Debug)]
@@ -35,6 +45,17 @@ impl Scripts {
             cached.used = self.uses;
         }
         Some(cached.text.clone())
+    }
+
+    /// Checks that a script compiles, if the node has time for that. Otherwise its first call reports the error, in the
+    /// turn that the slow queue gives it.
+    pub(super) fn check(&mut self, text: &[u8], now: Time) -> Result<(), Error> {
+        if self.checked_until > now + CHECK_BURST * CHECK_SHARE {
+            return Ok(());
+        }
+        let cost = Duration::from_nanos(lua::compile_steps(text) * synod_engine::program::STEP_NANOS_MAX);
+        self.checked_until = self.checked_until.max(now) + cost * CHECK_SHARE;
+        lua::check(text)
     }
 
     /// Adds a script under its hash.
@@ -65,6 +86,17 @@ impl Scripts {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn new_scripts_are_compiled_only_for_a_share_of_the_time() {
+        let (mut scripts, text) = (Scripts::default(), vec![b')'; 50_000]);
+        let mut checked = |ms| {
+            (0..1_000)
+                .filter(|_| scripts.check(&text, Time::from_millis(ms)).is_err())
+                .count()
+        };
+        assert_eq!([1_000, 1_000, 1_040, 2_000].map(&mut checked), [2, 0, 1, 2]);
+    }
 
     #[test]
     fn the_least_recently_used_scripts_make_way() {

@@ -16,6 +16,9 @@ const CALL_STEPS: u64 = 50;
 /// Steps for a line that the log shows by default.
 const LOG_STEPS: u64 = 2000;
 const LOG_BYTES_MAX: usize = 1024;
+/// All scripts of a node together may log this many lines in one period.
+const LOG_LINES_MAX: u32 = 100;
+const LOG_PERIOD_MS: u64 = 60_000;
 /// Commands that the gateway answers.
 const CONNECTION_COMMANDS: &str = "acl auth bgrewriteaof bgsave client command config debug discard exec hello info \
     monitor multi psubscribe pubsub punsubscribe quit replicaof reset role save script shutdown slaveof ssubscribe \
@@ -31,6 +34,25 @@ pub(super) struct Host<'h, 'a> {
     pub(super) charged: u64,
 }
 
+/// Counts the lines that scripts log.
+#[derive(Debug, Default)]
+pub(super) struct LogLimit {
+    /// The Unix time at which this period began.
+    began_ms: u64,
+    lines: u32,
+}
+
+impl LogLimit {
+    /// How many more lines may follow this one in its period. `None`: it is dropped.
+    fn take(&mut self, unix_ms: u64) -> Option<u32> {
+        if unix_ms.abs_diff(self.began_ms) >= LOG_PERIOD_MS {
+            (self.began_ms, self.lines) = (unix_ms, 0);
+        }
+        self.lines = self.lines.saturating_add(1);
+        LOG_LINES_MAX.checked_sub(self.lines)
+    }
+}
+
 impl Host<'_, '_> {
     /// `request`: 2 or 3 and a command, to run it with that protocol; 0 and a command, to check the rights for it; or 1,
     /// a level and a line for the log.
@@ -38,7 +60,7 @@ impl Host<'_, '_> {
         env.meter.spend(CALL_STEPS)?;
         let protocol = match count(request, 0) {
             0 => return self.may_run(&command(env, &request[1..])?.map_err(raise)?),
-            1 => return log(env.meter, count(request, 1), &text(request, 2)),
+            1 => return self.log(env.meter, count(request, 1), &text(request, 2)),
             2 => Protocol::Resp2,
             _ => Protocol::Resp3,
         };
@@ -90,6 +112,27 @@ impl Host<'_, '_> {
         Ok(spec)
     }
 
+    fn log(&mut self, meter: &Meter, level: usize, line: &[u8]) -> Result<Vec<Value>, Failure> {
+        let level = [log::Level::Trace, log::Level::Debug, log::Level::Info, log::Level::Warn][level];
+        if level <= log::Level::Info {
+            meter.spend(LOG_STEPS)?;
+        }
+        let unix_ms = self.cx.unix_ms();
+        if log::log_enabled!(level)
+            && let Some(left) = self.cx.caches.scripts.log.take(unix_ms)
+        {
+            log::log!(
+                level,
+                "script: {}",
+                line[..line.len().min(LOG_BYTES_MAX)].escape_ascii()
+            );
+            if left == 0 {
+                log::warn!("scripts have logged {LOG_LINES_MAX} lines: the rest of this minute's lines are dropped");
+            }
+        }
+        Ok(Vec::new())
+    }
+
     fn may_run(&self, words: &[Bytes]) -> Result<Vec<Value>, Failure> {
         let spec = table::find(words)
             .map_err(|_| Failure::Raise("ERR Invalid command passed to redis.acl_check_cmd()".into()))?;
@@ -135,17 +178,4 @@ fn command(env: Env<'_>, values: &[Value]) -> Result<Result<Vec<Bytes>, Error>, 
 
 fn raise(error: Error) -> Failure {
     Failure::Raise(error.0.into_owned())
-}
-
-fn log(meter: &Meter, level: usize, line: &[u8]) -> Result<Vec<Value>, Failure> {
-    let level = [log::Level::Trace, log::Level::Debug, log::Level::Info, log::Level::Warn][level];
-    if level <= log::Level::Info {
-        meter.spend(LOG_STEPS)?;
-    }
-    log::log!(
-        level,
-        "script: {}",
-        line[..line.len().min(LOG_BYTES_MAX)].escape_ascii()
-    );
-    Ok(Vec::new())
 }

@@ -29,7 +29,7 @@ use crate::number;
 use crate::reply::Reply;
 use crate::table::{Keys, NO_SCRIPT, Spec, WRITE, spec};
 use bytes::Bytes;
-use host::Host;
+use host::{Host, LogLimit};
 use library::{Failure, MEMORY_BYTES_MAX};
 use meter::Halt;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
@@ -44,8 +44,6 @@ const CACHE_BYTES_MAX: usize = 8 << 20;
 const SCRIPT_OVERHEAD_BYTES: usize = 1024;
 /// Steps for starting a script.
 const START_STEPS: u64 = 200;
-/// Steps for compiling one byte of a typical script. The true cost is known only afterwards.
-const COMPILE_STEPS_PER_BYTE: u64 = 8;
 const HASH_BYTES: usize = 40;
 
 /// The error of a node that runs no scripts.
@@ -74,6 +72,11 @@ pub fn check(text: &[u8]) -> Result<(), Error> {
     compile(text).map(drop)
 }
 
+/// About how many steps it takes to compile a script. The true cost is known only afterwards.
+pub fn compile_steps(text: &[u8]) -> u64 {
+    1_000 + 8 * text.len() as u64
+}
+
 /// The interpreter, which is created for the first script, and the scripts that it has loaded.
 #[derive(Debug, Default)]
 pub(crate) struct Scripts {
@@ -82,6 +85,7 @@ pub(crate) struct Scripts {
     vm: Option<Rc<Vm>>,
     by_hash: BTreeMap<String, Script>,
     bytes: usize,
+    log: LogLimit,
 }
 
 #[derive(Clone, Debug)]
@@ -193,7 +197,7 @@ fn load(cx: &mut Context<'_>, vm: &Vm, hash: &str, text: Option<&Bytes>) -> Resu
     let Some(text) = text.or_else(carried) else {
         return Err(cx.halt(context::Halt::NeedsScript(Bytes::copy_from_slice(hash.as_bytes()))));
     };
-    let estimate = COMPILE_STEPS_PER_BYTE * text.len() as u64;
+    let estimate = compile_steps(text);
     cx.expect(estimate)?;
     let compiled = compile(text).inspect_err(|_| cx.charge(estimate))?;
     vm.meter.start(u64::MAX);

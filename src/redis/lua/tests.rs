@@ -9,6 +9,7 @@ use bytes::Bytes;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use synod_engine::kv::testing::Programs;
+use synod_engine::kv::{Overlay, Run, Terms};
 
 #[derive(Default)]
 struct Store {
@@ -236,6 +237,57 @@ fn on_a_busy_machine_long_scripts_end_early_and_short_ones_finish() {
     });
     assert_eq!(store.eval("for i = 1, 100 do end return 1"), ":1");
     store.assert_ends("for i = 1, 5000 do end", "--redis-steps");
+}
+
+#[test]
+fn a_script_that_logs_in_a_loop_writes_a_hundred_lines_a_minute() {
+    struct Lines(AtomicU64);
+    impl log::Log for Lines {
+        fn enabled(&self, metadata: &log::Metadata<'_>) -> bool {
+            metadata.level() <= log::Level::Warn
+        }
+        fn log(&self, record: &log::Record<'_>) {
+            let is_counted = record.args().to_string() == "script: again";
+            self.0.fetch_add(is_counted.into(), Ordering::Relaxed);
+        }
+        fn flush(&self) {}
+    }
+    static LINES: Lines = Lines(AtomicU64::new(0));
+    log::set_logger(&LINES).unwrap();
+    log::set_max_level(log::LevelFilter::Warn);
+    let mut store = Store::default();
+    for (later_ms, lines) in [(0, 100), (30_000, 100), (30_000, 200)] {
+        store.programs.unix_ms += later_ms;
+        store.eval("for i = 1, 300 do redis.log(redis.LOG_DEBUG, 'hidden') redis.log(redis.LOG_WARNING, 'again') end");
+        assert_eq!(LINES.0.load(Ordering::Relaxed), lines);
+    }
+}
+
+#[test]
+fn work_that_ends_in_an_error_or_a_large_reply_is_counted() {
+    let mut store = Store::default();
+    let mut steps = |script: &str| {
+        let body = Body::Command(vec!["eval".into(), script.to_owned().into(), "0".into()]);
+        let units = vec![Unit { db: 0, body }];
+        let (program, log) = (
+            Program {
+                units,
+                ..Program::default()
+            },
+            &store.programs,
+        );
+        let terms = Terms {
+            unit_steps: 200_000,
+            ..Terms::after(&log.state, log.now, 0)
+        };
+        let mut run = Run::new(&log.state, Overlay::default(), terms);
+        store.executor.run_program(&program, &mut run);
+        run.finish().steps
+    };
+    assert!(steps("while true do end") >= 200_000);
+    assert!(steps(&"x=1 ".repeat(10_000)) >= 750_000);
+    assert!(steps(&"(".repeat(40_000)) >= 320_000);
+    assert!(steps("return ('x'):rep(1e6)") >= steps("local s = ('x'):rep(1e6)") + 120_000);
 }
 
 #[test]

@@ -40,7 +40,8 @@ pub(super) fn is_immediate(command: &Command) -> bool {
 pub(super) fn question(command: &ConnectionCommand, context: &Context<'_>) -> Option<Question> {
     match command {
         ConnectionCommand::Pubsub(question) => Some(question.clone()),
-        ConnectionCommand::ScriptFlush => Some(Question::FlushScripts),
+        // All users share the scripts, and not every client loads one again after NOSCRIPT.
+        ConnectionCommand::ScriptFlush if context.is_admin() => Some(Question::FlushScripts),
         ConnectionCommand::SetNotifications(flags) if context.is_admin() => Some(Question::Notify(*flags)),
         // Other users must not turn off the notifications that somebody else relies on.
         ConnectionCommand::SetNotifications(flags) => Some(Question::Notify(flags.union(notifications(context)))),
@@ -146,7 +147,7 @@ impl Session {
             // They have replies of their own.
             ConnectionCommand::Subscribe { .. } | ConnectionCommand::Unsubscribe { .. } => OK,
             ConnectionCommand::ScriptLoad { text } => {
-                scripts::load(&text, context.shared).map_or_else(Reply::Error, Reply::Bulk)
+                scripts::load(&text, context).map_or_else(Reply::Error, Reply::Bulk)
             }
             ConnectionCommand::ScriptExists { names } => scripts::exist(&names, context.shared),
             ConnectionCommand::Invalid(error) => error.into(),

@@ -74,7 +74,7 @@ impl Session {
             self.reply(&run::UPGRADE_NEEDED.into(), context);
             return None;
         }
-        if let Err(error) = scripts::resolve(&mut command, context.shared) {
+        if let Err(error) = scripts::resolve(&mut command, context) {
             return self.run(crate::redis::command::ConnectionCommand::Invalid(error).into(), context);
         }
         if self.transaction.is_some() {

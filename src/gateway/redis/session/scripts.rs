@@ -21,32 +21,33 @@ pub(super) fn is_call(command: &DataCommand) -> bool {
 }
 
 /// Turns the call of a script into one by its hash, and attaches the text.
-pub(super) fn resolve(command: &mut DataCommand, shared: &mut Shared) -> Result<(), Error> {
+pub(super) fn resolve(command: &mut DataCommand, context: &mut Context<'_>) -> Result<(), Error> {
     if !is_call(command) {
         return Ok(());
     }
-    if shared.refuses_scripts {
+    if context.shared.refuses_scripts {
         return Err(lua::TURNED_OFF);
     }
     let (name, hash) = match command.spec.name {
-        "eval" => ("evalsha", load(&command.words[1], shared)?),
-        "eval_ro" => ("evalsha_ro", load(&command.words[1], shared)?),
+        "eval" => ("evalsha", load(&command.words[1], context)?),
+        "eval_ro" => ("evalsha_ro", load(&command.words[1], context)?),
         name => (name, command.words[1].to_ascii_lowercase().into()),
     };
-    command.script = Some(shared.scripts.get(&hash).ok_or(error::NO_SCRIPT)?);
+    command.script = Some(context.shared.scripts.get(&hash).ok_or(error::NO_SCRIPT)?);
     (command.words[0], command.words[1]) = (name.into(), hash);
     command.spec = table::find(&command.words)?;
     Ok(())
 }
 
-/// Keeps a script if it compiles. Returns its hash.
-pub(super) fn load(text: &[u8], shared: &mut Shared) -> Result<Bytes, Error> {
+/// Keeps a script unless it is known not to compile. Returns its hash.
+pub(super) fn load(text: &[u8], context: &mut Context<'_>) -> Result<Bytes, Error> {
+    let shared = &mut *context.shared;
     if shared.refuses_scripts {
         return Err(lua::TURNED_OFF);
     }
     let hash = Bytes::from(lua::sha1_hex(text));
     if shared.scripts.get(&hash).is_none() {
-        lua::check(text)?;
+        shared.scripts.check(text, context.now)?;
         shared.scripts.insert(&hash, text);
     }
     Ok(hash)

@@ -153,7 +153,7 @@ impl Session {
             }
             // Later commands of the transaction may call the script.
             ConnectionCommand::ScriptLoad { ref text } => {
-                let _ = super::scripts::load(text, context.shared); // EXEC reports the error
+                let _ = super::scripts::load(text, context); // EXEC reports the error
                 transaction.queue(Slot::Local(Box::new(command)), None, self.request_bytes)
             }
             command => transaction.queue(Slot::Local(Box::new(command)), None, self.request_bytes),

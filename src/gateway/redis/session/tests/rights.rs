@@ -41,6 +41,16 @@ fn a_user_may_scan_within_a_prefix_that_it_may_read() {
 }
 
 #[test]
+fn only_the_script_flush_of_an_admin_removes_scripts() {
+    let (mut store, mut shop, mut ops) = (Store::new(), user("shop"), user("ops"));
+    ops.talk(&mut store, "SCRIPT LOAD return(1)");
+    assert_eq!(shop.talk(&mut store, "SCRIPT FLUSH"), "+OK");
+    assert_eq!(store.shared.scripts.usage().0, 1);
+    assert_eq!(ops.talk(&mut store, "SCRIPT FLUSH"), "+OK");
+    assert_eq!(store.shared.scripts.usage().0, 0);
+}
+
+#[test]
 fn the_source_of_a_copy_needs_only_to_be_readable() {
     let (mut store, mut shop) = (Store::new(), user("shop"));
     user("ops").talk(&mut store, "SET catalog/a 1");
