@@ -9,16 +9,17 @@ use std::error::Error;
 use std::time::Duration;
 use synod::client::blocking::{Client, LockOptions, MemberRole, MembersOp, Settled, Update};
 use synod::client::{Options, options::ENDPOINTS_DEFAULT};
-use synod::kv::{Action, ActionAnswer, Condition, Range, Ttl, Txn};
+use synod::kv::{Action, ActionAnswer, Condition, Range, Ttl, Txn, TypedValue};
 
 /// An example.
 pub(crate) type Example = fn(&mut Client) -> Result<(), Box<dyn Error>>;
 
 /// All examples, by the names that `docs/rust.md` gives them.
-pub(crate) const EXAMPLES: [(&str, Example); 9] = [
+pub(crate) const EXAMPLES: [(&str, Example); 10] = [
     ("ranges", ranges),
     ("stream", stream),
     ("watch", watch),
+    ("types", types),
     ("ttl", ttl),
     ("counters", counters),
     ("transaction", transaction),
@@ -105,6 +106,19 @@ fn watch(client: &mut Client) -> Result<(), Box<dyn Error>> {
             break;
         }
     }
+    Ok(())
+}
+
+fn types(client: &mut Client) -> Result<(), Box<dyn Error>> {
+    client.put("shared/host", "db1")?;
+    for entry in client.entries(Range::of_prefix("shared/").with_types()) {
+        let entry = entry?;
+        match entry.typed_value() {
+            TypedValue::String(value) => println!("{:?} = {value:?}", entry.key),
+            TypedValue::Collection(type_name) => println!("{:?} is a {type_name}", entry.key),
+        }
+    }
+    client.del("shared/host")?;
     Ok(())
 }
 

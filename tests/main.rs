@@ -32,6 +32,7 @@ mod recipes;
 mod redis;
 mod remote;
 mod salvage;
+mod same_meaning;
 mod scripts;
 mod shell;
 mod shrink;

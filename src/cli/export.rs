@@ -19,7 +19,7 @@ use crate::console::{counted, print, print_error, print_note, print_with};
 use crate::kv::command::KEY_BYTES_MAX;
 use crate::kv::item::Item;
 use crate::kv::query::Entry;
-use crate::kv::{Expiry, Range, RangeContent};
+use crate::kv::{Expiry, Range, RangeContent, TypedValue};
 use crate::storage::snapshot::SnapshotReader;
 use crate::storage::{Failure, backup};
 use crate::text::escape;
@@ -107,7 +107,7 @@ fn read(global: &Global, prefix: &[u8], progress: &mut Progress) -> io::Result<R
             changed: 0,
         }))
     };
-    // Older clusters do not know the tagged form, and have no collections.
+    // Without collections, no second pass over the lines is needed.
     match list(RangeContent::Values, |entry| {
         line(&entry.key, &entry.value.value, entry.ttl_ms)
     })? {
@@ -124,9 +124,9 @@ fn read(global: &Global, prefix: &[u8], progress: &mut Progress) -> io::Result<R
 const PLACEHOLDER: u8 = 0;
 
 fn line_or_placeholder(entry: &Entry) -> Vec<u8> {
-    match &entry.value.value[..] {
-        [0, value @ ..] => line(&entry.key, value, entry.ttl_ms),
-        _ => [&[PLACEHOLDER][..], &entry.value.version.to_le_bytes(), &entry.key].concat(),
+    match entry.typed_value() {
+        TypedValue::String(value) => line(&entry.key, &value, entry.ttl_ms),
+        TypedValue::Collection(_) => [&[PLACEHOLDER][..], &entry.value.version.to_le_bytes(), &entry.key].concat(),
     }
 }
 

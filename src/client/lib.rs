@@ -87,6 +87,7 @@ pub mod probe;
 mod security;
 #[cfg(feature = "tools")]
 pub mod source;
+mod tags;
 pub mod tasks;
 #[cfg(feature = "tls")]
 pub mod tls;

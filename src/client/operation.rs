@@ -6,6 +6,7 @@
 
 use super::options::HANDOVER_TIME;
 use super::outcome::{Cause, End, Failure};
+use super::tags::Tags;
 use super::write_id::WriteId;
 use super::writes::WriteName;
 use std::time::Duration;
@@ -85,6 +86,8 @@ pub(super) struct Operation {
     pub(super) compacted: Option<u64>,
     /// Since when it has waited for a node that serves it. `None`: it is a watch, and one does.
     pub(super) unserved_since: Option<Time>,
+    /// `None`: it asks for no tagged values.
+    pub(super) tags: Option<Tags>,
     /// Whether an attempt that may have reached a log was lost. Never reset.
     fate_open: bool,
     /// The last failure.
@@ -92,8 +95,9 @@ pub(super) struct Operation {
 }
 
 impl Operation {
-    pub(super) fn new(purpose: Purpose, op: RequestOp, now: Time, deadline: Time) -> Operation {
+    pub(super) fn new(purpose: Purpose, mut op: RequestOp, now: Time, deadline: Time) -> Operation {
         Operation {
+            tags: Tags::of(&mut op),
             purpose,
             op,
             deadline,

@@ -273,6 +273,10 @@ fn watches<'a>(api: &mut Api<'a>, connect: impl Fn() -> Api<'a>) {
     let mut one = connect();
     one.get(&format!("/v1/watch?key=w/b&keys_only&after={}", first - 1));
     assert_eq!(one.changes(1), [(first, json!([{ "change": "put", "key": "w/b" }]))]);
+    let (mut jobs, pushed) = (connect(), api.get("/v1/keys/jobs").ok()["version"].as_u64().unwrap());
+    jobs.get(&format!("/v1/watch?key=jobs&after={}", pushed - 1));
+    let list = json!([{ "change": "put", "key": "jobs", "value": "", "type": "list" }]);
+    assert_eq!(jobs.changes(1), [(pushed, list)]);
     assert_eq!(api.get("/v1/watch?key=k&after=99999999").error(), "410 compacted");
 }
 

@@ -22,7 +22,7 @@ use std::io::{self, Write};
 /// The operating system failed this process, or the list cannot be written.
 pub(super) fn run(global: &Global, client: &mut Client, command: DataCommand) -> io::Result<u8> {
     let range = match range_of(command) {
-        Ok(range) => range,
+        Ok(range) => range.with_types(),
         Err(error) => return refuse(&error),
     };
     let mut lines = Lines::new(&range, global.output);
@@ -107,16 +107,18 @@ struct Form {
 
 impl Form {
     fn render(self, entry: &Entry) -> Vec<u8> {
-        match self.output {
-            Output::Json => escape::json(render::entry_json(entry, self.has_values)).into_bytes(),
-            Output::Text => text::entry_line(entry, self.has_values),
+        match (self.output, self.has_values) {
+            (Output::Json, true) => escape::json(render::typed_entry_json(entry)).into_bytes(),
+            (Output::Json, false) => escape::json(render::entry_json(entry, false)).into_bytes(),
+            (Output::Text, true) => text::entry_line(&entry.key, Some(entry.typed_value())),
+            (Output::Text, false) => text::entry_line(&entry.key, None),
         }
     }
 }
 
 impl Lines {
     fn new(range: &Range, output: Output) -> Lines {
-        let has_values = range.content == RangeContent::Values;
+        let has_values = range.content == RangeContent::Tagged;
         Lines {
             form: Form { has_values, output },
             spool: Spool::new(range.reverse),
@@ -150,12 +152,13 @@ mod tests {
     use super::*;
     use crate::kv::Versioned;
     use bytes::Bytes;
+    use synod_proto::kv::typed::tagged;
 
     fn entry(key: &str, value: &str) -> Entry {
         Entry {
             key: Bytes::from(key.to_owned()),
             value: Versioned {
-                value: Bytes::from(value.to_owned()),
+                value: tagged(None, value.as_bytes()),
                 created: 1,
                 version: 2,
             },
@@ -188,7 +191,7 @@ mod tests {
             (&2.into(), &"b".into())
         );
 
-        let mut lines = Lines::new(&Range::default(), Output::Text);
+        let mut lines = Lines::new(&Range::default().with_types(), Output::Text);
         lines.push(&entry("a\tb", "two\nlines")).unwrap();
         lines.push(&entry("\"q", "")).unwrap();
         assert_eq!(written(lines), "\"a\\x09b\"\t\"two\\x0alines\"\n\"\\\"q\"\t\n");

@@ -2,8 +2,7 @@
 
 use crate::command::{LeaseReply, Reply, Shape, render};
 use crate::console::{counted, print_error};
-use crate::kv::query::Entry;
-use crate::kv::{ActionAnswer, Answer, KeyChange, LeaseInfo, Previous, TxnAnswer, Versioned};
+use crate::kv::{ActionAnswer, Answer, KeyChange, LeaseInfo, Previous, TxnAnswer, TypedValue, Versioned};
 use crate::units::format_time_left;
 use crate::wire::Served;
 use std::io::{self, IsTerminal};
@@ -19,7 +18,7 @@ pub(super) fn reply(reply: &Reply, is_raw: bool) -> Vec<u8> {
         Shape::Ttl(None) => return b"never\n".to_vec(),
         Shape::Ttl(Some(ttl_ms)) => return format!("{}\n", time(*ttl_ms)).into_bytes(),
         Shape::Lease(lease) => return lease_reply(lease),
-        Shape::Plain | Shape::Keys | Shape::Removed => {}
+        Shape::Plain | Shape::Keys | Shape::Typed | Shape::Removed => {}
     }
     match &reply.served {
         Served::Done(done) => answer(reply, &done.answer, done.revision, is_raw),
@@ -117,11 +116,11 @@ fn answer(reply: &Reply, answer: &Answer, revision: u64, is_raw: bool) -> Vec<u8
             answer.answers.iter().flat_map(action_line).collect()
         }
         Answer::Page(page) => {
-            let has_values = reply.shape != Shape::Keys;
-            page.entries
-                .iter()
-                .flat_map(|entry| entry_line(entry, has_values))
-                .collect()
+            let lines = page.entries.iter().map(|entry| {
+                let value = (reply.shape != Shape::Keys).then(|| entry.value.value.clone());
+                entry_line(&entry.key, value.map(TypedValue::String))
+            });
+            lines.flatten().collect()
         }
         Answer::Never => {
             print_error("the write did not run, and never will");
@@ -160,12 +159,13 @@ fn action_line(answer: &ActionAnswer) -> Vec<u8> {
     }
 }
 
-/// `KEY<tab>VALUE`, or the key alone.
-pub(super) fn entry_line(entry: &Entry, has_value: bool) -> Vec<u8> {
-    let key = render::field(&entry.key);
-    match has_value {
-        true => [&key, &b"\t"[..], &render::field(&entry.value.value), b"\n"].concat(),
-        false => [&*key, b"\n"].concat(),
+/// `KEY<tab>VALUE`, or the key alone. A collection has an empty value, and then `<tab>(TYPE)`, which no string can imitate.
+pub(super) fn entry_line(key: &[u8], value: Option<TypedValue>) -> Vec<u8> {
+    let key = render::field(key);
+    match value {
+        Some(TypedValue::String(value)) => [&key, &b"\t"[..], &render::field(&value), b"\n"].concat(),
+        Some(TypedValue::Collection(name)) => [&*key, b"\t\t(", name.as_bytes(), b")\n"].concat(),
+        None => [&*key, b"\n"].concat(),
     }
 }
 
@@ -173,12 +173,7 @@ pub(super) fn entry_line(entry: &Entry, has_value: bool) -> Vec<u8> {
 /// fields with the next one.
 pub(super) fn change_line(change: &KeyChange) -> Vec<u8> {
     let head = format!("{}\t{}\t", change.revision, render::change_name(change));
-    let key = render::field(&change.key);
-    let value = change
-        .value
-        .as_ref()
-        .map(|value| [b"\t", &*render::field(value)].concat());
-    [head.as_bytes(), &key, &value.unwrap_or_default(), b"\n"].concat()
+    [head.into_bytes(), entry_line(&change.key, change.typed_value())].concat()
 }
 
 fn value_text(value: &[u8], is_raw: bool) -> Vec<u8> {

@@ -1,9 +1,11 @@
 //! What follows from the reply to an attempt: the end of the operation, or another attempt.
 
+use super::watches::end_watch;
 use super::{ClientMachine, Effect, TRY_BITS};
 use crate::links::Trouble;
-use crate::operation::{Operation, Purpose};
+use crate::operation::{Operation, Purpose, Wait};
 use crate::outcome::{Cause, End, Failure};
+use crate::tags;
 use crate::writes::WriteName;
 use std::time::Duration;
 use synod_paxos::Slot;
@@ -31,7 +33,7 @@ impl ClientMachine {
         now: Time,
         endpoint: usize,
         request_id: u64,
-        reply: Reply,
+        mut reply: Reply,
         effects: &mut Vec<Effect>,
     ) {
         if self.binds(&reply.outcome) {
@@ -57,6 +59,23 @@ impl ClientMachine {
             .attempt()
             .is_some_and(|attempt| (attempt.endpoint, attempt.request_id) == (endpoint, request_id));
         let is_watch = operation.is_watch();
+        if let Some(tags) = &mut operation.tags {
+            let are_missing = match &mut reply.outcome {
+                _ if !is_awaited => return, // that attempt may have asked for another form of values
+                Outcome::Done(served) => {
+                    tags.add(served);
+                    tags::are_missing(served)
+                }
+                Outcome::NotDone { code, .. } => *code == Code::NotSupported,
+                Outcome::Unknown { .. } => false,
+            };
+            if are_missing && tags.do_without(endpoint) {
+                effects.extend(operation.attempt().filter(|_| is_watch).map(end_watch));
+                operation.wait = Wait::Queue;
+                self.links.answered(endpoint);
+                return self.operations.make_ready(serial);
+            }
+        }
         match reply.outcome {
             // A watch goes on from its own position with each attempt, so replies to earlier ones do not count.
             Outcome::Done(Served::Changes(_) | Served::Compacted { .. }) if is_watch && !is_awaited => {}

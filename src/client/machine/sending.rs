@@ -123,6 +123,9 @@ pub(super) fn prepare(
     links: &mut Links,
     writes: &mut Writes,
 ) -> Readiness {
+    if let Some(tags) = &mut operation.tags {
+        tags.prepare(&mut operation.op, endpoint, links.version_of(endpoint));
+    }
     let needs = operation.op.version();
     if links.version_of(endpoint) < needs {
         // It would close the connection if it got a request that it does not know.

@@ -12,7 +12,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
 use std::time::Duration;
 use synod_proto::kv::query::KEYS_MAX;
-use synod_proto::kv::{Expect, Range, Ttl};
+use synod_proto::kv::{Expect, Range, Ttl, TypedValue};
 use synod_proto::wire::RequestOp;
 
 struct Unpark(Thread);
@@ -89,6 +89,8 @@ fn a_program_uses_keys_and_ranges() {
         let swapped = client.cas("a", Expect::Version(version), "3").await.unwrap();
         assert!(matches!(swapped, Cas::Swapped { version: next } if next > version));
         assert_eq!(client.incr("a", 4).await.unwrap(), 7);
+        let typed = client.scan(Range::of_key("a").with_types()).await.unwrap().entries;
+        assert_eq!(typed[0].typed_value(), TypedValue::String("7".into()));
 
         client.put_with_ttl("b", "x", Ttl::After(9_000)).await.unwrap();
         assert_eq!(client.ttl("b").await.unwrap(), Some(Ttl::After(9_000)));

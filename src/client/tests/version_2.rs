@@ -420,3 +420,42 @@ fn lists_for_an_earlier_attempt_of_a_watch_do_not_count() {
     script.frame("a", second, reply(changes(12, &[7, 11, 12])));
     assert_eq!(script.received(), (12, vec![11, 12]));
 }
+
+#[test]
+fn a_list_with_types_asks_for_plain_values_if_the_node_or_its_leader_has_no_tags() {
+    use synod_proto::kv::{Entry, Page, Query, RangeContent, TypedValue, Versioned};
+    for version_max in [2, 3] {
+        let (mut script, mut hello) = (Script::new(&["a"]), node_hello(1));
+        script.submit(1, RequestOp::Query(Query::Range(Range::default().with_types())));
+        script.connected("a");
+        hello.version_max = version_max;
+        script.frame("a", 0, Frame::Hello(hello));
+        if version_max == 3 {
+            script.answer("a", not_done(Code::NotSupported));
+        }
+        let (.., request) = script.requests.last().expect("a request was sent");
+        assert!(matches!(&request.op, RequestOp::Query(Query::Range(range)) if range.content == RangeContent::Values));
+        let (key, value, created, version, ttl_ms) = ("k".into(), "v".into(), 1, 1, None);
+        let value = Versioned {
+            value,
+            created,
+            version,
+        };
+        let entries = vec![Entry { key, value, ttl_ms }];
+        script.answer(
+            "a",
+            done(
+                1,
+                Answer::Page(Box::new(Page {
+                    entries,
+                    ..Page::default()
+                })),
+            ),
+        );
+        let [(_, End::Done(served))] = &script.ends[..] else {
+            panic!("{:?}", script.ends)
+        };
+        let (_, page) = crate::tasks::page_of(served.clone()).expect("a page");
+        assert_eq!(page.entries[0].typed_value(), TypedValue::String("v".into()));
+    }
+}

@@ -5,7 +5,7 @@ use crate::machine::Input;
 use crate::outcome::{Cause, End};
 use bytes::Bytes;
 use synod_paxos::time::Time;
-use synod_proto::kv::{KeyChange, KeyChanges, Range};
+use synod_proto::kv::{KeyChange, KeyChanges, Range, RangeContent, TypedValue};
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Code, Frame, HelloKind, Outcome, Reply, RequestOp, Served};
 
@@ -336,4 +336,46 @@ fn a_cluster_that_has_not_finished_its_upgrade_refuses_a_watch() {
         end.failure().map(|failure| failure.cause),
         Some(Cause::Code(Code::NotSupported))
     );
+}
+
+#[test]
+fn a_watch_with_types_takes_plain_values_only_from_a_node_that_sends_no_tags() {
+    let put = |revision, value: &'static str| {
+        let (key, value) = ("k".into(), Some(value.into()));
+        Outcome::Done(Served::Changes(KeyChanges {
+            revision,
+            age_ms: 1,
+            changes: vec![KeyChange { revision, key, value }],
+        }))
+    };
+    let asked = |script: &Script| match &script.requests.last().expect("a request was sent").2.op {
+        RequestOp::Watch { range, after } => (range.content, *after),
+        other => panic!("{other:?}"),
+    };
+    let (mut script, range) = (Script::new(&["a", "b"]), Range::of_key("k").with_types());
+    script.step(Input::Submit {
+        token: 1,
+        op: RequestOp::Watch { range, after: 5 },
+        deadline: Time(u64::MAX),
+    });
+    script.up("a", 1);
+    let first = script.id_of_last_request();
+    script.answer("a", put(6, ""));
+    assert_eq!(script.did(), "connect a; a< HELLO; a< watch; a< unwatch; a< watch");
+    assert_eq!(asked(&script), (RangeContent::Values, 5));
+    let (outcome, leader) = (put(7, ""), None);
+    script.frame("a", first, Frame::Reply(Reply { outcome, leader }));
+    script.answer("a", put(6, "\x01\x01"));
+    script.answer("a", put(7, ""));
+    script.lost("a");
+    script.wait_until_it_acts();
+    script.goes_on_at("b", 2);
+    assert_eq!(asked(&script), (RangeContent::Tagged, 7));
+    script.answer("b", put(8, "\x01\x01"));
+    let values = script.ends.iter().flat_map(|(_, end)| match end {
+        End::Done(Served::Changes(list)) => list.changes[0].typed_value(),
+        other => panic!("{other:?}"),
+    });
+    let string = |value: &'static str| TypedValue::String(value.into());
+    assert!(values.eq([string("\x01\x01"), string(""), TypedValue::Collection("hash")]));
 }

@@ -22,6 +22,7 @@ pub struct Recorded {
     revision: u64,
     key: Key,
     value: Option<Bytes>,
+    collection: Option<u8>,
     has_expired: bool,
     is_by_program: bool,
     is_creation: bool,
@@ -68,6 +69,11 @@ impl Recorded {
     /// The new value, which is empty for a collection; `None`: the key was removed.
     pub fn value(&self) -> Option<&Bytes> {
         self.value.as_ref()
+    }
+
+    /// The kind of the collection that the key holds after the change; `None`: it holds a string, or was removed.
+    pub fn collection(&self) -> Option<u8> {
+        self.collection
     }
 
     /// Whether the key was removed because its time to live was over.
@@ -117,6 +123,7 @@ impl Changes {
             revision,
             key,
             value,
+            collection: None,
             has_expired: false,
             is_by_program: false,
             is_creation: false,
@@ -132,6 +139,13 @@ impl Changes {
     pub(super) fn note_expiry(&mut self) {
         if let Some(last) = self.recent.back_mut() {
             last.has_expired = true;
+        }
+    }
+
+    /// After the last change, its key holds a collection of this kind, or a string.
+    pub(super) fn note_collection(&mut self, kind: Option<u8>) {
+        if let Some(last) = self.recent.back_mut() {
+            last.collection = kind;
         }
     }
 

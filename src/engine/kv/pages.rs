@@ -10,6 +10,7 @@ use super::stored::Stored;
 use bytes::Bytes;
 use std::ops::Bound;
 use synod_paxos::ids::LogTime;
+use synod_proto::kv::typed::tagged;
 
 /// Most changes that a node goes through for one page. If there are more, it answers as if it had forgotten some.
 const CHANGES_MAX: usize = 30_000;
@@ -85,11 +86,7 @@ impl Filling {
         let value = match content {
             RangeContent::Values => self.value_of(key, stored),
             RangeContent::Tagged => Versioned {
-                value: match stored.collection() {
-                    Some(collection) => vec![1, collection.kind()],
-                    None => [&[0], stored.value()].concat(),
-                }
-                .into(),
+                value: tagged(stored.collection().map(|collection| collection.kind()), stored.value()),
                 created: stored.created(),
                 version: stored.version(),
             },

@@ -458,7 +458,7 @@ impl Store {
 
     /// Sets a key to `collection`, or else to `value`. `is_new`: the key counts as created now, also if it existed before.
     fn set(&mut self, key: &[u8], value: &[u8], collection: Option<Collection>, expiry: Option<Expiry>, is_new: bool) {
-        let version = self.revision;
+        let (version, kind) = (self.revision, collection.as_ref().map(Collection::kind));
         let mut new = ValueRef {
             value,
             created: version,
@@ -469,6 +469,7 @@ impl Store {
             self.totals.add(key, &stored);
             let key = Key::from(key);
             self.recent.push(version, key.clone(), Some(value));
+            self.recent.note_collection(kind);
             self.recent.note_creation();
             let place = self.map.insert(key, stored);
             if let Some(expiry) = expiry {
@@ -478,6 +479,7 @@ impl Store {
             return;
         };
         self.recent.push(version, self.map.at(place).0.clone(), Some(value));
+        self.recent.note_collection(kind);
         if self.leases.len() > 0 {
             let (key, present) = self.map.at(place);
             self.leases.reattach(key, present.expiry(), expiry);

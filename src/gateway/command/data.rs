@@ -63,7 +63,7 @@ pub enum DataCommand {
         /// Stop at this key (exclusive)
         #[arg(long, value_name = "KEY", value_parser = word(), allow_hyphen_values = true)]
         to: Option<Bytes>,
-        /// Print KEY<tab>VALUE lines
+        /// Print KEY<tab>VALUE lines, and KEY<tab><tab>(TYPE) for a Redis collection
         #[arg(long)]
         values: bool,
         /// Print at most N keys
@@ -255,10 +255,12 @@ Exit code 1 means that the conditions did not hold. A command that fails prints 
 
 const WATCH_HELP: &str = "\
 Each change is printed as REVISION<tab>put<tab>KEY<tab>VALUE or REVISION<tab>del<tab>KEY.
+A Redis collection has an empty VALUE, followed by <tab>(TYPE).
 
 COMMAND runs once for each change, sequentially, with these environment variables:
   SYNOD_CHANGE             put or del
   SYNOD_KEY, SYNOD_VALUE   the value is also on standard input
+  SYNOD_TYPE               string, or the type of a Redis collection
   SYNOD_REVISION           the revision of this change
   SYNOD_CHANGES            with --debounce, the number of changes; the other variables describe the last one
 If COMMAND fails, the watch exits with its exit code.";

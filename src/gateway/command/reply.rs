@@ -24,6 +24,8 @@ pub enum Shape {
     Plain,
     /// Keys without values, which were not asked for.
     Keys,
+    /// Keys with tagged values, of which some may be collections.
+    Typed,
     /// Whether each of several keys was there when it was removed.
     Removed,
     /// The sum of an `incr`, or why the command's action failed.
@@ -89,6 +91,7 @@ impl Form {
                 }
             }
             (Form::Keys, answer) => return (answer, Shape::Keys),
+            (Form::Typed, answer) => return (answer, Shape::Typed),
             (Form::Del, answer) => return (answer, Shape::Removed),
             (_, answer) => answer,
         };
@@ -162,7 +165,7 @@ impl Reply {
             Shape::Lease(LeaseReply::Revoked(_)) => AnswerKind::Revoked,
             Shape::Lease(LeaseReply::Found(_)) => AnswerKind::Found,
             Shape::Lease(LeaseReply::Page(..)) => AnswerKind::Page,
-            Shape::Plain | Shape::Ttl(_) | Shape::Keys | Shape::Removed => AnswerKind::of(&self.served),
+            Shape::Plain | Shape::Ttl(_) | Shape::Keys | Shape::Typed | Shape::Removed => AnswerKind::of(&self.served),
         }
     }
 
@@ -174,7 +177,7 @@ impl Reply {
             Shape::Lease(LeaseReply::Granted(id)) => return Some(id.clone()),
             Shape::Lease(LeaseReply::Renewed(count) | LeaseReply::Revoked(count)) => return Some(number(*count)),
             Shape::Lease(LeaseReply::Found(lease)) => return Some(number(lease.remaining_ms)),
-            Shape::Lease(LeaseReply::Page(..)) | Shape::Plain | Shape::Keys | Shape::Removed => {}
+            Shape::Lease(LeaseReply::Page(..)) | Shape::Plain | Shape::Keys | Shape::Typed | Shape::Removed => {}
         }
         if let Served::Changes(changes) = &self.served {
             return changes.changes.last()?.value.clone();

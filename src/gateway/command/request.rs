@@ -42,6 +42,8 @@ pub enum Form {
     Get(u64),
     /// `list` without values.
     Keys,
+    /// `list --values` of a range with types.
+    Typed,
     /// `ttl` of this key: a query of the first key from it on.
     Ttl(Bytes),
     /// `lease grant`: a transaction of one action.

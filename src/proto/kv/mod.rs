@@ -2,7 +2,7 @@
 //!
 //! * [`command`]: single writes, and what log entries contain. [`txn`]: transactions. [`query`]: reads of several keys.
 //! * [`effect`]: what programs change. [`elements`]: export and import of collections. [`lease`]: one TTL for
-//!   many keys.
+//!   many keys. [`typed`]: values with their types.
 //!
 //! Not here: their effect on the state (`synod_engine::kv`).
 
@@ -13,6 +13,7 @@ pub mod elements;
 pub mod lease;
 pub mod query;
 pub mod txn;
+pub mod typed;
 
 pub use command::{
     Answer, Applied, Command, Done, EntryContent, Expect, Op, Previous, Refusal, SessionRef, Stamp, ValueRef,
@@ -23,3 +24,4 @@ pub use elements::{ElementPage, Load};
 pub use lease::{LeaseInfo, LeaseQuery};
 pub use query::{Entry, KeyChange, KeyChanges, Page, Query, Range, RangeContent};
 pub use txn::{Action, ActionAnswer, ActionError, Comparison, Condition, Test, Ttl, Txn, TxnAnswer};
+pub use typed::TypedValue;

@@ -55,7 +55,7 @@ pub struct Range {
 /// What a range returns of each key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RangeContent {
-    /// Keys with their values. The request is refused if one is a collection.
+    /// Keys with their values. A query is refused if one is a collection, and a watch shows it as an empty value.
     #[default]
     Values,
     /// Keys; the values are empty.
@@ -63,7 +63,7 @@ pub enum RangeContent {
     /// Only the number of keys.
     Count,
     /// Version 3: keys with their values, each after one more byte. That is 0 before a string. A collection has 1 and its
-    /// kind, and no elements.
+    /// kind, and no elements. See [`Range::with_types`].
     Tagged,
 }
 

@@ -102,7 +102,7 @@ pub enum RequestOp {
     /// Version 2: all changes of a range after a revision, as the replying node applies them. It has one reply after
     /// another, until one is no [`Served::Changes`]. Never forwarded.
     Watch {
-        /// Its `limit` and `reverse` do not count. With `RangeContent::Values` the changes have the new values.
+        /// Its `limit` and `reverse` do not count. With `RangeContent::Values` or `Tagged` the changes have the new values.
         range: Range,
         after: u64,
     },

@@ -17,6 +17,7 @@ pub mod stream;
 
 use synod_engine::kv::Tree;
 use synod_engine::program::Value;
+use synod_proto::kv::typed::collection_type;
 
 /// The type tag of a collection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,13 +42,7 @@ impl Kind {
 
     /// The name that TYPE returns.
     pub fn name(self) -> &'static str {
-        match self {
-            Kind::Hash => "hash",
-            Kind::Set => "set",
-            Kind::List => "list",
-            Kind::SortedSet => "zset",
-            Kind::Stream => "stream",
-        }
+        collection_type(self as u8)
     }
 
     /// The number of fields, members, elements or entries, as a Redis client counts them.
@@ -64,7 +59,7 @@ impl Kind {
 pub fn type_name(value: Value<'_>) -> &'static str {
     match value {
         Value::String(_) => "string",
-        Value::Collection { kind, .. } => Kind::from_tag(kind).map_or("unknown", Kind::name),
+        Value::Collection { kind, .. } => collection_type(kind),
     }
 }
 

@@ -6,7 +6,7 @@
 use super::burst::Burst;
 use crate::cli::exit;
 use crate::cli::job::{self, Limit};
-use crate::command::render::{change_name, quote};
+use crate::command::render::{change_name, quote, untagged};
 use crate::console::print_error;
 use crate::console::signals::{Catcher, die_by};
 use crate::kv::KeyChange;
@@ -86,7 +86,10 @@ impl Hook {
         let mut command = Command::new(&self.program);
         command.args(&self.arguments).envs(self.variables.iter().cloned());
         command.env("SYNOD_CHANGES", burst.count.to_string());
-        let stdin = describe(&burst.last, &mut command)?;
+        let (change, collection) = untagged(&burst.last);
+        let type_name = change.value.as_ref().map(|_| collection.unwrap_or("string"));
+        set_variable(&mut command, "SYNOD_TYPE", type_name.map(str::as_bytes), "");
+        let stdin = describe(&change, &mut command)?;
 
         let signals = &mut *self.signals.borrow_mut();
         let (mut signal, mut kill_at) = (None, Duration::MAX);

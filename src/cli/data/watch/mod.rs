@@ -2,6 +2,8 @@
 //!
 //! * `backlog`: changes that were received and wait. `hook`: the command that runs for each change.
 //! * `present`: the keys for `--initial`. `burst`: the changes that `--debounce` takes as one.
+//!
+//! Values keep their type tags until a change is shown.
 
 mod backlog;
 mod burst;
@@ -79,7 +81,7 @@ pub(super) fn run(global: &Global, client: &mut Client, mut command: DataCommand
         Ok((range, None)) => (range, Start::Now),
         Err(error) => return refuse(&error),
     };
-    match begin(client, range, start) {
+    match begin(client, range.with_types(), start) {
         Ok(Ok((present, watch))) => sink.follow(global, client, present, watch),
         Ok(Err(refusal)) => refuse(&refusal),
         Err(error) => show_error(global, error),
@@ -196,7 +198,7 @@ impl Sink {
         let line = match self {
             Sink::Run(hook, _) => return Ok(hook.run(burst)),
             Sink::Print(Output::Text) => text::change_line(change),
-            Sink::Print(Output::Json) => super::line(&render::change_json(change)),
+            Sink::Print(Output::Json) => super::line(&render::typed_change_json(change)),
         };
         match print_all(&line) {
             Ok(()) => Ok(None),

@@ -31,6 +31,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::time::Duration;
 use synod_paxos::time::Time;
+use synod_proto::kv::typed::tagged;
 use synod_proto::wire::{Code, Outcome, Reply, Served};
 
 pub use progress::PROGRESS_EVERY;
@@ -526,14 +527,16 @@ fn watch_bytes(range: &Range) -> usize {
 }
 
 fn change_bytes(change: &Recorded, content: RangeContent) -> usize {
-    let value = change.value().filter(|_| content == RangeContent::Values);
+    let has_values = matches!(content, RangeContent::Values | RangeContent::Tagged);
+    let value = change.value().filter(|_| has_values);
     size_of::<KeyChange>() + change.key().len() + value.map_or(0, Bytes::len)
 }
 
 fn key_change(change: &Recorded, range: &Range) -> KeyChange {
     let value = change.value().map(|value| match range.content {
         RangeContent::Values => value.clone(),
-        RangeContent::Keys | RangeContent::Count | RangeContent::Tagged => Bytes::new(),
+        RangeContent::Tagged => tagged(change.collection(), value),
+        RangeContent::Keys | RangeContent::Count => Bytes::new(),
     });
     KeyChange {
         revision: change.revision(),

@@ -8,7 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
 use synod_proto::kv::query::Entry;
-use synod_proto::kv::{ActionAnswer, Answer, Done, KeyChange, LeaseInfo, Page, Previous, Versioned};
+use synod_proto::kv::{ActionAnswer, Answer, Done, KeyChange, LeaseInfo, Page, Previous, TypedValue, Versioned};
 use synod_proto::wire::Served;
 use synod_proto::wire::nodes::NodeRecord;
 
@@ -34,8 +34,9 @@ pub fn reply_json(reply: &Reply) -> Value {
             object.insert("ttl_ms".into(), json!(ttl_ms));
         }
         (Shape::Lease(reply), _) => put_lease_reply(&mut object, reply),
-        (Shape::Keys, Answer::Page(page)) => put_page(&mut object, page, false),
-        (Shape::Plain | Shape::Keys | Shape::Removed, answer) => put_answer(&mut object, answer),
+        (Shape::Keys, Answer::Page(page)) => put_page(&mut object, page, |entry| entry_json(entry, false)),
+        (Shape::Typed, Answer::Page(page)) => put_page(&mut object, page, typed_entry_json),
+        (Shape::Plain | Shape::Keys | Shape::Typed | Shape::Removed, answer) => put_answer(&mut object, answer),
     }
     object.insert("slot".into(), slot.0.into());
     object.insert("revision".into(), (*revision).into());
@@ -121,6 +122,16 @@ pub fn change_json(change: &KeyChange) -> Value {
     Value::Object(object)
 }
 
+/// The same for a watch of a range with types. A collection has a `type` beside its empty value.
+pub fn typed_change_json(change: &KeyChange) -> Value {
+    let (change, collection) = super::untagged(change);
+    let mut object = change_json(&change);
+    if let Some(name) = collection {
+        object["type"] = name.into();
+    }
+    object
+}
+
 fn put_answer(object: &mut Map<String, Value>, answer: &Answer) {
     match answer {
         Answer::Opened { opened } => {
@@ -153,7 +164,7 @@ fn put_answer(object: &mut Map<String, Value>, answer: &Answer) {
             object.insert("held".into(), answer.held.into());
             object.insert("answers".into(), answer.answers.iter().map(action_json).collect());
         }
-        Answer::Page(page) => put_page(object, page, true),
+        Answer::Page(page) => put_page(object, page, |entry| entry_json(entry, true)),
         Answer::Never | Answer::ReplyLost => {}
         Answer::Program(reply) => put_bytes(object, "reply", reply),
         Answer::Elements(page) => {
@@ -195,19 +206,29 @@ pub fn lease_json(lease: &LeaseInfo) -> Map<String, Value> {
 
 /// One key of a page, with its value unless that was left out.
 pub fn entry_json(entry: &Entry, has_values: bool) -> Value {
+    entry_with(entry, has_values.then(|| TypedValue::String(entry.value.value.clone())))
+}
+
+/// One key of a range with types. A collection has a `type` instead of a value.
+pub fn typed_entry_json(entry: &Entry) -> Value {
+    entry_with(entry, Some(entry.typed_value()))
+}
+
+fn entry_with(entry: &Entry, value: Option<TypedValue>) -> Value {
     let mut object = Map::new();
     put_bytes(&mut object, "key", &entry.key);
-    if has_values {
-        put_bytes(&mut object, "value", &entry.value.value);
+    match value {
+        Some(TypedValue::String(value)) => put_bytes(&mut object, "value", &value),
+        Some(TypedValue::Collection(name)) => drop(object.insert("type".into(), name.into())),
+        None => {}
     }
     put_revisions(&mut object, &entry.value);
     put_ttl(&mut object, entry.ttl_ms);
     Value::Object(object)
 }
 
-fn put_page(object: &mut Map<String, Value>, page: &Page, has_values: bool) {
-    let entries = page.entries.iter().map(|entry| entry_json(entry, has_values));
-    object.insert("entries".into(), entries.collect());
+fn put_page(object: &mut Map<String, Value>, page: &Page, row: fn(&Entry) -> Value) {
+    object.insert("entries".into(), page.entries.iter().map(row).collect());
     object.insert("count".into(), page.count.into());
     if !page.removed.is_empty() {
         let removed = page.removed.iter().map(|key| {

@@ -7,12 +7,16 @@ mod json;
 
 pub use super::outcome::is_no;
 pub use super::quote::{field, quote};
-pub use json::{action_json, change_json, entry_json, json, lease_json, put_bytes, reply_json};
+pub use json::{
+    action_json, change_json, entry_json, json, lease_json, put_bytes, reply_json, typed_change_json, typed_entry_json,
+};
 
 use super::outcome::AnswerKind;
 use super::reply::{LeaseReply, Reply, Shape};
 use synod_proto::kv::query::Entry;
-use synod_proto::kv::{ActionAnswer, Answer, Done, KeyChange, LeaseInfo, Page, Previous, TxnAnswer, Versioned};
+use synod_proto::kv::{
+    ActionAnswer, Answer, Done, KeyChange, LeaseInfo, Page, Previous, TxnAnswer, TypedValue, Versioned,
+};
 use synod_proto::wire::Served;
 use synod_proto::wire::nodes::NodeList;
 
@@ -31,8 +35,12 @@ pub fn reply_lines(reply: &Reply) -> Vec<String> {
         (Shape::Ttl(None), _) => vec!["ttl_ms none".into()],
         (Shape::Ttl(Some(ttl_ms)), _) => vec![format!("ttl_ms {ttl_ms}")],
         (Shape::Lease(reply), _) => lease_lines(reply),
-        (Shape::Keys, Answer::Page(page)) => page_lines(page, false),
-        (Shape::Plain | Shape::Keys | Shape::Removed, answer) => answer_lines(answer),
+        (Shape::Keys, Answer::Page(page)) => page_lines(page, |_| String::new()),
+        (Shape::Typed, Answer::Page(page)) => page_lines(page, |entry| match entry.typed_value() {
+            TypedValue::String(value) => value_field(&value),
+            TypedValue::Collection(name) => format!(" type={name}"),
+        }),
+        (Shape::Plain | Shape::Keys | Shape::Typed | Shape::Removed, answer) => answer_lines(answer),
     };
     lines.push(format!("slot {slot}"));
     lines.push(format!("revision {revision}"));
@@ -86,7 +94,7 @@ pub fn change_name(change: &KeyChange) -> &'static str {
 
 /// One change of a watched key.
 pub fn change_line(change: &KeyChange) -> String {
-    let value = change.value.as_ref().map(|value| format!(" value={}", quote(value)));
+    let value = change.value.as_ref().map(|value| value_field(value));
     format!(
         "{} {}{} revision={}",
         change_name(change),
@@ -94,6 +102,29 @@ pub fn change_line(change: &KeyChange) -> String {
         value.unwrap_or_default(),
         change.revision
     )
+}
+
+/// The same for a watch of a range with types. A collection has its type at the end.
+pub fn typed_change_line(change: &KeyChange) -> String {
+    match untagged(change) {
+        (change, Some(name)) => format!("{} type={name}", change_line(&change)),
+        (change, None) => change_line(&change),
+    }
+}
+
+/// A change of a range with types, as a watch without types reports it, and the type if the key holds a collection.
+pub fn untagged(change: &KeyChange) -> (KeyChange, Option<&'static str>) {
+    let (value, collection) = match change.typed_value() {
+        Some(TypedValue::String(value)) => (Some(value), None),
+        Some(TypedValue::Collection(name)) => (Some(Default::default()), Some(name)),
+        None => (None, None),
+    };
+    let (revision, key) = (change.revision, change.key.clone());
+    (KeyChange { revision, key, value }, collection)
+}
+
+fn value_field(value: &[u8]) -> String {
+    format!(" value={}", quote(value))
 }
 
 fn node_lines(list: &NodeList) -> Vec<String> {
@@ -141,7 +172,7 @@ fn answer_lines(answer: &Answer) -> Vec<String> {
         Answer::CasFailed { current: Some(current) } => versioned_lines("current", current),
         Answer::Found(found) => versioned_lines("value", found),
         Answer::Txn(answer) => txn_lines(answer),
-        Answer::Page(page) => page_lines(page, true),
+        Answer::Page(page) => page_lines(page, |entry| value_field(&entry.value.value)),
         Answer::Never => vec!["never".into()],
         Answer::Program(reply) => vec![format!("reply {}", quote(reply))],
         Answer::ReplyLost => vec!["reply lost".into()],
@@ -197,15 +228,14 @@ pub fn action_line(answer: &ActionAnswer) -> String {
     }
 }
 
-/// A row for each key, with its value unless that was left out.
-fn page_lines(page: &Page, has_values: bool) -> Vec<String> {
+/// A row for each key. `value`: what follows the key.
+fn page_lines(page: &Page, value: fn(&Entry) -> String) -> Vec<String> {
     let row = |entry: &Entry| {
-        let value = has_values.then(|| format!(" value={}", quote(&entry.value.value)));
         let ttl = entry.ttl_ms.map(|ttl_ms| format!(" ttl_ms={ttl_ms}"));
         format!(
             "entry {}{} version={} created={}{}",
             quote(&entry.key),
-            value.unwrap_or_default(),
+            value(entry),
             entry.value.version,
             entry.value.created,
             ttl.unwrap_or_default()

@@ -5,13 +5,13 @@ use super::call::{Call, Facts, Freshness, Progress, VERSION_WITH_TYPES, action_o
 use super::json::Object;
 use super::response::{ApiError, Response};
 use super::txn::Expiry;
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use synod_proto::kv::query::Entry;
 use synod_proto::kv::{
     Action, ActionAnswer, Answer, Condition, Done, LeaseQuery, Op, Query, Range, RangeContent, Test, Ttl, Txn,
+    TypedValue,
 };
 use synod_proto::wire::{Code, RequestOp};
-use synod_redis::layout::Kind;
 
 /// A key as responses show it.
 #[derive(Debug)]
@@ -24,12 +24,12 @@ pub(super) struct Item {
 impl Item {
     /// `is_tagged`: the entry is from a range with [`RangeContent::Tagged`].
     pub(super) fn new(mut entry: Entry, is_tagged: bool) -> Item {
-        let value = &mut entry.value.value;
-        let collection = match value[..] {
-            [1, kind] if is_tagged => Some(Kind::from_tag(kind).map_or("unknown", Kind::name)),
-            _ => None,
-        };
-        value.advance(value.len().min(is_tagged.into()));
+        let mut collection = None;
+        match is_tagged.then(|| entry.typed_value()) {
+            Some(TypedValue::String(value)) => entry.value.value = value,
+            Some(TypedValue::Collection(name)) => collection = Some(name),
+            None => {}
+        }
         Item { entry, collection }
     }
 

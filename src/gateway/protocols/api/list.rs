@@ -4,7 +4,7 @@
 //! So their cost depends on the size of the response and not on the number of keys. Only the first read needs a quorum.
 
 use super::arguments::Arguments;
-use super::call::{Call, Facts, Freshness, Progress, VERSION_WITH_TYPES, page_of};
+use super::call::{Call, Facts, Freshness, Progress, page_of};
 use super::keys::Item;
 use super::response::{ApiError, Response};
 use bytes::Bytes;
@@ -96,15 +96,7 @@ pub(super) fn list(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError>
 }
 
 impl Call for List {
-    fn begin(&mut self, _: Bytes, facts: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
-        // The leader may run an older build, and there are no collections.
-        if self.range.content == RangeContent::Tagged && facts.version < VERSION_WITH_TYPES {
-            self.range.content = if self.has_values {
-                RangeContent::Values
-            } else {
-                RangeContent::Keys
-            };
-        }
+    fn begin(&mut self, _: Bytes, _: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
         Ok(self.read())
     }
 
@@ -176,7 +168,7 @@ impl List {
                 self.groups.push(group);
                 continue;
             }
-            let mut item = Item::new(entry, self.range.content == RangeContent::Tagged);
+            let mut item = Item::new(entry, true);
             if !self.has_values {
                 item.entry.value.value = Bytes::new();
             }

@@ -9,7 +9,7 @@ use super::json::Object;
 use super::response::{ApiError, COMMON_HEADERS, Delivery, Response};
 use crate::context::Context;
 use bytes::Bytes;
-use synod_proto::kv::{Done, KeyChange, KeyChanges, Query, Range, RangeContent};
+use synod_proto::kv::{Done, KeyChange, KeyChanges, Query, Range, RangeContent, TypedValue};
 use synod_proto::wire::{Outcome, Served};
 
 /// A watch before its stream: a linearizable read finds the present revision, which this node alone may not know.
@@ -28,9 +28,10 @@ pub(super) fn watch(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError
             return Err(ApiError::bad_request(message));
         }
     };
-    if arguments.flag("keys_only")? {
-        range.content = RangeContent::Keys;
-    }
+    range.content = match arguments.flag("keys_only")? {
+        true => RangeContent::Keys,
+        false => RangeContent::Tagged,
+    };
     let wrong = || ApiError::bad_request("Last-Event-ID must be the id of an event, which is a revision");
     let last_id = arguments.headers.last_event_id.filter(|id| !id.is_empty());
     let last_id = last_id.map(|id| decimal(id.as_bytes()).ok_or_else(wrong)).transpose()?;
@@ -72,7 +73,7 @@ pub(super) struct Stream {
 impl Stream {
     pub(super) fn new(range: &Range, after: u64, delivery: Delivery) -> Stream {
         Stream {
-            has_values: range.content == RangeContent::Values,
+            has_values: range.content == RangeContent::Tagged,
             delivery: Delivery {
                 is_last: true,
                 ..delivery
@@ -137,8 +138,14 @@ impl Stream {
     fn write_change(&self, object: &mut Object<'_>, change: &KeyChange) {
         object.value("change", if change.value.is_some() { "put" } else { "delete" });
         object.bytes("key", &change.key);
-        if let Some(value) = change.value.as_ref().filter(|_| self.has_values) {
-            object.bytes("value", value);
+        match change.typed_value().filter(|_| self.has_values) {
+            Some(TypedValue::String(value)) => object.bytes("value", &value),
+            // Clients may rely on a value in every put.
+            Some(TypedValue::Collection(name)) => {
+                object.value("value", "");
+                object.value("type", name);
+            }
+            None => {}
         }
     }
 

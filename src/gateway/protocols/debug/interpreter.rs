@@ -23,6 +23,7 @@ use synod_engine::input::TurnInput;
 use synod_engine::machine::Input;
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
+use synod_proto::kv::{Query, RangeContent};
 use synod_proto::wire::frame::DEBUG_REPLY_BYTES_MAX;
 use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Secret, Served};
 
@@ -327,8 +328,8 @@ impl Interpreter {
     /// Begins a watch of this node's own state, wherever the leader is.
     fn watch(&mut self, context: &mut Context<'_>, node: &Node<'_>, mut command: DataCommand) {
         command.watch_after(node.machine.state().revision().to_string());
-        let op = match command.into_request_op() {
-            Ok(op) => op,
+        let (op, _) = match command.into_request() {
+            Ok(request) => with_types(request),
             Err(error) => return self.refuse(&error),
         };
         self.watches += 1;
@@ -347,8 +348,8 @@ impl Interpreter {
         if let Outcome::Done(Served::Changes(changes)) = &reply.outcome {
             for change in &changes.changes {
                 let line = match self.json {
-                    true => render::change_json(change).to_string(),
-                    false => render::change_line(change),
+                    true => render::typed_change_json(change).to_string(),
+                    false => render::typed_change_line(change),
                 };
                 push_line(out, &line);
             }
@@ -421,7 +422,7 @@ impl Interpreter {
 /// What a command asks of the cluster with this id.
 fn task_of(command: DataCommand, cluster_id: u64) -> Result<(Task, Form), ParseError> {
     let DataCommand::Settle { token } = &command else {
-        let (op, form) = command.into_request()?;
+        let (op, form) = with_types(command.into_request()?);
         return Ok((Task::Request(op), form));
     };
     let write: WriteId = String::from_utf8_lossy(token)
@@ -433,6 +434,20 @@ fn task_of(command: DataCommand, cluster_id: u64) -> Result<(Task, Form), ParseE
         ));
     }
     Ok((Task::Settle(write), Form::Plain))
+}
+
+/// Makes `list --values` and `watch` name the types of collections.
+fn with_types(request: (RequestOp, Form)) -> (RequestOp, Form) {
+    match request {
+        (RequestOp::Query(Query::Range(range)), _) if range.content == RangeContent::Values => {
+            (RequestOp::Query(Query::Range(range.with_types())), Form::Typed)
+        }
+        (RequestOp::Watch { range, after }, form) => {
+            let range = range.with_types();
+            (RequestOp::Watch { range, after }, form)
+        }
+        other => other,
+    }
 }
 
 fn show_failure(json: bool, class: &str, code: &str, write: Option<WriteId>, out: &mut Vec<u8>) {

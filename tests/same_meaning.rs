@@ -1,0 +1,98 @@
+//! Data means the same in every interface. `tests/api` has the HTTP cases.
+
+#![expect(clippy::unwrap_used, reason = "the panic shows the line")]
+
+use crate::support::{TestCluster, client, start_cluster};
+use std::io::{BufRead, BufReader, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+use synod::client::{Cause, blocking};
+use synod::cluster::local::REDIS_ADDRESS;
+use synod::kv::{Entry, Range, TypedValue};
+use synod::wire::Code;
+
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// The first `count` lines that `synod` prints.
+fn synod(cluster: &TestCluster, words: &[&str], count: usize) -> Vec<String> {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
+    command.args(["--timeout", "30s", "--endpoints", &cluster.addresses().join(",")]);
+    let mut child = command.args(words).stdout(Stdio::piped()).spawn().unwrap();
+    let lines = BufReader::new(child.stdout.take().unwrap()).lines();
+    let lines = lines.take(count).map(Result::unwrap).collect();
+    child.kill().unwrap();
+    child.wait().unwrap();
+    lines
+}
+
+/// The first `count` lines that a port answers.
+fn talk(address: SocketAddr, text: &str, count: usize) -> Vec<String> {
+    let mut stream = TcpStream::connect(address).unwrap();
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.write_all(text.as_bytes()).unwrap();
+    BufReader::new(stream).lines().take(count).map(Result::unwrap).collect()
+}
+
+#[test]
+fn lists_and_watches_name_the_type_of_a_collection_and_go_on() {
+    let cluster = start_cluster(1, &["--redis-listen", REDIS_ADDRESS]);
+    let mut client = client(&cluster.addresses(), PATIENCE);
+    client.put("c/a", "").unwrap();
+    assert_eq!(talk(cluster.redis_address(1), "HSET c/b f v\r\n", 1), [":1"]);
+    client.put("c/c", "\x01\x01").unwrap();
+
+    let rows = ["c/a\t", "c/b\t\t(hash)", "c/c\t\"\\x01\\x01\""];
+    assert_eq!(synod(&cluster, &["list", "c/", "--values"], 3), rows);
+    assert_eq!(synod(&cluster, &["list", "c/", "--values", "--limit", "3"], 3), rows);
+    let json = synod(&cluster, &["--output", "json", "list", "c/", "--values"], 1);
+    assert!(
+        json[0].contains(r#"{"key":"c/b","type":"hash","version":2,"#),
+        "{json:?}"
+    );
+    let changes = [1, 2, 3].map(|revision| format!("{revision}\tput\t{}", rows[revision - 1]));
+    assert_eq!(synod(&cluster, &["watch", "--prefix", "c/", "--initial"], 3), changes);
+    assert_eq!(synod(&cluster, &["watch", "--prefix", "c/", "--from", "0"], 3), changes);
+    let json = [r#"{"revision":2,"change":"put","key":"c/b","value":"","type":"hash"}"#];
+    assert_eq!(
+        synod(&cluster, &["--output", "json", "watch", "c/b", "--from", "0"], 1),
+        json
+    );
+    let hook = "echo $SYNOD_TYPE:$SYNOD_VALUE; test $SYNOD_KEY != c/c";
+    assert_eq!(
+        synod(
+            &cluster,
+            &["watch", "--prefix", "c/", "--initial", "--", "sh", "-c", hook],
+            3
+        ),
+        ["string:", "hash:", "string:\x01\x01"]
+    );
+
+    let debug = |line, count| talk(cluster.debug_address(1), line, count);
+    let entries = [
+        r#"entry "c/a" value="" version=1 created=1"#,
+        r#"entry "c/b" type=hash version=2 created=2"#,
+    ];
+    assert_eq!(debug("list c/ --values\n", 2), entries);
+    assert!(debug("json list c/ --values\n", 1)[0].contains(r#"{"key":"c/b","type":"hash","#));
+    assert_eq!(
+        debug("watch c/b --from 0\n", 1),
+        [r#"put "c/b" value="" revision=2 type=hash"#]
+    );
+    assert_eq!(debug("json watch c/b --from 0\n", 1), json);
+
+    let string = |value: &'static str| TypedValue::String(value.into());
+    let values = [string(""), TypedValue::Collection("hash"), string("\x01\x01")];
+    let (plain, range) = (Range::of_prefix("c/"), Range::of_prefix("c/").with_types());
+    let typed = |entries: Vec<Entry>| entries.iter().map(Entry::typed_value).collect::<Vec<_>>();
+    assert_eq!(typed(client.scan(range.clone()).unwrap().entries), values);
+    let watch = client.watch(range.clone(), Some(0)).unwrap().take(3);
+    let watched: Vec<_> = watch.flat_map(|change| change.unwrap().typed_value()).collect();
+    assert_eq!(watched, values);
+
+    // The export of 0.3.0 finds collections by this refusal, and its watch cannot read tags.
+    let refused = client.scan(plain.clone());
+    assert!(matches!(refused, Err(blocking::Error::NotDone(it)) if it.cause == Cause::Code(Code::WrongType)));
+    let pushed = client.watch(plain, Some(1)).unwrap().next().unwrap().unwrap();
+    assert_eq!(pushed.value, Some("".into()));
+}
