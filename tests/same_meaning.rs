@@ -2,15 +2,17 @@
 
 #![expect(clippy::unwrap_used, reason = "the panic shows the line")]
 
-use crate::support::{TestCluster, client, start_cluster};
+use crate::support::{RawClient, TestCluster, client, start_cluster};
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::process::{Command, Stdio};
 use std::time::Duration;
-use synod::client::{Cause, blocking};
+use synod::client::Cause;
+use synod::client::blocking::{self, Cas};
 use synod::cluster::local::REDIS_ADDRESS;
-use synod::kv::{Entry, Range, TypedValue};
-use synod::wire::Code;
+use synod::kv::{Action, Answer, Condition, Entry, Expect, Op, Range, SessionRef, Test, Ttl, Txn, TypedValue};
+use synod::paxos::{LogTime, Slot};
+use synod::wire::{Code, Outcome, RequestOp, Served};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -95,4 +97,78 @@ fn lists_and_watches_name_the_type_of_a_collection_and_go_on() {
     assert!(matches!(refused, Err(blocking::Error::NotDone(it)) if it.cause == Cause::Code(Code::WrongType)));
     let pushed = client.watch(plain, Some(1)).unwrap().next().unwrap().unwrap();
     assert_eq!(pushed.value, Some("".into()));
+}
+
+#[test]
+fn version_zero_means_absent() {
+    let cluster = start_cluster(1, &[]);
+    let mut client = client(&cluster.addresses(), PATIENCE);
+    for is_new in [true, false] {
+        let swapped = |cas| matches!(cas, Ok(Cas::Swapped { .. }));
+        assert_eq!(swapped(client.cas("a", Expect::Version(0), "v")), is_new);
+        let ttl = Ttl::After(3_600_000);
+        assert_eq!(swapped(client.cas_with_ttl("b", Expect::Version(0), "v", ttl)), is_new);
+        let (key, test) = ("c".into(), Test::Version(0));
+        let txn = Txn::when([Condition { key, test }]).then([Action::put("c", "v")]);
+        assert_eq!(client.txn(txn).unwrap().held, is_new);
+
+        let answer = if is_new {
+            r#""answer":"written""#
+        } else {
+            r#""answer":"cas_failed""#
+        };
+        for line in ["cas d --version 0 v", "cas e --version 0 v --ttl 1h"] {
+            let words: Vec<&str> = ["--output", "json"].into_iter().chain(line.split(' ')).collect();
+            assert!(synod(&cluster, &words, 1)[0].contains(answer), "{line}");
+        }
+        assert!(talk(cluster.debug_address(1), "json cas f --version 0 v\n", 1)[0].contains(answer));
+    }
+    a_cas_of_a_released_client_is_never_answered_as_a_put(&cluster);
+}
+
+fn a_cas_of_a_released_client_is_never_answered_as_a_put(cluster: &TestCluster) {
+    let mut raw = RawClient::connect(&cluster.addresses()[0]);
+    let Some(Outcome::Done(Served::Nodes(nodes))) = raw.request(SessionRef::default(), 0, RequestOp::Nodes) else {
+        panic!("no log time");
+    };
+    let mut answer = |session, number, op| match raw.request(session, number, op).unwrap() {
+        Outcome::Done(Served::Done(done)) => Ok(done.answer),
+        Outcome::NotDone { code, .. } => Err(code),
+        other => panic!("{other:?}"),
+    };
+    let cas = |key: &'static str, version| Op::Cas {
+        key: key.into(),
+        expect: Expect::Version(version),
+        value: "v".into(),
+        want_previous: false,
+    };
+    let (client, valid_until) = (
+        SessionRef {
+            id: 1,
+            opened: Slot::ZERO,
+        },
+        LogTime(nodes.log_time.0 + 60_000),
+    );
+    let once = |op| RequestOp::WriteOnce { valid_until, op };
+    for op in [cas("g", 0), cas("g", 0), Op::Settle] {
+        assert!(matches!(answer(client, 1, once(op)), Ok(Answer::Written { .. })));
+    }
+    for op in [cas("g", 0), cas("g", 0), Op::Settle] {
+        assert!(matches!(
+            answer(client, 2, once(op)),
+            Ok(Answer::CasFailed { current: Some(_) })
+        ));
+    }
+    // An older node proposes a retry as the cas that it is.
+    assert_eq!(answer(client, 2, once(cas("g", 1))), Err(Code::NumberReused));
+
+    let Ok(Answer::Opened { opened }) = answer(client, 0, RequestOp::Write(Op::Open)) else {
+        panic!("no session");
+    };
+    let mut in_session = |number| answer(SessionRef { opened, ..client }, number, RequestOp::Write(cas("h", 0)));
+    assert!(matches!(
+        [1, 1].map(&mut in_session),
+        [Ok(Answer::Written { .. }), Ok(Answer::Written { .. })]
+    ));
+    assert!(matches!(in_session(2), Ok(Answer::CasFailed { current: Some(_) })));
 }

@@ -65,16 +65,18 @@ pub(crate) fn del(key: Bytes) -> Call<bool> {
 }
 
 pub(crate) fn cas(key: Bytes, expect: Expect, value: Bytes) -> Call<Cas> {
-    let op = Op::Cas {
+    let mut op = Op::Cas {
         key,
         expect,
         value,
         want_previous: false,
     };
+    op.translate_version_zero();
     write(op, |served| {
         let done = done(served)?;
         Ok(match done.answer {
             Answer::CasFailed { current } => Cas::Mismatch(current),
+            Answer::Exists { current } => Cas::Mismatch(Some(current)),
             _ => Cas::Swapped { version: done.revision },
         })
     })

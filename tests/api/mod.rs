@@ -98,6 +98,18 @@ fn conditions(api: &mut Api<'_>) {
     ] {
         assert_eq!(api.send(line, &[header], value).status, status, "{line} {header}");
     }
+    let txn =
+        json!({ "if": [{ "key": "zero", "version": 0 }], "then": [{ "op": "put", "key": "zero", "value": "v" }] });
+    assert_eq!(
+        [(); 2].map(|()| api.post("/v1/txn", &[], &txn).ok()["held"].take()),
+        [true, false]
+    );
+    api.send("DELETE /v1/keys/zero", &[], "").ok();
+    assert_eq!(
+        [(); 2].map(|()| api.send("PUT /v1/keys/zero", &["If-Match: \"0\""], "v").status),
+        [200, 412]
+    );
+    api.send("DELETE /v1/keys/zero", &[], "").ok();
     let mut create = |value| api.send("PUT /v1/keys/new", &["If-None-Match: *", "Idempotency-Key: c"], value);
     assert_eq!(create("a").ok(), create("a").ok());
     assert_eq!(create("b").error(), "422 idempotency_key_reused");

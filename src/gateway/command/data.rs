@@ -104,7 +104,7 @@ pub enum DataCommand {
         /// Expected value; `-` and `@FILE` work as for NEW
         #[arg(long, value_name = "VALUE", value_parser = word(), allow_hyphen_values = true)]
         old: Option<Bytes>,
-        /// Expected version: the revision of the key's last change
+        /// Expected version: the revision of the key's last change, or 0 for an absent key
         #[arg(long, value_name = "N", value_parser = word())]
         version: Option<Bytes>,
         /// At most 1 MiB; on the command line `-` reads standard input and `@FILE` a file

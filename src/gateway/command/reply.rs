@@ -78,6 +78,7 @@ impl Form {
                 Answer::Exists { current } => Answer::CasFailed { current: Some(current) },
                 answer => answer,
             },
+            (Form::Cas { .. }, Answer::Exists { current }) => Answer::CasFailed { current: Some(current) },
             (Form::Expire, Answer::Txn(answer)) if answer.answers == [ActionAnswer::Absent] => Answer::NotFound,
             (Form::Expire, Answer::Txn(_)) => written(Previous::NotAsked),
             (Form::Incr, Answer::Txn(mut answer)) => {

@@ -27,7 +27,7 @@ pub enum Form {
         /// Whether the answer shows the previous value.
         prev: bool,
     },
-    /// `cas --ttl` or `--lease`: the same with a condition.
+    /// `cas --ttl` or `--lease`: the same with a condition. `cas --version 0`: a put if absent.
     Cas {
         /// Whether the answer shows the previous value.
         prev: bool,
@@ -156,12 +156,20 @@ impl DataCommand {
                 prev,
                 ttl: None,
                 lease: None,
-            } => plain(Op::Cas {
-                key,
-                expect: expected(old, version)?,
-                value: new,
-                want_previous: prev,
-            }),
+            } => {
+                let mut op = Op::Cas {
+                    key,
+                    expect: expected(old, version)?,
+                    value: new,
+                    want_previous: prev,
+                };
+                let form = if op.translate_version_zero() {
+                    Form::Cas { prev }
+                } else {
+                    Form::Plain
+                };
+                (RequestOp::Write(op), form)
+            }
             DataCommand::Cas {
                 key,
                 old,
@@ -173,7 +181,7 @@ impl DataCommand {
             } => {
                 let test = match expected(old, version)? {
                     Expect::Value(old) => Test::Value(old),
-                    Expect::Version(version) => Test::Version(version),
+                    Expect::Version(version) => Test::of_version(version),
                 };
                 (
                     put_for_a_time(put_action(key, new, ttl, lease)?, Some(test), prev),

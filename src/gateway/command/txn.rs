@@ -194,11 +194,7 @@ impl If {
                 })?;
                 Test::Number { comparison, value }
             }
-            IfTest::Version(version) => match whole_number(&version)? {
-                // No key has version 0. It is how etcd says that a key is absent.
-                0 => Test::Absent,
-                version => Test::Version(version),
-            },
+            IfTest::Version(version) => Test::of_version(whole_number(&version)?),
         };
         Ok(Condition { key: self.key, test })
     }

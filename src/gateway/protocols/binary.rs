@@ -3,6 +3,7 @@
 //! A DEBUG frame turns the connection into a debug session, which is how tools on other machines run debug commands.
 
 use super::debug::DebugSession;
+use super::version_zero::VersionZero;
 use crate::access::{Identity, Right, SecretHash};
 use crate::audit;
 use crate::budget::Pressure;
@@ -34,6 +35,7 @@ struct BinarySession {
     backlog_bytes: usize,
     /// The client has asked for a snapshot, whose frames may come at any time.
     has_transfer: bool,
+    version_zero: VersionZero,
 }
 
 /// The session of a client that has sent this HELLO.
@@ -47,6 +49,7 @@ pub(crate) fn open(client: &mut Client, hello: &Hello) -> Box<dyn Session> {
         backlog: VecDeque::new(),
         backlog_bytes: 0,
         has_transfer: false,
+        version_zero: VersionZero::default(),
     })
 }
 
@@ -132,6 +135,10 @@ impl Session for BinarySession {
     }
 
     fn on_reply(&mut self, context: &mut Context<'_>, request: u64, mut reply: Reply) {
+        if let Some(settle) = self.version_zero.on_reply(request, &mut reply.outcome) {
+            let cost = Cost::reserving(answer_size(&settle.op).bytes_max());
+            return context.admit(request, settle, cost);
+        }
         if self.is_version_1
             && let Outcome::NotDone {
                 code: code @ (Code::Forbidden | Code::WrongType),
@@ -196,7 +203,7 @@ impl BinarySession {
         Step::Become(Port::Binary, Box::<DebugSession>::default())
     }
 
-    fn on_request(&self, context: &mut Context<'_>, node: &Node<'_>, id: u64, request: Request) -> Step {
+    fn on_request(&mut self, context: &mut Context<'_>, node: &Node<'_>, id: u64, mut request: Request) -> Step {
         if context.client.in_flight.contains(id) {
             return Step::Refuse(ErrorCode::NotAllowed, format!("request id {id} is in flight already"));
         }
@@ -215,6 +222,7 @@ impl BinarySession {
             context.admit_local(id, &request.op, refusal);
             return Step::Taken;
         }
+        self.version_zero.on_request(id, &mut request);
         let bytes = match answer_size(&request.op) {
             AnswerSize::Bytes(bytes) => bytes,
             // A lone request may reserve the largest reply, which saves a lookup.

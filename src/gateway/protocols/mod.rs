@@ -13,6 +13,7 @@ mod redis;
 mod remote;
 #[cfg(test)]
 mod rights_tests;
+mod version_zero;
 mod wrong_port;
 
 pub(crate) use remote::{Requester, open_command};

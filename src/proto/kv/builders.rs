@@ -48,9 +48,9 @@ impl Condition {
         Condition::new(key, Test::Value(value.into()))
     }
 
-    /// The key has this version, so it is unchanged since it was read.
+    /// The key has this version, so it is unchanged since it was read. Version 0 means that it is absent.
     pub fn version(key: impl Into<Bytes>, version: u64) -> Condition {
-        Condition::new(key, Test::Version(version))
+        Condition::new(key, Test::of_version(version))
     }
 
     /// The key's whole number compares so with `value`. An absent key counts as 0.

@@ -178,7 +178,7 @@ pub enum Op<B = Bytes> {
 pub enum Expect<B = Bytes> {
     /// The value, byte by byte.
     Value(B),
-    /// The revision of the key's last change. No two changes have the same one.
+    /// The revision of the key's last change. No two changes have the same one. In a request, 0 means that the key is absent.
     Version(u64),
 }
 
@@ -334,6 +334,38 @@ impl ValueRef<'_> {
             created: self.created,
             version: self.version,
         }
+    }
+}
+
+impl Op {
+    /// Makes version 0 mean absent, which it does not in the log. Returns whether a cas has become a put, which answers
+    /// [`Answer::Exists`] in place of [`Answer::CasFailed`].
+    pub fn translate_version_zero(&mut self) -> bool {
+        match self {
+            Op::Cas {
+                key,
+                expect: Expect::Version(0),
+                value,
+                want_previous,
+            } => {
+                *self = Op::Put {
+                    key: std::mem::take(key),
+                    value: std::mem::take(value),
+                    if_absent: true,
+                    want_previous: *want_previous,
+                };
+                return true;
+            }
+            Op::Txn(txn) => {
+                for condition in &mut txn.conditions {
+                    if let Test::Version(version) = condition.test {
+                        condition.test = Test::of_version(version);
+                    }
+                }
+            }
+            _ => {}
+        }
+        false
     }
 }
 

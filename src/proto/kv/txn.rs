@@ -180,6 +180,16 @@ pub struct TxnAnswer {
     pub answers: Vec<ActionAnswer>,
 }
 
+impl<B> Test<B> {
+    /// The test for a version that a user names. Version 0 means absent, but `Version(0)` never holds in the log.
+    pub fn of_version(version: u64) -> Test<B> {
+        match version {
+            0 => Test::Absent,
+            version => Test::Version(version),
+        }
+    }
+}
+
 impl<B> Default for Txn<B> {
     fn default() -> Txn<B> {
         Txn {

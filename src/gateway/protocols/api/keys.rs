@@ -210,7 +210,7 @@ fn write(arguments: &Arguments<'_>, expiry: Option<Expiry>) -> Result<Box<dyn Ca
     let matches = match if_match {
         None => None,
         Some(Tags::Any) => Some(Test::Exists),
-        Some(Tags::Versions(versions)) if versions.len() == 1 => Some(Test::Version(versions[0])),
+        Some(Tags::Versions(versions)) if versions.len() == 1 => Some(Test::of_version(versions[0])),
         Some(Tags::Versions(_)) => return Err(ApiError::bad_request("a write takes one ETag in If-Match")),
     };
     let is_absent = match if_none_match {

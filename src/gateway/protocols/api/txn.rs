@@ -123,7 +123,7 @@ impl ConditionBody {
             self.exists
                 .map(|exists| if exists { Test::Exists } else { Test::Absent }),
             bytes_field("value", self.value, self.value_base64)?.map(Test::Value),
-            self.version.map(Test::Version),
+            self.version.map(Test::of_version),
             self.number.map(NumberTest::into_test).transpose()?,
         ];
         let mut tests = tests.into_iter().flatten();

@@ -210,7 +210,7 @@ pub(super) fn holds(condition: &Condition, content: &Content) -> Option<bool> {
             whole_number(cell.map(|cell| &*cell.value)).is_some_and(|number| comparison.holds(number, *value))
         }
         Test::Lease => unreachable!("a condition on a lease is no step on a key"),
-        Test::Absent => cell.is_none(),
+        Test::Absent | Test::Version(0) => cell.is_none(),
         Test::Exists => cell.is_some(),
         Test::Value(value) => cell.is_some_and(|cell| cell.value == *value),
         Test::Version(version) => match cell {

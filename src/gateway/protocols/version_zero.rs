@@ -1,0 +1,70 @@
+//! Version 0 means absent, also for binary clients that send it as it is.
+//!
+//! In the log, no key has version 0. So a cas of that version is proposed as a put if absent, and its answer *exists* goes
+//! back as *cas failed*. The log keeps the first of these, which released clients take for the success of a cas.
+//!
+//! `translated-cas-is-marked`: so the put must not answer any request that is not translated, such as a retry at an older
+//! node. In a session its fingerprint differs. Otherwise it is valid for one millisecond less, and the log refuses other
+//! copies with `number_reused`, which leaves their outcome unknown. A client's record still lasts through the grace of the
+//! original time, because records are kept until the end of a group of milliseconds.
+
+use std::collections::BTreeMap;
+use synod_proto::kv::{Answer, Op};
+use synod_proto::wire::{Code, Outcome, Request, RequestOp, Served};
+
+/// The requests of one connection whose replies need attention, by their ids. All of them are in flight.
+#[derive(Debug, Default)]
+pub(super) struct VersionZero(BTreeMap<u64, Awaited>);
+
+#[derive(Debug)]
+enum Awaited {
+    /// A translated cas, or the settle of one.
+    Cas,
+    /// A settle, which does not say what its write was.
+    Settle(Box<Request>),
+}
+
+impl VersionZero {
+    pub(super) fn on_request(&mut self, id: u64, request: &mut Request) {
+        let (RequestOp::Write(op) | RequestOp::WriteOnce { op, .. }) = &mut request.op else {
+            return;
+        };
+        if op.translate_version_zero() {
+            mark(request);
+            self.0.insert(id, Awaited::Cas);
+        } else if matches!(op, Op::Settle) {
+            self.0.insert(id, Awaited::Settle(Box::new(request.clone())));
+        }
+    }
+
+    /// Translates an outcome back. Returns a request if that must be run first, under the same id.
+    pub(super) fn on_reply(&mut self, id: u64, outcome: &mut Outcome) -> Option<Request> {
+        match (self.0.remove(&id)?, outcome) {
+            (Awaited::Cas, Outcome::Done(Served::Done(done))) => {
+                if let Answer::Exists { current } = &done.answer {
+                    let current = Some(current.clone());
+                    done.answer = Answer::CasFailed { current };
+                }
+                None
+            }
+            (
+                Awaited::Settle(mut settle),
+                Outcome::NotDone {
+                    code: Code::NumberReused,
+                    ..
+                },
+            ) => {
+                mark(&mut settle);
+                self.0.insert(id, Awaited::Cas);
+                Some(*settle)
+            }
+            _ => None,
+        }
+    }
+}
+
+fn mark(request: &mut Request) {
+    if let RequestOp::WriteOnce { valid_until, .. } = &mut request.op {
+        valid_until.0 = valid_until.0.saturating_sub(1);
+    }
+}
