@@ -158,7 +158,7 @@ impl Gateway {
             return Err(refusal);
         }
         let mut client = Client::new(id, Some(remote), Buffers::default());
-        let session = protocols::open(&mut self.shared, port, &mut client, now);
+        let (port, session) = protocols::open(&mut self.shared, port, &mut client, now);
         self.add(client, Some(port), session, now);
         self.evict(id, now);
         Ok(())

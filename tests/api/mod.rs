@@ -33,6 +33,12 @@ fn the_server_does_all_that_the_openapi_file_describes_and_nothing_else() {
     leases(api);
     watches(api, connect);
     assert_eq!(document.unseen(), [""; 0]);
+    let absolute = http_get(
+        cluster.debug_address(1),
+        "http://localhost/v1/keys/color?raw",
+        "localhost",
+    );
+    assert_eq!(absolute, (200, "red".into()));
     // The web UI finds it at its own origin, and load balancers find a health check.
     assert_eq!(
         http_get(cluster.debug_address(1), "/v1/keys/color?raw", "localhost").1,
@@ -110,6 +116,13 @@ fn conditions(api: &mut Api<'_>) {
         [200, 412]
     );
     api.send("DELETE /v1/keys/zero", &[], "").ok();
+    let mut changed_tag = |line: &str, name: &str| api.send(line, &[&format!("{name}: \"1-gzip, a\"")], "");
+    assert!(changed_tag("GET /v1/keys/color", "If-None-Match").headers["date"].ends_with(" GMT"));
+    assert_eq!(changed_tag("GET /v1/keys/color", "If-None-Match").status, 200);
+    assert_eq!(
+        changed_tag("PUT /v1/keys/color", "If-Match").error(),
+        "412 precondition_failed"
+    );
     let mut create = |value| api.send("PUT /v1/keys/new", &["If-None-Match: *", "Idempotency-Key: c"], value);
     assert_eq!(create("a").ok(), create("a").ok());
     assert_eq!(create("b").error(), "422 idempotency_key_reused");

@@ -1,12 +1,11 @@
 //! The beginning of a connection to the debug port, whose first line decides between commands and HTTP
 //! (`first-line-decides`).
 
-use super::api::{self, ApiSession};
+use super::api;
 use super::debug::{self, DebugSession, LINE_BYTES_MAX, LineReader};
 use super::http::HttpSession;
 use super::http::request::Response;
 use super::wrong_port::wrong_port;
-use super::{Room, room};
 use crate::budget::Pressure;
 use crate::client::{Client, Limits};
 use crate::context::Context;
@@ -95,13 +94,10 @@ impl Session for FirstLine {
 
 /// The web UI may use only its own origin, so the debug port serves the API too.
 fn open_api(context: &mut Context<'_>) -> Step {
-    match room(context.shared, Port::Api, true) {
-        _ if context.shared.config.api_listen.is_none() => context.finish(api::refusal_when_off()),
-        Room::Full(refusal) => context.finish(refusal),
-        Room::Free => {
-            let session = ApiSession::new(context.client, true, context.now);
-            return Step::Become(Port::Api, Box::new(session));
-        }
+    if context.shared.config.api_listen.is_none() {
+        context.finish(api::refusal_when_off());
+        return Step::NeedsInput;
     }
-    Step::NeedsInput
+    let (port, session) = api::open(context.shared, context.client, true, context.now);
+    Step::Become(port, session)
 }

@@ -44,11 +44,7 @@ pub(crate) fn room(shared: &Shared, port: Port, has_descriptors: bool) -> Room {
             shared.connections(port).len() < DEBUG_CONNECTIONS_MAX,
             b"ERR too_many_connections\n",
         ),
-        Port::Http => (true, b""),
-        Port::Api => (
-            shared.connections(port).len() < shared.config.max_connections,
-            api::REFUSAL_WHEN_FULL,
-        ),
+        Port::Http | Port::Api => (true, b""), // `evicted` and `api::open` decide
         Port::Redis | Port::Sentinel => (
             shared.redis_connections() < shared.config.max_connections,
             b"-ERR max number of clients reached\r\n",
@@ -60,16 +56,17 @@ pub(crate) fn room(shared: &Shared, port: Port, has_descriptors: bool) -> Room {
     }
 }
 
-/// The session for a new connection, for which there is [`room`].
-pub(crate) fn open(shared: &mut Shared, port: Port, client: &mut Client, now: Time) -> Box<dyn Session> {
-    match port {
+/// The session for a new connection, for which there is [`room`], and the port whose limit it counts towards.
+pub(crate) fn open(shared: &mut Shared, port: Port, client: &mut Client, now: Time) -> (Port, Box<dyn Session>) {
+    let session: Box<dyn Session> = match port {
         Port::Binary => unreachable!("clients of the binary port are adopted after their HELLO"),
         Port::Debug => Box::<debug_port::FirstLine>::default(),
         Port::Http => Box::new(http::HttpSession::new(true, now)),
-        Port::Api => Box::new(api::ApiSession::new(client, false, now)),
+        Port::Api => return api::open(shared, client, false, now),
         Port::Redis => Box::new(redis::RedisSession::new(shared, client, now)),
         Port::Sentinel => Box::new(redis::SentinelSession::new(client, now)),
-    }
+    };
+    (port, session)
 }
 
 /// A connection that must make way for a newer one. For HTTP that is the oldest, so that silent connections cannot keep

@@ -46,6 +46,9 @@ impl Item {
     }
 }
 
+/// A version that no key reaches.
+const NO_VERSION: u64 = u64::MAX;
+
 /// The value of `If-Match` or `If-None-Match`.
 #[derive(Debug)]
 enum Tags {
@@ -54,21 +57,26 @@ enum Tags {
 }
 
 impl Tags {
-    /// Quotes are optional, because shells remove them. A proxy that compresses a response makes its tag weak.
+    /// Quotes are optional, because shells remove them. A proxy that compresses a response makes its tag weak, or
+    /// changes it. A tag that is no version matches nothing.
     fn parse(name: &str, header: Option<&str>) -> Result<Option<Tags>, ApiError> {
-        let version = |tag: &str| {
-            let tag = tag.trim();
-            let tag = tag.strip_prefix("W/").unwrap_or(tag);
-            let unquoted = tag.strip_prefix('"').and_then(|tag| tag.strip_suffix('"'));
-            decimal(unquoted.unwrap_or(tag).as_bytes()).filter(|version| *version <= 1 << 62)
+        let versions = |mut rest: &str| {
+            let mut versions = Vec::new();
+            while !rest.is_empty() {
+                let next = rest.strip_prefix("W/").unwrap_or(rest);
+                let (tag, after) = match next.strip_prefix('"') {
+                    Some(quoted) => quoted.split_once('"')?,
+                    None => next.split_once(',').unwrap_or((next, "")),
+                };
+                let version = decimal(tag.trim_end().as_bytes()).filter(|version| *version <= 1 << 62);
+                versions.push(version.or(next.starts_with('"').then_some(NO_VERSION))?);
+                rest = after.trim_start_matches([',', ' ', '\t']);
+            }
+            Some(versions).filter(|versions| !versions.is_empty())
         };
         let tags = header.map(|header| match header {
             "*" => Some(Tags::Any),
-            _ => header
-                .split(',')
-                .map(version)
-                .collect::<Option<_>>()
-                .map(Tags::Versions),
+            _ => versions(header).map(Tags::Versions),
         });
         let wrong = || ApiError::bad_request(format!("{name} must be * or an ETag of the key, such as \"17\""));
         tags.map(|tags| tags.ok_or_else(wrong)).transpose()

@@ -27,7 +27,7 @@ mod txn;
 mod watch;
 
 pub(super) use request::is_for_api;
-pub(super) use response::{REFUSAL_WHEN_FULL, refusal_when_off};
+pub(super) use response::refusal_when_off;
 pub use routes::check_request;
 
 use super::http::request::Hosts;
@@ -64,9 +64,11 @@ const WATCH_ID: u64 = 1 << 52;
 
 /// One connection.
 #[derive(Debug)]
-pub(super) struct ApiSession {
+struct ApiSession {
     /// It came through the debug port, which has checked its channel and takes one HTTP request on each connection.
     is_on_debug_port: bool,
+    /// It is beyond `--max-connections`, and is only told so.
+    is_surplus: bool,
     /// The host names of this node, from the first request on.
     hosts: Option<Hosts>,
     cluster: LocalClient,
@@ -199,19 +201,32 @@ impl Session for ApiSession {
     }
 }
 
-impl ApiSession {
-    pub(super) fn new(client: &mut Client, is_on_debug_port: bool, now: Time) -> ApiSession {
-        client.buffers.keep_input();
-        ApiSession {
-            is_on_debug_port,
-            hosts: None,
-            cluster: LocalClient::default(),
-            phase: Phase::Idle,
-            delivery: Delivery::LAST,
-            until: now + API_IDLE_TIMEOUT,
-        }
-    }
+/// The session for a connection, and the port whose limit it counts towards.
+///
+/// The form of a refusal depends on the request. So a connection beyond the limit is read too, as one of the few
+/// connections of [`Port::Http`], of which a new one closes the oldest.
+pub(super) fn open(
+    shared: &mut Shared,
+    client: &mut Client,
+    is_on_debug_port: bool,
+    now: Time,
+) -> (Port, Box<dyn Session>) {
+    let is_surplus = shared.connections(Port::Api).len() >= shared.config.max_connections;
+    shared.monitor.metrics.refused += u64::from(is_surplus);
+    client.buffers.keep_input();
+    let session = ApiSession {
+        is_on_debug_port,
+        is_surplus,
+        hosts: None,
+        cluster: LocalClient::default(),
+        phase: Phase::Idle,
+        delivery: Delivery::LAST,
+        until: now + if is_surplus { HTTP_TIMEOUT } else { API_IDLE_TIMEOUT },
+    };
+    (if is_surplus { Port::Http } else { Port::Api }, Box::new(session))
+}
 
+impl ApiSession {
     fn read_head(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
         if context.client.buffers.input.is_empty() {
             return self.await_rest(context, 0);
@@ -220,7 +235,7 @@ impl ApiSession {
         let hosts = self.hosts.get_or_insert_with(|| known_hosts(context, node));
         let accepted = match request::parse(&input, hosts) {
             Ok(None) => Ok(None),
-            Ok(Some(head)) if head.is_probe() => {
+            Ok(Some(head)) if head.is_probe() && !self.is_surplus => {
                 context.client.buffers.input = input;
                 return Step::Become(Port::Http, Box::new(HttpSession::new(true, context.now)));
             }
@@ -250,6 +265,10 @@ impl ApiSession {
     fn accept(&mut self, context: &mut Context<'_>, head: &Head<'_>) -> Result<Received, (ApiError, usize)> {
         self.delivery = head.delivery;
         self.delivery.is_last |= self.is_on_debug_port;
+        if self.is_surplus {
+            self.delivery.is_last = true;
+            return Err((ApiError::too_many_connections(), head.bytes));
+        }
         let accepted = self.authenticate(context, head).and_then(|()| {
             let (call, body) = routes::resolve(head)?;
             Ok(Received {

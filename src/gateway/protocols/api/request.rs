@@ -2,10 +2,11 @@
 //!
 //! Not here: the body (`body`), and what paths and parameters mean (`routes`).
 
+use super::arguments::decimal;
 use super::body::Framing;
-use super::response::{ApiError, Delivery};
+use super::response::{ApiError, Delivery, EventSource};
 use crate::access::{Identity, SecretHash};
-use crate::protocols::http::request::{HEAD_BYTES_MAX, HEADERS_MAX, Hosts, foreign_site};
+use crate::protocols::http::request::{HEAD_BYTES_MAX, HEADERS_MAX, Hosts, Target, foreign_site};
 use httparse::{Header, Request, Status};
 
 /// A complete head.
@@ -32,7 +33,10 @@ pub(super) struct Headers<'a> {
     transfer_encoding: Option<&'a str>,
     expect: Option<&'a str>,
     fetch_site: Option<&'a str>,
+    content_range: Option<&'a str>,
+    upload_complete: Option<&'a str>,
     wants_close: bool,
+    accepts_events: bool,
     pub(super) content_type: Option<&'a str>,
     pub(super) content_encoding: Option<&'a str>,
     pub(super) if_match: Option<&'a str>,
@@ -44,7 +48,9 @@ pub(super) struct Headers<'a> {
 /// Whether `input` begins with the request line for a path of the API.
 pub(in crate::protocols) fn is_for_api(input: &[u8]) -> bool {
     let target = input.splitn(3, |byte| *byte == b' ').nth(1).unwrap_or_default();
-    matches!(target.strip_prefix(b"/v1"), Some([] | [b'/' | b'?', ..]))
+    let target = String::from_utf8_lossy(target);
+    let rest = Target::of(&target).path.strip_prefix("/v1");
+    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 /// The head that `input` begins with. `None`: it is incomplete.
@@ -67,9 +73,8 @@ pub(super) fn parse<'a>(input: &'a [u8], hosts: &Hosts) -> Result<Option<Head<'a
             return Err(ApiError::bad_request(message));
         }
     };
-    let target = request.path.unwrap_or_default();
-    let (path, query) = target.split_once('?').unwrap_or((target, ""));
-    if let Some((is_forbidden, words)) = foreign_site(&request, path, hosts) {
+    let Target { path, query, .. } = Target::of(request.path.unwrap_or_default());
+    if let Some((is_forbidden, words)) = foreign_site(&request, hosts) {
         return Err(match is_forbidden {
             true => ApiError::foreign_site(words),
             false => ApiError::bad_request(words),
@@ -95,6 +100,9 @@ pub(super) fn parse<'a>(input: &'a [u8], hosts: &Hosts) -> Result<Option<Head<'a
             is_head: method == "HEAD",
             is_last: headers.wants_close || !is_http_1_1,
             is_http_1_1,
+            event_source: (headers.accepts_events && path == "/v1/watch").then(|| EventSource {
+                last_id: headers.last_event_id.and_then(|id| decimal(id.as_bytes())),
+            }),
         },
         expects_continue: expects_continue && is_http_1_1,
         headers,
@@ -111,6 +119,8 @@ impl<'a> Headers<'a> {
                 () if is("content-length") => &mut headers.content_length,
                 () if is("content-type") => &mut headers.content_type,
                 () if is("content-encoding") => &mut headers.content_encoding,
+                () if is("content-range") => &mut headers.content_range,
+                () if is("upload-complete") => &mut headers.upload_complete,
                 () if is("transfer-encoding") => &mut headers.transfer_encoding,
                 () if is("expect") => &mut headers.expect,
                 () if is("sec-fetch-site") => &mut headers.fetch_site,
@@ -121,6 +131,12 @@ impl<'a> Headers<'a> {
                 () if is("connection") => {
                     let mut options = value.split(|byte| *byte == b',');
                     headers.wants_close |= options.any(|option| option.trim_ascii().eq_ignore_ascii_case(b"close"));
+                    continue;
+                }
+                () if is("accept") => {
+                    let mut parts = value.split(|byte| matches!(byte, b',' | b';'));
+                    headers.accepts_events |=
+                        parts.any(|it| it.trim_ascii().eq_ignore_ascii_case(b"text/event-stream"));
                     continue;
                 }
                 () => continue,
@@ -139,7 +155,7 @@ impl<'a> Headers<'a> {
     fn framing(&self) -> Result<Framing, ApiError> {
         match (self.content_length, self.transfer_encoding) {
             (None, None) => Ok(Framing::Length(0)),
-            (Some(length), None) => super::arguments::decimal(length.as_bytes())
+            (Some(length), None) => decimal(length.as_bytes())
                 .map(Framing::Length)
                 .ok_or_else(|| ApiError::bad_request("Content-Length is not a number")),
             (None, Some(coding)) if coding.eq_ignore_ascii_case("chunked") => Ok(Framing::Chunked),
@@ -154,6 +170,16 @@ impl<'a> Headers<'a> {
 impl Head<'_> {
     pub(super) fn has_body(&self) -> bool {
         self.framing != Framing::Length(0)
+    }
+
+    /// Whether the body is only a part of what its client uploads.
+    pub(super) fn is_partial(&self) -> bool {
+        let is_whole = |range: &str| match self.framing {
+            Framing::Length(length @ 1..) => range == format!("bytes 0-{}/{length}", length - 1),
+            Framing::Length(0) | Framing::Chunked => false,
+        };
+        self.headers.content_range.is_some_and(|range| !is_whole(range))
+            || self.headers.upload_complete.is_some_and(|complete| complete != "?1")
     }
 
     /// Whether it is a health check, which load balancers send to the port that they forward to.

@@ -6,6 +6,7 @@ use super::json::Object;
 use crate::client::State;
 use crate::context::Context;
 use crate::limits::FRAME_TIMEOUT;
+use crate::protocols::http::date::DateHeader;
 use crate::protocols::http::request::{HEAD_BYTES_MAX, HEADERS_MAX};
 use bytes::Bytes;
 use std::io::Write;
@@ -17,10 +18,6 @@ pub(super) const CONTINUE: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
 /// No browser may cache, sniff, run or embed a response.
 pub(super) const COMMON_HEADERS: &str = "Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\n\
      Content-Security-Policy: default-src 'none'; frame-ancestors 'none'\r\nCross-Origin-Resource-Policy: same-origin\r\n";
-/// For a connection beyond `--max-connections`. Its end marks the end of the body.
-pub(in crate::protocols) const REFUSAL_WHEN_FULL: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nRetry-After: 1\r\n\
-    Content-Type: application/json\r\nConnection: close\r\n\r\n{\"error\":\"too_many_connections\",\
-    \"message\":\"this node has reached --max-connections\",\"outcome\":\"not_done\"}\n";
 const JSON: &str = "application/json";
 const UNKNOWN: &str = "504 Gateway Timeout";
 
@@ -39,6 +36,15 @@ pub(super) struct Delivery {
     pub(super) is_last: bool,
     /// The client understands chunks.
     pub(super) is_http_1_1: bool,
+    /// `None`: the request is no watch, or does not ask for `text/event-stream`.
+    pub(super) event_source: Option<EventSource>,
+}
+
+/// A client of server-sent events. It reconnects when a stream ends, but gives up for good after any status other than 200.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct EventSource {
+    /// Its `Last-Event-ID`.
+    pub(super) last_id: Option<u64>,
 }
 
 impl Delivery {
@@ -46,6 +52,7 @@ impl Delivery {
         is_head: false,
         is_last: true,
         is_http_1_1: false,
+        event_source: None,
     };
 }
 
@@ -123,9 +130,13 @@ impl Response {
     }
 
     /// Queues the response, and ends the session if it is the last.
-    pub(super) fn send(self, context: &mut Context<'_>, delivery: Delivery) {
+    pub(super) fn send(mut self, context: &mut Context<'_>, mut delivery: Delivery) {
+        let may_pass = self.status.starts_with('5') && !self.status.starts_with("501");
+        if let Some(source) = delivery.event_source.filter(|_| may_pass) {
+            (self, delivery.is_last) = (self.into_end_event(source), true);
+        }
         context.shared.monitor.metrics.http += 1;
-        context.write(&mut self.head(delivery));
+        context.write(&mut self.head(delivery, Some(DateHeader(context.unix_us()))));
         if !delivery.is_head {
             context.write_shared(self.body);
         }
@@ -134,18 +145,34 @@ impl Response {
         }
     }
 
-    /// The bytes of a response after which the connection closes.
-    pub(super) fn last_bytes(self) -> Bytes {
-        [&self.head(Delivery::LAST), &self.body[..]].concat().into()
+    /// An error as a stream that ends at once. An event without an id would make the client forget its position.
+    fn into_end_event(self, source: EventSource) -> Response {
+        let id = source.last_id.map(|id| format!("id: {id}\n")).unwrap_or_default();
+        let event = [
+            b"retry: 1000\nevent: end\n",
+            id.as_bytes(),
+            b"data: ",
+            &self.body,
+            b"\n",
+        ];
+        Response::new("text/event-stream", event.concat().into())
     }
 
-    fn head(&self, delivery: Delivery) -> Vec<u8> {
+    /// The bytes of a response after which the connection closes.
+    pub(super) fn last_bytes(self) -> Bytes {
+        [&self.head(Delivery::LAST, None), &self.body[..]].concat().into()
+    }
+
+    fn head(&self, delivery: Delivery, date: Option<DateHeader>) -> Vec<u8> {
         let mut head = Vec::with_capacity(384);
         let close = if delivery.is_last { "Connection: close\r\n" } else { "" };
         for part in ["HTTP/1.1 ", self.status, "\r\n", &self.headers, COMMON_HEADERS, close] {
             head.extend_from_slice(part.as_bytes());
         }
         // Writing to memory cannot fail.
+        if let Some(date) = date {
+            let _ = write!(head, "{date}");
+        }
         if let Some(version) = self.version {
             let _ = write!(head, "ETag: \"{version}\"\r\n");
         }
@@ -239,6 +266,11 @@ impl ApiError {
 
     pub(super) fn too_large(message: impl Into<String>) -> ApiError {
         ApiError::of_code(Code::TooLarge, message.into())
+    }
+
+    pub(super) fn too_many_connections() -> ApiError {
+        let message = "this node has reached --max-connections";
+        ApiError::new("503 Service Unavailable", "too_many_connections", message).with_header("Retry-After", "1")
     }
 
     pub(super) fn unauthorized(message: String) -> ApiError {

@@ -99,6 +99,10 @@ impl Route {
             let message = "If-Match and If-None-Match apply only to /v1/keys/KEY: use the conditions of a transaction";
             return Err(ApiError::bad_request(message));
         }
+        if self.content != Content::Nothing && head.is_partial() {
+            let message = "an upload cannot be sent in parts or resumed: send the whole body, without Content-Range";
+            return Err(ApiError::bad_request(message));
+        }
         if headers
             .content_encoding
             .is_some_and(|coding| !coding.eq_ignore_ascii_case("identity"))
@@ -135,7 +139,15 @@ pub(super) fn resolve(head: &Head<'_>) -> Result<(Box<dyn Call>, Body), ApiError
 
 fn no_route(head: &Head<'_>) -> ApiError {
     let on_path = ROUTES.iter().filter(|route| route.subject(head.path).is_some());
-    let methods: Vec<&str> = on_path.map(|route| route.method).collect();
+    let methods: Vec<&str> = on_path
+        .map(|route| {
+            if route.method == "GET" {
+                "GET, HEAD"
+            } else {
+                route.method
+            }
+        })
+        .collect();
     if methods.is_empty() {
         let path = shown(head.path);
         return ApiError::no_route(format!(

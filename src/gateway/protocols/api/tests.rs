@@ -1,7 +1,7 @@
 //! Connections, framing, users and limits. `tests/api` runs the calls against real nodes.
 
 use super::routes::{Content, OPENAPI, ROUTES};
-use crate::limits::{API_IDLE_TIMEOUT, FRAME_TIMEOUT};
+use crate::limits::{API_IDLE_TIMEOUT, FRAME_TIMEOUT, HTTP_CONNECTIONS_MAX};
 use crate::testing::Bench;
 use crate::{Held, Port};
 use serde_json::Value;
@@ -12,6 +12,7 @@ use synod_proto::kv::{Answer, Done, Op, Previous};
 use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Secret, Served};
 
 const JSON: &str = "Content-Type: application/json\r\n";
+const EVENTS: &str = "Accept: text/event-stream\r\nLast-Event-ID: 3\r\n";
 
 fn request(line: &str, headers: &str, body: &str) -> String {
     let length = body.len();
@@ -92,6 +93,16 @@ fn a_bad_request_is_told_its_cause_and_reaches_no_machine() {
         ("*1\r\n$4\r\nPING\r\n".into(), 400, "not an HTTP/1.1 request"),
         (get("/metrics"), 404, "keys are at /v1/keys/KEY"),
         (get("/v1/txn"), 405, "Allow: POST"),
+        (
+            request("POST /v1/keys/k", "", ""),
+            405,
+            "Allow: GET, HEAD, PUT, DELETE\r\n",
+        ),
+        (put("Content-Range: bytes 7-7/8\r\n"), 400, "cannot be sent in parts"),
+        (put("Content-Range: bytes 0-0/8\r\n"), 400, "cannot be sent in parts"),
+        (put("Upload-Complete: ?0\r\n"), 400, "cannot be sent in parts"),
+        (get("http://evil.example/v1/keys/k"), 403, "foreign_site"),
+        (get("http://localhost:1/v1/keys/"), 400, "names no key"),
         (get("/v1/keys/"), 400, "names no key"),
         (get("/v1/keys/100%"), 400, "write %25"),
         (get("/v1/keys?limit=0"), 400, "limit must be 1 to 10000"),
@@ -290,10 +301,64 @@ fn idle_and_slow_connections_end_and_their_number_is_limited() {
     for _ in 0..1000 {
         bench.connect(Port::Api, "alice");
     }
-    let refusal = bench
-        .gateway
-        .open((5000, ([127, 0, 0, 1], 9).into()), Port::Api, true, bench.now);
-    assert!(refusal.unwrap_err().starts_with(b"HTTP/1.1 503 "));
+    for (headers, start) in [("", "HTTP/1.1 503 "), (EVENTS, "HTTP/1.1 200 ")] {
+        let surplus = bench.connect(Port::Api, "alice");
+        bench.send(surplus, request("GET /v1/watch?key=k", headers, "").as_bytes());
+        let text = bench.text(surplus);
+        assert!(
+            text.starts_with(start) && text.contains("too_many_connections"),
+            "{text}"
+        );
+    }
+    let silent = [(); HTTP_CONNECTIONS_MAX + 1].map(|()| bench.connect(Port::Api, "alice"));
+    assert!(!bench.is_open(silent[0]) && bench.requests().is_empty());
+}
+
+#[test]
+fn an_event_source_gets_a_status_only_for_errors_that_last() {
+    let passing = [
+        Code::NoLeader,
+        Code::NoQuorum,
+        Code::NotFounded,
+        Code::Busy,
+        Code::ShuttingDown,
+        Code::Diverged,
+    ];
+    let cases = passing.map(|code| (code, EVENTS, 200)).into_iter();
+    for (code, headers, status) in cases.chain([(Code::NoLeader, "", 503), (Code::Forbidden, EVENTS, 403)]) {
+        // The read of the revision is refused, or the watch itself.
+        for is_read_served in [false, true] {
+            let (mut bench, id) = connected(None);
+            let refusal = reply(Outcome::NotDone {
+                code,
+                retry_after_ms: 0,
+                detail: String::new(),
+            });
+            bench.send(id, request("GET /v1/watch?key=k", headers, "").as_bytes());
+            let [(read, _)] = bench.requests().try_into().unwrap();
+            if is_read_served {
+                bench.reply(read, done(Answer::Page(Box::default())));
+                let [(watch, _)] = bench.requests().try_into().unwrap();
+                bench.gateway.reply_to_watch(watch, refusal, bench.now);
+            } else {
+                bench.reply(read, refusal);
+                if !bench.gateway.is_lingering(id) {
+                    bench.pass(Duration::from_secs(9));
+                }
+            }
+            let text = bench.text(id);
+            assert!(text.starts_with(&format!("HTTP/1.1 {status} ")), "{text}");
+            let event = format!(
+                "\r\n\r\nretry: 1000\nevent: end\nid: 3\ndata: {{\"error\":\"{}\"",
+                code.name()
+            );
+            assert_eq!(
+                text.contains(&event) && text.ends_with("}\n\n"),
+                status == 200,
+                "{text}"
+            );
+        }
+    }
 }
 
 #[test]

@@ -8,6 +8,7 @@ use super::call::{Call, Facts, Freshness, Progress};
 use super::json::Object;
 use super::response::{ApiError, COMMON_HEADERS, Delivery, Response};
 use crate::context::Context;
+use crate::protocols::http::date::DateHeader;
 use bytes::Bytes;
 use synod_proto::kv::{Done, KeyChange, KeyChanges, Query, Range, RangeContent, TypedValue};
 use synod_proto::wire::{Outcome, Served};
@@ -157,8 +158,9 @@ impl Stream {
         } else {
             ""
         };
+        let date = DateHeader(context.unix_us());
         let head = format!(
-            "HTTP/1.1 200 OK\r\n{COMMON_HEADERS}Content-Type: text/event-stream\r\n{chunked}X-Accel-Buffering: no\r\n\
+            "HTTP/1.1 200 OK\r\n{date}{COMMON_HEADERS}Content-Type: text/event-stream\r\n{chunked}X-Accel-Buffering: no\r\n\
              Connection: close\r\n\r\n"
         );
         context.write(&mut head.into_bytes());

@@ -2,6 +2,7 @@
 //!
 //! * [`request`]: from the bytes of a request to those of its response, with the rules for browsers.
 
+pub(super) mod date;
 pub mod request;
 
 use super::debug;
@@ -22,6 +23,7 @@ use crate::page;
 use crate::session::{Session, Step};
 use crate::trace::words;
 use bytes::Bytes;
+use date::DateHeader;
 use request::{Hosts, HttpRequest, Page, Response, Site};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -134,7 +136,7 @@ impl HttpSession {
         context.shared.monitor.metrics.http += 1;
         context.client.buffers.discard_input();
         match parsed {
-            Err(refusal) => context.finish(refusal),
+            Err(refusal) => context.finish(DateHeader(context.unix_us()).add_to(refusal)),
             Ok(request) => {
                 let response = self
                     .deny(context, &request)
@@ -150,7 +152,7 @@ impl HttpSession {
 
     fn respond(&mut self, context: &mut Context<'_>, response: Response) {
         if let Some(request) = self.waiting.take() {
-            context.finish(response.encode(request.is_head));
+            context.finish(DateHeader(context.unix_us()).add_to(response.encode(request.is_head)));
         }
     }
 

@@ -115,6 +115,30 @@ pub struct Response {
 #[derive(Clone, Debug, Default)]
 pub struct Hosts(BTreeSet<String>);
 
+/// The target in a request line.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Target<'a> {
+    /// Host and port of the absolute form, which proxies may pass on. They take the place of `Host`.
+    authority: Option<&'a str>,
+    pub(crate) path: &'a str,
+    pub(crate) query: &'a str,
+}
+
+impl<'a> Target<'a> {
+    pub(crate) fn of(target: &'a str) -> Target<'a> {
+        let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        let is_http = |scheme: &str| scheme.eq_ignore_ascii_case("http") || scheme.eq_ignore_ascii_case("https");
+        let (authority, path) = match path.split_once("://") {
+            Some((scheme, rest)) if is_http(scheme) => {
+                let (authority, path) = rest.find('/').map_or((rest, "/"), |slash| rest.split_at(slash));
+                (Some(authority), path)
+            }
+            _ => (None, path),
+        };
+        Target { authority, path, query }
+    }
+}
+
 /// Why a request gets no page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Refusal {
@@ -154,9 +178,8 @@ pub fn parse(input: &[u8], has_ended: bool, site: Site<'_>) -> Option<Result<Htt
 
 /// What a request with a complete head asks for. `Ok(None)`: its body is not complete.
 fn ask(request: &Request<'_, '_>, rest: &[u8], site: Site<'_>) -> Result<Option<HttpRequest>, Refusal> {
-    let path = request.path.unwrap_or_default();
-    let (path, query) = path.split_once('?').unwrap_or((path, ""));
-    check_site(request, path, site.hosts)?;
+    let Target { path, query, .. } = Target::of(request.path.unwrap_or_default());
+    check_site(request, site.hosts)?;
     let page = match path {
         "/do" if !site.is_public => Page::Command,
         _ if !matches!(request.method, Some("GET" | "HEAD")) => return Err(Refusal::Method),
@@ -180,10 +203,11 @@ fn ask(request: &Request<'_, '_>, rest: &[u8], site: Site<'_>) -> Result<Option<
 }
 
 /// Checks `http-host-is-known`.
-fn check_site(request: &Request<'_, '_>, path: &str, hosts: &Hosts) -> Result<(), Refusal> {
+fn check_site(request: &Request<'_, '_>, hosts: &Hosts) -> Result<(), Refusal> {
+    let Target { authority, path, .. } = Target::of(request.path.unwrap_or_default());
     let origin = single(request.headers, "origin")?;
     let is_probe = request.version == Some(0) && origin.is_none() && matches!(path, "/livez" | "/readyz" | "/metrics");
-    match single(request.headers, "host")? {
+    match authority.or(single(request.headers, "host")?) {
         None if is_probe => Ok(()),
         None => Err(Refusal::HostMissing),
         Some(host) if !hosts.contain(host) => Err(Refusal::HostForeign),
@@ -193,8 +217,8 @@ fn check_site(request: &Request<'_, '_>, path: &str, hosts: &Hosts) -> Result<()
 }
 
 /// Why a request breaks `http-host-is-known`, and whether it is forbidden and not only malformed.
-pub(crate) fn foreign_site(request: &Request<'_, '_>, path: &str, hosts: &Hosts) -> Option<(bool, &'static str)> {
-    let refusal = check_site(request, path, hosts).err()?;
+pub(crate) fn foreign_site(request: &Request<'_, '_>, hosts: &Hosts) -> Option<(bool, &'static str)> {
+    let refusal = check_site(request, hosts).err()?;
     let (_, _, words) = refusal.parts();
     Some((matches!(refusal, Refusal::HostForeign | Refusal::OriginForeign), words))
 }

@@ -1,6 +1,6 @@
 //! The same browser rules for a server that is not a node, and has routes of its own.
 
-use super::{HEAD_BYTES_MAX, HEADERS_MAX, Hosts, Refusal, Response, check_site, single};
+use super::{HEAD_BYTES_MAX, HEADERS_MAX, Hosts, Refusal, Response, Target, check_site, single};
 use httparse::{Request, Status};
 
 /// A complete request from the server's own page, or from a program.
@@ -46,8 +46,8 @@ fn read<'a>(input: &'a [u8], hosts: &Hosts, body_bytes_max: usize) -> Result<Opt
         Err(_) => return Err(Refusal::Malformed.response()),
     };
     let (method, target) = (request.method.unwrap_or_default(), request.path.unwrap_or_default());
-    let path = target.split_once('?').map_or(target, |(path, _)| path);
-    check_site(&request, path, hosts).map_err(|refusal| match refusal {
+    let path = Target::of(target).path;
+    check_site(&request, hosts).map_err(|refusal| match refusal {
         Refusal::HostForeign => Response::forbidden("this Host is not known here: use an IP address or localhost"),
         other => other.response(),
     })?;

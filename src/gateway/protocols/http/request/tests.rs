@@ -51,10 +51,7 @@ fn each_page_has_its_path_and_everything_else_a_short_refusal() {
         ("GET /livez HTTP/1.1", (200, "Live")),
         ("GET /readyz HTTP/1.1", (200, "Ready")),
         ("GET /metrics/ HTTP/1.1", (404, "no such page; / lists them")),
-        (
-            "GET http://localhost/metrics HTTP/1.1",
-            (404, "no such page; / lists them"),
-        ),
+        ("GET http://localhost/metrics HTTP/1.1", (200, "Metrics")),
         ("GET * HTTP/1.1", (404, "no such page; / lists them")),
         ("POST /metrics HTTP/1.1", (405, "only GET and HEAD")),
         ("OPTIONS / HTTP/1.1", (405, "only GET and HEAD")),
