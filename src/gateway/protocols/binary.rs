@@ -22,6 +22,7 @@ use std::collections::VecDeque;
 use synod_engine::connections::{Refusal, Role};
 use synod_engine::input::TurnInput;
 use synod_engine::snapshots::transfer::Remote;
+use synod_proto::wire::frame::FrameType;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::transfer::OFFSET_OF_RECEIPT;
 use synod_proto::wire::{Code, Frame, Hello, HelloKind, Outcome, Reply, Request, RequestOp, Served, Transfer, frame};
@@ -72,6 +73,10 @@ impl Session for BinarySession {
         context.client.buffers.frame_taken();
         let frame = match frame::decode(header, body) {
             Ok(frame) => frame,
+            // The length and checksum are right, so the next frame is not in doubt.
+            Err(error) if header.frame_type == FrameType::Request && !header.more => {
+                return self.refuse_request(context, header.request_id, error.to_string());
+            }
             Err(error) => return Step::Refuse(error.code(), format!("{:?}: {error}", header.frame_type)),
         };
         context.shared.monitor.metrics.frame_in(frame.name());
@@ -203,9 +208,22 @@ impl BinarySession {
         Step::Become(Port::Binary, Box::<DebugSession>::default())
     }
 
+    fn refuse_request(&mut self, context: &mut Context<'_>, id: u64, detail: String) -> Step {
+        if context.client.in_flight.contains(id) {
+            return id_in_flight(id);
+        }
+        let outcome = Outcome::NotDone {
+            code: Code::BadRequest,
+            retry_after_ms: 0,
+            detail,
+        };
+        self.on_reply(context, id, Reply { outcome, leader: None });
+        Step::Taken
+    }
+
     fn on_request(&mut self, context: &mut Context<'_>, node: &Node<'_>, id: u64, mut request: Request) -> Step {
         if context.client.in_flight.contains(id) {
-            return Step::Refuse(ErrorCode::NotAllowed, format!("request id {id} is in flight already"));
+            return id_in_flight(id);
         }
         if matches!(request.op, RequestOp::Status) {
             let status = |context: &Context<'_>| Outcome::Done(Served::Status(context.status(node).to_string()));
@@ -243,6 +261,10 @@ impl BinarySession {
     }
 }
 
+fn id_in_flight(id: u64) -> Step {
+    Step::Refuse(ErrorCode::NotAllowed, format!("request id {id} is in flight already"))
+}
+
 /// The input holds no complete frame.
 fn await_rest(context: &mut Context<'_>) -> Step {
     let Context {
@@ -263,9 +285,10 @@ fn await_rest(context: &mut Context<'_>) -> Step {
 #[cfg(test)]
 mod tests {
     use crate::Port;
-    use crate::testing::{Bench, frames};
+    use crate::testing::{Bench, frames, request};
     use std::time::Duration;
-    use synod_proto::wire::{Frame, frame};
+    use synod_proto::kv::{Query, Range};
+    use synod_proto::wire::{Code, Frame, Outcome, RequestOp, frame};
 
     const USERS: &str = "alice no-secret read\nroot no-secret admin\n";
 
@@ -323,6 +346,30 @@ mod tests {
             bench.send(id, &debug(""));
             assert!(matches!(frames(bench.output(id))[..], [(_, Frame::Error { .. })]));
         }
+    }
+
+    #[test]
+    fn a_request_that_cannot_be_decoded_is_refused_and_the_connection_goes_on() {
+        let mut bench = Bench::new(None);
+        let id = bench.connect(Port::Binary, "root");
+        let whole = request(7, RequestOp::Query(Query::Range(Range::default())));
+        // The op, the query and the content, counted from the end.
+        for (from_end, words) in [(12, "unknown op"), (11, "unknown query"), (2, "unknown content")] {
+            let mut bytes = whole.clone();
+            bytes[whole.len() - from_end] = 0x7f;
+            let checksum = crc32fast::hash(&[&bytes[..4], &bytes[8..]].concat());
+            bytes[4..8].copy_from_slice(&checksum.to_be_bytes());
+            bench.send(id, &bytes);
+            let [(7, Frame::Reply(reply))] = &frames(bench.output(id))[..] else {
+                panic!("{words}: no reply");
+            };
+            let Outcome::NotDone { code, detail, .. } = &reply.outcome else {
+                panic!("{reply:?}");
+            };
+            assert!(*code == Code::BadRequest && detail.contains(words), "{detail}");
+        }
+        bench.send(id, &whole);
+        assert_eq!(bench.requests().len(), 1);
     }
 
     #[test]
