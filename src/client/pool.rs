@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
-use synod_proto::wire::RequestOp;
+use synod_proto::wire::{Frame, RequestOp};
 
 /// Events that one poll returns at most.
 const EVENTS_MAX: usize = 1024;
@@ -326,7 +326,17 @@ impl Pool {
     fn step_frames(&mut self, place: usize, now: Time) {
         while let Some(connection) = self.connections.get_mut(place).and_then(Option::as_mut) {
             let (client, endpoint) = (connection.client, connection.endpoint);
-            let input = match connection.next_frame() {
+            let mut next = connection.next_frame();
+            // A node that turns a client away sends an ERROR together with its HELLO. A write that began between the two
+            // would end as unknown.
+            if let Ok(Some((_, Frame::Hello(hello)))) = &next
+                && let Some(following) = connection.next_frame().transpose()
+            {
+                let machine = &mut self.members[client].machine;
+                machine.on_hello(now, endpoint, hello, &mut self.effects);
+                next = following.map(Some);
+            }
+            let input = match next {
                 Ok(None) => return,
                 Ok(Some((request_id, frame))) => Input::Frame {
                     endpoint,

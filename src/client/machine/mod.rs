@@ -44,7 +44,7 @@ use std::time::Duration;
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::kv::Op;
-use synod_proto::wire::{Code, Frame, RequestOp};
+use synod_proto::wire::{Code, Frame, Hello, RequestOp};
 use watches::end_watch;
 
 /// Low bits of a request id, which count the attempts of one operation.
@@ -227,10 +227,7 @@ impl ClientMachine {
         };
         self.links.heard(endpoint, now);
         match frame {
-            Frame::Hello(hello) => match self.links.greeted(endpoint, &hello, now) {
-                Ok(()) => self.ask_for_members(now, endpoint, effects),
-                Err(trouble) => self.drop_link(now, endpoint, trouble, effects),
-            },
+            Frame::Hello(hello) => self.on_hello(now, endpoint, &hello, effects),
             Frame::Error { code, detail } => {
                 let trouble = self.links.said(endpoint, code, &detail);
                 self.drop_link(now, endpoint, trouble, effects);
@@ -257,6 +254,14 @@ impl ClientMachine {
                 let detail = format!("a node does not send {} to a client, or not now", frame.name());
                 self.drop_link(now, endpoint, Trouble::lasting(detail), effects);
             }
+        }
+    }
+
+    /// Handles a node's HELLO. Operations are sent only at the end of the next [`ClientMachine::step`].
+    pub(crate) fn on_hello(&mut self, now: Time, endpoint: usize, hello: &Hello, effects: &mut Vec<Effect>) {
+        match self.links.greeted(endpoint, hello, now) {
+            Ok(()) => self.ask_for_members(now, endpoint, effects),
+            Err(trouble) => self.drop_link(now, endpoint, trouble, effects),
         }
     }
 

@@ -13,6 +13,7 @@ use std::thread;
 use std::time::Duration;
 use synod_proto::kv::{Action, ActionAnswer, Answer, Condition, Expect, Op, Range, Ttl, Txn};
 use synod_proto::wire::RequestOp;
+use synod_proto::wire::message::ErrorCode;
 
 /// Time limit for whatever must happen in the end. `make test` runs these tests at the lowest priority.
 pub(super) const PATIENCE: Duration = Duration::from_secs(120);
@@ -369,4 +370,20 @@ fn many_clients_share_one_loop_and_every_operation_ends_once() {
     let state = || nodes[0].state.lock().expect("state");
     assert_eq!(state().revision(), CLIENTS as u64 * EACH);
     wait_until("the sessions are closed", || state().sessions() == 0);
+}
+
+#[test]
+fn a_write_of_a_client_that_is_turned_away_is_not_done() {
+    for code in [
+        ErrorCode::NotAllowed,
+        ErrorCode::TooManyConnections,
+        ErrorCode::ShuttingDown,
+    ] {
+        let (nodes, addresses) = cluster_of_version(2, 1);
+        *nodes[0].conduct.turns_away.lock().expect("no thread panicked") = Some(code);
+        let timeout = Duration::from_millis(300);
+        let mut client = Client::connect(&addresses, Options { timeout, ..options() }).expect("a client");
+        let put = client.put("k", "v");
+        assert!(matches!(put, Err(Error::NotDone(_))), "{code}: {put:?}");
+    }
 }

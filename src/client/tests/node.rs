@@ -13,6 +13,7 @@ use std::time::Duration;
 use synod_engine::kv::State;
 use synod_paxos::LogTime;
 use synod_proto::wire::frame::{self, FRAME_BYTES_MAX};
+use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Frame, Outcome, Reply, RequestOp, Served};
 
 /// Log time stands still.
@@ -28,6 +29,8 @@ pub(crate) struct Conduct {
     pub(crate) is_silent: AtomicBool,
     /// The node ends each watch as compacted after its first changes.
     pub(crate) is_forgetful: AtomicBool,
+    /// The node answers each HELLO with its own, and this error.
+    pub(crate) turns_away: Mutex<Option<ErrorCode>>,
     /// The node reads no request.
     pub(crate) is_deaf: AtomicBool,
     /// Numbers of requests so far: those that end a watch, and the others.
@@ -118,6 +121,10 @@ fn serve(mut stream: Stream, node: u16, state: &Mutex<State>, conduct: &Conduct)
                 Frame::Hello(_) => {
                     let version = state.lock().expect("no thread panicked").version();
                     frame::encode(&Frame::Hello(store::hello(node, version, NOW)), 0, &mut out);
+                    if let Some(code) = *conduct.turns_away.lock().expect("no thread panicked") {
+                        let detail = String::new();
+                        frame::encode(&Frame::Error { code, detail }, 0, &mut out);
+                    }
                 }
                 // The client must do without the member list.
                 Frame::Request(request) if request.op == RequestOp::Nodes => {}
