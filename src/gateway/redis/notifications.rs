@@ -10,6 +10,9 @@ const LETTERS: &[u8; 14] = b"g$lshzxetdnKEm";
 /// The letters that `A` stands for.
 const ALL: u16 = (1 << 10) - 1;
 
+/// The letter `m`, whose events never occur.
+const KEY_MISS: u16 = 1 << 13;
+
 /// A value of notify-keyspace-events. Each bit is one of `LETTERS`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Flags(u16);
@@ -41,6 +44,12 @@ impl Flags {
     #[must_use]
     pub fn union(self, other: Flags) -> Flags {
         Flags(self.0 | other.0)
+    }
+
+    /// Whether every event of `other` is on.
+    pub(super) fn covers(self, other: Flags) -> bool {
+        let on = self.union(Flags(KEY_MISS));
+        on.union(other) == on
     }
 
     pub(super) fn has(self, letter: u8) -> bool {

@@ -43,13 +43,11 @@ pub(super) fn question(command: &ConnectionCommand, context: &Context<'_>) -> Op
         // All users share the scripts, and not every client loads one again after NOSCRIPT.
         ConnectionCommand::ScriptFlush if context.is_admin() => Some(Question::FlushScripts),
         ConnectionCommand::SetNotifications(flags) if context.is_admin() => Some(Question::Notify(*flags)),
-        // Other users must not turn off the notifications that somebody else relies on.
-        ConnectionCommand::SetNotifications(flags) => Some(Question::Notify(flags.union(notifications(context)))),
         _ => None,
     }
 }
 
-fn notifications(context: &Context<'_>) -> Flags {
+pub(super) fn notifications(context: &Context<'_>) -> Flags {
     context.shared.subscribers.flags.unwrap_or(Flags::DEFAULT)
 }
 

@@ -63,6 +63,12 @@ impl Session {
             Item::Command(_, Command::Connection(ConnectionCommand::Pubsub(Question::Subscribers(channels)))) => {
                 channels.iter().try_for_each(|channel| judge(Right::Read(channel)))
             }
+            // The setting concerns all users. Libraries set it when they start, so asking for what is on already succeeds.
+            Item::Command(_, Command::Connection(ConnectionCommand::SetNotifications(flags)))
+                if !super::answers::notifications(context).covers(*flags) =>
+            {
+                judge(Right::Admin)
+            }
             _ => Ok(()),
         }
     }

@@ -136,3 +136,26 @@ fn a_script_has_the_rights_of_its_user_for_keys_that_it_does_not_declare() {
             .starts_with("+OK -NOPERM ")
     );
 }
+
+#[test]
+fn only_an_admin_changes_the_notifications_of_all_users() {
+    let (mut store, mut shop) = (Store::new(), user("shop"));
+    for (flags, reply) in [("KEA", "+OK"), ("Egx", "+OK"), ("KEAm", "+OK"), ("KEAn", "-NOPERM ")] {
+        let line = format!("CONFIG SET notify-keyspace-events {flags}");
+        assert!(shop.talk(&mut store, &line).starts_with(reply), "{flags}");
+        shop.talk(&mut store, &format!("MULTI | {line} | EXEC"));
+        assert_eq!(
+            [store.shared.subscribers.flags, store.peer.subscribers.flags],
+            [None; 2]
+        );
+    }
+    assert_eq!(
+        user("ops").talk(&mut store, "CONFIG SET notify-keyspace-events Kl"),
+        "+OK"
+    );
+    assert!(
+        shop.talk(&mut store, "CONFIG SET notify-keyspace-events Egx")
+            .starts_with("-NOPERM ")
+    );
+    assert_eq!(store.shared.subscribers.flags.unwrap().to_string(), "lK");
+}
