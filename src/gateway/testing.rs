@@ -36,8 +36,14 @@ struct NoSockets(BTreeMap<NodeId, Peer>);
 impl Bench {
     /// A node with 8 MiB for its connections, and this users file.
     pub(crate) fn new(users: Option<&str>) -> Bench {
+        Bench::with(users, |_| {})
+    }
+
+    /// The same with other options.
+    pub(crate) fn with(users: Option<&str>, change: impl FnOnce(&mut Config)) -> Bench {
         let (node, address) = (NodeId(1), String::new());
-        let config = Config::new(node, vec![Member { node, address }]);
+        let mut config = Config::new(node, vec![Member { node, address }]);
+        change(&mut config);
         Bench {
             machine: Machine::new(config.settings()),
             gateway: Gateway::new(config, users.map(|text| text.parse().unwrap()), [7; 32], 0),

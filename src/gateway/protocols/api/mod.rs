@@ -46,6 +46,7 @@ use crate::local_client::{ClusterView, LocalClient, Next, Task};
 use crate::port::Port;
 use crate::reply_size::answer_size;
 use crate::session::{Session, Step};
+use crate::shared::Shared;
 use body::Body;
 use bytes::{Buf, Bytes};
 use call::{Call, Facts, Progress};
@@ -65,7 +66,7 @@ const WATCH_ID: u64 = 1 << 52;
 /// One connection.
 #[derive(Debug)]
 struct ApiSession {
-    /// It came through the debug port, which has checked its channel and takes one HTTP request on each connection.
+    /// It came through the debug port, which takes one HTTP request on each connection.
     is_on_debug_port: bool,
     /// It is beyond `--max-connections`, and is only told so.
     is_surplus: bool,
@@ -289,7 +290,8 @@ impl ApiSession {
 
     /// Finds the user of a request. A proxy may send the requests of several users on one connection.
     fn authenticate(&mut self, context: &mut Context<'_>, head: &Head<'_>) -> Result<(), ApiError> {
-        if !self.is_on_debug_port
+        // On loopback, the debug port takes a secret without TLS. Without users, only a certificate protects the data.
+        if (!self.is_on_debug_port || context.shared.users.is_none())
             && let Err(why) = context.check_channel()
         {
             self.delivery.is_last = true;

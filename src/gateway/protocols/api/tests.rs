@@ -1,12 +1,14 @@
 //! Connections, framing, users and limits. `tests/api` runs the calls against real nodes.
 
 use super::routes::{Content, OPENAPI, ROUTES};
+use crate::config::{TlsConfig, TlsMode};
 use crate::limits::{API_IDLE_TIMEOUT, FRAME_TIMEOUT, HTTP_CONNECTIONS_MAX};
 use crate::testing::Bench;
 use crate::{Held, Port};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::Duration;
+use synod_client::tls::Files;
 use synod_paxos::Slot;
 use synod_proto::kv::{Answer, Done, Op, Previous};
 use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Secret, Served};
@@ -405,4 +407,26 @@ fn without_its_flag_no_port_serves_data() {
         assert!(text.starts_with("HTTP/1.1 404 ") && text.contains(words), "{text}");
         assert_eq!(bench.requests().len(), 0);
     }
+}
+
+#[test]
+fn with_tls_and_without_users_the_debug_port_serves_data_only_for_a_certificate() {
+    let mut bench = Bench::with(None, |config| {
+        config.api_listen = Some("127.0.0.1:1".into());
+        let (ca, own, mode) = (Default::default(), None, TlsMode::Require);
+        config.tls = Some(TlsConfig {
+            files: Files { ca, own },
+            mode,
+        });
+    });
+    let (plain, get) = (5, request("GET /v1/keys/k", "", ""));
+    bench
+        .gateway
+        .open((plain, ([127, 0, 0, 1], 9).into()), Port::Debug, true, bench.now)
+        .unwrap();
+    bench.send(plain, get.as_bytes());
+    assert!(bench.text(plain).contains("tls_required") && bench.requests().is_empty());
+    let known = bench.connect(Port::Debug, "alice");
+    bench.send(known, get.as_bytes());
+    assert_eq!(bench.requests().len(), 1);
 }
