@@ -261,7 +261,8 @@ pub struct Flags {
     #[arg(long, env = "SYNOD_IGNORE_SIGHUP", value_parser = BoolishValueParser::new())]
     pub ignore_sighup: bool,
 
-    /// Enable the `fault` commands on the debug port
+    /// Enable the `fault` commands, on the debug port and the client port. Without --users, any client can then crash
+    /// this node
     #[arg(long, env = "SYNOD_ALLOW_FAULTS", value_parser = BoolishValueParser::new())]
     pub allow_faults: bool,
 

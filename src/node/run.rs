@@ -99,6 +99,12 @@ impl Node {
         turn.set_executor(server.executor());
         log_quota(turn.machine());
         log::info!("{}", describe_ports(&config, &server));
+        if config.allow_faults {
+            let who = if config.users.is_some() { "admin" } else { "client" };
+            log::warn!(
+                "--allow-faults: any {who} can crash this node, through the client port too; use it only for tests"
+            );
+        }
         turn.start(&mut server).map_err(StartError::Fatal)?;
         Ok(Node { turn, server })
     }
