@@ -196,7 +196,7 @@ fn write_cause(f: &mut fmt::Formatter<'_>, cause: Cause, detail: &str) -> fmt::R
     match (cause, detail) {
         (_, "") => f.write_str(cause.words()),
         // The detail says the same, more precisely.
-        (Cause::Protocol | Cause::Code(Code::WrongType), _) => f.write_str(detail),
+        (Cause::Protocol | Cause::Code(Code::WrongType | Code::ShuttingDown), _) => f.write_str(detail),
         _ => write!(f, "{} ({detail})", cause.words()),
     }
 }

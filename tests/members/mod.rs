@@ -15,7 +15,11 @@ use clients::Clients;
 use operator::{Operator, PATIENCE};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
 use std::os::unix::process::ExitStatusExt;
+use synod::client::{Cause, Failure};
+use synod::wire::Code;
 
 #[test]
 fn an_interrupted_command_loses_nothing_and_refusals_say_why() {
@@ -67,6 +71,31 @@ fn an_interrupted_command_loses_nothing_and_refusals_say_why() {
         operator
             .run("synod members cancel")
             .contains("no change was in progress")
+    );
+}
+
+#[test]
+fn a_removed_node_says_that_it_is_not_a_member() {
+    let mut operator = Operator::start(2, 2, &[]);
+    operator.run("synod put k v");
+    let mut watch = TcpStream::connect(operator.cluster.debug_address(2)).expect("it listens");
+    watch.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    watch.write_all(b"watch k --from 0\n").expect("it reads");
+    let mut lines = BufReader::new(watch).lines().map_while(Result::ok);
+    lines.next().expect("the put");
+    operator.run("synod members remove 2");
+    let ended = lines.next().expect("the end of the watch");
+    assert!(ended.contains("this node is not a member"), "{ended}");
+    let (cause, detail) = (Cause::Code(Code::ShuttingDown), "this node is not a member".into());
+    let failure = Failure {
+        cause,
+        detail,
+        tries: 1,
+    };
+    assert!(
+        failure
+            .to_string()
+            .starts_with("shutting_down: this node is not a member")
     );
 }
 

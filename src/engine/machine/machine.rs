@@ -231,7 +231,7 @@ impl Machine {
             Input::ClientGone { connection } => return self.watches.end_connection(connection),
             Input::PinWatch { id } => return self.watches.pin(id),
             Input::ForbidWatches { watches } if self.settings.rules.permit_by_present_file => {
-                return self.watches.refuse(watches, Code::Forbidden, effects);
+                return self.watches.refuse(watches, &not_done(Code::Forbidden), effects);
             }
             Input::ForbidWatches { .. } => return,
             Input::Shutdown => {
@@ -522,17 +522,19 @@ impl Machine {
                     .reads
                     .answer_stale(age, log_time, &agreement, &self.state, effects);
             }
-            Err(code) => self.clients.reads.refuse_stale(code, &agreement, effects),
+            Err(refusal) => self.clients.reads.refuse_stale(&refusal, &agreement, effects),
         }
     }
 
     /// Whether this node's state may be shown without asking the leader. After a restore, its revision is that of the
     /// backup until the first leader has raised it.
-    fn check_own_data(&self) -> Result<(), Code> {
-        self.identity.check_belongs()?;
-        match self.state.timeline().is_restored {
-            true => Err(Code::NoLeader),
-            false => Ok(()),
+    fn check_own_data(&self) -> Result<(), Outcome> {
+        match self.identity.check_belongs() {
+            Ok(()) if self.state.timeline().is_restored => Err(not_done(Code::NoLeader)),
+            Ok(()) => Ok(()),
+            Err(Code::NotFounded) => Err(not_founded(&self.identity.waits_for())),
+            Err(Code::ShuttingDown) => Err(not_member()),
+            Err(code) => Err(not_done(code)),
         }
     }
 
@@ -571,12 +573,7 @@ impl Machine {
         if self.replica.digests().health() != Health::Sound {
             return Err(not_done(Code::Diverged));
         }
-        match self.check_own_data() {
-            Ok(()) => Ok(()),
-            Err(Code::NotFounded) => Err(not_founded(&self.identity.waits_for())),
-            Err(Code::ShuttingDown) => Err(not_member()),
-            Err(code) => Err(not_done(code)),
-        }
+        self.check_own_data()
     }
 
     /// Reports what was applied in this turn to the clients that watch it. `has_room`: whether a connection takes further
@@ -868,9 +865,9 @@ impl Machine {
         self.clients.on_agreement(now, &agreement, is_kept, effects);
         if replica.digests().health() != Health::Sound {
             self.clients.refuse_all(Code::Diverged, &agreement, effects);
-            self.watches.refuse_all(Code::Diverged, effects);
+            self.watches.refuse_all(&not_done(Code::Diverged), effects);
         } else if !self.identity.is_member() {
-            self.watches.refuse_all(Code::ShuttingDown, effects);
+            self.watches.refuse_all(&not_member(), effects);
         }
     }
 

@@ -406,12 +406,12 @@ impl Reads {
     /// This node's state is not, or not yet, that of its cluster.
     pub(in crate::machine) fn refuse_stale(
         &mut self,
-        code: Code,
+        refusal: &Outcome,
         agreement: &Agreement<'_>,
         effects: &mut Vec<Effect>,
     ) {
         for read in self.queue.take_stale(Slot(u64::MAX), &mut { usize::MAX }, |_| false) {
-            reply(read.requester, not_done(code), agreement, effects);
+            reply(read.requester, refusal.clone(), agreement, effects);
         }
     }
 

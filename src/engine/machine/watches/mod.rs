@@ -234,16 +234,16 @@ impl Watches {
     }
 
     /// Ends all watches with this refusal.
-    pub(super) fn refuse_all(&mut self, code: Code, effects: &mut Vec<Effect>) {
+    pub(super) fn refuse_all(&mut self, refusal: &Outcome, effects: &mut Vec<Effect>) {
         let all = self.watches.keys().copied().collect();
-        self.refuse(all, code, effects);
+        self.refuse(all, refusal, effects);
     }
 
     /// Ends these watches with this refusal.
-    pub(super) fn refuse(&mut self, watches: Vec<RequestId>, code: Code, effects: &mut Vec<Effect>) {
+    pub(super) fn refuse(&mut self, watches: Vec<RequestId>, refusal: &Outcome, effects: &mut Vec<Effect>) {
         for id in watches {
             self.end(id);
-            effects.push(answer(id, not_done(code)));
+            effects.push(answer(id, refusal.clone()));
         }
     }
 

@@ -56,6 +56,7 @@ fn error_of(failure: &Failure, has_changed_keys: bool) -> Error {
     let (code, words) = match failure.code {
         Code::Busy if !failure.detail.is_empty() => ("TRYAGAIN", &*failure.detail),
         Code::Busy => ("TRYAGAIN", "too much to do"),
+        Code::ShuttingDown if !failure.detail.is_empty() => ("LOADING", &*failure.detail),
         Code::ShuttingDown => ("LOADING", "this node is shutting down"),
         Code::Diverged => ("LOADING", "this node has damaged data"),
         Code::NoLeader | Code::NotLeader => ("LOADING", "no leader at present"),
