@@ -3,7 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "where a test cannot go on, it says where it stood")]
 
 use crate::prometheus::DASHBOARD;
-use crate::support::{TestCluster, http_get as get, start_cluster};
+use crate::support::{TestCluster, http_get as get, start_cluster, start_default_cluster};
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -107,7 +107,7 @@ fn a_request_with_many_cookies_is_answered() {
 
 #[test]
 fn nodes_stay_ready_while_all_disks_are_below_the_reserve() {
-    let mut cluster = start_cluster(3, &["--disk-reserve", "1000000GiB"]);
+    let mut cluster = start_default_cluster(3, &["--disk-reserve", "1000000GiB"]);
     let ready = |nodes: &LocalCluster, id| get(nodes.debug_address(id), "/readyz", "localhost");
     let is_ready_but_full = |(status, reason): (u16, String)| status == 200 && reason.contains("no_space");
     let are_all = cluster.wait_until(PATIENCE, |nodes| (1..=3).all(|id| is_ready_but_full(ready(nodes, id))));

@@ -118,7 +118,10 @@ fn every_node_serves_clients_of_redis_and_the_end_of_the_leader_costs_no_error()
 
 #[test]
 fn a_node_without_a_leader_refuses_clients_until_there_is_one() {
-    let mut cluster = start_cluster(3, &[&REDIS_FLAGS[..], &SHORT_ELECTION_TIMEOUT].concat());
+    let mut cluster = start_cluster(
+        3,
+        &[&REDIS_FLAGS[..], &SHORT_ELECTION_TIMEOUT, &["--redis-timeout", "5s"]].concat(),
+    );
     let addresses = [cluster.redis_address(1), cluster.sentinel_address(1)];
     let mut idle = addresses.map(Redis::connect);
     idle.iter_mut()

@@ -248,14 +248,14 @@ fn subscribe(address: std::net::SocketAddr, request: &str) -> (TcpStream, Receiv
 
 #[test]
 fn watches_leave_a_node_that_is_paused_or_cut_off() {
-    let mut cluster = start_cluster(
-        3,
-        &[
-            &["--allow-faults", "--redis-listen", REDIS_ADDRESS][..],
-            &SHORT_ELECTION_TIMEOUT,
-        ]
-        .concat(),
-    );
+    let flags = [
+        "--allow-faults",
+        "--redis-listen",
+        REDIS_ADDRESS,
+        "--redis-timeout",
+        "3s",
+    ];
+    let mut cluster = start_cluster(3, &[&flags[..], &SHORT_ELECTION_TIMEOUT].concat());
     let mut client = client(&cluster.addresses(), PATIENCE);
     client.put("k", "first").expect("put");
     let (_watch, lines) = watch(&cluster, &["watch", "k", "--from", "0"]);

@@ -49,7 +49,7 @@ pub const LONG_ELECTION_TIMEOUT: [&str; 2] = ["--election-timeout", "2s"];
 /// For a test that waits for election timeouts, and does not depend on who leads.
 pub const SHORT_ELECTION_TIMEOUT: [&str; 2] = ["--election-timeout", "300ms"];
 /// The flags that nodes get unless the test sets them.
-const PATIENT_TIMERS: [[&str; 2]; 1] = [LONG_ELECTION_TIMEOUT];
+const PATIENT_TIMERS: [[&str; 2]; 2] = [LONG_ELECTION_TIMEOUT, ["--redis-timeout", "20s"]];
 
 /// A running cluster with its directory and log, which is printed if the test fails. Dropping it kills the processes.
 pub struct TestCluster {
