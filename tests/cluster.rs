@@ -84,8 +84,10 @@ impl Writers {
         let mut reader = client(&cluster.addresses(), PATIENCE);
         let mut count = 0;
         for thread in self.threads {
-            for (key, number) in thread.join().expect("a writer ends well") {
-                let found = reader.get(key.clone()).expect("reads are served");
+            let acknowledged = thread.join().expect("a writer ends well");
+            let found = reader.get_many(acknowledged.keys().cloned()).expect("reads are served");
+            assert_eq!(found.len(), acknowledged.len());
+            for ((key, number), found) in acknowledged.into_iter().zip(found) {
                 let value = found
                     .unwrap_or_else(|| panic!("{key} was acknowledged, and is gone"))
                     .value;

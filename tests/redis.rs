@@ -8,7 +8,7 @@ mod applications;
 mod programs;
 
 use crate::support::redis::REDIS_FLAGS;
-use crate::support::{SHORT_ELECTION_TIMEOUT, TestCluster, now, start_cluster, start_default_cluster};
+use crate::support::{SHORT_ELECTION_TIMEOUT, TestCluster, now, read_some, start_cluster, start_default_cluster};
 use rustix::process::Signal;
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -52,7 +52,7 @@ impl Redis {
         self.0.write_all(b"ECHO --end--\r\n").unwrap();
         let (mut replies, mut buffer) = (Vec::new(), vec![0; 1 << 16]);
         while !replies.ends_with(END) {
-            let count = self.0.read(&mut buffer).unwrap();
+            let count = read_some(&mut self.0, &mut buffer).unwrap();
             assert!(count > 0, "closed after {:?}", String::from_utf8_lossy(&replies));
             replies.extend_from_slice(&buffer[..count]);
         }
@@ -132,7 +132,7 @@ fn a_node_without_a_leader_refuses_clients_until_there_is_one() {
     let is_refused = |address| TcpStream::connect(address).is_err();
     assert!(cluster.wait_until(PATIENCE, |_| addresses.into_iter().all(is_refused)));
     for mut client in idle {
-        assert_eq!(client.0.read(&mut [0]).unwrap(), 0, "it is closed");
+        assert_eq!(read_some(&mut client.0, &mut [0]).unwrap(), 0, "it is closed");
     }
     cluster.start_node(2).unwrap();
     assert!(cluster.wait_until(PATIENCE, |_| !addresses.into_iter().any(is_refused)));
@@ -229,7 +229,7 @@ fn a_pipeline_outlasts_its_leader_and_each_command_runs_once() {
     let (mut replies, mut buffer) = (Vec::new(), vec![0; 1 << 16]);
     let expected: String = (1..=COMMANDS).map(|number| format!(":{number}\r\n")).collect();
     while replies.len() < expected.len() {
-        let count = client.0.read(&mut buffer).unwrap();
+        let count = read_some(&mut client.0, &mut buffer).unwrap();
         assert!(count > 0, "closed after {} bytes", replies.len());
         if replies.is_empty() {
             cluster.nodes.kill_node(leader);
@@ -267,7 +267,8 @@ fn waiters_subscribers_and_scripts_work_across_nodes_and_outlast_the_leader() {
 
     cluster.nodes.kill_node(leader);
     producer.wait_for("GET k", "$-1");
-    assert_eq!(producer.talk(&format!("EVALSHA {hash} 0")), ":1");
+    // A peer that does not send the script within half a second counts as not having it.
+    producer.wait_for(&format!("EVALSHA {hash} 0"), ":1");
     assert_eq!(worker.talk("LLEN jobs"), "*2 $4 jobs $1 a :0");
     let messages = "*3\r\n$9\r\nsubscribe\r\n$4\r\nnews\r\n:1\r\n*3\r\n$7\r\nmessage\r\n$4\r\nnews\r\n$6\r\npushed\r\n";
     assert_eq!(subscriber.read(messages.len()), messages);

@@ -4,10 +4,11 @@
 use super::driver::{Target, fuzz};
 use super::text::COMMAND_WORDS;
 use super::wire::{frames, repair_frames};
+use crate::support::read_some;
 use bytes::BytesMut;
 use clap::Parser;
 use socket2::{Domain, Socket, Type};
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -118,7 +119,7 @@ impl Fixture {
         let _ = stream.shutdown(Shutdown::Write);
         let (mut answer, mut chunk) = (Vec::new(), [0; 64 << 10]);
         loop {
-            match stream.read(&mut chunk) {
+            match read_some(&mut stream, &mut chunk) {
                 Ok(0) => break,
                 Ok(count) => answer.extend_from_slice(&chunk[..count]),
                 // A client may have sent a request that is answered late, with a long deadline.

@@ -17,7 +17,7 @@ pub(crate) mod signals;
 use ports::Ports;
 use serde_json::Value;
 use std::ffi::OsString;
-use std::io::{Read, Write};
+use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::ops::{Deref, DerefMut};
 use std::path::Path;
@@ -401,6 +401,16 @@ pub fn wait_for(what: &str, mut is_so: impl FnMut() -> bool) {
     }
 }
 
+/// Reads from a socket with a timeout. The end of another test's child process can interrupt such a read.
+pub fn read_some(stream: &mut TcpStream, buffer: &mut [u8]) -> io::Result<usize> {
+    loop {
+        match stream.read(buffer) {
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            read => return read,
+        }
+    }
+}
+
 /// A connection that sends single frames of the binary protocol, including ones that the client library would not send.
 pub struct RawClient {
     stream: TcpStream,
@@ -445,7 +455,7 @@ impl RawClient {
                 return Some((header.request_id, frame::decode(header, body).expect("known frames")));
             }
             let mut buffer = [0; 4096];
-            match self.stream.read(&mut buffer) {
+            match read_some(&mut self.stream, &mut buffer) {
                 Ok(0) | Err(_) => return None,
                 Ok(count) => self.input.extend_from_slice(&buffer[..count]),
             }
