@@ -444,6 +444,16 @@ fn verify(cluster: &TestCluster) -> (Option<i32>, String) {
 
 #[test]
 fn ten_seconds_of_torture_inject_every_fault_and_lose_no_write() {
+    // Every run must pass. A slow machine needs several to check enough operations.
+    let (mut done, mut redis_done) = (0, 0);
+    while done <= 1000 || redis_done <= 100 {
+        let results = torture_for_ten_seconds().results;
+        done += results.done;
+        redis_done += results.redis.expect("Redis clients ran").done;
+    }
+}
+
+fn torture_for_ten_seconds() -> torture::Report {
     let directory = tempfile::tempdir().expect("the system has room for a directory");
     let duration = Duration::from_secs(10);
     let has_all_kinds =
@@ -471,9 +481,7 @@ fn ten_seconds_of_torture_inject_every_fault_and_lose_no_write() {
     for kind in torture::schedule::FaultKind::ALL {
         assert!(report.cycles.contains_key(&kind), "{} never happened", kind.name());
     }
-    assert!(report.results.done > 1000, "{report}");
-    let redis = report.results.redis.as_ref();
-    assert!(redis.is_some_and(|redis| redis.done > 100), "{report}");
+    report
 }
 
 #[test]

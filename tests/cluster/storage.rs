@@ -1,7 +1,7 @@
 //! Nodes that lose, damage or truncate their data: recovery from peers, snapshots, and repair.
 
 use super::{Writers, verify};
-use crate::support::{self, PATIENCE, TestCluster, client, start_cluster};
+use crate::support::{self, PATIENCE, SHORT_ELECTION_TIMEOUT, TestCluster, client, start_cluster};
 use std::os::unix::fs::FileExt;
 
 /// Waits until a node votes.
@@ -19,7 +19,7 @@ fn wait_until_it_votes(cluster: &mut TestCluster, id: u16, generation: u64) {
 
 #[test]
 fn a_node_that_lost_its_data_recovers_its_vote() {
-    let mut cluster = start_cluster(3, &[]);
+    let mut cluster = start_cluster(3, &SHORT_ELECTION_TIMEOUT);
     let writers = Writers::start(&cluster, 4);
     writers.wait_for_more(&mut cluster, 50);
     let leader = cluster.wait_for_leader();
