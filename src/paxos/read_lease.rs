@@ -6,6 +6,8 @@
 //! founded. Until it ends, the acceptor answers no PREPARE of another node, nor of its own. So a leader that was
 //! confirmed by a quorum is the only node that can choose anything for that length, counted from before its heartbeats
 //! were sent. Invariants:
+//! * `lease-binds-quorum`: While a leader holds a lease, a quorum of its voters is bound until the lease ends. So every
+//!   answer that confirms a round grants a lease, also a vote. The next three invariants keep it that way.
 //! * `lease-binds-acceptor`: A grant ends when its length has passed on the acceptor's clock, which also counts
 //!   suspension, or when its holder has left the ballot and released it.
 //! * `wait-for-leases`: An acceptor that restarted, or recovered its state, does not know what it granted. It answers

@@ -10,6 +10,7 @@
 //! | `messages`, `elections` | messages between nodes |
 //! | `configurations` | who votes in which slot |
 //! | `replies`, `reads`, `outcomes` | replies to clients, and what clients conclude from them |
+//! | `read_leases` | the lease of a leader against the grants of the acceptors |
 //! | `expected` | the answers of the store, computed a second time |
 //! | `programs` | the effects of programs, computed a second time |
 //! | `node_state`, `log_growth` | the state of a node after a turn |
@@ -30,6 +31,7 @@ mod node_state;
 mod outcomes;
 mod programs;
 mod quota;
+mod read_leases;
 mod reads;
 mod replies;
 mod salvage;
@@ -41,6 +43,7 @@ mod watches;
 
 pub(super) use outcomes::name_of;
 pub(super) use quota::KnownQuotas;
+pub(super) use read_leases::check_read_leases;
 pub(super) use replies::ExpectedReply;
 pub(super) use time::ClockErrors;
 pub(super) use watches::WatchPosition;

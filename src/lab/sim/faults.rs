@@ -98,6 +98,8 @@ pub enum Fault {
     SmallQuota,
     /// The memory for connections runs short, so that clients are paused or refused as busy.
     MemoryShortage,
+    /// All heartbeats are lost, and no other frame: only votes confirm a leader, and renew its read lease.
+    HeartbeatLoss,
 }
 
 /// A set of kinds.
@@ -106,7 +108,7 @@ pub struct FaultSet(u64);
 
 impl Fault {
     /// Every kind.
-    pub const ALL: [Fault; 45] = [
+    pub const ALL: [Fault; 46] = [
         Fault::Loss,
         Fault::Duplicate,
         Fault::Reorder,
@@ -152,6 +154,7 @@ impl Fault {
         Fault::Duel,
         Fault::SmallQuota,
         Fault::MemoryShortage,
+        Fault::HeartbeatLoss,
     ];
 
     /// The name in flags and summaries.
@@ -202,6 +205,7 @@ impl Fault {
             Fault::Duel => "duel",
             Fault::SmallQuota => "small-quota",
             Fault::MemoryShortage => "memory-shortage",
+            Fault::HeartbeatLoss => "heartbeat-loss",
         }
     }
 

@@ -371,7 +371,7 @@ pub(super) fn note(note: &Note) -> (String, bool) {
 
 /// The invariants that the checker knows (`docs/invariants.md`), and the reason for each. The last two are no
 /// invariants of the store.
-pub const RULES: [(&str, &str); 67] = [
+pub const RULES: [(&str, &str); 68] = [
     (
         "never-accept-below-promise",
         "a new leader relies on the promise: whatever is accepted below it, the leader does not see",
@@ -536,6 +536,10 @@ pub const RULES: [(&str, &str); 67] = [
     (
         "linearizability",
         "no order of these operations, each between its request and its reply, explains the replies",
+    ),
+    (
+        "lease-binds-quorum",
+        "a leader reads by its lease without asking, so no quorum may be free to elect another before it ends",
     ),
     (
         "lease-length-never-changes",

@@ -24,6 +24,8 @@ use synod_proto::wire::RequestOp;
 
 /// Longest stall of a connection, microseconds: below the three seconds after which pings close it.
 const STALL_US: u64 = 2_900_000;
+/// Longest loss of heartbeats, microseconds: three times the longest read lease.
+const HEARTBEAT_LOSS_US: u64 = 3_000_000;
 /// Approximate number of file operations while a node fetches a snapshot.
 const INSTALL_OPERATIONS: u64 = 40;
 
@@ -114,6 +116,12 @@ impl World {
                 self.network.conditions = Conditions::faulty(self.nemesis.enabled, rng);
                 let conditions = self.network.conditions;
                 self.log(|| format!("the network conditions change: {conditions}"));
+            }
+            Fault::HeartbeatLoss => {
+                self.log(|| "all heartbeats are lost".into());
+                self.network.loses_heartbeats = true;
+                let until = self.time_within(HEARTBEAT_LOSS_US, rng);
+                self.queue.push(until, Event::FaultEnds(FaultEnd::HeartbeatLoss));
             }
             Fault::CutOneWay | Fault::CutBothWays if node == other => {}
             Fault::CutOneWay => {
@@ -321,6 +329,10 @@ impl World {
             FaultEnd::Partition => {
                 self.log(|| "all nodes reach each other again".into());
                 self.network.heal();
+            }
+            FaultEnd::HeartbeatLoss => {
+                self.log(|| "heartbeats arrive again".into());
+                self.network.loses_heartbeats = false;
             }
             FaultEnd::Client(client, node) => self.network.set_client_cut(client, node, false),
             FaultEnd::Acceptor(node) => return self.arrive(node, Arrival::Input(Box::new(Input::AcceptorUp))),

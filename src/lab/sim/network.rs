@@ -50,6 +50,8 @@ pub(super) struct Conditions {
 pub(super) struct Network {
     /// Conditions between nodes.
     pub conditions: Conditions,
+    /// Whether every heartbeat is lost.
+    pub loses_heartbeats: bool,
     nodes: usize,
     /// By sender and receiver: since when this direction is cut.
     cut: Vec<Option<Time>>,
@@ -65,6 +67,13 @@ pub(super) struct Delivery {
     pub delays: [Option<Duration>; 2],
     /// Whether the frame may overtake earlier ones.
     pub overtakes: bool,
+}
+
+impl Delivery {
+    const LOST: Delivery = Delivery {
+        delays: [None, None],
+        overtakes: false,
+    };
 }
 
 impl Host {
@@ -135,6 +144,7 @@ impl Network {
         let ways = ends.iter().flat_map(|from| ends.iter().map(move |to| (*from, *to)));
         Network {
             conditions: Conditions::healthy(&mut prng.stream(Stream::Conditions, 0, 0)),
+            loses_heartbeats: false,
             nodes,
             cut: vec![None; nodes * nodes],
             client_cut: vec![false; nodes * clients],
@@ -191,6 +201,7 @@ impl Network {
     /// Restores all links between nodes.
     pub(super) fn heal(&mut self) {
         self.cut.fill(None);
+        self.loses_heartbeats = false;
     }
 
     /// Restores all links of clients.
@@ -200,6 +211,10 @@ impl Network {
 
     /// Draws the delivery of a frame between nodes.
     pub(super) fn delivery(&mut self, way: (Host, Host), frame: FrameType, counts: &mut Counts) -> Delivery {
+        if self.loses_heartbeats && frame == FrameType::Heartbeat {
+            counts.fault(Fault::HeartbeatLoss);
+            return Delivery::LOST;
+        }
         let mut conditions = self.conditions;
         let rng = self.link(way);
         match frame {
@@ -215,10 +230,7 @@ impl Network {
             happens
         };
         if happens(conditions.loss, Fault::Loss, rng) {
-            return Delivery {
-                delays: [None, None],
-                overtakes: false,
-            };
+            return Delivery::LOST;
         }
         let mut delay = usual(&conditions, rng);
         if happens(conditions.long, Fault::LongDelay, rng) {

@@ -1,5 +1,6 @@
 //! Events of nodes: turns, starts and stops.
 
+use super::checks::check_read_leases;
 use super::env::Arrival;
 use super::faults::Fault;
 use super::network::Host;
@@ -90,6 +91,8 @@ impl World {
                 self.nodes[node].check_scrub()?;
             }
             self.check_quorum(node)?;
+            let checked = check_read_leases(&self.nodes, self.now);
+            self.shared.checks.borrow().unless_ignored(checked)?;
         }
         if let Some(at) = self.nodes[node].next_turn() {
             self.wake_node_at(node, at.max(self.now));

@@ -95,6 +95,8 @@ pub enum FaultEnd {
     Clock(usize),
     /// A directory with the data of another cluster is emptied.
     Directory(usize),
+    /// Heartbeats arrive again.
+    HeartbeatLoss,
 }
 
 /// The queue.

@@ -54,11 +54,16 @@ pub struct Socket {
 impl Scenario {
     /// A cluster of this size that starts now.
     pub fn new(nodes: usize, seed: u64) -> Scenario {
+        Scenario::with_read_leases(nodes, seed, Duration::ZERO)
+    }
+
+    /// The same with read leases of this length.
+    pub fn with_read_leases(nodes: usize, seed: u64, length: Duration) -> Scenario {
         let options = Options {
             nodes: Some(nodes),
             faults: FaultSet::NONE,
             fault_duration: NO_END,
-            read_lease: Some(Duration::ZERO),
+            read_lease: Some(length),
             ..Options::new(seed)
         };
         let clients = (0..nodes).map(|node| SimClient::of_node(node, Prng::new(seed)));
@@ -129,6 +134,11 @@ impl Scenario {
             self.cut(node, other);
             self.cut(other, node);
         }
+    }
+
+    /// Every heartbeat is lost, and no other frame, until [`Scenario::heal`].
+    pub fn lose_heartbeats(&mut self) {
+        self.world.network.loses_heartbeats = true;
     }
 
     /// Restores all links.

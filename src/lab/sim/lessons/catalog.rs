@@ -534,6 +534,7 @@ pub const LESSONS: [Lesson; 29] = [
         faults: &[Fault::RestartAround],
         read_lease: Duration::from_secs(1),
         fault_seconds: 4,
+        overlook: &["lease-binds-quorum"],
         ..PLAIN
     },
     Lesson {
