@@ -10,8 +10,9 @@ use std::path::PathBuf;
 const ARROW: &str = "  ->  ";
 /// A longer answer is written as its beginning, its length and its checksum.
 const ANSWER_BYTES_MAX: usize = 400;
-/// In a selection, a command's first success is worth this many new kinds of answer.
+/// In a selection, a command's first success, and the first with certain options, are worth this many new errors.
 const SUCCESS_WEIGHT: usize = 20;
+const OPTIONS_WEIGHT: usize = 4;
 
 /// Synod or Redis: runs the requests of a section, and returns their answers without what may differ between two runs.
 pub type Side<'a> = dyn Fn(&[&str]) -> Vec<String> + 'a;
@@ -71,25 +72,36 @@ pub fn quoted_words(request: &str) -> Vec<Bytes> {
 /// index of a sequence is its seed.
 ///
 /// A sequence ends before the first answer that differs. The comparison with the server decides whether that is intended.
-pub fn selection(sequences: &[Vec<String>], (synod, redis): (&Side<'_>, &Side<'_>), lines: usize) -> String {
+/// A request that shows nothing new is left out, unless it `matters` to later ones with its answer.
+pub fn selection(
+    sequences: &[Vec<String>],
+    (synod, redis): (&Side<'_>, &Side<'_>),
+    matters: fn(&str, &str) -> bool,
+    lines: usize,
+) -> String {
     let mut candidates = Vec::from_iter(sequences.iter().enumerate().map(|(seed, sequence)| {
-        let mut requests = Vec::from_iter(sequence.iter().map(String::as_str));
+        let requests = Vec::from_iter(sequence.iter().map(String::as_str));
         let answers = redis(&requests).into_iter().zip(synod(&requests));
-        let agreed = Vec::from_iter(answers.map_while(|(redis, synod)| (redis == synod).then_some(redis)));
-        requests.truncate(agreed.len());
-        let exchanges = requests.iter().zip(&agreed);
-        let kinds = BTreeSet::from_iter(exchanges.flat_map(|(request, answer)| kinds(request, answer)));
-        (seed, requests, kinds)
+        let agreed = answers.map_while(|(redis, synod)| (redis == synod).then_some(redis));
+        let exchanges = Vec::from_iter(requests.into_iter().zip(agreed));
+        let kinds = BTreeSet::from_iter(exchanges.iter().flat_map(|(request, answer)| kinds(request, answer)));
+        (seed, exchanges, kinds)
     }));
     let mut text = String::from("# Random sequences. Do not edit: `make redis-recordings` selects them again.\n");
     let (mut seen, mut selected) = (BTreeSet::new(), 0);
     while selected < lines {
         let worth = |kinds: &BTreeSet<(usize, String)>| kinds.difference(&seen).map(|kind| kind.0).sum::<usize>();
         let best = (0..candidates.len()).max_by_key(|index| worth(&candidates[*index].2));
-        let (seed, requests, kinds) = candidates.remove(best.expect("there are enough sequences"));
-        text += &format!("\n# seed {seed}\n{}\n", requests.join("\n"));
-        selected += requests.len();
-        seen.extend(kinds);
+        let (seed, exchanges, _) = candidates.remove(best.expect("there are enough sequences"));
+        text += &format!("\n# seed {seed}\n");
+        for (request, answer) in exchanges {
+            let known = seen.len();
+            seen.extend(kinds(request, &answer));
+            if seen.len() > known || matters(request, &answer) {
+                text += &format!("{request}\n");
+                selected += 1;
+            }
+        }
     }
     text
 }
@@ -103,10 +115,14 @@ fn kinds(request: &str, answer: &str) -> Vec<(usize, String)> {
     }
     let options = Vec::from_iter(request.split(' ').filter(is_name)).join(" ");
     let is_empty = [":0", ":-1", ":-2", "$-1", "*-1", "_", "*[]", "~[]", "%[]", "+QUEUED"].contains(&answer);
-    vec![
-        (SUCCESS_WEIGHT, format!("{command} {is_empty}")),
-        (1, format!("{options} {is_empty} {answer:.1}")),
-    ]
+    let is_negative = request.contains(" -");
+    match is_empty {
+        true => vec![(SUCCESS_WEIGHT, format!("{command} is empty"))],
+        false => vec![
+            (SUCCESS_WEIGHT, command),
+            (OPTIONS_WEIGHT, format!("{options} {is_negative} {answer:.1}")),
+        ],
+    }
 }
 
 /// `text` with the answers of `side`.

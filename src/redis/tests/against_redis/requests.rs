@@ -44,7 +44,7 @@ const JUNK: &str = "''|x|-1|0|1|2|+1|01|1.0|nan|1e999|9223372036854775807|-92233
                     18446744073709551615-18446744073709551615|COUNT|LIMIT|WITHSCORES|NX|REV|NOACK|h1|s1|l1|z1|x1|w_a";
 
 /// The forms by type. Those that add data are listed several times.
-const FAMILIES: [&str; 6] = [
+pub(super) const FAMILIES: [&str; 6] = [
     "HSET %H { %m %v }
      HSET %H { %m %int }
      HMSET %H { %m %v }

@@ -77,7 +77,13 @@ fn sequence(seed: u64) -> Vec<String> {
     let random = (0..REQUESTS).map(|_| requests::command(rng).to_string());
     // Whether the same TTL is greater the second time depends on the server's speed.
     let random = random.filter(|line| !(line.contains("EXPIRE ") && line.contains(" gt")));
-    first.into_iter().chain(random).chain(["MGET a b c d".into()]).collect()
+    let data = "MSET a hello b 10 c ohmytext".to_string();
+    first
+        .into_iter()
+        .chain([data])
+        .chain(random)
+        .chain(["MGET a b c d".into()])
+        .collect()
 }
 
 #[test]
@@ -103,6 +109,11 @@ fn a_real_server_gives_the_recorded_answers() {
     cases.check_or_record(&redis, str::to_string);
     random.check_or_record(&redis, |_| {
         let sequences = Vec::from_iter((0..CANDIDATES).map(sequence));
-        selection(&sequences, (&|requests| synod(requests, 1), &redis), RECORDED_REQUESTS)
+        selection(
+            &sequences,
+            (&|requests| synod(requests, 1), &redis),
+            |_, _| true,
+            RECORDED_REQUESTS,
+        )
     });
 }
