@@ -44,7 +44,7 @@ fn a_leader_with_open_slots_gives_the_replies_of_a_serial_run() {
             _ => false,
         }));
         for _ in 0..TURNS {
-            for _ in 0..rng.u8(..3) {
+            for _ in 0..rng.u8(..5) {
                 let (is_program, key, value) = (rng.bool(), rng.char('a'..='d'), rng.alphabetic());
                 let op = match is_program {
                     true => Op::Program(format!("append {key} {value}").into()),
@@ -61,7 +61,7 @@ fn a_leader_with_open_slots_gives_the_replies_of_a_serial_run() {
             cluster.deliver();
             let machine = cluster.machine(leader);
             open_most = open_most.max(machine.replica().first_open().0 - machine.state().applied().0 - 1);
-            (0..rng.u8(..4)).for_each(|_| cluster.release_oldest());
+            (0..rng.u8(..6)).for_each(|_| cluster.release_oldest());
         }
         cluster.release();
         cluster.run(Duration::from_millis(200));
