@@ -79,7 +79,7 @@ impl Question {
         let mut answer = b"+".to_vec();
         match self {
             Question::Script(hash) => answer.extend_from_slice(&scripts.get(hash).unwrap_or_default()),
-            Question::FlushScripts => *scripts = Scripts::default(),
+            Question::FlushScripts => scripts.clear(),
             Question::Notify(flags) => subscribers.set_flags(*flags),
             Question::Channels(_) | Question::Subscribers(_) | Question::Patterns => {
                 let Some(counts) = self.own_counts(subscribers) else {

@@ -26,6 +26,8 @@ pub struct Scripts {
     bytes: usize,
     /// The checks so far have used their share of the time until then.
     checked_until: Time,
+    /// With them, a check counts for the time that it has taken, if that exceeds the estimate.
+    pub(super) clocks: Option<lua::Clocks>,
 }
 
 #[derive(Debug)]
@@ -53,9 +55,12 @@ impl Scripts {
         if self.checked_until > now + CHECK_BURST * CHECK_SHARE {
             return Ok(());
         }
-        let cost = Duration::from_nanos(lua::compile_steps(text) * synod_engine::program::STEP_NANOS_MAX);
+        let wall = || self.clocks.map_or(Duration::ZERO, |clocks| (clocks.wall)());
+        let (began, checked) = (wall(), lua::check(text));
+        let estimate = Duration::from_nanos(lua::compile_steps(text) * synod_engine::program::STEP_NANOS_MAX);
+        let cost = estimate.max(wall().saturating_sub(began));
         self.checked_until = self.checked_until.max(now) + cost * CHECK_SHARE;
-        lua::check(text)
+        checked
     }
 
     /// Adds a script under its hash.
@@ -77,6 +82,11 @@ impl Scripts {
         }
     }
 
+    /// Forgets all scripts.
+    pub(super) fn clear(&mut self) {
+        (self.texts, self.by_use, self.bytes) = Default::default();
+    }
+
     /// The number of scripts and their memory in bytes.
     pub fn usage(&self) -> (usize, usize) {
         (self.texts.len(), self.bytes)
@@ -86,6 +96,7 @@ impl Scripts {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::sync::atomic::{AtomicU64, Ordering};
 
     #[test]
     fn new_scripts_are_compiled_only_for_a_share_of_the_time() {
@@ -96,6 +107,13 @@ mod tests {
                 .count()
         };
         assert_eq!([1_000, 1_000, 1_040, 2_000].map(&mut checked), [2, 0, 1, 2]);
+
+        static READINGS: AtomicU64 = AtomicU64::new(0);
+        let wall = || Duration::from_millis(50 * READINGS.fetch_add(1, Ordering::Relaxed));
+        let (coarse, cpu) = (wall, wall);
+        scripts.clocks = Some(lua::Clocks { wall, coarse, cpu });
+        let is_checked = |ms| scripts.check(b")", Time::from_millis(ms)).is_err();
+        assert_eq!([3_000, 3_100, 3_200].map(is_checked), [true, false, true]);
     }
 
     #[test]

@@ -100,6 +100,7 @@ impl Counts {
 impl Shared {
     /// An executor with this node's settings. The gateway's own one gets the same.
     pub fn executor(&mut self, clocks: Option<Clocks>) -> Executor {
+        self.scripts.clocks = clocks;
         let options = Options {
             clocks,
             refuses_scripts: self.refuses_scripts,

@@ -199,8 +199,8 @@ fn load(cx: &mut Context<'_>, vm: &Vm, hash: &str, text: Option<&Bytes>) -> Resu
     };
     let estimate = compile_steps(text);
     cx.expect(estimate)?;
-    let compiled = compile(text).inspect_err(|_| cx.charge(estimate))?;
     vm.meter.start(u64::MAX);
+    let compiled = compile(text).inspect_err(|_| cx.charge(estimate.max(vm.meter.total())))?;
     let function = vm.load(&compiled.bytecode).map_err(|failure| halt(cx, failure))?;
     let script = Script {
         function,
