@@ -7,7 +7,8 @@
 //! when programs run (`machine::clients`).
 
 use crate::kv::effect::{EFFECTS_BYTES_MAX, Effect, EffectError};
-use crate::kv::{LeaseNumber, Tree};
+use crate::kv::txn::ANSWER_BYTES_MAX;
+use crate::kv::{LeaseNumber, Tree, UNIT_BYTES_MAX};
 use bytes::Bytes;
 use std::fmt;
 use std::ops::{Bound, ControlFlow};
@@ -96,12 +97,33 @@ pub trait View {
     /// Begins a unit with a fresh budget. Fails with [`Stop::Later`] if the turn has no time left.
     fn begin_unit(&mut self) -> Result<(), Stop>;
 
+    /// Lets this unit add data beyond the quota. A view without a quota ignores this.
+    fn allow(&mut self, _: Allowance) {}
+
+    /// Makes sure that a reply of `bytes`, for the units so far and this one, can be kept for a repeat. After an error, the
+    /// unit must be undone. A view that keeps no reply has space for any.
+    fn reserve_reply(&mut self, _bytes: usize) -> Result<(), Stop> {
+        Ok(())
+    }
+
     /// Ends the unit and keeps its effects. After an error they are undone instead: there is no space for them, or a
     /// [`Stop`] other than [`Stop::Invalid`] and [`Stop::ReadOnly`] was ignored.
     fn end_unit(&mut self) -> Result<(), Stop>;
 
     /// Ends the unit and undoes its effects.
     fn undo_unit(&mut self);
+}
+
+/// How far a write may raise the usage. Above the quota is a reserve for the writes that free it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Allowance {
+    /// Up to the quota.
+    #[default]
+    Quota,
+    /// Also the first half of the reserve: it may be working off data, or adding some.
+    HalfReserve,
+    /// All of the reserve.
+    Reserve,
 }
 
 /// The callback of [`View::scan`].
@@ -141,6 +163,8 @@ pub enum Stop {
     Steps(u64),
     /// Its effects exceed [`EFFECTS_BYTES_MAX`].
     EffectBytes,
+    /// It removes data, and the log cannot keep its reply, which a failover would then lose.
+    ReplyBytes,
     /// An effect exceeds a limit, and was not applied.
     Invalid(EffectError),
     /// A read-only program has emitted an effect.
@@ -159,6 +183,11 @@ impl fmt::Display for Stop {
             Stop::Later => write!(f, "it must wait for other writes"),
             Stop::Steps(budget) => write!(f, "it exceeds the limit of {budget} steps (--redis-steps)"),
             Stop::EffectBytes => write!(f, "its changes exceed the limit of {EFFECTS_BYTES_MAX} bytes"),
+            Stop::ReplyBytes => write!(
+                f,
+                "it removes data, so its reply must survive a failover in the log, and exceeds the limit of \
+                 {ANSWER_BYTES_MAX} bytes, or {UNIT_BYTES_MAX} with its changes: take fewer elements at once"
+            ),
             Stop::Invalid(error) => error.fmt(f),
             Stop::ReadOnly => write!(f, "a read-only program cannot write"),
             Stop::OverQuota(detail) => f.write_str(detail),

@@ -16,7 +16,7 @@ use crate::table::{self, Spec};
 use bytes::Bytes;
 use std::ops::{Bound, ControlFlow, Range};
 use synod_engine::kv::Tree;
-use synod_engine::program::{BYTES_PER_STEP, Found, Stop, Value, View, Visitor};
+use synod_engine::program::{Allowance, BYTES_PER_STEP, Found, Stop, Value, View, Visitor};
 use synod_paxos::LogTime;
 use synod_proto::kv::command::KEY_BYTES_MAX;
 use synod_proto::kv::effect::{EffectError, PROGRAM_REPLY_BYTES_MAX};
@@ -53,6 +53,10 @@ pub struct Context<'a> {
     reply_bytes: usize,
     /// Set by a blocking command that found nothing: the arguments for its next attempt.
     pub(crate) blocked: Option<Vec<Bytes>>,
+    /// The lowest allowance of the commands so far.
+    pub(crate) allowance: Allowance,
+    /// The allowance of a command that is denied at the quota. Only a script raises it.
+    pub(crate) denied_allowance: Allowance,
 }
 
 /// Why a unit ends without effect.
@@ -86,7 +90,7 @@ impl From<Stop> for Halt {
             Stop::OverQuota(detail) => Error::new(format!("OOM nothing was done: {detail}")),
             Stop::DiskFull => Error::new("MISCONF no space left on the disks, nothing was done"),
             Stop::Unsupported(why) => Error::new(format!("ERR {why}")),
-            Stop::Steps(_) | Stop::EffectBytes | Stop::Invalid(_) | Stop::ReadOnly => {
+            Stop::Steps(_) | Stop::EffectBytes | Stop::ReplyBytes | Stop::Invalid(_) | Stop::ReadOnly => {
                 Error::new(format!("ERR nothing was done: {stop}"))
             }
         })
@@ -128,6 +132,8 @@ impl<'a> Context<'a> {
             has_emitted: false,
             reply_bytes: 0,
             blocked: None,
+            allowance: Allowance::Reserve,
+            denied_allowance: Allowance::Quota,
         }
     }
 
@@ -146,6 +152,9 @@ impl<'a> Context<'a> {
             for named in spec.keys(words).iter().filter(|named| named.is_written) {
                 user.may_write(&database::stored_key(self.db, named.key))?;
             }
+        }
+        if spec.is_denied_at_quota() {
+            self.allowance = self.allowance.min(self.denied_allowance);
         }
         self.reply_bytes = 0;
         let reply = (spec.run)(self, spec.arguments(words));

@@ -18,6 +18,9 @@ const UNIT_REPLY_BYTES_MAX: usize = PROGRAM_REPLY_BYTES_MAX - 16;
 /// A reply is copied into RESP, into the program's reply, and into the output of a connection.
 const REPLY_COPIES: usize = 3;
 
+/// The reply of a program before its first unit.
+const EMPTY_REPLY_BYTES: usize = 1;
+
 /// Runs Redis commands and scripts for a node.
 #[derive(Debug, Default)]
 pub struct Executor {
@@ -81,11 +84,9 @@ impl Executor {
     /// Runs units until one must wait or ends the program. Returns the outcomes of those that ran.
     pub fn run_program(&mut self, program: &Program, view: &mut dyn View) -> Vec<Outcome> {
         let mut outcomes = Vec::with_capacity(program.units.len());
-        let mut reply_bytes = 1;
+        let mut reply_bytes = EMPTY_REPLY_BYTES;
         for unit in &program.units {
-            // A unit with a reply that is too large for the log goes alone, so that the other replies survive a repeat.
-            let space = (!outcomes.is_empty()).then(|| ANSWER_BYTES_MAX.saturating_sub(reply_bytes));
-            let Some(outcome) = self.run_unit(program, unit, space, view) else {
+            let Some(outcome) = self.run_unit(program, unit, reply_bytes, view) else {
                 break;
             };
             reply_bytes += outcome.encoded_bytes();
@@ -98,14 +99,8 @@ impl Executor {
         outcomes
     }
 
-    /// `None`: the unit must run later, or its reply exceeds `space`.
-    fn run_unit(
-        &mut self,
-        program: &Program,
-        unit: &Unit,
-        space: Option<usize>,
-        view: &mut dyn View,
-    ) -> Option<Outcome> {
+    /// `None`: the unit must run later, or in a program of its own. `reply_bytes`: the reply of the units before it.
+    fn run_unit(&mut self, program: &Program, unit: &Unit, reply_bytes: usize, view: &mut dyn View) -> Option<Outcome> {
         let ended = view.begin_unit().map_err(Halt::from).and_then(|()| {
             let ran = catch_unwind(AssertUnwindSafe(|| run_body(program, unit, self, view)));
             let ran = ran.unwrap_or_else(|_| {
@@ -118,8 +113,12 @@ impl Executor {
             view.charge((REPLY_COPIES * bytes / BYTES_PER_STEP) as u64);
             let ran = ran.and_then(|outcome| match bytes {
                 bytes if bytes > UNIT_REPLY_BYTES_MAX => Err(Halt::Failed(error::REPLY_TOO_LONG)),
-                bytes if space.is_some_and(|space| bytes > space) => Err(Halt::Later),
-                _ => Ok(outcome),
+                // A unit with a reply that is too large for the log goes alone, so that the other replies survive a repeat.
+                bytes if reply_bytes > EMPTY_REPLY_BYTES && reply_bytes + bytes > ANSWER_BYTES_MAX => Err(Halt::Later),
+                bytes => view
+                    .reserve_reply(reply_bytes + bytes)
+                    .map(|()| outcome)
+                    .map_err(Halt::from),
             });
             match ran {
                 Ok(_) => view.end_unit()?,
@@ -127,12 +126,14 @@ impl Executor {
             }
             ran
         });
-        match ended {
-            Ok(outcome) => Some(outcome),
-            Err(Halt::Later) => None,
-            Err(Halt::NeedsScript(hash)) => Some(Outcome::NeedsScript(hash)),
-            Err(Halt::Failed(error)) => Some(failed(error)),
-        }
+        let outcome = match ended {
+            Ok(outcome) => return Some(outcome),
+            Err(Halt::Later) => return None,
+            Err(Halt::NeedsScript(hash)) => Outcome::NeedsScript(hash),
+            Err(Halt::Failed(error)) => failed(error),
+        };
+        let reserved = view.reserve_reply(reply_bytes + outcome.encoded_bytes());
+        reserved.ok().map(|()| outcome)
     }
 }
 
@@ -150,7 +151,9 @@ fn run_body(program: &Program, unit: &Unit, executor: &mut Executor, view: &mut 
         Body::Command(words) => run_command(cx, words),
         Body::Transaction { commands, .. } => run_transaction(cx, commands),
     };
-    cx.halted().map_or(Ok(outcome), |halt| Err(halt.clone()))
+    let (halt, allowance) = (cx.halted().cloned(), cx.allowance);
+    view.allow(allowance);
+    halt.map_or(Ok(outcome), Err)
 }
 
 fn run_command(cx: &mut Context<'_>, words: &[Bytes]) -> Outcome {

@@ -40,6 +40,8 @@ pub const WRITE: u8 = 1;
 pub const NO_SCRIPT: u8 = 2;
 /// Outside scripts and transactions, the command may wait for a change of its keys.
 pub const BLOCKING: u8 = 4;
+/// Redis refuses the command at `maxmemory`. Writes without this flag may use the reserve above the quota.
+pub const DENY_OOM: u8 = 8;
 
 /// Where a command has its keys. Word 0 is the name, and negative positions count from the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -229,6 +231,11 @@ impl Spec {
     /// Whether the command may have effects.
     pub fn is_write(&self) -> bool {
         self.flags & WRITE != 0
+    }
+
+    /// Whether the command may add data only within the quota.
+    pub fn is_denied_at_quota(&self) -> bool {
+        self.flags & DENY_OOM != 0
     }
 
     /// Whether the command may wait.

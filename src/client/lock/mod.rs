@@ -26,15 +26,9 @@ mod tests;
 
 use bytes::Bytes;
 use std::time::Duration;
+use synod_proto::kv::lock::KEPT_SUFFIX;
 
-/// The key of a lock is its name after this prefix.
-pub const PREFIX: &str = "lock/";
-
-/// The key of a waiter is this prefix, the lock's name, a slash and 16 hex digits.
-pub const QUEUE_PREFIX: &str = "lock-queue/";
-
-/// The end of a lock's value once the work under it is done: [`hold::Hold::keep_for`].
-const KEPT_SUFFIX: &str = ",done";
+pub use synod_proto::kv::lock::{PREFIX, QUEUE_PREFIX};
 
 /// The usual time to live.
 pub const TTL_DEFAULT: Duration = Duration::from_secs(10);

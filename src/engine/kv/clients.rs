@@ -156,8 +156,12 @@ impl Clients {
 
     /// Whether [`Clients::admit`] would not run this number at `now` or later: it has run, is settled, or is too late.
     pub(crate) fn is_decided(&self, (id, until): (u128, LogTime), number: u64, now: LogTime) -> bool {
-        let replies = self.records.get(id).map(|client| &client.replies);
+        let replies = self.replies_of(id);
         now > until || replies.is_some_and(|replies| number < replies.low() || replies.find(number).is_some())
+    }
+
+    pub(super) fn replies_of(&self, id: u128) -> Option<&Replies> {
+        self.records.get(id).map(Record::replies)
     }
 
     /// Whether the table has a place for a write of client `id`.

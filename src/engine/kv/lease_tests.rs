@@ -237,12 +237,11 @@ fn the_quota_knows_the_growth_of_each_action() {
     let mut log = Programs::new();
     log.write(put("a", "1"));
     for action in [grant("l", 9), Action::attach("a", "l"), attached("b", "l")] {
-        let data = |state: &State| state.usage() - state.kept_reply_bytes();
-        let (op, before) = (op([action]), data(&log.state));
-        let growth_max = log.state.growth_max(&op);
+        let (op, before) = (op([action]), log.state.data_usage());
+        let growth_max = growth_max(&op);
         assert!(op.adds_data());
         log.write(op);
-        assert!((before + 1..=before + growth_max).contains(&data(&log.state)));
+        assert!((before + 1..=before + growth_max).contains(&log.state.data_usage()));
     }
     assert!(!op([Action::keep_alive("l"), Action::revoke("l")]).adds_data());
 }

@@ -11,7 +11,8 @@
 //! * `leases`: one deadline for many keys. `lease_actions`: what transactions do to them.
 //! * `draft`: what effects do to a key. `staged`: how they enter the map. `notices`: their messages and events.
 //!   `collection`: a value with elements.
-//! * `overlay`: the effects of a leader's open entries. `run`: the view of a program. `unit_keys`: its changes.
+//! * `overlay`: the effects of a leader's open entries. `run`: the view of a program. `room`: its limits.
+//!   `unit_keys`: its changes.
 //!   `journal`: what they have replaced. `spares`: the overlay's second copies of busy collections.
 //! * [`clients`]: writes that run exactly once. [`session`]: the same for version 1 of the protocol. `records`: the
 //!   table that both are. `replies`: the numbers and kept replies of one client.
@@ -46,6 +47,7 @@ mod pages;
 mod read_txn;
 mod records;
 mod replies;
+mod room;
 mod run;
 pub mod session;
 pub mod snapshot;
@@ -79,6 +81,8 @@ pub use key::Key;
 pub use notices::{Notice, What};
 pub use overlay::Overlay;
 pub(crate) use pages::Filled;
+pub(crate) use replies::REPLY_OVERHEAD_BYTES;
+pub(crate) use room::{EntryRoom, UNIT_BYTES_MAX};
 pub(crate) use run::UnitTimes;
 pub use run::{Access, Ran, Run, SpaceCheck, Terms};
 pub use state::State;
@@ -86,4 +90,5 @@ pub use stored::Stored;
 pub use synod_proto::kv::*;
 pub use timeline::{REVISION_GAP, TIMELINE_VERSION, Timeline};
 pub use tree::{Garbage, Range as TreeRange, Tree};
+pub(crate) use usage::growth_max;
 pub use usage::key_usage;

@@ -17,7 +17,7 @@ use synod_paxos::rules::Rules;
 /// Most bytes of kept replies of one session. Beyond it: [`Refusal::Busy`].
 pub const KEPT_BYTES_MAX: usize = 4 << 20;
 /// Size of a kept reply without the values that it contains.
-pub(super) const REPLY_OVERHEAD_BYTES: usize = 128;
+pub(crate) const REPLY_OVERHEAD_BYTES: usize = 128;
 /// Size of one answer in the reply to a transaction, without its value.
 pub(super) const ACTION_OVERHEAD_BYTES: usize = 64;
 
@@ -109,6 +109,12 @@ impl Replies {
     /// Bytes of kept replies.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// Bytes of the kept replies with numbers below `end`.
+    pub(super) fn bytes_below(&self, end: u64) -> usize {
+        let others = self.kept.iter().rev().take_while(|kept| kept.number >= end);
+        self.bytes - others.map(|kept| reply_bytes(&kept.done)).sum::<usize>()
     }
 
     /// The kept reply at this index.

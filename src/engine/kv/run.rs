@@ -8,9 +8,10 @@ use super::draft::{self, Drafts};
 use super::effect::{EFFECTS_BYTES_MAX, Effect, Effects};
 use super::key::Key;
 use super::overlay::Overlay;
+use super::room::{EntryRoom, Progress};
 use super::state::State;
 use super::unit_keys::UnitKeys;
-use crate::program::{BYTES_PER_STEP, Found, Stop, UNIT_STEPS, Value, View, Visitor};
+use crate::program::{Allowance, BYTES_PER_STEP, Found, Stop, UNIT_STEPS, Value, View, Visitor};
 use bytes::Bytes;
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -82,6 +83,13 @@ pub struct Run<'a> {
     unit_start: usize,
     is_conditional: bool,
     growth: u64,
+    /// `None`: no leader runs the program, so only its terms limit it.
+    room: Option<EntryRoom<'a>>,
+    /// Whether a unit has reserved its reply.
+    has_reply: bool,
+    /// These two are of the present unit.
+    allowance: Allowance,
+    removes_data: bool,
 }
 
 /// What a program has left.
@@ -176,6 +184,10 @@ impl<'a> Run<'a> {
             unit_start: 0,
             is_conditional: false,
             growth: 0,
+            room: None,
+            has_reply: false,
+            allowance: Allowance::Quota,
+            removes_data: false,
         }
     }
 
@@ -192,6 +204,11 @@ impl<'a> Run<'a> {
     /// Whether a unit has stopped at that limit.
     pub(crate) fn is_cut_short(&self) -> bool {
         self.meter.is_cut_short
+    }
+
+    /// Limits the program to the space that its leader has.
+    pub(crate) fn set_room(&mut self, room: Option<EntryRoom<'a>>) {
+        self.room = room;
     }
 
     /// Ends the program. A unit that has not ended is undone.
@@ -378,6 +395,7 @@ impl View for Run<'_> {
             return Err(self.meter.stop(stop));
         }
         self.meter.spend(4 * steps_for(after - before))?;
+        self.removes_data |= matches!(effect, Effect::Remove { .. } | Effect::Cut { .. });
         draft::apply(effect, &mut self.keys);
         Ok(())
     }
@@ -415,11 +433,30 @@ impl View for Run<'_> {
         Ok(())
     }
 
+    fn allow(&mut self, allowance: Allowance) {
+        self.allowance = allowance;
+    }
+
+    fn reserve_reply(&mut self, bytes: usize) -> Result<(), Stop> {
+        let progress = Progress {
+            effect_bytes: self.effects.as_bytes().len(),
+            reply_bytes: bytes,
+            has_earlier_units: self.has_reply,
+            removes_data: self.removes_data,
+        };
+        self.room.map_or(Ok(()), |room| room.check(progress))?;
+        self.has_reply = true;
+        Ok(())
+    }
+
     fn end_unit(&mut self) -> Result<(), Stop> {
         let growth = self.keys.growth();
         let checked = match (&self.meter.stopped, self.terms.access) {
             (Some(stop), _) => Err(stop.clone()),
-            (None, Access::Write(has_space)) if growth > 0 => has_space(self.growth + growth),
+            (None, Access::Write(has_space)) if growth > 0 => {
+                let total = self.growth + growth;
+                has_space(total).and_then(|()| self.room.map_or(Ok(()), |room| (room.quota)(total, self.allowance)))
+            }
             (None, _) => Ok(()),
         };
         if checked.is_ok() {
@@ -436,6 +473,7 @@ impl View for Run<'_> {
             self.effects.truncate(self.unit_start);
         }
         self.keys.undo();
+        (self.allowance, self.removes_data) = (Allowance::Quota, false);
     }
 }
 

@@ -125,6 +125,10 @@ impl Sessions {
         (found.opened == session.opened).then(|| found.view(session.id))
     }
 
+    pub(super) fn replies_of(&self, id: u128) -> Option<&Replies> {
+        self.records.get(id).map(Record::replies)
+    }
+
     /// Whether an OPEN of `id` evicts no other session. Keeps some places free for OPENs that are already proposed.
     pub(crate) fn has_place_for(&self, id: u128) -> bool {
         self.records.len() < SESSIONS_MAX - SESSIONS_RESERVE || self.records.get(id).is_some()

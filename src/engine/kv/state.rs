@@ -24,7 +24,7 @@ use super::effect::Effects;
 use super::elements::Load;
 use super::item::{ItemRef, Mismatch, Position, Summary};
 use super::notices::{Notice, Notices};
-use super::replies::shared_copy;
+use super::replies::{Replies, shared_copy};
 use super::session::{Admission, Admitted, SessionView, Sessions};
 use super::store::{Change, Store};
 use super::stored::Stored;
@@ -492,6 +492,10 @@ impl State {
         self.sessions.get(session)
     }
 
+    pub(super) fn session_replies_of(&self, id: u128) -> Option<&Replies> {
+        self.sessions.replies_of(id)
+    }
+
     /// Whether an OPEN of `id` evicts no other session.
     pub(crate) fn has_place_for_session(&self, id: u128) -> bool {
         self.sessions.has_place_for(id)
@@ -514,7 +518,7 @@ impl State {
     }
 
     /// Bytes of the replies that are kept for sessions and clients.
-    pub(super) fn kept_reply_bytes(&self) -> u64 {
+    pub(crate) fn kept_reply_bytes(&self) -> u64 {
         self.sessions.bytes() + self.clients.bytes()
     }
 

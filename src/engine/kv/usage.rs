@@ -4,13 +4,14 @@
 //!
 //! Not here: which quota counts, and which writes are refused (`machine::quota`).
 
-use super::command::{Op, VALUE_BYTES_MAX};
+use super::command::{Command, Op, VALUE_BYTES_MAX, Writer};
 use super::elements::elements_bytes;
-use super::replies::{ACTION_OVERHEAD_BYTES, REPLY_OVERHEAD_BYTES};
+use super::replies::{ACTION_OVERHEAD_BYTES, REPLY_OVERHEAD_BYTES, Replies};
 use super::state::State;
 use super::tree::Tree;
-use super::txn::Action;
+use super::txn::{ANSWER_BYTES_MAX, Action};
 use crate::program::Value;
+use std::collections::BTreeMap;
 
 /// Memory of a key beside its name and value: the map's entry, its indexes, and the allocator's overhead.
 pub(crate) const KEY_OVERHEAD_BYTES: u64 = 160;
@@ -27,11 +28,12 @@ const NUMBER_BYTES_MAX: usize = 40;
 impl State {
     /// Bytes of keys, values, lease ids and kept replies, and an overhead for each key, element and lease.
     pub fn usage(&self) -> u64 {
-        self.bytes()
-            + KEY_OVERHEAD_BYTES * self.keys() as u64
-            + self.collection_overhead_bytes()
-            + self.lease_usage()
-            + self.kept_reply_bytes()
+        self.data_usage() + self.kept_reply_bytes()
+    }
+
+    /// [`State::usage`] without the kept replies, which have a limit of their own.
+    pub(crate) fn data_usage(&self) -> u64 {
+        self.bytes() + KEY_OVERHEAD_BYTES * self.keys() as u64 + self.collection_overhead_bytes() + self.lease_usage()
     }
 
     /// The part of [`State::usage`] that collections take beside their keys and the bytes of their elements.
@@ -45,48 +47,124 @@ impl State {
         leases.id_bytes() + LEASE_OVERHEAD_BYTES * leases.len() as u64 + attachments
     }
 
-    /// The most that `op` adds to [`State::usage`], whichever writes run before it. The exception is a value that its
-    /// reply repeats: that counts with its present length. A large one shares its memory with the map.
-    pub(crate) fn growth_max(&self, op: &Op) -> u64 {
-        let repeated = |key: &[u8], is_repeated: bool| if is_repeated { self.value_bytes(key) as u64 } else { 0 };
-        let growth = match op {
+    /// The largest reply that is kept for `op`, in bytes. A value that it repeats counts with its present length, and what
+    /// `op` adds to it.
+    pub(crate) fn reply_bytes_max(&self, op: &Op) -> u64 {
+        let carried = match op {
             Op::Open | Op::Close => return 0,
-            Op::Settle | Op::Del { .. } => 0, // a previous value only moves from the map to the reply
             // If the condition fails, the reply has the current value.
             Op::Put {
-                key, value, if_absent, ..
-            } => new_key(key, value.len()).max(repeated(key, *if_absent)),
-            Op::Cas { key, value, .. } => new_key(key, value.len()).max(repeated(key, true)),
-            Op::Load(load) => {
-                let overhead = COLLECTION_OVERHEAD_BYTES + ELEMENT_OVERHEAD_BYTES * load.elements.len() as u64;
-                new_key(&load.key, elements_bytes(&load.elements)) + overhead
+                key, if_absent: true, ..
             }
-            // The leader measures the growth of a program when it runs.
-            Op::Program(_) => 0,
-            Op::Effects(effects) => effects.reply.as_ref().map_or(0, |reply| reply.len() as u64),
-            Op::Txn(txn) => {
-                let branch = |actions: &[Action]| actions.iter().map(|action| self.action_growth_max(action)).sum();
-                u64::max(branch(&txn.then), branch(&txn.otherwise))
+            | Op::Put {
+                key,
+                want_previous: true,
+                ..
             }
+            | Op::Del {
+                key,
+                want_previous: true,
+            }
+            | Op::Cas { key, .. } => self.value_bytes(key),
+            // The reply of a program is known only when it runs.
+            Op::Put { .. } | Op::Del { .. } | Op::Settle | Op::Load(_) | Op::Program(_) => 0,
+            Op::Effects(effects) => effects.reply.as_ref().map_or(0, |reply| reply.len()),
+            Op::Txn(txn) => usize::max(
+                self.answers_bytes_max(&txn.then),
+                self.answers_bytes_max(&txn.otherwise),
+            ),
         };
-        growth + REPLY_OVERHEAD_BYTES as u64
+        (REPLY_OVERHEAD_BYTES + carried) as u64
     }
 
-    fn action_growth_max(&self, action: &Action) -> u64 {
-        let growth = match action {
-            Action::Get { key } => self.value_bytes(key) as u64,
-            Action::Del { .. } | Action::Expire { .. } | Action::KeepAlive { .. } | Action::Revoke { .. } => 0,
-            Action::Grant { lease, .. } => lease.len() as u64 + LEASE_OVERHEAD_BYTES,
-            Action::PutWithLease { key, value, .. } => new_key(key, value.len()) + ATTACHMENT_OVERHEAD_BYTES,
-            Action::Attach { .. } => ATTACHMENT_OVERHEAD_BYTES,
-            Action::Put { key, value, .. } | Action::Append { key, suffix: value } => new_key(key, value.len()),
-            Action::Add { key, .. } => new_key(key, NUMBER_BYTES_MAX),
-            Action::AddDecimal { key, .. } => new_key(key, 2 * NUMBER_BYTES_MAX), // the reply repeats the sum
-            Action::SetRange { key, offset, part } => {
-                new_key(key, (*offset as usize).saturating_add(part.len()).min(VALUE_BYTES_MAX))
+    fn answers_bytes_max(&self, actions: &[Action]) -> usize {
+        let has_get = actions.iter().any(|action| matches!(action, Action::Get { .. }));
+        let (mut added, mut bytes) = (BTreeMap::<&[u8], usize>::new(), 0);
+        for action in actions {
+            match action {
+                Action::Get { key } => bytes += self.value_bytes(key) + added.get(&**key).unwrap_or(&0),
+                Action::AddDecimal { .. } => bytes += NUMBER_BYTES_MAX,
+                _ => {}
             }
-        };
-        growth + ACTION_OVERHEAD_BYTES as u64
+            if has_get && let Some(written) = written_bytes_max(action) {
+                *added.entry(action.key()).or_default() += written;
+            }
+        }
+        bytes.min(ANSWER_BYTES_MAX) + actions.len() * ACTION_OVERHEAD_BYTES
+    }
+
+    /// The replies that are kept for the client or session with this id.
+    fn replies_of(&self, id: u128) -> impl Iterator<Item = &Replies> {
+        self.clients()
+            .replies_of(id)
+            .into_iter()
+            .chain(self.session_replies_of(id))
+    }
+
+    /// Bytes of the replies that are kept for client `id`, with numbers below `end`.
+    pub(crate) fn kept_bytes_of(&self, id: u128, end: u64) -> u64 {
+        self.replies_of(id).map(|replies| replies.bytes_below(end) as u64).sum()
+    }
+
+    /// Whether applying `command` will keep no further reply: it is a repeat, or too late.
+    pub(crate) fn keeps_no_reply_for(&self, command: &Command) -> bool {
+        match command.writer {
+            Writer::Client { .. } if command.is_keyed() => self.clients().is_key_used(command),
+            Writer::Client { id, valid_until } => {
+                self.clients()
+                    .is_decided((id, valid_until), command.number, self.log_time())
+            }
+            Writer::Session(session) => {
+                let replies = self.session_replies_of(session.id);
+                replies.is_some_and(|replies| command.number < replies.low() || replies.find(command.number).is_some())
+            }
+        }
+    }
+}
+
+/// The most that `op` adds to [`State::data_usage`], whichever writes run before it.
+pub(crate) fn growth_max(op: &Op) -> u64 {
+    match op {
+        Op::Put { key, value, .. } | Op::Cas { key, value, .. } => new_key(key, value.len()),
+        Op::Load(load) => {
+            let overhead = COLLECTION_OVERHEAD_BYTES + ELEMENT_OVERHEAD_BYTES * load.elements.len() as u64;
+            new_key(&load.key, elements_bytes(&load.elements)) + overhead
+        }
+        Op::Txn(txn) => {
+            let branch = |actions: &[Action]| actions.iter().map(action_growth_max).sum();
+            u64::max(branch(&txn.then), branch(&txn.otherwise))
+        }
+        // The leader measures the growth of a program when it runs.
+        Op::Open | Op::Close | Op::Settle | Op::Del { .. } | Op::Program(_) | Op::Effects(_) => 0,
+    }
+}
+
+fn action_growth_max(action: &Action) -> u64 {
+    let of_lease = match action {
+        Action::Grant { lease, .. } => lease.len() as u64 + LEASE_OVERHEAD_BYTES,
+        Action::PutWithLease { .. } | Action::Attach { .. } => ATTACHMENT_OVERHEAD_BYTES,
+        _ => 0,
+    };
+    of_lease + written_bytes_max(action).map_or(0, |bytes| new_key(action.key(), bytes))
+}
+
+/// The most that `action` adds to the value of its key; `None`: it writes no value.
+fn written_bytes_max(action: &Action) -> Option<usize> {
+    match action {
+        Action::Get { .. }
+        | Action::Del { .. }
+        | Action::Expire { .. }
+        | Action::Grant { .. }
+        | Action::KeepAlive { .. }
+        | Action::Revoke { .. }
+        | Action::Attach { .. } => None,
+        Action::Put { value, .. } | Action::PutWithLease { value, .. } | Action::Append { suffix: value, .. } => {
+            Some(value.len())
+        }
+        Action::Add { .. } | Action::AddDecimal { .. } => Some(NUMBER_BYTES_MAX),
+        Action::SetRange { offset, part, .. } => {
+            Some((*offset as usize).saturating_add(part.len()).min(VALUE_BYTES_MAX))
+        }
     }
 }
 
@@ -108,7 +186,7 @@ fn new_key(key: &[u8], value_bytes: usize) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::{Command, Expect, SessionRef, Ttl, Txn, Writer};
+    use crate::kv::{Expect, SessionRef, Ttl, Txn};
     use bytes::Bytes;
     use synod_paxos::ids::{LogTime, Slot};
 
@@ -150,6 +228,9 @@ mod tests {
                 want_previous: true,
             },
             txn(Action::Get { key: key() }),
+            Op::Txn(Box::new(
+                Txn::default().then([Action::put(key(), value(700)), Action::get(key())]),
+            )),
             txn(Action::Expire { key: key(), ttl }),
             txn(Action::Add {
                 key: key(),
@@ -176,9 +257,13 @@ mod tests {
         {
             let mut state = State::new();
             for (number, op) in [(1, first), (2, second)] {
-                let most = state.usage() + state.growth_max(op);
+                let data_max = state.data_usage() + growth_max(op);
+                let replies_max = state.kept_reply_bytes() + state.reply_bytes_max(op);
                 run(&mut state, Writer::Client { id, valid_until }, number, op.clone());
-                assert!(state.usage() <= most, "{} above {most}: {}", state.usage(), op.name());
+                assert!(
+                    state.data_usage() <= data_max && state.kept_reply_bytes() <= replies_max,
+                    "{op:?}"
+                );
             }
         }
     }

@@ -84,6 +84,8 @@ pub enum Input {
     ForwardReply { from: NodeId, relay: u64, reply: Reply },
     /// A client's request. Never STATUS, which the loop answers.
     Client { id: RequestId, request: Request },
+    /// The write `id`, which is the next input, is of this user. Without users, there is no such input.
+    UserOfWrite { id: RequestId, user: u64 },
     /// The connection of a client that has watched something is closed.
     ClientGone { connection: u64 },
     /// This watch shows what this node applies, and stays even if the node is cut off.

@@ -177,6 +177,7 @@ impl Machine {
             Input::Client { id, request } => {
                 return self.on_request(now, Requester::Client(id), request, effects);
             }
+            Input::UserOfWrite { id, user } => return self.clients.shares.expect(id, user),
             Input::Forward {
                 from,
                 relay,
@@ -442,6 +443,14 @@ impl Machine {
             self.on_members(now, requester, asked, deadline, effects);
             return self.after_step(now, effects);
         }
+        if let Requester::Client(id) = requester
+            && let Some(user) = self.clients.shares.take_user(id)
+        {
+            let room = self.reply_room();
+            if let Err(refusal) = self.clients.shares.admit(now, (user, &request), &self.state, room) {
+                return reply(requester, refusal, &agreement, effects);
+            }
+        }
         if let Some(bytes) = self.clients.disk_space_needed(&request)
             && bytes > self.room_at_quorum
         {
@@ -675,6 +684,7 @@ impl Machine {
                 stamps,
                 times: &times,
                 quota: QuotaCheck { state, limit },
+                reply_room: self.reply_room(),
                 has_disk_space: self.replica.has_room_at_quorum(self.clients.disk_space_for_data()),
             };
             let Clients { writes, runner, .. } = &mut self.clients;
@@ -777,6 +787,7 @@ impl Machine {
                 return Ok(());
             };
             let (content, applied) = self.apply_entry(slot, &entry)?;
+            self.clients.shares.on_applied(now, content.commands(), &self.state);
             if let Some(batch) = self.clients.writes.take_proposed(slot) {
                 let agreement = Agreement::of(&self.replica, &self.identity);
                 match applied {

@@ -1,17 +1,20 @@
 //! The memory quota: which one counts, and whether a write fits.
 //!
 //! Invariant:
-//! * `data-fits-quota`: A leader proposes a write that adds data only if the usage, with the most that this write and the
-//!   open slots can add, is within the quota. Every voter holds all data, so the lowest quota of a voter counts.
+//! * `data-fits-quota`: A leader proposes a write that adds data only if the data, with the most that this write and the
+//!   open slots can add, is within the quota. Every voter holds all data, so the lowest quota of a voter counts. Writes that
+//!   are needed to work off a full quota may also use a reserve above it.
 //!
 //! Applying never consults the quota, so replicas with different quotas cannot differ, and a node above its quota starts.
 //!
-//! Not here: what counts as usage (`kv::usage`), how real memory lowers a quota (`memory`), and the default
-//! (`node::memory`).
+//! Not here: what counts as usage (`kv::usage`), kept replies (`reply_room`), how real memory lowers a quota (`memory`), and
+//! the default (`node::memory`).
 
 use super::machine::Machine;
 use super::memory::{is_quota_lowered, unmarked};
-use crate::kv::{Op, State};
+use crate::kv::{Op, State, growth_max, lock};
+use crate::program::Allowance;
+use std::ops::Add;
 use synod_paxos::NodeId;
 use synod_proto::units::round_size;
 use synod_proto::wire::request::QUOTA_DETAIL;
@@ -19,6 +22,9 @@ use synod_proto::wire::request::QUOTA_DETAIL;
 /// From this version of the protocol on, defaults and the quotas of peers count. Before it, a node with a new build
 /// refuses nothing that worked.
 const VERSION_WITH_QUOTA: u16 = 3;
+/// The reserve above the quota is this fraction of it, and at least [`RESERVE_BYTES_MIN`].
+const QUOTA_PER_RESERVE: u64 = 16;
+const RESERVE_BYTES_MIN: u64 = 64 << 10;
 
 /// The quota of one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,6 +56,13 @@ pub(super) struct QuotaCheck<'a> {
     pub(super) limit: (u64, NodeId),
 }
 
+/// The most that some writes add to the usage, bytes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Growth {
+    pub(super) data: u64,
+    pub(super) replies: u64,
+}
+
 impl Quota {
     /// No limit.
     pub const NONE: Quota = Quota {
@@ -58,26 +71,63 @@ impl Quota {
     };
 }
 
+impl Add for Growth {
+    type Output = Growth;
+
+    fn add(self, other: Growth) -> Growth {
+        Growth {
+            data: self.data + other.data,
+            replies: self.replies + other.replies,
+        }
+    }
+}
+
 impl QuotaCheck<'_> {
-    /// `data-fits-quota`: the most that `op` adds to the usage. `pending`: the same for all writes that are proposed
+    /// `data-fits-quota`: the most that `op` adds to the data. `pending`: the same for all writes that are proposed
     /// before it and not applied.
     ///
     /// # Errors
     /// The detail of its refusal.
     pub(super) fn admit(&self, op: &Op, pending: u64) -> Result<u64, String> {
-        let growth = self.state.growth_max(op);
-        if op.adds_data() {
-            self.check(growth, pending)?;
+        let growth = growth_max(op);
+        if growth == 0 {
+            return Ok(0);
         }
-        Ok(growth)
+        let checked = self
+            .check(growth, pending, Allowance::Quota)
+            .or_else(|detail| match op {
+                // Without the mark, a job would run again. It adds a few bytes, once, to a key that was admitted.
+                Op::Txn(txn) if lock::marks_as_kept(txn) => Ok(()),
+                // A cleanup job needs its lock.
+                Op::Txn(txn) if lock::adds_only_locks(txn) => self.check(growth, pending, Allowance::Reserve),
+                _ => Err(detail),
+            });
+        checked.map(|()| growth)
     }
 
     /// As [`QuotaCheck::admit`], for a write that adds `growth` bytes of data.
-    pub(super) fn check(&self, growth: u64, pending: u64) -> Result<(), String> {
-        let (used, (limit, node)) = (self.state.usage() + pending, self.limit);
-        if used + growth <= limit {
+    pub(super) fn check(&self, growth: u64, pending: u64, allowance: Allowance) -> Result<(), String> {
+        let (limit, node) = self.limit;
+        // A lowered quota is what real memory can hold, and replies take that too.
+        let used = pending
+            + if is_quota_lowered(limit) {
+                self.state.usage()
+            } else {
+                self.state.data_usage()
+            };
+        let reserve = RESERVE_BYTES_MIN.max(limit / QUOTA_PER_RESERVE);
+        let reserve = match allowance {
+            Allowance::Quota => 0,
+            Allowance::HalfReserve => reserve / 2,
+            Allowance::Reserve => reserve,
+        };
+        if used + growth <= limit.saturating_add(reserve) {
             return Ok(());
         }
+        let beside = match reserve {
+            0 => String::new(),
+            _ => format!(" and a reserve of {}", round_size(reserve)),
+        };
         let advice = match is_quota_lowered(limit) {
             true => format!(
                 "{node} is short of memory and has lowered its quota: delete keys, restart it to defragment its memory, \
@@ -87,7 +137,7 @@ impl QuotaCheck<'_> {
         };
         let [limit, used, growth] = [limit, used, growth].map(round_size);
         Err(format!(
-            "{QUOTA_DETAIL} of {node}: {used} of {limit} are in use, and this write may add {growth}; {advice}"
+            "{QUOTA_DETAIL} of {node}: {used} of {limit}{beside} are in use, and this write may add {growth}; {advice}"
         ))
     }
 }

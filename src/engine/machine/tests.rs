@@ -7,6 +7,7 @@ mod node_list;
 mod programs;
 mod quota;
 mod read_txn;
+mod reply_room;
 mod serial;
 mod slow_units;
 mod undecodable;

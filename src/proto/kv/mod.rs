@@ -2,7 +2,7 @@
 //!
 //! * [`command`]: single writes, and what log entries contain. [`txn`]: transactions. [`query`]: reads of several keys.
 //! * [`effect`]: what programs change. [`elements`]: export and import of collections. [`lease`]: one TTL for
-//!   many keys. [`typed`]: values with their types.
+//!   many keys. [`lock`]: the keys of locks. [`typed`]: values with their types.
 //!
 //! Not here: their effect on the state (`synod_engine::kv`).
 
@@ -11,6 +11,7 @@ pub mod command;
 pub mod effect;
 pub mod elements;
 pub mod lease;
+pub mod lock;
 pub mod query;
 pub mod txn;
 pub mod typed;

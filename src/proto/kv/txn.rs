@@ -348,7 +348,7 @@ impl<B> Action<B> {
         }
     }
 
-    fn adds_data(&self) -> bool {
+    pub(super) fn adds_data(&self) -> bool {
         !matches!(
             self,
             Action::Get { .. }

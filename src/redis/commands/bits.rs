@@ -8,7 +8,7 @@ use crate::error::{self, Error};
 use crate::event::Event;
 use crate::number::{self, integer};
 use crate::reply::Reply;
-use crate::table::{Keys, ONE_KEY, READ, Spec, WRITE, is, spec};
+use crate::table::{DENY_OOM, Keys, ONE_KEY, READ, Spec, WRITE, is, spec};
 use bytes::Bytes;
 use operations::{BitOperation, Field, FieldChange, FieldStep, Overflow, Part};
 use synod_proto::kv::Deadline;
@@ -23,12 +23,12 @@ const BYTES_PER_STEP: usize = 8;
 #[rustfmt::skip]
 pub(crate) static COMMANDS: &[Spec] = &[
     spec("bitcount", -2, READ, ONE_KEY, bitcount, "Counts the bits that are 1"),
-    spec("bitfield", -2, WRITE, ONE_KEY, |cx, args| bitfield(cx, args, true), "Reads and changes integers within a string"),
+    spec("bitfield", -2, WRITE | DENY_OOM, ONE_KEY, |cx, args| bitfield(cx, args, true), "Reads and changes integers within a string"),
     spec("bitfield_ro", -2, READ, ONE_KEY, |cx, args| bitfield(cx, args, false), "Reads integers within a string"),
-    spec("bitop", -4, WRITE, Keys::Into { target: 2, first: 3, last: -1 }, bitop, "Combines the bits of strings"),
+    spec("bitop", -4, WRITE | DENY_OOM, Keys::Into { target: 2, first: 3, last: -1 }, bitop, "Combines the bits of strings"),
     spec("bitpos", -3, READ, ONE_KEY, bitpos, "Finds the first bit that is 0 or 1"),
     spec("getbit", 3, READ, ONE_KEY, getbit, "Returns a bit"),
-    spec("setbit", 4, WRITE, ONE_KEY, setbit, "Sets a bit"),
+    spec("setbit", 4, WRITE | DENY_OOM, ONE_KEY, setbit, "Sets a bit"),
 ];
 
 fn getbit(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {

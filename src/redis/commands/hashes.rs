@@ -8,7 +8,7 @@ use crate::event::Event;
 use crate::layout::Kind::Hash;
 use crate::number;
 use crate::reply::{OK, Reply};
-use crate::table::{ONE_KEY, READ, Spec, WRITE, spec};
+use crate::table::{DENY_OOM, ONE_KEY, READ, Spec, WRITE, spec};
 use bytes::Bytes;
 
 #[rustfmt::skip]
@@ -17,16 +17,16 @@ pub(super) static COMMANDS: &[Spec] = &[
     spec("hexists", 3, READ, ONE_KEY, hexists, "Returns whether a field exists"),
     spec("hget", 3, READ, ONE_KEY, hget, "Returns the value of a field"),
     spec("hgetall", 2, READ, ONE_KEY, hgetall, "Returns all fields with their values"),
-    spec("hincrby", 4, WRITE, ONE_KEY, hincrby, "Adds an integer to a field"),
-    spec("hincrbyfloat", 4, WRITE, ONE_KEY, hincrbyfloat, "Adds a decimal number to a field"),
+    spec("hincrby", 4, WRITE | DENY_OOM, ONE_KEY, hincrby, "Adds an integer to a field"),
+    spec("hincrbyfloat", 4, WRITE | DENY_OOM, ONE_KEY, hincrbyfloat, "Adds a decimal number to a field"),
     spec("hkeys", 2, READ, ONE_KEY, hkeys, "Returns all fields"),
     spec("hlen", 2, READ, ONE_KEY, |cx, args| common::length(cx, &args[0], Hash), "Counts the fields"),
     spec("hmget", -3, READ, ONE_KEY, hmget, "Returns the values of several fields"),
-    spec("hmset", -4, WRITE, ONE_KEY, |cx, args| set(cx, args, "hmset").map(|_| OK), "Sets fields"),
+    spec("hmset", -4, WRITE | DENY_OOM, ONE_KEY, |cx, args| set(cx, args, "hmset").map(|_| OK), "Sets fields"),
     spec("hrandfield", -2, READ, ONE_KEY, hrandfield, "Returns random fields"),
     spec("hscan", -3, READ, ONE_KEY, |cx, args| scan::collection(cx, args, Hash), "Returns the fields page by page"),
-    spec("hset", -4, WRITE, ONE_KEY, |cx, args| set(cx, args, "hset").map(Reply::count), "Sets fields and counts the new ones"),
-    spec("hsetnx", 4, WRITE, ONE_KEY, hsetnx, "Sets a field if it is absent"),
+    spec("hset", -4, WRITE | DENY_OOM, ONE_KEY, |cx, args| set(cx, args, "hset").map(Reply::count), "Sets fields and counts the new ones"),
+    spec("hsetnx", 4, WRITE | DENY_OOM, ONE_KEY, hsetnx, "Sets a field if it is absent"),
     spec("hstrlen", 3, READ, ONE_KEY, hstrlen, "Returns the length of a field's value"),
     spec("hvals", 2, READ, ONE_KEY, hvals, "Returns all values"),
 ];

@@ -5,7 +5,7 @@ use crate::error::{self, Error};
 use crate::event::Event;
 use crate::layout::{Kind, type_name};
 use crate::reply::{OK, Reply};
-use crate::table::{ALL_KEYS, Keys, NO_KEY, ONE_KEY, READ, SUBCOMMAND_KEY, Spec, TWO_KEYS, WRITE, is, spec};
+use crate::table::{ALL_KEYS, DENY_OOM, Keys, NO_KEY, ONE_KEY, READ, SUBCOMMAND_KEY, Spec, TWO_KEYS, WRITE, is, spec};
 use crate::{database, number};
 use bytes::Bytes;
 use synod_engine::kv::{Tree, key_usage};
@@ -27,7 +27,7 @@ const NO_ACCESS_RECORDS: Error =
 
 #[rustfmt::skip]
 pub(crate) static COMMANDS: &[Spec] = &[
-    spec("copy", -3, WRITE, Keys::Into { target: 2, first: 1, last: 1 }, copy, "Copies a value with its TTL"),
+    spec("copy", -3, WRITE | DENY_OOM, Keys::Into { target: 2, first: 1, last: 1 }, copy, "Copies a value with its TTL"),
     spec("del", -2, WRITE, ALL_KEYS, del, "Deletes keys"),
     spec("exists", -2, READ, ALL_KEYS, exists, "Counts the keys that exist"),
     spec("memory|usage", -3, READ, SUBCOMMAND_KEY, memory_usage, "Estimates the memory of a key"),

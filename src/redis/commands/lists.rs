@@ -9,7 +9,7 @@ use crate::layout::Kind::List;
 use crate::layout::list as position;
 use crate::number;
 use crate::reply::{OK, Reply};
-use crate::table::{self, BLOCKING, Keys, NO_SCRIPT, ONE_KEY, READ, Spec, TWO_KEYS, WRITE, is, spec};
+use crate::table::{self, BLOCKING, DENY_OOM, Keys, NO_SCRIPT, ONE_KEY, READ, Spec, TWO_KEYS, WRITE, is, spec};
 use bytes::Bytes;
 use synod_engine::kv::Tree;
 
@@ -17,28 +17,28 @@ const ENDS: [&str; 2] = ["left", "right"];
 
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[Spec] = &[
-    spec("blmove", 6, WRITE | BLOCKING | NO_SCRIPT, TWO_KEYS, blmove, "Moves an element to another list, or waits for one"),
+    spec("blmove", 6, WRITE | DENY_OOM | BLOCKING | NO_SCRIPT, TWO_KEYS, blmove, "Moves an element to another list, or waits for one"),
     spec("blmpop", -5, WRITE | BLOCKING, Keys::Counted(2), blmpop, "Pops elements from the first list that exists, or waits for one"),
     spec("blpop", -3, WRITE | BLOCKING | NO_SCRIPT, Keys::Range(1, -2, 1), |cx, args| blocking_pop(cx, args, First), "Pops the first element, or waits for one"),
     spec("brpop", -3, WRITE | BLOCKING | NO_SCRIPT, Keys::Range(1, -2, 1), |cx, args| blocking_pop(cx, args, Last), "Pops the last element, or waits for one"),
-    spec("brpoplpush", 4, WRITE | BLOCKING | NO_SCRIPT, TWO_KEYS, |cx, args| blocking_move(cx, args, Last, First), "Moves the last element to the front of another list, or waits for one"),
+    spec("brpoplpush", 4, WRITE | DENY_OOM | BLOCKING | NO_SCRIPT, TWO_KEYS, |cx, args| blocking_move(cx, args, Last, First), "Moves the last element to the front of another list, or waits for one"),
     spec("lindex", 3, READ, ONE_KEY, lindex, "Returns the element at an index"),
-    spec("linsert", 5, WRITE, ONE_KEY, linsert, "Inserts an element before or after another"),
+    spec("linsert", 5, WRITE | DENY_OOM, ONE_KEY, linsert, "Inserts an element before or after another"),
     spec("llen", 2, READ, ONE_KEY, |cx, args| common::length(cx, &args[0], List), "Counts the elements"),
-    spec("lmove", 5, WRITE, TWO_KEYS, lmove, "Moves an element to another list"),
+    spec("lmove", 5, WRITE | DENY_OOM, TWO_KEYS, lmove, "Moves an element to another list"),
     spec("lmpop", -4, WRITE, Keys::Counted(1), |cx, args| multi_pop(cx, &MultiPop::parse(args, ENDS)?), "Pops elements from the first list that exists"),
     spec("lpop", -2, WRITE, ONE_KEY, |cx, args| pop(cx, args, First, "lpop"), "Removes and returns the first elements"),
     spec("lpos", -3, READ, ONE_KEY, lpos, "Returns the indexes of an element"),
-    spec("lpush", -3, WRITE, ONE_KEY, |cx, args| push(cx, args, First), "Adds elements at the front"),
-    spec("lpushx", -3, WRITE, ONE_KEY, |cx, args| push_if_present(cx, args, First), "Adds elements at the front of a list that exists"),
+    spec("lpush", -3, WRITE | DENY_OOM, ONE_KEY, |cx, args| push(cx, args, First), "Adds elements at the front"),
+    spec("lpushx", -3, WRITE | DENY_OOM, ONE_KEY, |cx, args| push_if_present(cx, args, First), "Adds elements at the front of a list that exists"),
     spec("lrange", 4, READ, ONE_KEY, lrange, "Returns a range of elements"),
     spec("lrem", 4, WRITE, ONE_KEY, lrem, "Removes occurrences of an element"),
-    spec("lset", 4, WRITE, ONE_KEY, lset, "Replaces the element at an index"),
+    spec("lset", 4, WRITE | DENY_OOM, ONE_KEY, lset, "Replaces the element at an index"),
     spec("ltrim", 4, WRITE, ONE_KEY, ltrim, "Keeps only a range of elements"),
     spec("rpop", -2, WRITE, ONE_KEY, |cx, args| pop(cx, args, Last, "rpop"), "Removes and returns the last elements"),
-    spec("rpoplpush", 3, WRITE, TWO_KEYS, |cx, args| move_element(cx, args, Last, First), "Moves the last element to the front of another list"),
-    spec("rpush", -3, WRITE, ONE_KEY, |cx, args| push(cx, args, Last), "Adds elements at the back"),
-    spec("rpushx", -3, WRITE, ONE_KEY, |cx, args| push_if_present(cx, args, Last), "Adds elements at the back of a list that exists"),
+    spec("rpoplpush", 3, WRITE | DENY_OOM, TWO_KEYS, |cx, args| move_element(cx, args, Last, First), "Moves the last element to the front of another list"),
+    spec("rpush", -3, WRITE | DENY_OOM, ONE_KEY, |cx, args| push(cx, args, Last), "Adds elements at the back"),
+    spec("rpushx", -3, WRITE | DENY_OOM, ONE_KEY, |cx, args| push_if_present(cx, args, Last), "Adds elements at the back of a list that exists"),
 ];
 
 fn push(cx: &mut Context<'_>, args: &[Bytes], end: End) -> Result<Reply, Error> {

@@ -8,7 +8,7 @@ use crate::event::Event;
 use crate::number::integer;
 use crate::rdb::{self, Source};
 use crate::reply::{OK, Reply};
-use crate::table::{ONE_KEY, READ, Spec, WRITE, is, spec};
+use crate::table::{DENY_OOM, ONE_KEY, READ, Spec, WRITE, is, spec};
 use bytes::Bytes;
 use synod_engine::program::Value;
 use synod_proto::kv::{Deadline, Effect, Ttl};
@@ -20,7 +20,7 @@ const ELEMENT_STEPS: u64 = 10;
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[Spec] = &[
     spec("dump", 2, READ, ONE_KEY, dump, "Returns a value in the binary format of Redis"),
-    spec("restore", -4, WRITE, ONE_KEY, restore, "Creates a key from a reply of DUMP"),
+    spec("restore", -4, WRITE | DENY_OOM, ONE_KEY, restore, "Creates a key from a reply of DUMP"),
 ];
 
 fn dump(cx: &mut Context<'_>, args: &[Bytes]) -> Result<Reply, Error> {

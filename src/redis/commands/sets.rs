@@ -8,7 +8,7 @@ use crate::event::Event;
 use crate::layout::Kind::Set;
 use crate::number;
 use crate::reply::Reply;
-use crate::table::{ALL_KEYS, Keys, ONE_KEY, READ, Spec, TWO_KEYS, WRITE, is, spec};
+use crate::table::{ALL_KEYS, DENY_OOM, Keys, ONE_KEY, READ, Spec, TWO_KEYS, WRITE, is, spec};
 use bytes::Bytes;
 use synod_engine::kv::Tree;
 
@@ -23,13 +23,13 @@ const INTEGER_SET_MAX: usize = 512;
 
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[Spec] = &[
-    spec("sadd", -3, WRITE, ONE_KEY, sadd, "Adds members"),
+    spec("sadd", -3, WRITE | DENY_OOM, ONE_KEY, sadd, "Adds members"),
     spec("scard", 2, READ, ONE_KEY, |cx, args| common::length(cx, &args[0], Set), "Counts the members"),
     spec("sdiff", -2, READ, ALL_KEYS, |cx, args| combine(cx, args, difference), "Returns the members of the first set that no other has"),
-    spec("sdiffstore", -3, WRITE, INTO_FIRST, |cx, args| store(cx, args, difference, Event::Sdiffstore), "Stores the difference of sets"),
+    spec("sdiffstore", -3, WRITE | DENY_OOM, INTO_FIRST, |cx, args| store(cx, args, difference, Event::Sdiffstore), "Stores the difference of sets"),
     spec("sinter", -2, READ, ALL_KEYS, |cx, args| combine(cx, args, intersection), "Returns the intersection of sets"),
     spec("sintercard", -3, READ, Keys::Counted(1), sintercard, "Counts the members of an intersection"),
-    spec("sinterstore", -3, WRITE, INTO_FIRST, |cx, args| store(cx, args, intersection, Event::Sinterstore), "Stores the intersection of sets"),
+    spec("sinterstore", -3, WRITE | DENY_OOM, INTO_FIRST, |cx, args| store(cx, args, intersection, Event::Sinterstore), "Stores the intersection of sets"),
     spec("sismember", 3, READ, ONE_KEY, sismember, "Returns whether a member exists"),
     spec("smembers", 2, READ, ONE_KEY, smembers, "Returns all members"),
     spec("smismember", -3, READ, ONE_KEY, smismember, "Returns whether each of several members exists"),
@@ -39,7 +39,7 @@ pub(super) static COMMANDS: &[Spec] = &[
     spec("srem", -3, WRITE, ONE_KEY, |cx, args| common::remove_subkeys(cx, args, Set, Event::Srem), "Removes members"),
     spec("sscan", -3, READ, ONE_KEY, |cx, args| scan::collection(cx, args, Set), "Returns the members page by page"),
     spec("sunion", -2, READ, ALL_KEYS, |cx, args| combine(cx, args, union), "Returns the union of sets"),
-    spec("sunionstore", -3, WRITE, INTO_FIRST, |cx, args| store(cx, args, union, Event::Sunionstore), "Stores the union of sets"),
+    spec("sunionstore", -3, WRITE | DENY_OOM, INTO_FIRST, |cx, args| store(cx, args, union, Event::Sunionstore), "Stores the union of sets"),
 ];
 
 /// Computes the members of a combination of sets, in order.

@@ -8,14 +8,14 @@ use crate::event::Event;
 use crate::layout::{Kind, list, sorted_set};
 use crate::number;
 use crate::reply::Reply;
-use crate::table::{Keys, ONE_KEY, READ, Spec, WRITE, is, spec};
+use crate::table::{DENY_OOM, Keys, ONE_KEY, READ, Spec, WRITE, is, spec};
 use bytes::Bytes;
 use synod_engine::kv::Tree;
 use synod_engine::program::Value;
 
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[Spec] = &[
-    spec("sort", -2, WRITE, Keys::Sort, |cx, args| sort(cx, args, true), "Sorts a list, set or sorted set, and may store the result"),
+    spec("sort", -2, WRITE | DENY_OOM, Keys::Sort, |cx, args| sort(cx, args, true), "Sorts a list, set or sorted set, and may store the result"),
     spec("sort_ro", -2, READ, ONE_KEY, |cx, args| sort(cx, args, false), "Sorts a list, set or sorted set"),
 ];
 

@@ -6,7 +6,7 @@ use crate::error::{self, Error};
 use crate::event::Event;
 use crate::number::{self, integer};
 use crate::reply::{OK, Reply};
-use crate::table::{ALL_KEYS, Keys, ONE_KEY, READ, Spec, TWO_KEYS, WRITE, is, spec};
+use crate::table::{ALL_KEYS, DENY_OOM, Keys, ONE_KEY, READ, Spec, TWO_KEYS, WRITE, is, spec};
 use bytes::Bytes;
 use synod_proto::kv::command::VALUE_BYTES_MAX;
 use synod_proto::kv::{Deadline, Effect, Ttl};
@@ -15,28 +15,28 @@ const PAIRS: Keys = Keys::Range(1, -1, 2);
 
 #[rustfmt::skip]
 pub(crate) static COMMANDS: &[Spec] = &[
-    spec("append", 3, WRITE, ONE_KEY, append, "Appends to a string"),
-    spec("decr", 2, WRITE, ONE_KEY, |cx, args| add(cx, &args[0], -1), "Subtracts 1"),
-    spec("decrby", 3, WRITE, ONE_KEY, decrby, "Subtracts an integer"),
+    spec("append", 3, WRITE | DENY_OOM, ONE_KEY, append, "Appends to a string"),
+    spec("decr", 2, WRITE | DENY_OOM, ONE_KEY, |cx, args| add(cx, &args[0], -1), "Subtracts 1"),
+    spec("decrby", 3, WRITE | DENY_OOM, ONE_KEY, decrby, "Subtracts an integer"),
     spec("delex", -2, WRITE, ONE_KEY, delex, "Deletes a key, with IFEQ only if it has the given value"),
     spec("delifeq", 3, WRITE, ONE_KEY, delifeq, "Deletes a key if it has the given value"),
     spec("get", 2, READ, ONE_KEY, |cx, args| value(cx, &cx.key(&args[0])?), "Returns a string"),
     spec("getdel", 2, WRITE, ONE_KEY, getdel, "Returns a string and deletes the key"),
     spec("getex", -2, WRITE, ONE_KEY, getex, "Returns a string and sets its TTL"),
     spec("getrange", 4, READ, ONE_KEY, getrange, "Returns a substring"),
-    spec("getset", 3, WRITE, ONE_KEY, getset, "Sets a string and returns the previous one"),
-    spec("incr", 2, WRITE, ONE_KEY, |cx, args| add(cx, &args[0], 1), "Adds 1"),
-    spec("incrby", 3, WRITE, ONE_KEY, |cx, args| add(cx, &args[0], integer(&args[1])?), "Adds an integer"),
-    spec("incrbyfloat", 3, WRITE, ONE_KEY, incrbyfloat, "Adds a decimal number"),
+    spec("getset", 3, WRITE | DENY_OOM, ONE_KEY, getset, "Sets a string and returns the previous one"),
+    spec("incr", 2, WRITE | DENY_OOM, ONE_KEY, |cx, args| add(cx, &args[0], 1), "Adds 1"),
+    spec("incrby", 3, WRITE | DENY_OOM, ONE_KEY, |cx, args| add(cx, &args[0], integer(&args[1])?), "Adds an integer"),
+    spec("incrbyfloat", 3, WRITE | DENY_OOM, ONE_KEY, incrbyfloat, "Adds a decimal number"),
     spec("lcs", -3, READ, TWO_KEYS, super::lcs::lcs, "Returns the longest common subsequence of two strings"),
     spec("mget", -2, READ, ALL_KEYS, mget, "Returns several strings"),
-    spec("mset", -3, WRITE, PAIRS, mset, "Sets several strings"),
-    spec("msetnx", -3, WRITE, PAIRS, msetnx, "Sets several strings if none of the keys exists"),
-    spec("psetex", 4, WRITE, ONE_KEY, |cx, args| set_expiring(cx, args, TimeUnit::Px, "psetex"), "Sets a string with a TTL in milliseconds"),
-    spec("set", -3, WRITE, ONE_KEY, set, "Sets a string"),
-    spec("setex", 4, WRITE, ONE_KEY, |cx, args| set_expiring(cx, args, TimeUnit::Ex, "setex"), "Sets a string with a TTL in seconds"),
-    spec("setnx", 3, WRITE, ONE_KEY, setnx, "Sets a string if the key does not exist"),
-    spec("setrange", 4, WRITE, ONE_KEY, setrange, "Overwrites a part of a string"),
+    spec("mset", -3, WRITE | DENY_OOM, PAIRS, mset, "Sets several strings"),
+    spec("msetnx", -3, WRITE | DENY_OOM, PAIRS, msetnx, "Sets several strings if none of the keys exists"),
+    spec("psetex", 4, WRITE | DENY_OOM, ONE_KEY, |cx, args| set_expiring(cx, args, TimeUnit::Px, "psetex"), "Sets a string with a TTL in milliseconds"),
+    spec("set", -3, WRITE | DENY_OOM, ONE_KEY, set, "Sets a string"),
+    spec("setex", 4, WRITE | DENY_OOM, ONE_KEY, |cx, args| set_expiring(cx, args, TimeUnit::Ex, "setex"), "Sets a string with a TTL in seconds"),
+    spec("setnx", 3, WRITE | DENY_OOM, ONE_KEY, setnx, "Sets a string if the key does not exist"),
+    spec("setrange", 4, WRITE | DENY_OOM, ONE_KEY, setrange, "Overwrites a part of a string"),
     spec("strlen", 2, READ, ONE_KEY, |cx, args| Ok(Reply::count(length(cx, &cx.key(&args[0])?)?)), "Returns the length of a string"),
     spec("substr", 4, READ, ONE_KEY, getrange, "Returns a substring"),
 ];

@@ -10,6 +10,7 @@ use crate::reply::{Protocol, Reply};
 use crate::table::{self, Spec};
 use bytes::Bytes;
 use mlua::Value;
+use synod_engine::program::Allowance;
 
 /// Steps for passing a command from Lua to Rust and back.
 const CALL_STEPS: u64 = 50;
@@ -30,6 +31,7 @@ const NOT_ALLOWED: Error = crate::error::fixed("ERR This Redis command is not al
 pub(super) struct Host<'h, 'a> {
     pub(super) cx: &'h mut Context<'a>,
     pub(super) is_read_only: bool,
+    pub(super) at_quota: AtQuota,
     /// The meter's steps that the unit has been charged for.
     pub(super) charged: u64,
 }
@@ -51,6 +53,16 @@ impl LogLimit {
         self.lines = self.lines.saturating_add(1);
         LOG_LINES_MAX.checked_sub(self.lines)
     }
+}
+
+/// Whether a script may call the commands that Redis denies at `maxmemory`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum AtQuota {
+    /// It has no shebang: it may once it has called any command that writes.
+    #[default]
+    AllowedAfterWrite,
+    Allowed,
+    Denied,
 }
 
 impl Host<'_, '_> {
@@ -78,7 +90,7 @@ impl Host<'_, '_> {
         self.cx.spend(meter.counted() - self.charged).map_err(|_| Halt::Unit)?;
         let steps_left = self.cx.steps_left();
         self.cx.protocol = protocol;
-        let reply = self.find(words).and_then(|spec| self.cx.run(spec, words));
+        let reply = self.find(words).and_then(|spec| self.run(spec, words));
         self.cx.blocked = None;
         if self.cx.halted().is_some() {
             return Err(Halt::Unit);
@@ -86,6 +98,18 @@ impl Host<'_, '_> {
         meter.spend(steps_left - self.cx.steps_left())?;
         self.charged = meter.counted();
         Ok(reply.unwrap_or_else(Reply::Error))
+    }
+
+    fn run(&mut self, spec: &Spec, words: &[Bytes]) -> Result<Reply, Error> {
+        match self.at_quota {
+            // Many scripts that only add data begin with a DEL, so they must not take all of the reserve.
+            AtQuota::Allowed => self.cx.denied_allowance = Allowance::HalfReserve,
+            AtQuota::AllowedAfterWrite if spec.is_write() => self.at_quota = AtQuota::Allowed,
+            AtQuota::AllowedAfterWrite | AtQuota::Denied => {}
+        }
+        let reply = self.cx.run(spec, words);
+        self.cx.denied_allowance = Allowance::Quota;
+        reply
     }
 
     fn find(&self, words: &[Bytes]) -> Result<&'static Spec, Error> {

@@ -29,7 +29,7 @@ use crate::number;
 use crate::reply::Reply;
 use crate::table::{Keys, NO_SCRIPT, Spec, WRITE, spec};
 use bytes::Bytes;
-use host::{Host, LogLimit};
+use host::{AtQuota, Host, LogLimit};
 use library::{Failure, MEMORY_BYTES_MAX};
 use meter::Halt;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
@@ -91,7 +91,14 @@ pub(crate) struct Scripts {
 #[derive(Clone, Debug)]
 struct Script {
     function: mlua::Function,
+    flags: Flags,
+}
+
+/// What a script declares in its first line.
+#[derive(Clone, Copy, Debug, Default)]
+struct Flags {
     is_read_only: bool,
+    at_quota: AtQuota,
 }
 
 impl Scripts {
@@ -113,7 +120,7 @@ impl Scripts {
 struct Compiled {
     bytecode: Vec<u8>,
     steps: u64,
-    is_read_only: bool,
+    flags: Flags,
 }
 
 fn compile(text: &[u8]) -> Result<Compiled, Error> {
@@ -122,7 +129,7 @@ fn compile(text: &[u8]) -> Result<Compiled, Error> {
             "ERR the script exceeds the limit of {SCRIPT_BYTES_MAX} bytes"
         )));
     }
-    let (is_read_only, body) = shebang(text)?;
+    let (flags, body) = shebang(text)?;
     let failed = |why: String| {
         Error::new(format!(
             "ERR Error compiling script (new function): {}",
@@ -130,23 +137,20 @@ fn compile(text: &[u8]) -> Result<Compiled, Error> {
         ))
     };
     let (bytecode, steps) = vm::compile(body).map_err(failed)?;
-    Ok(Compiled {
-        bytecode,
-        steps,
-        is_read_only,
-    })
+    Ok(Compiled { bytecode, steps, flags })
 }
 
-/// Whether a first line such as `#!lua flags=no-writes` forbids writes, and the rest of the script. The other flags
-/// change nothing, because Synod has no stale replicas and no cluster mode, and checks the quota after a script.
-fn shebang(text: &[u8]) -> Result<(bool, &[u8]), Error> {
+/// The flags in a first line such as `#!lua flags=no-writes`, and the rest of the script. The other flags change nothing,
+/// because Synod has no stale replicas and no cluster mode.
+fn shebang(text: &[u8]) -> Result<(Flags, &[u8]), Error> {
     if !text.starts_with(b"#!") {
-        return Ok((false, text));
+        return Ok((Flags::default(), text));
     }
     let end = text.iter().position(|byte| *byte == b'\n');
     let (line, body) = text.split_at(end.ok_or(error::fixed("ERR Invalid script shebang"))?);
     let line = String::from_utf8_lossy(line);
-    let (mut words, mut is_read_only) = (line.split_ascii_whitespace(), false);
+    let (mut words, mut flags) = (line.split_ascii_whitespace(), Flags::default());
+    flags.at_quota = AtQuota::Denied;
     if let Some(engine) = words.next().filter(|engine| *engine != "#!lua") {
         return Err(Error::new(format!("ERR Unexpected engine in script shebang: {engine}")));
     }
@@ -154,13 +158,14 @@ fn shebang(text: &[u8]) -> Result<(bool, &[u8]), Error> {
         let unknown = || Error::new(format!("ERR Unknown lua shebang option: {option}"));
         for flag in option.strip_prefix("flags=").ok_or_else(unknown)?.split_terminator(',') {
             match flag {
-                "no-writes" => is_read_only = true,
-                "allow-oom" | "allow-stale" | "no-cluster" | "allow-cross-slot-keys" => {}
+                "no-writes" => flags.is_read_only = true,
+                "allow-oom" => flags.at_quota = AtQuota::Allowed,
+                "allow-stale" | "no-cluster" | "allow-cross-slot-keys" => {}
                 _ => return Err(Error::new(format!("ERR Unexpected flag in script shebang: {flag}"))),
             }
         }
     }
-    Ok((is_read_only, body))
+    Ok((flags, body))
 }
 
 fn eval(cx: &mut Context<'_>, args: &[Bytes], is_read_only: bool) -> Result<Reply, Error> {
@@ -204,7 +209,7 @@ fn load(cx: &mut Context<'_>, vm: &Vm, hash: &str, text: Option<&Bytes>) -> Resu
     let function = vm.load(&compiled.bytecode).map_err(|failure| halt(cx, failure))?;
     let script = Script {
         function,
-        is_read_only: compiled.is_read_only,
+        flags: compiled.flags,
     };
     cx.caches.scripts.keep(hash, &script, compiled.bytecode.len());
     cx.charge(compiled.steps.max(vm.meter.total()));
@@ -229,7 +234,8 @@ fn run(
     vm.meter.start(cx.steps_left());
     let mut host = Host {
         cx,
-        is_read_only: is_read_only || script.is_read_only,
+        is_read_only: is_read_only || script.flags.is_read_only,
+        at_quota: script.flags.at_quota,
         charged: 0,
     };
     let ended = vm.run(&script.function, input, seed, &mut |env, request| {

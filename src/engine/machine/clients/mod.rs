@@ -36,6 +36,7 @@ pub(super) use reply::{
 
 use super::agreement::Agreement;
 use super::io::{Effect, Input, RESERVE_FOR_VOTES, Settings};
+use super::reply_shares::ReplyShares;
 use crate::kv::{Command, Op, State};
 use read_queue::{Lookup, Read};
 use relays::{Relay, Relays};
@@ -65,6 +66,7 @@ pub(super) struct Clients {
     pub(super) writes: Writes,
     pub(super) reads: Reads,
     pub(super) runner: Runner,
+    pub(super) shares: ReplyShares,
     relays: Relays,
     /// When deadlines are checked next; `None` while nothing waits.
     sweep_at: Option<Time>,
@@ -98,6 +100,7 @@ impl Clients {
             writes: Writes::new(settings),
             reads: Reads::new(settings),
             runner: Runner::new(settings),
+            shares: ReplyShares::new(settings.seed),
             relays: Relays::new(settings.start),
             sweep_at: None,
             role: Role::Follower,

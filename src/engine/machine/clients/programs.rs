@@ -17,13 +17,17 @@ use super::runner::{Call, End, Runner};
 use super::slow_queue::Attempt;
 use crate::kv::effect::EFFECTS_BYTES_MAX;
 use crate::kv::txn::ANSWER_BYTES_MAX;
-use crate::kv::{Access, Command, Op, Overlay, Terms, UnitTimes, Writer};
+use crate::kv::{
+    Access, Command, EntryRoom, Op, Overlay, REPLY_OVERHEAD_BYTES, Terms, UNIT_BYTES_MAX, UnitTimes, Writer,
+};
 use crate::machine::log_time::Stamps;
-use crate::machine::quota::QuotaCheck;
+use crate::machine::quota::{Growth, QuotaCheck};
+use crate::machine::reply_room::ReplyRoom;
 use crate::program::Stop;
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
+use std::cell::Cell;
 use std::collections::VecDeque;
 use synod_paxos::{Ballot, Entry, Slot};
 use synod_proto::wire::body::{self, BODY_BYTES_MAX, Batch};
@@ -70,8 +74,18 @@ pub(in crate::machine) struct NextEntry<'a> {
     pub(in crate::machine) stamps: Stamps,
     pub(in crate::machine) times: &'a UnitTimes,
     pub(in crate::machine) quota: QuotaCheck<'a>,
+    pub(in crate::machine) reply_room: ReplyRoom,
     /// Whether the disks of a quorum have space for writes that add data.
     pub(in crate::machine) has_disk_space: bool,
+}
+
+impl NextEntry<'_> {
+    /// Whether a reply of `bytes` to `command` can be kept, after the writes that add `pending`.
+    pub(super) fn check_reply(&self, command: &Command, bytes: u64, pending: Growth) -> Result<(), Outcome> {
+        let state = self.quota.state;
+        let used = state.kept_reply_bytes() + pending.replies;
+        self.reply_room.check_total(state, (command, bytes), used)
+    }
 }
 
 /// What becomes of a program.
@@ -157,7 +171,7 @@ impl Programs {
         &mut self,
         (command, call): (&Command, Call<'_>),
         (batch, next): (&Batch, &NextEntry<'_>),
-        pending: u64,
+        pending: Growth,
         runner: &mut Runner,
     ) -> Prepared {
         let (state, (stamp, unix_ms)) = (next.quota.state, next.stamps);
@@ -197,9 +211,19 @@ impl Programs {
             return self.wait_for(self.last_native);
         }
         self.mark_native_writes(batch, next.slot);
-        let has_space = |growth| match next.has_disk_space {
-            true => next.quota.check(growth, pending).map_err(Stop::OverQuota),
-            false => Err(Stop::DiskFull),
+        let has_space = |_| next.has_disk_space.then_some(()).ok_or(Stop::DiskFull);
+        let refusal = Cell::new(None);
+        let room = EntryRoom {
+            quota: &|growth, allowance| {
+                next.quota
+                    .check(growth, pending.data, allowance)
+                    .map_err(Stop::OverQuota)
+            },
+            can_keep: &|bytes| {
+                let checked = next.check_reply(command, (REPLY_OVERHEAD_BYTES + bytes) as u64, pending);
+                checked.map_err(|outcome| refusal.set(Some(outcome))).is_ok()
+            },
+            entry_bytes: UNIT_BYTES_MAX.min(BODY_BYTES_MAX - COMMAND_HEAD_BYTES - batch.bytes()),
         };
         let terms = Terms {
             slot: next.slot,
@@ -208,14 +232,17 @@ impl Programs {
             access: Access::Write(&has_space),
             ..runner.terms(state, stamp.time)
         };
+        let call = Call {
+            room: Some(room),
+            ..call
+        };
         let (end, ran) = runner.run(call, state, std::mem::take(&mut self.overlay), terms);
         let mut effects = ran.effects(state.applied(), None);
         self.overlay = ran.overlay;
         let mut large_reply = None;
         match end {
             End::Reply(reply) => {
-                let bytes = batch.bytes() + COMMAND_HEAD_BYTES + effects.encoded.len() + reply.len();
-                match reply.len() <= ANSWER_BYTES_MAX && bytes <= BODY_BYTES_MAX {
+                match reply.len() <= ANSWER_BYTES_MAX && effects.encoded.len() + reply.len() <= room.entry_bytes {
                     true => effects.reply = Some(reply),
                     false => large_reply = Some(reply),
                 }
@@ -223,7 +250,7 @@ impl Programs {
             // The overlay has the effects of the finished units, so the log must have them too.
             _ if !effects.encoded.is_empty() => {}
             End::Later if ran.waits_for > state.applied() => return self.wait_for(ran.waits_for),
-            End::Later => return Prepared::Wait,
+            End::Later => return refusal.take().map_or(Prepared::Wait, Prepared::Refuse),
             End::Slow(attempt) => return Prepared::Slow(attempt),
             End::Failed(refusal) => return Prepared::Refuse(refusal),
         }

@@ -278,6 +278,7 @@ impl Reads {
             attempt: ready.attempt,
             share: runner.slow.share(self.queue.programs.len()),
             times: None,
+            room: None,
         };
         match runner.run(call, state, Overlay::default(), terms).0 {
             End::Reply(reply) if reply.len() > BODY_BYTES_MAX && matches!(requester, Requester::Peer { .. }) => {

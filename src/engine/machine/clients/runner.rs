@@ -6,7 +6,7 @@
 use super::reply::{not_supported, refuse};
 use super::slow_queue::{Attempt, Connection, FAST_STEPS, Job, Kind, SlowQueue};
 use crate::kv::effect::PROGRAM_REPLY_BYTES_MAX;
-use crate::kv::{Access, Overlay, Ran, Run, State, Terms, UnitTimes};
+use crate::kv::{Access, EntryRoom, Overlay, Ran, Run, State, Terms, UnitTimes};
 use crate::machine::io::Settings;
 use crate::program::{Executor, Origin};
 use bytes::Bytes;
@@ -43,6 +43,8 @@ pub(super) struct Call<'a> {
     pub(super) share: u64,
     /// `None`: it only reads, and sees this node's wall clock.
     pub(super) times: Option<&'a UnitTimes>,
+    /// `None`: nothing of it goes into the log.
+    pub(super) room: Option<EntryRoom<'a>>,
 }
 
 /// How a call of the executor ended.
@@ -131,6 +133,7 @@ impl Runner {
         let mut run = Run::new(state, overlay, Terms { turn_steps, ..terms });
         run.limit_attempt(attempt_steps);
         run.set_times(call.times);
+        run.set_room(call.room);
         let end = match self.execute(call.program, &mut run) {
             End::Later if run.is_cut_short() && attempt_steps < FAST_STEPS => End::Slow(Attempt::Second),
             End::Later if run.is_cut_short() => End::Slow(Attempt::Full),

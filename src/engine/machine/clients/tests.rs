@@ -7,6 +7,7 @@ use crate::kv::{Applied, EntryContent};
 use crate::machine::RequestId;
 use crate::machine::identity::Identity;
 use crate::machine::quota::QuotaCheck;
+use crate::machine::reply_room::ReplyRoom;
 use bytes::Bytes;
 use synod_paxos::message::ReadPositionId;
 use synod_paxos::{Ballot, LogTime, Message, Output};
@@ -112,6 +113,7 @@ impl Node {
             stamps: (LogTime(1).into(), None),
             times: &Default::default(),
             quota: QuotaCheck { state, limit },
+            reply_room: ReplyRoom::new(u64::MAX, 1),
             has_disk_space: true,
         };
         let batch = self.with(|clients, agreement, effects| {

@@ -13,6 +13,7 @@ use super::write_queue::{QueuedWrite, WriteQueue};
 use crate::kv::{Answer, Applied, Command, Op, State};
 use crate::machine::agreement::Agreement;
 use crate::machine::io::{Effect, Settings};
+use crate::machine::quota::Growth;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -43,8 +44,8 @@ pub(in crate::machine) struct Writes {
 pub(in crate::machine) struct ProposedBatch {
     pub(in crate::machine) entry: Entry,
     pub(super) waiters: Vec<Waiter>,
-    /// The most that its writes add to the usage, bytes.
-    pub(super) growth: u64,
+    /// The most that its writes add to the usage.
+    pub(super) growth: Growth,
     /// The replies that are too large for the entry, by the index of their command.
     pub(super) large_replies: BTreeMap<usize, Bytes>,
 }
@@ -57,8 +58,8 @@ struct Forming<'a> {
     /// The size of its commands, as the queue counts it.
     bytes: usize,
     /// The most that the open entries add to the usage, and the same for this one.
-    open_growth: u64,
-    growth: u64,
+    open_growth: Growth,
+    growth: Growth,
     /// Bytes of the large replies that are held for other entries.
     held_bytes: usize,
     large_replies: BTreeMap<usize, Bytes>,
@@ -171,8 +172,11 @@ impl Writes {
             batch: Batch::new(stamp, unix_ms, self.queue.bytes().min(self.batch_bytes)),
             waiters: Vec::new(),
             bytes: 0,
-            open_growth: self.proposed.values().map(|open| open.growth).sum(),
-            growth: 0,
+            open_growth: self
+                .proposed
+                .values()
+                .fold(Growth::default(), |sum, open| sum + open.growth),
+            growth: Growth::default(),
             held_bytes: held.map(Bytes::len).sum::<usize>() + self.large_replies.bytes(),
             large_replies: BTreeMap::new(),
         };
@@ -256,7 +260,7 @@ impl Writes {
 
     /// A change of version or members was proposed in `slot`.
     pub(in crate::machine) fn on_change_proposed(&mut self, slot: Slot, entry: Entry) {
-        let (waiters, growth, large_replies) = (Vec::new(), 0, BTreeMap::new());
+        let (waiters, growth, large_replies) = (Vec::new(), Growth::default(), BTreeMap::new());
         self.proposed.insert(
             slot,
             ProposedBatch {
@@ -399,6 +403,7 @@ impl Forming<'_> {
                 // The least share is too small for a large reply, so ordinary commands can go on.
                 share: runner.slow.share(if is_full { usize::MAX } else { behind }),
                 times: Some(self.next.times),
+                room: None, // set when it runs
             };
             let (op, growth, large_reply) =
                 match programs.prepare((command, call), (&self.batch, self.next), pending, runner) {
@@ -411,7 +416,8 @@ impl Forming<'_> {
                     Prepared::Slow(attempt) => return Ok(Offered::Slow(attempt)),
                     Prepared::Refuse(refusal) => return Err(refusal),
                 };
-            self.growth += growth + self.next.quota.state.growth_max(&op);
+            let (data, replies) = (growth, self.next.quota.state.reply_bytes_max(&op));
+            self.growth = self.growth + Growth { data, replies };
             let command = Command { op, ..*command };
             self.batch
                 .try_push(&command)
@@ -422,16 +428,18 @@ impl Forming<'_> {
                 self.large_replies.insert(self.waiters.len(), reply);
             }
         } else {
-            let growth = match self.next.quota.admit(&command.op, pending) {
+            let data = match self.next.quota.admit(&command.op, pending.data) {
                 Ok(growth) => growth,
                 // A repeat adds nothing, and must get the first reply even if that write has filled the quota.
                 Err(_) if self.next.quota.state.clients().is_key_used(command) => 0,
                 Err(detail) => return Err(over_quota(detail)),
             };
+            let replies = self.next.quota.state.reply_bytes_max(&command.op);
+            self.next.check_reply(command, replies, pending)?;
             let batch_bytes = self.batch.bytes();
             self.batch.try_push(command).map_err(undecodable)?;
             programs.on_native_write(batch_bytes, self.next.slot);
-            self.growth += growth;
+            self.growth = self.growth + Growth { data, replies };
             self.bytes += write.bytes;
         }
         self.waiters.push(Waiter {

@@ -221,7 +221,6 @@ impl Cluster {
     }
 
     fn request_of(&mut self, client: u128, to: NodeId, op: RequestOp) -> u64 {
-        self.requests += 1;
         let number = u64::from(matches!(op, RequestOp::WriteOnce { .. }));
         let request = Request {
             deadline_ms: self.deadline_ms,
@@ -233,10 +232,18 @@ impl Cluster {
             low: number,
             op,
         };
+        self.submit(to, None, request)
+    }
+
+    /// Sends any request, of this user or of none.
+    pub(super) fn submit(&mut self, to: NodeId, user: Option<u64>, request: Request) -> u64 {
+        self.requests += 1;
         let id = RequestId {
             connection: self.connection,
             request: self.requests,
         };
+        self.inputs
+            .extend(user.map(|user| (to, Input::UserOfWrite { id, user })));
         self.inputs.push_back((to, Input::Client { id, request }));
         self.requests
     }

@@ -3,7 +3,7 @@
 use super::cluster::Cluster;
 use super::upgrade::others;
 use crate::kv::testing::put;
-use crate::kv::{Answer, Deadline, Effect, Op, Query, Range, RangeContent};
+use crate::kv::{Answer, Deadline, Effect, Op, Query, Range, RangeContent, SessionRef};
 use crate::machine::{Input, Quota};
 use crate::program::{Executor, Origin, Stop, Value, View};
 use bytes::Bytes;
@@ -25,6 +25,7 @@ impl Executor for Words {
         for unit in std::str::from_utf8(program).unwrap().split(';') {
             let words: Vec<&str> = unit.split_whitespace().collect();
             let result = view.begin_unit().and_then(|()| run_unit(&words, view));
+            let result = result.and_then(|result| view.reserve_reply(reply.len() + result.len() + 1).map(|()| result));
             match result.and_then(|result| view.end_unit().map(|()| result)) {
                 Ok(result) => reply += &(result + ";"),
                 Err(Stop::Later) => break,
@@ -67,6 +68,14 @@ fn run_unit(words: &[&str], view: &mut dyn View) -> Result<String, Stop> {
             view.emit(Effect::Insert { key, subkey, value })?;
         }
         "pop" => view.emit(Effect::Cut { key, rank: 0, count: 1 })?,
+        "take" => {
+            view.emit(Effect::Remove { key })?;
+            return Ok("0123456789".repeat(number() as usize));
+        }
+        "fill" => {
+            let (value, deadline) = (&vec![b'x'; number() as usize], Deadline::Never);
+            view.emit(Effect::Put { key, value, deadline })?;
+        }
         "expire" => {
             let deadline = Deadline::At(LogTime(view.now().0 + number()));
             view.emit(Effect::SetDeadline { key, deadline })?;
@@ -79,6 +88,11 @@ fn run_unit(words: &[&str], view: &mut dyn View) -> Result<String, Stop> {
         }
         "time" => return Ok(view.unix_us().and(view.unix_us())?.to_string()),
         "repeat" => return Ok("0123456789".repeat(number() as usize)),
+        "mark" => {
+            let (offset, part) = (text.len() as u32, b"x");
+            view.emit(Effect::Write { key, offset, part })?;
+            return Ok("0123456789".repeat(number() as usize));
+        }
         _ => {
             view.emit(Effect::Remove { key })?;
             panic!("a bug in a command")
@@ -269,18 +283,50 @@ fn a_panic_fails_its_program_and_the_leader_stays() {
 fn a_large_reply_comes_from_memory_at_any_node_and_a_repeat_learns_that_it_ran() {
     let (mut cluster, leader) = started();
     for at in [leader, others(leader)[0]] {
-        let request = cluster.write(at, program("append k a; repeat k 450000"));
+        let request = cluster.write(at, program("mark k 450000"));
         cluster.run(SOON);
-        assert!(reply(&cluster, request).ends_with(&format!(";{};", "0123456789".repeat(450_000))));
+        assert!(reply(&cluster, request) == format!("{};", "0123456789".repeat(450_000)));
         assert!(cluster.machine(leader).clients.is_idle());
     }
     let op = RequestOp::WriteOnce {
         valid_until: LogTime(9_000),
-        op: program("append k b; repeat k 450000"),
+        op: program("mark k 450000"),
     };
     assert!(matches!(ask(&mut cluster, leader, op.clone()), Ok(Answer::Program(_))));
     assert_eq!(ask(&mut cluster, leader, op), Ok(Answer::ReplyLost));
-    assert_eq!(write(&mut cluster, leader, "get k"), "aab;");
+    assert_eq!(write(&mut cluster, leader, "get k"), "xxx;");
+}
+
+#[test]
+fn a_unit_that_removes_data_takes_effect_only_with_its_reply_in_the_log() {
+    let (mut cluster, leader) = started();
+    assert_eq!(write(&mut cluster, leader, "append k a"), ";");
+    let refusal = write(&mut cluster, leader, "take k 210000");
+    assert!(refusal.contains("limit of 2097152 bytes") && refusal.ends_with("take fewer elements at once;"));
+    assert_eq!(write(&mut cluster, leader, "get k"), "a;");
+
+    // Effects and reply fit their limits, but not one entry. So the unit that pops goes without the later ones.
+    let (text, valid_until) = ("take k 200000; fill a 1000000; fill b 1000000", LogTime(9_000));
+    let op = RequestOp::WriteOnce {
+        valid_until,
+        op: program(text),
+    };
+    let session = SessionRef {
+        id: 900,
+        ..SessionRef::default()
+    };
+    let request = Request {
+        session,
+        number: 1,
+        low: 1,
+        ..Request::without_session(op)
+    };
+    let first = cluster.submit(leader, None, request.clone());
+    cluster.run(SOON);
+    let repeat = cluster.submit(leader, None, request);
+    cluster.run(SOON);
+    assert_eq!(reply(&cluster, first).matches(';').count(), 2);
+    assert!(reply(&cluster, repeat) == reply(&cluster, first));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::cluster::Cluster;
 use super::upgrade::others;
-use crate::kv::{Action, Op, Ttl, Txn};
+use crate::kv::{Action, Condition, Op, Ttl, Txn};
 use crate::machine::Quota;
 use std::time::Duration;
 use synod_paxos::NodeId;
@@ -106,6 +106,33 @@ fn a_node_above_its_quota_starts_and_deletes_renewals_and_settle_pass() {
         "its offset counts"
     );
     assert!(run(&mut cluster, put(0)));
+}
+
+#[test]
+fn locks_have_a_bounded_reserve_and_a_held_one_can_always_be_marked_as_kept() {
+    const TTL: Duration = Duration::from_secs(600);
+    let mut cluster = started(3);
+    restart_with(&mut cluster, NodeId(1), (QUOTA_BYTES, true), 3);
+    assert_eq!(fill(&mut cluster), 9);
+    let lock = |key: String, value_bytes| {
+        let lease = format!("{key}/1");
+        let put = Action::put_with_lease(key, vec![b'x'; value_bytes], lease.clone());
+        Op::Txn(Box::new(Txn::default().then([Action::grant(lease, TTL), put])))
+    };
+    let mut count_taken = |prefix: &str, value_bytes| {
+        let taken = (0..100).take_while(|name| run(&mut cluster, lock(format!("{prefix}{name}"), value_bytes)));
+        taken.count()
+    };
+    assert_eq!(count_taken("data/", 8_000), 1, "the rest of the quota");
+    assert_eq!(count_taken("lock/large", 9_000), 0);
+    assert_eq!(count_taken("lock/", 8_000), 7);
+    let mut value = "x".repeat(8_000);
+    for is_first_mark in [true, false] {
+        let held = Condition::value("lock/0", value.clone());
+        value += ",done";
+        let mark = Txn::when([held]).then([Action::put_with_ttl("lock/0", value.clone(), TTL)]);
+        assert_eq!(run(&mut cluster, Op::Txn(Box::new(mark))), is_first_mark);
+    }
 }
 
 #[test]

@@ -116,7 +116,7 @@ fn a_leader_on_an_older_build_gets_no_request_that_it_does_not_know() {
     assert_eq!(cluster.leader(), leader);
     let write = RequestOp::WriteOnce {
         valid_until: LogTime(1_000),
-        op: Op::Txn(Txn::default().into()),
+        op: Op::Txn(Txn::of(crate::kv::Action::del("k")).into()),
     };
     for op in [RequestOp::FinishUpgrade, write] {
         let request = cluster.request(follower, op);

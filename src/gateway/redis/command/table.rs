@@ -283,6 +283,7 @@ impl Description {
         let flags = [
             ("write", spec.is_write()),
             ("readonly", !spec.is_write()),
+            ("denyoom", spec.is_denied_at_quota()),
             ("noscript", !spec.is_allowed_in_scripts()),
             ("blocking", spec.is_blocking()),
             ("movablekeys", has_movable_keys),

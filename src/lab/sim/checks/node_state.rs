@@ -2,7 +2,7 @@
 
 use super::super::narrate;
 use super::super::node::SimNode;
-use super::quota::data_bytes;
+use super::quota::{Excess, data_bytes};
 use super::replies::check_runs_once;
 use super::{CheckResult, Checks, SlotState, fail};
 use synod_engine::machine::Machine;
@@ -153,6 +153,7 @@ impl Checks {
                 let begun = self.time.begin_entry(&self.reference, (entry, *stamp), content);
                 created = begun.or_else(|violation| self.report(violation.rule, violation.text).map(|()| None))?;
             }
+            let excess = Excess::of(slot, content.commands(), &self.programs)?;
             let data_before = data_bytes(&self.reference);
             self.reference.apply_entry(slot, *stamp, content, &mut outcomes);
             self.digests.push((self.reference.digest(), self.reference.content()));
@@ -201,7 +202,7 @@ impl Checks {
                 );
             }
             self.quota
-                .check(slot, entry, (data_before, data_bytes(&self.reference)))?;
+                .check(slot, entry, excess, (data_before, data_bytes(&self.reference)))?;
         }
         Ok(())
     }

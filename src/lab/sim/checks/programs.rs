@@ -14,7 +14,7 @@ use synod_proto::kv::{Command, Op};
 use synod_proto::wire::Request;
 use synod_proto::wire::effect::EffectReader;
 use synod_redis::Executor;
-use synod_redis::program::{Outcome, Program};
+use synod_redis::program::{Body, Outcome, Program};
 
 /// The programs that nodes have sent.
 #[derive(Debug, Default)]
@@ -35,6 +35,17 @@ impl Programs {
             self.scripts.extend(program.scripts.iter().cloned());
             self.sent.insert(name_of(writer, request.number), program);
         }
+    }
+
+    /// The words of each Redis command in the program of `command`, until it is checked.
+    pub(super) fn commands_of(&self, command: &Command) -> impl Iterator<Item = &[Bytes]> {
+        let program = self.sent.get(&name_of(command.writer, command.number));
+        let units = program.into_iter().flat_map(|program| &program.units);
+        let commands = units.flat_map(|unit| match &unit.body {
+            Body::Command(words) => std::slice::from_ref(words),
+            Body::Transaction { commands, .. } => commands,
+        });
+        commands.map(Vec::as_slice)
     }
 
     /// `command` is about to change `before`.

@@ -1,13 +1,17 @@
-//! `data-fits-quota`: no chosen entry makes the data grow beyond the quota that its leader had to apply.
+//! `data-fits-quota`: no chosen entry makes the data grow beyond the quota that its leader had to apply. Only locks, and what
+//! Redis allows at `maxmemory`, may use the reserve above it.
 //! `quota-fits-memory`: no node applies or reports a quota that its real memory cannot hold.
 
-use super::{CheckResult, fail};
+use super::programs::Programs;
+use super::{CheckResult, Violation, fail};
+use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use synod_engine::kv::State;
 use synod_engine::machine::{Quota, is_quota_lowered};
 use synod_paxos::time::Time;
 use synod_paxos::{Entry, Membership, NodeId, Slot};
+use synod_proto::kv::{Action, Command, Op};
 
 /// A lowered quota must count for this long after its report. It lapses a little later.
 const LOWERED_COUNTS_FOR: Duration = Duration::from_secs(9);
@@ -109,17 +113,68 @@ impl QuotaCheck {
     }
 
     /// The chosen entry of `slot` has changed [`data_bytes`] from `before` to `after`.
-    pub(super) fn check(&self, slot: Slot, entry: &Entry, (before, after): (u64, u64)) -> CheckResult {
+    pub(super) fn check(&self, slot: Slot, entry: &Entry, excess: Excess, (before, after): (u64, u64)) -> CheckResult {
         let limit = self.limits.get(&(slot, entry.crc)).copied().unwrap_or(u64::MAX);
-        if after <= before.max(limit) {
+        let reserve = (limit / 16).max(64 << 10) / 2 * excess.reserve_halves;
+        if after <= before.max(limit.saturating_add(reserve)).saturating_add(excess.bytes) {
             return Ok(());
         }
-        let text = format!("slot {slot} raises the data from {before} B to {after} B, above the quota of {limit} B");
+        let text = format!(
+            "slot {slot} raises the data from {before} B to {after} B, above the quota of {limit} B and {reserve} B of the reserve"
+        );
         fail("data-fits-quota", text)
     }
 }
 
-/// The usage without kept replies, to which deletes and renewals add beyond any quota.
+/// How far the commands of one entry may exceed the quota.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Excess {
+    reserve_halves: u64,
+    /// Beyond any limit: the marks of kept locks.
+    bytes: u64,
+}
+
+impl Excess {
+    /// Also checks what a leader must never propose. `programs` must not have checked these commands yet.
+    pub(super) fn of(slot: Slot, commands: &[Command], programs: &Programs) -> Result<Excess, Violation> {
+        let mut excess = Excess::default();
+        for command in commands {
+            let halves = match &command.op {
+                Op::Txn(txn) if !txn.may_write() => {
+                    let text = format!("slot {slot} holds a transaction that only reads, and keeps its reply");
+                    return Err(Violation {
+                        rule: "replies-fit-their-room",
+                        text,
+                    });
+                }
+                Op::Txn(txn) if txn.actions().all(|action| is_of_lock(action.key())) => {
+                    let is_mark = |value: &&Bytes| value.ends_with(b",done");
+                    excess.bytes += 5 * txn.actions().filter_map(Action::value).filter(is_mark).count() as u64;
+                    2
+                }
+                Op::Effects(_) => programs.commands_of(command).map(reserve_halves).max().unwrap_or(0),
+                _ => 0,
+            };
+            excess.reserve_halves = excess.reserve_halves.max(halves);
+        }
+        Ok(excess)
+    }
+}
+
+fn is_of_lock(name: &[u8]) -> bool {
+    name.starts_with(b"lock/") || name.starts_with(b"lock-queue/")
+}
+
+/// Of the simulated Redis commands, only these may add data at a full quota.
+fn reserve_halves(words: &[Bytes]) -> u64 {
+    match (&words[0].to_ascii_uppercase()[..], &words[1..]) {
+        (b"RENAME", [from, to]) if to.len() > from.len() => 2,
+        (b"EVAL" | b"EVALSHA", _) => 1,
+        _ => 0,
+    }
+}
+
+/// The usage without kept replies, which have a room of their own.
 pub(super) fn data_bytes(state: &State) -> u64 {
     state.bytes() + 160 * (state.keys() + state.leases()) as u64 + state.collection_overhead_bytes()
 }

@@ -14,7 +14,7 @@ use crate::layout::Kind::SortedSet;
 use crate::layout::sorted_set::{decode, decode_score, encode_score, member_subkey, score_subkey};
 use crate::number;
 use crate::reply::{Protocol, Reply};
-use crate::table::{self, BLOCKING, Keys, NO_SCRIPT, ONE_KEY, READ, Spec, WRITE, is, spec};
+use crate::table::{self, BLOCKING, DENY_OOM, Keys, NO_SCRIPT, ONE_KEY, READ, Spec, WRITE, is, spec};
 use algebra::Operation::{Difference, Intersection, Union};
 use bytes::Bytes;
 use ranges::By::{Lex, Rank, Score};
@@ -28,15 +28,15 @@ pub(super) static COMMANDS: &[Spec] = &[
     spec("bzmpop", -5, WRITE | BLOCKING, Keys::Counted(2), bzmpop, "Pops members from the first sorted set that exists, or waits for one"),
     spec("bzpopmax", -3, WRITE | BLOCKING | NO_SCRIPT, Keys::Range(1, -2, 1), |cx, args| blocking_pop(cx, args, Last), "Pops the member with the highest score, or waits for one"),
     spec("bzpopmin", -3, WRITE | BLOCKING | NO_SCRIPT, Keys::Range(1, -2, 1), |cx, args| blocking_pop(cx, args, First), "Pops the member with the lowest score, or waits for one"),
-    spec("zadd", -4, WRITE, ONE_KEY, |cx, args| add(cx, args, false), "Adds members or changes their scores"),
+    spec("zadd", -4, WRITE | DENY_OOM, ONE_KEY, |cx, args| add(cx, args, false), "Adds members or changes their scores"),
     spec("zcard", 2, READ, ONE_KEY, |cx, args| common::length(cx, &args[0], SortedSet), "Counts the members"),
     spec("zcount", 4, READ, ONE_KEY, |cx, args| ranges::count(cx, args, Score), "Counts the members in a range of scores"),
     spec("zdiff", -3, READ, Keys::Counted(1), |cx, args| algebra::combine(cx, args, Difference), "Returns the members of the first sorted set that no other has"),
-    spec("zdiffstore", -4, WRITE, Keys::IntoCounted, |cx, args| algebra::store(cx, args, Difference), "Stores the difference of sorted sets"),
-    spec("zincrby", 4, WRITE, ONE_KEY, |cx, args| add(cx, args, true), "Adds to the score of a member"),
+    spec("zdiffstore", -4, WRITE | DENY_OOM, Keys::IntoCounted, |cx, args| algebra::store(cx, args, Difference), "Stores the difference of sorted sets"),
+    spec("zincrby", 4, WRITE | DENY_OOM, ONE_KEY, |cx, args| add(cx, args, true), "Adds to the score of a member"),
     spec("zinter", -3, READ, Keys::Counted(1), |cx, args| algebra::combine(cx, args, Intersection), "Returns the intersection of sorted sets"),
     spec("zintercard", -3, READ, Keys::Counted(1), algebra::zintercard, "Counts the members of an intersection"),
-    spec("zinterstore", -4, WRITE, Keys::IntoCounted, |cx, args| algebra::store(cx, args, Intersection), "Stores the intersection of sorted sets"),
+    spec("zinterstore", -4, WRITE | DENY_OOM, Keys::IntoCounted, |cx, args| algebra::store(cx, args, Intersection), "Stores the intersection of sorted sets"),
     spec("zlexcount", 4, READ, ONE_KEY, |cx, args| ranges::count(cx, args, Lex), "Counts the members in a lexicographic range"),
     spec("zmpop", -4, WRITE, Keys::Counted(1), |cx, args| multi_pop(cx, &MultiPop::parse(args, ENDS)?), "Pops members from the first sorted set that exists"),
     spec("zmscore", -3, READ, ONE_KEY, zmscore, "Returns the scores of several members"),
@@ -46,7 +46,7 @@ pub(super) static COMMANDS: &[Spec] = &[
     spec("zrange", -4, READ, ONE_KEY, |cx, args| ranges::range(cx, args, None), "Returns a range of members"),
     spec("zrangebylex", -4, READ, ONE_KEY, |cx, args| ranges::range(cx, args, Some((Lex, First))), "Returns a lexicographic range"),
     spec("zrangebyscore", -4, READ, ONE_KEY, |cx, args| ranges::range(cx, args, Some((Score, First))), "Returns a range of scores"),
-    spec("zrangestore", -5, WRITE, Keys::Into { target: 1, first: 2, last: 2 }, ranges::zrangestore, "Stores a range of members"),
+    spec("zrangestore", -5, WRITE | DENY_OOM, Keys::Into { target: 1, first: 2, last: 2 }, ranges::zrangestore, "Stores a range of members"),
     spec("zrank", 3, READ, ONE_KEY, |cx, args| rank(cx, args, First), "Returns the rank of a member"),
     spec("zrem", -3, WRITE, ONE_KEY, zrem, "Removes members"),
     spec("zremrangebylex", 4, WRITE, ONE_KEY, |cx, args| ranges::remove(cx, args, Lex, Event::Zremrangebylex), "Removes a lexicographic range"),
@@ -59,7 +59,7 @@ pub(super) static COMMANDS: &[Spec] = &[
     spec("zscan", -3, READ, ONE_KEY, |cx, args| scan::collection(cx, args, SortedSet), "Returns the members page by page"),
     spec("zscore", 3, READ, ONE_KEY, zscore, "Returns the score of a member"),
     spec("zunion", -3, READ, Keys::Counted(1), |cx, args| algebra::combine(cx, args, Union), "Returns the union of sorted sets"),
-    spec("zunionstore", -4, WRITE, Keys::IntoCounted, |cx, args| algebra::store(cx, args, Union), "Stores the union of sorted sets"),
+    spec("zunionstore", -4, WRITE | DENY_OOM, Keys::IntoCounted, |cx, args| algebra::store(cx, args, Union), "Stores the union of sorted sets"),
 ];
 
 /// A member with its score.

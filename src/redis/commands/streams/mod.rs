@@ -17,7 +17,7 @@ use crate::layout::Kind;
 use crate::layout::stream::{self as layout, COUNTERS, Counters, ENTRY, Group, Id};
 use crate::number;
 use crate::reply::{OK, Reply};
-use crate::table::{BLOCKING, Keys, NO_KEY, ONE_KEY, READ, SUBCOMMAND_KEY, Spec, WRITE, is, spec};
+use crate::table::{BLOCKING, DENY_OOM, Keys, NO_KEY, ONE_KEY, READ, SUBCOMMAND_KEY, Spec, WRITE, is, spec};
 use bytes::Bytes;
 use ids::NewId;
 use std::ops::Range;
@@ -31,12 +31,12 @@ const ITEM_STEPS: u64 = 25;
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[Spec] = &[
     spec("xack", -4, WRITE, ONE_KEY, pending::xack, "Acknowledges delivered entries"),
-    spec("xadd", -5, WRITE, ONE_KEY, xadd, "Appends an entry"),
+    spec("xadd", -5, WRITE | DENY_OOM, ONE_KEY, xadd, "Appends an entry"),
     spec("xautoclaim", -6, WRITE, ONE_KEY, pending::xautoclaim, "Gives idle pending entries to a consumer"),
     spec("xclaim", -6, WRITE, ONE_KEY, pending::xclaim, "Gives pending entries to a consumer"),
     spec("xdel", -3, WRITE, ONE_KEY, xdel, "Removes entries"),
-    spec("xgroup|create", -5, WRITE, SUBCOMMAND_KEY, groups::create, "Creates a consumer group"),
-    spec("xgroup|createconsumer", 5, WRITE, SUBCOMMAND_KEY, groups::create_consumer, "Creates a consumer"),
+    spec("xgroup|create", -5, WRITE | DENY_OOM, SUBCOMMAND_KEY, groups::create, "Creates a consumer group"),
+    spec("xgroup|createconsumer", 5, WRITE | DENY_OOM, SUBCOMMAND_KEY, groups::create_consumer, "Creates a consumer"),
     spec("xgroup|delconsumer", 5, WRITE, SUBCOMMAND_KEY, groups::delete_consumer, "Removes a consumer with its pending entries"),
     spec("xgroup|destroy", 4, WRITE, SUBCOMMAND_KEY, groups::destroy, "Removes a consumer group"),
     spec("xgroup|help", 2, READ, NO_KEY, |_, _| Ok(common::help("xgroup")), "Lists the subcommands"),
@@ -51,7 +51,7 @@ pub(super) static COMMANDS: &[Spec] = &[
     spec("xread", -4, READ | BLOCKING, Keys::Streams, read::xread, "Returns the entries after an id, or waits for some"),
     spec("xreadgroup", -7, WRITE | BLOCKING, Keys::Streams, read::xreadgroup, "Delivers entries to a consumer, or waits for some"),
     spec("xrevrange", -4, READ, ONE_KEY, |cx, args| range(cx, args, Last), "Returns a range of entries in descending order"),
-    spec("xsetid", -3, WRITE, ONE_KEY, xsetid, "Sets the last id of a stream"),
+    spec("xsetid", -3, WRITE | DENY_OOM, ONE_KEY, xsetid, "Sets the last id of a stream"),
     spec("xtrim", -4, WRITE, ONE_KEY, xtrim, "Removes the oldest entries"),
 ];
 

@@ -1,0 +1,124 @@
+//! The room for the replies that are kept for retries. It is beside the quota, so replies and data never displace each other.
+//!
+//! `replies-fit-their-room`: A leader proposes a write only if its reply fits, beside those that are kept or proposed.
+//! Otherwise the write is `busy`: clients release their replies, or the replies expire. Large replies and those of
+//! idempotency keys cannot take the last of the room, so ordinary writes go on.
+//!
+//! Not here: what each user holds (`reply_shares`), and the fixed limits that apply with an entry (`kv::clients`).
+
+use super::clients::refuse;
+use super::machine::Machine;
+use super::quota::Quota;
+use crate::kv::clients::REPLIES_BYTES_MAX;
+use crate::kv::{Command, State};
+use synod_proto::units::round_size;
+use synod_proto::wire::request::REPLIES_DETAIL;
+use synod_proto::wire::{Code, Outcome};
+
+/// A kept reply above this size is large.
+pub const SMALL_REPLY_BYTES: u64 = 1024;
+/// The room is this fraction of the quota.
+const QUOTA_PER_ROOM: u64 = 4;
+/// With this much for each member, the largest reply fits a user's share at any node.
+const ROOM_PER_MEMBER_BYTES_MIN: u64 = 4 << 20;
+/// With this much, it fits beside that of another user.
+const ROOM_BYTES_MIN: u64 = 8 << 20;
+/// Beyond this, the state machine refuses new idempotency keys.
+const ROOM_BYTES_MAX: u64 = REPLIES_BYTES_MAX / 2;
+
+/// The limits for kept replies.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ReplyRoom {
+    bytes: u64,
+    /// Nodes that serve clients. A node cannot know the users at the others, so each has its part of a user's share.
+    members: u64,
+}
+
+impl ReplyRoom {
+    pub(super) fn new(quota_bytes: u64, members: usize) -> ReplyRoom {
+        let members = members.max(1) as u64;
+        let least = ROOM_BYTES_MIN.max(members * ROOM_PER_MEMBER_BYTES_MIN);
+        let bytes = match quota_bytes {
+            bytes if bytes == Quota::NONE.bytes => bytes,
+            bytes => (bytes / QUOTA_PER_ROOM).min(ROOM_BYTES_MAX).max(least),
+        };
+        ReplyRoom { bytes, members }
+    }
+
+    /// Whether a reply of `bytes` to `command` fits beside the `used` bytes of all clients.
+    pub(super) fn check_total(
+        self,
+        state: &State,
+        (command, bytes): (&Command, u64),
+        used: u64,
+    ) -> Result<(), Outcome> {
+        let limit = self.bytes / 16 * sixteenths(command, bytes).0;
+        check(state, (command, bytes), (used, limit), "in the cluster")
+    }
+
+    /// The same beside the `used` bytes of its user at this node.
+    pub(super) fn check_share(
+        self,
+        state: &State,
+        (command, bytes): (&Command, u64),
+        used: u64,
+    ) -> Result<(), Outcome> {
+        let limit = self.bytes / self.members / 16 * sixteenths(command, bytes).1;
+        check(state, (command, bytes), (used, limit), "by this user at this node")
+    }
+}
+
+/// How much of the room may be in use after this reply: by all users, and by one.
+fn sixteenths(command: &Command, bytes: u64) -> (u64, u64) {
+    if bytes > SMALL_REPLY_BYTES {
+        (12, 9)
+    } else if command.is_keyed() {
+        (14, 10)
+    } else {
+        (16, 11)
+    }
+}
+
+fn check(
+    state: &State,
+    (command, bytes): (&Command, u64),
+    (used, limit): (u64, u64),
+    whose: &str,
+) -> Result<(), Outcome> {
+    if bytes == 0 || used + bytes <= limit || state.keeps_no_reply_for(command) {
+        return Ok(());
+    }
+    let id = command.writer.id();
+    let (freed, is_lowest) = (state.kept_bytes_of(id, command.low), command.number == command.low);
+    // A client's later replies are dropped only after its lowest number has run, so they must not hold that one back.
+    let own = if is_lowest {
+        state.kept_bytes_of(id, u64::MAX)
+    } else {
+        freed
+    };
+    if used.saturating_sub(own) + bytes <= limit || (is_lowest && bytes <= freed) {
+        return Ok(());
+    }
+    let [used, limit, bytes] = [used, limit, bytes].map(round_size);
+    let detail = format!(
+        "{REPLIES_DETAIL}: {used} of {limit} are in use {whose}, and this write may add {bytes}; they expire within two \
+         minutes, and a higher --quota gives them more"
+    );
+    Err(refuse(Code::Busy, detail))
+}
+
+impl Machine {
+    pub(super) fn reply_room(&self) -> ReplyRoom {
+        let members = self.replica.membership();
+        ReplyRoom::new(self.quota_limit().0, members.voters().len() + members.learners().len())
+    }
+
+    /// Whether so many replies are kept that clients should release even moderate ones at once.
+    pub fn are_replies_crowded(&self) -> bool {
+        let kept = self.state.kept_reply_bytes();
+        kept > ROOM_PER_MEMBER_BYTES_MIN / 4 && {
+            let room = self.reply_room();
+            kept > room.bytes / room.members / 4
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! The room for kept replies, and the share of one user.
+
+use super::cluster::Cluster;
+use crate::kv::{Action, Op, SessionRef, Txn};
+use crate::machine::Quota;
+use std::time::Duration;
+use synod_paxos::{LogTime, NodeId};
+use synod_proto::wire::request::Detail;
+use synod_proto::wire::{Outcome, Request, RequestOp};
+
+const ALL: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
+const SOON: Duration = Duration::from_millis(200);
+/// Three nodes have a room of 12 MiB. Large replies may take 9 MiB, and those of one user 2.25 MiB at each node.
+const QUOTA_BYTES: u64 = 2 << 20;
+const VALUE_BYTES: usize = 1_000_000;
+/// Numbers and low marks.
+const FIRST: (u64, u64) = (1, 1);
+const KEYED: (u64, u64) = (77, 0);
+
+/// A cluster with one large value.
+fn started() -> (Cluster, NodeId) {
+    let mut cluster = Cluster::start(&[3; 3]);
+    let (bytes, is_explicit) = (QUOTA_BYTES, true);
+    cluster.quotas.insert(ALL[0], Quota { bytes, is_explicit });
+    cluster.stop_node(ALL[0]);
+    cluster.start_node(ALL[0], 3);
+    let leader = cluster.leader();
+    cluster.run(SOON);
+    cluster.write(leader, txn([Action::put("big", vec![0; VALUE_BYTES])]));
+    cluster.run(SOON);
+    (cluster, leader)
+}
+
+fn txn<const N: usize>(actions: [Action; N]) -> Op {
+    Op::Txn(Box::new(Txn::default().then(actions)))
+}
+
+/// A write whose reply has the large value.
+fn fetch() -> Op {
+    txn([Action::get("big"), Action::del("absent")])
+}
+
+fn program(text: &'static str) -> Op {
+    Op::Program(text.into())
+}
+
+fn small() -> Op {
+    txn([Action::put("small", "1")])
+}
+
+fn write(cluster: &Cluster, id: u128, (number, low): (u64, u64), op: Op) -> Request {
+    let valid_until = LogTime(cluster.machine(ALL[0]).state().log_time().0 + 20_000);
+    Request {
+        session: SessionRef {
+            id,
+            ..SessionRef::default()
+        },
+        number,
+        low,
+        ..Request::without_session(RequestOp::WriteOnce { valid_until, op })
+    }
+}
+
+/// Sends these writes at once, and returns how many were done. The others must lack room for their replies.
+fn count_done(cluster: &mut Cluster, (at, user): (NodeId, Option<u64>), writes: Vec<Request>) -> usize {
+    let requests = Vec::from_iter(writes.into_iter().map(|write| cluster.submit(at, user, write)));
+    cluster.run(SOON);
+    let is_done = |request: &&u64| match &cluster.reply(**request).expect("it is answered").outcome {
+        Outcome::Done(_) => true,
+        Outcome::NotDone { code, detail, .. } if Detail::of(*code, detail) == Detail::RepliesFull => false,
+        other => panic!("{other:?}"),
+    };
+    requests.iter().filter(is_done).count()
+}
+
+/// Each of these clients writes once.
+fn burst(
+    cluster: &mut Cluster,
+    at: (NodeId, Option<u64>),
+    ids: std::ops::Range<u128>,
+    name: (u64, u64),
+    op: Op,
+) -> usize {
+    let writes = ids.map(|id| write(cluster, 1_000 + id, name, op.clone())).collect();
+    count_done(cluster, at, writes)
+}
+
+#[test]
+fn large_replies_are_bounded_and_leave_room_for_data_and_other_writes() {
+    for op in [fetch(), program("repeat k 100000")] {
+        let (mut cluster, leader) = started();
+        let at = (leader, None);
+        let first = write(&cluster, 1_000, FIRST, op.clone());
+        assert_eq!(count_done(&mut cluster, at, vec![first.clone()]), 1);
+        assert_eq!(burst(&mut cluster, at, 1..20, FIRST, op.clone()), 8);
+        assert!(cluster.machine(leader).are_replies_crowded());
+        assert_eq!(burst(&mut cluster, at, 20..21, FIRST, small()), 1);
+        assert_eq!(burst(&mut cluster, at, 21..22, KEYED, small()), 1);
+        assert_eq!(burst(&mut cluster, at, 22..23, FIRST, program("append k b")), 1);
+        assert_eq!(count_done(&mut cluster, at, vec![first]), 1, "a repeat");
+        assert_eq!(
+            burst(&mut cluster, at, 0..1, (2, 2), op.clone()),
+            1,
+            "it replaces a reply"
+        );
+        assert_eq!(burst(&mut cluster, at, 0..1, (3, 2), op.clone()), 0, "it adds one");
+        cluster.run(Duration::from_secs(50));
+        assert_eq!(burst(&mut cluster, at, 30..50, FIRST, op), 9, "they have expired");
+    }
+}
+
+#[test]
+fn a_user_who_fills_its_share_at_every_node_leaves_room_for_others_and_gets_it_back() {
+    let (mut cluster, leader) = started();
+    for (node, first) in ALL.into_iter().zip([0, 100, 200]) {
+        assert_eq!(
+            burst(&mut cluster, (node, Some(1)), first..first + 20, KEYED, fetch()),
+            2
+        );
+        assert_eq!(
+            burst(&mut cluster, (node, Some(1)), first + 20..first + 21, FIRST, small()),
+            1
+        );
+    }
+    assert_eq!(burst(&mut cluster, (leader, Some(2)), 300..302, KEYED, fetch()), 2);
+    cluster.run(Duration::from_secs(10));
+    assert_eq!(
+        burst(&mut cluster, (ALL[0], Some(1)), 0..20, KEYED, fetch()),
+        2,
+        "only the repeats"
+    );
+    cluster.run(Duration::from_secs(90));
+    assert_eq!(burst(&mut cluster, (ALL[0], Some(1)), 400..420, KEYED, fetch()), 2);
+}
+
+#[test]
+fn the_idempotency_keys_of_one_user_stop_neither_its_other_writes_nor_the_keys_of_others() {
+    let (mut cluster, leader) = started();
+    let chunk = |first| burst(&mut cluster, (leader, Some(1)), first..first + 500, KEYED, small());
+    let done: usize = (0..4_000).step_by(500).map(chunk).sum();
+    assert!((3_000..3_500).contains(&done), "{done}");
+    assert_eq!(burst(&mut cluster, (leader, Some(1)), 5_000..5_001, FIRST, small()), 1);
+    assert_eq!(burst(&mut cluster, (leader, Some(2)), 5_001..5_002, KEYED, small()), 1);
+}
