@@ -28,6 +28,7 @@ mod procedures;
 mod prometheus;
 mod protocol_md;
 mod quota;
+mod quota_redis;
 mod read_leases;
 mod recipes;
 mod redis;

@@ -7,12 +7,15 @@ use crate::access::{Denied, Right};
 use crate::client::{Client, State};
 use crate::cluster::collector::Purpose;
 use crate::host::{Action, Node};
+use crate::kept_replies::RELEASE_ID;
 use crate::limits::ANSWER_HEAD_BYTES;
 use crate::monitor::metrics::{Arrival, RequestKind};
 use crate::monitor::status;
 use crate::rights;
 use crate::shared::Shared;
 use bytes::Bytes;
+use foldhash::fast::FixedState;
+use std::hash::BuildHasher;
 use std::time::Duration;
 use synod_engine::machine::{Input, QUEUE_WAIT_MAX, RequestId, busy_for};
 use synod_paxos::NodeId;
@@ -74,8 +77,25 @@ impl Context<'_> {
     pub(crate) fn admit(&mut self, request_id: u64, request: Request, cost: Cost) {
         if self.accept(request_id, &request.op, cost) {
             let id = self.request_id(request_id);
+            if let Some(user) = self.writing_user(&request.op) {
+                self.shared.inputs.push(Input::UserOfWrite { id, user }.into());
+            }
             self.shared.inputs.push(Input::Client { id, request }.into());
         }
+    }
+
+    /// Passes on the release of a local client's replies. It frees memory and has no reply, so only rights can stop it.
+    pub(crate) fn release(&mut self, release: Option<Request>) {
+        if let Some(request) = release.filter(|request| self.authorize_request(&request.op).is_ok()) {
+            let id = self.request_id(RELEASE_ID);
+            self.shared.inputs.push(Input::Client { id, request }.into());
+        }
+    }
+
+    /// A number for the client's user, if there are users and `op` is a write.
+    fn writing_user(&self, op: &RequestOp) -> Option<u64> {
+        let users = self.shared.users.as_ref().filter(|_| op.write().is_some())?;
+        Some(FixedState::default().hash_one(&users.user(&self.client.identity)?.name))
     }
 
     /// Admits a request that the gateway answers itself.

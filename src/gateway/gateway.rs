@@ -9,6 +9,7 @@ use crate::driver::{Driver, Lingering};
 use crate::faults::Faults;
 use crate::first_line::Foreign;
 use crate::host::{Action, Node};
+use crate::kept_replies::RELEASE_ID;
 use crate::limits::{CLIENT_OUTPUT_LOW_BYTES, USER_TIMEOUT};
 use crate::monitor::Monitor;
 use crate::monitor::metrics::Gauges;
@@ -423,6 +424,11 @@ impl Gateway {
 impl Gateway {
     /// Delivers the reply to a request.
     pub fn reply(&mut self, id: RequestId, reply: Reply, now: Time) {
+        // A binary client chooses its own ids, and may have taken this one.
+        let is_awaited = |client: &Client| client.in_flight.contains(id.request);
+        if id.request == RELEASE_ID && !self.table.client(id.connection).is_some_and(is_awaited) {
+            return;
+        }
         if self.table.client(id.connection).is_none() {
             self.shared.monitor.reply(now, id, &reply);
             self.shared.monitor.metrics.replies_dropped += 1;

@@ -71,6 +71,7 @@ pub mod command;
 pub mod config;
 pub mod faults;
 pub mod first_line;
+mod kept_replies;
 pub mod limits;
 pub mod monitor;
 pub mod page;

@@ -7,6 +7,7 @@
 //! of the first without running. So a client and its id are made together, and last as long as the connection. No
 //! outcome leaves anything behind that could fail the next operation (`ordinary-requests-succeed`).
 
+use crate::kept_replies::{KeptReplies, Occasion};
 use std::time::Duration;
 use synod_client::machine::FirstAttempt;
 use synod_client::{Cause, ClientMachine, Effect, End, Input, Options, WriteId};
@@ -23,6 +24,8 @@ pub(crate) struct ClusterView {
     /// The version of the protocol in force.
     pub(crate) version: u16,
     pub(crate) log_time: LogTime,
+    /// See [`Machine::are_replies_crowded`].
+    pub(crate) are_replies_crowded: bool,
     /// When this was so.
     pub(crate) at: Time,
 }
@@ -34,6 +37,7 @@ impl ClusterView {
             id: machine.cluster_id(),
             version: machine.state().version(),
             log_time: machine.log_time(now),
+            are_replies_crowded: machine.are_replies_crowded(),
             at: now,
         }
     }
@@ -66,6 +70,7 @@ pub(crate) struct LocalClient {
     refusal: Option<Outcome>,
     /// Why the fate of an attempt is unknown, from the first such reply.
     lost: Option<Code>,
+    kept: KeptReplies,
 }
 
 /// What an input leads to.
@@ -125,6 +130,7 @@ impl LocalClient {
                 Ok((first, request)) => {
                     self.request_id = first.request_id;
                     self.first = Some(first);
+                    self.kept.on_request(&request);
                     return Next::Ask(self.request_id, request);
                 }
                 Err(op) => Input::Submit { token, op, deadline },
@@ -156,6 +162,9 @@ impl LocalClient {
         if request_id != self.request_id || !self.is_busy() {
             return Next::Wait; // the operation that it belongs to has ended
         }
+        if let Outcome::Done(_) = reply.outcome {
+            self.kept.on_done(&reply);
+        }
         if let (Some(client), Some(first)) = (&mut self.client, &self.first)
             && is_carried_out(&reply.outcome)
         {
@@ -184,6 +193,11 @@ impl LocalClient {
             },
         );
         if is_final { self.give_up().unwrap_or(next) } else { next }
+    }
+
+    /// The request that frees the replies which the cluster keeps for this client, if that is worth it now.
+    pub(crate) fn release(&mut self, occasion: Occasion) -> Option<Request> {
+        self.kept.release(occasion, self.cluster.are_replies_crowded)
     }
 
     /// The request that closes the session when the connection ends. Nobody waits for its answer.
@@ -226,6 +240,7 @@ impl LocalClient {
                 ..
             } => {
                 self.request_id = request_id;
+                self.kept.on_request(&request);
                 Some(Next::Ask(request_id, request))
             }
             Effect::Finished { end, .. } => Some(Next::End(self.outcome(end))),
@@ -235,6 +250,9 @@ impl LocalClient {
 
     /// The end in the node's own words: the client's name the last failure, and speak of connections.
     fn outcome(&mut self, end: End) -> Outcome {
+        if self.keeps_unknown_writes && matches!(end, End::Unknown(_)) {
+            self.kept.retain();
+        }
         match end {
             End::Done(served) => Outcome::Done(served),
             End::NotDone(failure) => self.refusal.take().unwrap_or_else(|| match failure.cause {
@@ -469,6 +487,7 @@ mod tests {
             id: 5,
             version: 2,
             log_time: LogTime(log_time),
+            are_replies_crowded: false,
             at: now,
         }
     }

@@ -7,6 +7,7 @@ use crate::client::Client;
 use crate::cluster::collector::{Answer, Purpose};
 use crate::context::{Context, Cost, OtherClients};
 use crate::host::Node;
+use crate::kept_replies::Occasion;
 use crate::limits::{REDIS_QUESTION_TIMEOUT, REDIS_READER_PATIENCE, TYPED_BYTES_MAX};
 use crate::local_client::{LocalClient, Next, Task};
 use crate::redis::questions::Question;
@@ -64,7 +65,10 @@ impl RedisSession {
         match next {
             Next::Ask(id, request) => admit(context, id, request),
             Next::Wait => {}
-            Next::End(outcome) => return run(context, |_, _, inner| self.commands.on_outcome(outcome, inner)),
+            Next::End(outcome) => {
+                context.release(self.cluster.release(Occasion::Answered));
+                return run(context, |_, _, inner| self.commands.on_outcome(outcome, inner));
+            }
         }
         None
     }
@@ -189,6 +193,7 @@ impl Session for RedisSession {
 
     fn on_close(&mut self, context: &mut Context<'_>) {
         self.commands.close(&mut context.shared.redis.shared);
+        context.release(self.cluster.release(Occasion::ConnectionCloses));
         if let Some((id, request)) = self.cluster.close(context.shared.config.request_timeout) {
             admit(context, id, request);
         }

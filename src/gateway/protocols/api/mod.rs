@@ -38,6 +38,7 @@ use crate::budget::Pressure;
 use crate::client::{Client, Limits};
 use crate::context::{Context, Cost};
 use crate::host::Node;
+use crate::kept_replies::Occasion;
 use crate::limits::{
     ANSWER_BYTES_MAX, ANSWER_HEAD_BYTES, API_IDLE_TIMEOUT, CLIENT_ANSWERS_CROWDED_BYTES, HTTP_TIMEOUT,
     SMALL_ANSWER_BYTES,
@@ -187,6 +188,7 @@ impl Session for ApiSession {
     }
 
     fn on_close(&mut self, context: &mut Context<'_>) {
+        context.release(self.cluster.release(Occasion::ShortConnectionCloses));
         if let Some((id, request)) = self.cluster.close(context.shared.config.request_timeout) {
             context.admit(id, request, Cost::SMALL);
         }
@@ -406,7 +408,10 @@ impl ApiSession {
                 }
                 context.admit(id, request, Cost::reserving(running.reply_bytes));
             }
-            (Next::End(outcome), Phase::Running(_)) => self.on_outcome(context, outcome),
+            (Next::End(outcome), Phase::Running(_)) => {
+                context.release(self.cluster.release(Occasion::Answered));
+                self.on_outcome(context, outcome);
+            }
             _ => {}
         }
     }

@@ -11,6 +11,7 @@ use crate::cluster::trace::{self, TraceForm};
 use crate::command::{AnswerKind, DataCommand, FaultCommand, Form, ParseError, render};
 use crate::context::{Context, Cost};
 use crate::host::Node;
+use crate::kept_replies::Occasion;
 use crate::limits::ANSWER_HEAD_BYTES;
 use crate::local_client::{ClusterView, LocalClient, Next, Task};
 use crate::monitor::event_log::Position;
@@ -94,6 +95,7 @@ impl Interpreter {
 
     /// Closes the client session that the commands have opened in the cluster, if there is one.
     pub(crate) fn close(&mut self, context: &mut Context<'_>) {
+        context.release(self.data.release(Occasion::ShortConnectionCloses));
         if let Some((id, request)) = self.data.close(context.shared.config.request_timeout) {
             context.admit(id, request, Cost::SMALL);
         }
@@ -288,7 +290,10 @@ impl Interpreter {
                 context.admit(id, request, Cost::reserving(factor * bytes));
             }
             Next::Wait => {}
-            Next::End(outcome) => self.show_outcome(outcome),
+            Next::End(outcome) => {
+                context.release(self.data.release(Occasion::Answered));
+                self.show_outcome(outcome);
+            }
         }
     }
 

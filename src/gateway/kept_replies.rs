@@ -1,0 +1,173 @@
+//! Frees the replies that the cluster keeps for a local client, without waiting for its next write or their expiry.
+//!
+//! A *release* is a settle whose time limit has long passed. Every version applies it in the same way: it raises the low
+//! mark, which drops the replies below, and is then refused. So it keeps no reply, uses no number and creates no record.
+//! The client's record stays, and refuses late copies of its writes. If a release is lost, the replies expire as usual.
+
+use crate::reply_size::answer_bytes;
+use synod_engine::machine::SMALL_REPLY_BYTES;
+use synod_paxos::LogTime;
+use synod_proto::kv::{Op, SessionRef};
+use synod_proto::wire::{Reply, Request, RequestOp};
+
+/// The request id of every release. Its refusal is expected, so it is neither delivered nor counted.
+pub(crate) const RELEASE_ID: u64 = u64::MAX;
+/// Above this size, a reply costs far more than the write that frees it.
+const RELEASED_BYTES_MIN: usize = 64 << 10;
+
+/// When a release is worth its place in the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Occasion {
+    /// An operation has ended, and the connection may now be idle.
+    Answered,
+    /// A connection closes that often carries a single request.
+    ShortConnectionCloses,
+    ConnectionCloses,
+}
+
+/// What the cluster may keep for one client.
+#[derive(Debug, Default)]
+pub(crate) struct KeptReplies {
+    /// The client, and the number of its last write. `None`: nothing may be released.
+    last: Option<(SessionRef, u64)>,
+    /// Whether the reply to that write is awaited.
+    is_awaited: bool,
+    /// The size of the last reply to a write.
+    bytes: usize,
+}
+
+impl KeptReplies {
+    /// An attempt is sent.
+    pub(crate) fn on_request(&mut self, request: &Request) {
+        // A settle may name the write of another client.
+        self.is_awaited = matches!(&request.op, RequestOp::WriteOnce { op, .. } if *op != Op::Settle)
+            && request.op.read_only_txn().is_none();
+        if self.is_awaited {
+            self.last = (request.low == request.number).then_some((request.session, request.number));
+        }
+    }
+
+    /// The operation was carried out.
+    pub(crate) fn on_done(&mut self, reply: &Reply) {
+        if std::mem::take(&mut self.is_awaited) {
+            self.bytes = answer_bytes(reply);
+        }
+    }
+
+    /// The outcome of the last write is unknown, and somebody may ask for it.
+    pub(crate) fn retain(&mut self) {
+        self.last = None;
+    }
+
+    /// The release of all replies, if it is worth it. `is_crowded`: the cluster is short of room for replies.
+    pub(crate) fn release(&mut self, occasion: Occasion, is_crowded: bool) -> Option<Request> {
+        let is_large = self.bytes as u64 > SMALL_REPLY_BYTES;
+        let is_due = match occasion {
+            Occasion::Answered => self.bytes >= RELEASED_BYTES_MIN || (is_large && is_crowded),
+            Occasion::ShortConnectionCloses => is_large || self.is_awaited,
+            Occasion::ConnectionCloses => true,
+        };
+        let (session, last) = self.last.take_if(|_| is_due)?;
+        self.bytes = 0;
+        let (valid_until, op) = (LogTime(1), Op::Settle);
+        Some(Request {
+            deadline_ms: 0,
+            session,
+            number: last + 1,
+            low: last + 1,
+            op: RequestOp::WriteOnce { valid_until, op },
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::found;
+    use synod_engine::kv::State;
+    use synod_engine::kv::testing::put;
+    use synod_proto::kv::{Applied, Command, Refusal};
+
+    fn write(number: u64, low: u64) -> Request {
+        let (valid_until, op) = (LogTime(90_000), put("k", "a"));
+        Request {
+            session: SessionRef {
+                id: 7,
+                ..SessionRef::default()
+            },
+            number,
+            low,
+            ..Request::without_session(RequestOp::WriteOnce { valid_until, op })
+        }
+    }
+
+    fn answered(request: &Request, bytes: usize) -> KeptReplies {
+        let mut kept = KeptReplies::default();
+        kept.on_request(request);
+        kept.on_done(&found(&"x".repeat(bytes)));
+        kept
+    }
+
+    #[test]
+    fn a_release_drops_the_replies_and_leaves_the_record_and_the_next_number() {
+        let mut state = State::new();
+        let apply = |state: &mut State, request: &Request| {
+            let (writer, op) = (request.writer().unwrap(), request.op.write().unwrap().clone());
+            let (number, low, mut applied) = (request.number, request.low, Vec::new());
+            state.apply(
+                state.applied().next(),
+                LogTime(80_000),
+                &[Command {
+                    writer,
+                    number,
+                    low,
+                    op,
+                }],
+                &mut applied,
+            );
+            applied.remove(0)
+        };
+        let release = answered(&write(1, 1), 1)
+            .release(Occasion::ConnectionCloses, false)
+            .unwrap();
+        assert_eq!(release.check(), Ok(()));
+        apply(&mut state, &release);
+        assert!(state.clients().is_empty());
+        apply(&mut state, &write(1, 1));
+        apply(&mut state, &release);
+        assert_eq!((state.clients().len(), state.clients().bytes()), (1, 0));
+        assert_eq!(
+            apply(&mut state, &write(1, 1)),
+            Applied::Refused(Refusal::NumberForgotten)
+        );
+        apply(&mut state, &write(2, 2));
+        apply(&mut state, &release);
+        assert!(
+            state.revision() == 2 && state.clients().bytes() > 0,
+            "a late copy changes nothing"
+        );
+    }
+
+    #[test]
+    fn a_reply_is_released_once_and_only_if_that_is_worth_a_write() {
+        for (bytes, occasion, is_crowded, is_released) in [
+            (100_000, Occasion::Answered, false, true),
+            (5_000, Occasion::Answered, false, false),
+            (5_000, Occasion::Answered, true, true),
+            (1, Occasion::Answered, true, false),
+            (5_000, Occasion::ShortConnectionCloses, false, true),
+            (1, Occasion::ShortConnectionCloses, false, false),
+            (1, Occasion::ConnectionCloses, false, true),
+        ] {
+            let mut kept = answered(&write(1, 1), bytes);
+            assert_eq!(
+                kept.release(occasion, is_crowded).is_some(),
+                is_released,
+                "{bytes} {occasion:?}"
+            );
+            assert_eq!(kept.release(Occasion::ConnectionCloses, false).is_some(), !is_released);
+        }
+        let behind_unknown = answered(&write(2, 1), 100_000).release(Occasion::ConnectionCloses, true);
+        assert_eq!(behind_unknown, None);
+    }
+}

@@ -1,0 +1,184 @@
+//! What Redis clients and locks can do at a full quota, and what their replies leave behind.
+
+#![expect(clippy::unwrap_used, reason = "where a test cannot go on, it says where it stood")]
+
+use crate::support::{TestCluster, client, start_cluster};
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
+use std::time::Duration;
+use synod::client::blocking::{LockOptions, Once};
+use synod::cluster::local::{LocalCluster, REDIS_ADDRESS};
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+struct Redis(BufReader<TcpStream>);
+
+impl Redis {
+    fn connect(cluster: &TestCluster) -> Redis {
+        let stream = TcpStream::connect(cluster.redis_address(1)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        Redis(BufReader::new(stream))
+    }
+
+    /// The first line of the reply.
+    fn call(&mut self, words: &[&str]) -> String {
+        let bulks: String = words
+            .iter()
+            .map(|word| format!("${}\r\n{word}\r\n", word.len()))
+            .collect();
+        self.0
+            .get_mut()
+            .write_all(format!("*{}\r\n{bulks}", words.len()).as_bytes())
+            .unwrap();
+        self.reply()
+    }
+
+    fn ask(&mut self, line: &str) -> String {
+        self.call(&Vec::from_iter(line.split(' ')))
+    }
+
+    fn reply(&mut self) -> String {
+        let mut line = String::new();
+        self.0.read_line(&mut line).unwrap();
+        match (&line[..1], line[1..].trim_end().parse::<usize>()) {
+            ("$", Ok(bytes)) => self.0.read_exact(&mut vec![0; bytes + 2]).unwrap(),
+            ("*", Ok(items)) => (0..items).for_each(|_| drop(self.reply())),
+            _ => {}
+        }
+        line.trim_end().into()
+    }
+
+    fn transaction(&mut self, lines: &[&str]) -> String {
+        self.ask("MULTI");
+        lines.iter().for_each(|line| assert_eq!(self.ask(line), "+QUEUED"));
+        self.ask("EXEC")
+    }
+
+    /// Repeats a command until the quota refuses it. Returns how often it ran.
+    fn fill(&mut self, words: &[&str]) -> usize {
+        (0..1_000).find(|_| self.call(words).starts_with("-OOM")).unwrap()
+    }
+}
+
+fn start(quota: &str) -> TestCluster {
+    let mut cluster = start_cluster(
+        1,
+        &[
+            "--quota",
+            quota,
+            "--redis-listen",
+            REDIS_ADDRESS,
+            "--redis-timeout",
+            "40s",
+        ],
+    );
+    cluster.wait_for_leader();
+    cluster
+}
+
+fn usage(nodes: &LocalCluster) -> Option<u64> {
+    nodes.status(1)?["quota_used_bytes"].as_u64()
+}
+
+#[test]
+fn what_redis_allows_at_maxmemory_and_locks_work_at_the_quota_within_a_reserve() {
+    let cluster = start("256KiB");
+    let (mut redis, native) = (Redis::connect(&cluster), client(&cluster.addresses(), TIMEOUT));
+    let options = LockOptions {
+        ttl: Duration::from_secs(600),
+        ..LockOptions::default()
+    };
+    let Once::Held(job) = native.lock_once(b"nightly", &options).unwrap() else {
+        panic!("the lock is free")
+    };
+    redis.ask("XGROUP CREATE jobs workers 0 MKSTREAM");
+    redis.ask(&(0..100).fold("SADD set a b c".into(), |line: String, member| {
+        format!("{line} {member}")
+    }));
+    for bytes in [20_000, 1_000, 10] {
+        redis.fill(&["XADD", "jobs", "*", "job", &"x".repeat(bytes)]);
+    }
+
+    assert_eq!(redis.ask("XREADGROUP GROUP workers w COUNT 10 STREAMS jobs >"), "*1");
+    assert_eq!(redis.ask("RENAME set a-longer-name"), "+OK");
+    assert_eq!(redis.ask("SMOVE a-longer-name other a"), ":1");
+    assert_eq!(redis.transaction(&["SCARD other", "SMOVE a-longer-name third b"]), "*2");
+    assert!(
+        redis
+            .transaction(&["SMOVE a-longer-name fourth c", "SET k v"])
+            .starts_with("-OOM")
+    );
+    for (script, is_allowed) in [
+        (
+            "redis.call('xreadgroup', 'group', 'workers', 'w', 'count', 1, 'streams', 'jobs', '>')",
+            true,
+        ),
+        ("redis.call('get', 'k') redis.call('rpush', 'l', 1)", false),
+        ("redis.call('del', 'k') redis.call('rpush', 'l', 1)", true),
+        ("#!lua\nredis.call('del', 'k') redis.call('rpush', 'l', 1)", false),
+        ("#!lua flags=allow-oom\nredis.call('rpush', 'l', 1)", true),
+    ] {
+        let reply = redis.call(&["EVAL", script, "0"]);
+        assert!(
+            reply.starts_with(if is_allowed { "$-1" } else { "-OOM" }),
+            "{script}: {reply}"
+        );
+    }
+
+    // The reserve has 64 KiB, and scripts that add data get half of it.
+    let script = "redis.call('del', 'k') redis.call('rpush', 'l', string.rep('x', 4000))";
+    assert!((4..=8).contains(&redis.fill(&["EVAL", script, "0"])));
+    assert_eq!(redis.ask("XREADGROUP GROUP workers w COUNT 10 STREAMS jobs >"), "*1");
+    assert!(native.lock(b"cleanup", &options).unwrap().is_some());
+    let mut smove = |member| redis.ask(&format!("SMOVE a-longer-name {member}{} {member}", "k".repeat(900)));
+    let moved = (0..100).take_while(|member| smove(*member) == ":1").count();
+    assert!((10..40).contains(&moved) && smove(99).starts_with("-OOM"), "{moved}");
+    for member in 40..99 {
+        redis.ask(&format!("SMOVE a-longer-name {member} {member}")); // these take the last bytes
+    }
+    assert!(job.keep_for(Duration::from_secs(600)).unwrap());
+    redis.ask("DEL jobs");
+    assert!(matches!(native.lock_once(b"nightly", &options).unwrap(), Once::Done));
+}
+
+#[test]
+fn replies_are_freed_when_they_are_large_or_their_connection_closes() {
+    let mut cluster = start("8MiB");
+    let mut redis = Redis::connect(&cluster);
+    redis.call(&["SET", "large", &"x".repeat(1_000_000)]);
+    redis.call(&["SET", "medium", &"x".repeat(10_000)]);
+    drop(redis);
+    let data = 1_010_000 + 2 * 160 + "largemedium".len() as u64;
+    let fetch = |key: &str, reply: &str| {
+        let mut redis = Redis::connect(&cluster);
+        assert_eq!(redis.ask(&format!("GETEX {key} EX 600")), reply);
+        redis
+    };
+    // Together, these replies exceed their room.
+    let pool = Vec::from_iter((0..10).map(|_| fetch("large", "$1000000")));
+    (0..10).for_each(|_| drop(fetch("medium", "$10000")));
+    // A reply that is not released stays for longer than `--redis-timeout`.
+    assert!(cluster.wait_until(TIMEOUT, |nodes| usage(nodes) == Some(data)));
+    drop(pool);
+}
+
+#[test]
+fn a_pop_whose_reply_the_log_cannot_keep_leaves_the_list_as_it_was() {
+    let cluster = start("64MiB");
+    let mut redis = Redis::connect(&cluster);
+    for _ in 0..3 {
+        redis.call(&["RPUSH", "jobs", &"x".repeat(800_000)]);
+    }
+    for reply in [
+        redis.ask("LPOP jobs 3"),
+        redis.transaction(&["LRANGE jobs 0 -1", "DEL jobs"]),
+    ] {
+        assert!(
+            reply.starts_with("-ERR nothing was done") && reply.contains("take fewer"),
+            "{reply}"
+        );
+    }
+    assert_eq!(redis.transaction(&["LRANGE jobs 0 -1", "EXPIRE jobs 600"]), "*2");
+    assert_eq!(redis.ask("LPOP jobs 2"), "*2");
+    assert_eq!(redis.ask("LLEN jobs"), ":1");
+}
