@@ -741,10 +741,5 @@ fn an_unfounded_node_reports_that_it_waits() {
 #[test]
 fn a_node_that_allows_faults_warns_that_clients_can_crash_it() {
     let mut cluster = start_cluster(1, &["--allow-faults"]);
-    let until = crate::support::now() + Duration::from_secs(30);
-    let warns = |line: &String| line.contains("any client can crash this node, through the client port");
-    while !cluster.log().iter().any(warns) {
-        assert!(crate::support::now() < until, "no warning");
-        cluster.rest(Duration::from_millis(20));
-    }
+    cluster.wait_for_line(&["any client can crash this node, through the client port"]);
 }
