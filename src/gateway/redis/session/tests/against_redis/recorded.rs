@@ -52,7 +52,7 @@ fn make_canonical(name: &str, reply: &mut Value, unix_ms: u64) {
         ("TTL" | "PTTL", Some(FAR_SECONDS..)) => *reply = Value::Line("in years".into()),
         ("TTL" | "PTTL", Some(seconds)) => *reply = about(seconds),
         ("EXPIRETIME" | "PEXPIRETIME", Some(time)) if time < now + FAR_SECONDS => *reply = about(time - now),
-        ("KEYS" | "SCAN", _) => *reply = replies::sorted(reply),
+        ("KEYS" | "SCAN" | "CONFIG", _) => *reply = replies::sorted(reply),
         ("HELLO", _) => {
             if let Value::Many(_, fields) = reply {
                 fields.clear();
