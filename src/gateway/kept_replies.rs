@@ -83,10 +83,16 @@ impl KeptReplies {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::found;
+    use crate::Port;
+    use crate::testing::{Bench, found};
+    use synod_engine::input::TurnInput;
     use synod_engine::kv::State;
     use synod_engine::kv::testing::put;
+    use synod_engine::machine::Input;
     use synod_proto::kv::{Applied, Command, Refusal};
+    use synod_proto::wire::{Frame, frame};
+
+    const USERS: &str = "ann no-secret write=k\nbob no-secret write=k\n";
 
     fn write(number: u64, low: u64) -> Request {
         let (valid_until, op) = (LogTime(90_000), put("k", "a"));
@@ -146,6 +152,21 @@ mod tests {
             state.revision() == 2 && state.clients().bytes() > 0,
             "a late copy changes nothing"
         );
+    }
+
+    #[test]
+    fn the_machine_learns_which_writes_are_of_the_same_user() {
+        let mut bench = Bench::new(Some(USERS));
+        let users = ["ann", "bob", "ann"].map(|name| {
+            let client = bench.connect(Port::Binary, name);
+            bench.send(client, &frame::encode_to_bytes(&Frame::Request(write(1, 1)), 1));
+            let inputs = std::mem::take(bench.gateway.inputs());
+            match Vec::from_iter(inputs.iter().filter_map(TurnInput::as_machine))[..] {
+                [Input::UserOfWrite { id, user }, Input::Client { id: next, .. }] if id == next => *user,
+                ref other => panic!("{other:?}"),
+            }
+        });
+        assert!(users[0] == users[2] && users[0] != users[1]);
     }
 
     #[test]
