@@ -91,6 +91,11 @@ pub trait View {
         Ok(())
     }
 
+    /// Whether a unit that needs more steps gets a longer attempt.
+    fn is_short_attempt(&self) -> bool {
+        false
+    }
+
     /// The steps that are left of the unit's budget.
     fn steps_left(&self) -> u64;
 

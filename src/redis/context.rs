@@ -201,6 +201,11 @@ impl<'a> Context<'a> {
             .map_err(|stop| remember(&mut self.halt, stop.into()))
     }
 
+    /// See [`View::is_short_attempt`].
+    pub fn is_short_attempt(&self) -> bool {
+        self.view.is_short_attempt()
+    }
+
     /// What remains of the unit's budget.
     pub fn steps_left(&self) -> u64 {
         self.view.steps_left()

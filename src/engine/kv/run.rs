@@ -197,7 +197,7 @@ impl<'a> Run<'a> {
     }
 
     /// Makes a unit that needs more than `steps` stop with [`Stop::Later`], unless that is its whole budget.
-    pub(crate) fn limit_attempt(&mut self, steps: u64) {
+    pub fn limit_attempt(&mut self, steps: u64) {
         self.meter.attempt_steps = steps.min(self.meter.unit_steps);
     }
 
@@ -414,6 +414,10 @@ impl View for Run<'_> {
 
     fn expect(&mut self, steps: u64) -> Result<(), Stop> {
         self.meter.expect(steps)
+    }
+
+    fn is_short_attempt(&self) -> bool {
+        self.meter.attempt_steps < self.meter.unit_steps
     }
 
     fn steps_left(&self) -> u64 {

@@ -35,6 +35,7 @@ use meter::Halt;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use synod_engine::program::BYTES_PER_STEP;
 use vm::{Ended, Vm};
 
 /// Maximum bytes of a script.
@@ -44,6 +45,8 @@ const CACHE_BYTES_MAX: usize = 8 << 20;
 const SCRIPT_OVERHEAD_BYTES: usize = 1024;
 /// Steps for starting a script.
 const START_STEPS: u64 = 200;
+/// The interpreter allocates in pages, so even the shortest attempt gets this much memory.
+const SHORT_MEMORY_BYTES_MIN: usize = 128 << 10;
 const HASH_BYTES: usize = 40;
 
 /// The error of a node that runs no scripts.
@@ -232,24 +235,37 @@ fn run(
     cx.mark_conditional();
     let (db, protocol, seed) = (cx.db, cx.protocol, cx.random() as u32);
     vm.meter.start(cx.steps_left());
+    let memory_bytes = memory_for(cx);
     let mut host = Host {
         cx,
         is_read_only: is_read_only || script.flags.is_read_only,
         at_quota: script.flags.at_quota,
         charged: 0,
     };
-    let ended = vm.run(&script.function, input, seed, &mut |env, request| {
+    let ended = vm.run(&script.function, input, seed, memory_bytes, &mut |env, request| {
         host.serve(env, request)
     });
     let steps = vm.meter.total().saturating_sub(host.charged);
     cx.charge(steps);
     (cx.db, cx.protocol) = (db, protocol);
     let ended = vm.meter.halt().map_or(ended, |why| Err(why.into()));
+    if memory_bytes < MEMORY_BYTES_MAX && matches!(ended, Err(Failure::Halt(Halt::Memory))) {
+        cx.expect(u64::MAX)?;
+    }
     let ended = ended.map_err(|failure| halt(cx, failure))?;
     match ended {
         Ended::Returned(reply) => Ok(reply),
         Ended::Raised(text, None) => Err(Error::new(text)),
         Ended::Raised(text, Some(line)) => Err(Error::new(format!("{text} script: {hash}, on @user_script:{line}."))),
+    }
+}
+
+/// The bytes that a script may allocate. One instruction can fill them all, as `string.rep` does, before the meter can stop
+/// it. So a short attempt gets only what it has the time to fill.
+fn memory_for(cx: &Context<'_>) -> usize {
+    match cx.is_short_attempt() {
+        true => (SHORT_MEMORY_BYTES_MIN + cx.steps_left() as usize * BYTES_PER_STEP).min(MEMORY_BYTES_MAX),
+        false => MEMORY_BYTES_MAX,
     }
 }
 

@@ -291,6 +291,39 @@ fn work_that_ends_in_an_error_or_a_large_reply_is_counted() {
 }
 
 #[test]
+fn a_short_attempt_leaves_a_large_allocation_or_compilation_to_a_longer_one() {
+    let mut store = Store::default();
+    let mut finishes = |script: &str, steps| {
+        let body = Body::Command(vec!["eval".into(), script.to_owned().into(), "0".into()]);
+        let units = vec![Unit { db: 0, body }];
+        let (program, log) = (
+            Program {
+                units,
+                ..Program::default()
+            },
+            &store.programs,
+        );
+        let mut run = Run::new(&log.state, Overlay::default(), Terms::after(&log.state, log.now, 0));
+        run.limit_attempt(steps);
+        let outcomes = store.executor.run_program(&program, &mut run);
+        assert!(
+            outcomes
+                .iter()
+                .all(|outcome| *outcome == Outcome::Reply(":1\r\n".into()))
+        );
+        !outcomes.is_empty()
+    };
+    assert!(finishes("return redis.call('incr', 'k')", 5_000));
+    for script in [
+        "local s = ('x'):rep(1e7) return 1",
+        "pcall(string.rep, 'x', 1e7) return 1",
+        &format!("return 1{}", " ".repeat(1_000)),
+    ] {
+        assert!(!finishes(script, 5_000) && finishes(script, 1_000_000), "{script}");
+    }
+}
+
+#[test]
 fn no_state_survives_a_script() {
     let mut store = Store::default();
     let changes = "cjson.encode_number_precision(2) redis.setresp(3) KEYS[1] = 'changed' error('x')";

@@ -1,6 +1,6 @@
 //! One Luau interpreter with its sandbox, in which all scripts of a node run.
 
-use super::library::{self, Env, Failure, MEMORY_BYTES_MAX};
+use super::library::{self, Env, Failure};
 use super::meter::{Clocks, Halt, Meter};
 use super::{convert, syntax};
 use crate::reply::{Protocol, Reply};
@@ -107,12 +107,13 @@ impl Vm {
         Ok(chunk.set_environment(self.globals.clone()).call(&self.checkpoint)?)
     }
 
-    /// Runs a script within the memory limit. The meter must have been started.
+    /// Runs a script that may allocate `memory_bytes`. The meter must have been started.
     pub(super) fn run(
         &self,
         script: &Function,
         (keys, arguments): (&[Bytes], &[Bytes]),
         seed: u32,
+        memory_bytes: usize,
         host: &mut Host<'_>,
     ) -> Result<Ended, Failure> {
         let env = Env {
@@ -127,7 +128,7 @@ impl Vm {
                     library::results(env, host(env, &request.into_vec()))
                 })?;
                 // The keys and arguments count, but the length of a request bounds them.
-                self.lua.set_memory_limit(used + MEMORY_BYTES_MAX)?;
+                self.lua.set_memory_limit(used + memory_bytes)?;
                 self.run.call((script, keys, arguments, seed, host))
             })?;
             if !is_ok {
