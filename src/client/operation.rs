@@ -247,6 +247,12 @@ impl Operation {
         (self.name, self.fate_open) = (None, false);
     }
 
+    /// Lets the next attempt settle the write. Returns `false` if it is not in doubt, or cannot be settled.
+    pub(super) fn settle_from(&mut self, now: Time) -> bool {
+        self.settle_at = self.settle_at.min(now);
+        self.fate_open && self.name.is_some_and(|name| name.valid_until.is_some())
+    }
+
     /// Whether an attempt that may have had an effect was lost.
     pub(super) fn is_in_doubt(&self) -> bool {
         self.fate_open

@@ -173,11 +173,11 @@ impl LocalClient {
             return Next::End(reply.outcome);
         }
         self.refusal = None;
-        let mut is_final = false;
+        let mut final_code = None;
         match &reply.outcome {
             Outcome::Done(_) => self.lost = None, // of the session's OPEN, or the operation ends with it
             Outcome::NotDone { code, .. } => {
-                is_final = is_final_here(*code);
+                final_code = Some(*code).filter(|code| is_final_here(*code));
                 self.refusal = Some(reply.outcome.clone());
             }
             Outcome::Unknown { code } => {
@@ -192,7 +192,19 @@ impl LocalClient {
                 frame: Frame::Reply(reply),
             },
         );
-        if is_final { self.give_up().unwrap_or(next) } else { next }
+        match final_code {
+            // An earlier attempt may have taken the last of the space. Settling it needs none.
+            Some(Code::NoSpace)
+                if self
+                    .client
+                    .as_mut()
+                    .is_some_and(|client| client.settle_doubtful_write(now)) =>
+            {
+                next
+            }
+            Some(_) => self.give_up().unwrap_or(next),
+            None => next,
+        }
     }
 
     /// The request that frees the replies which the cluster keeps for this client, if that is worth it now.
@@ -256,7 +268,7 @@ impl LocalClient {
         match end {
             End::Done(served) => Outcome::Done(served),
             End::NotDone(failure) => self.refusal.take().unwrap_or_else(|| match failure.cause {
-                Cause::Code(code) if !code.is_retryable() => not_done(code, failure.detail),
+                Cause::Code(code) if !code.is_unknown() => not_done(code, failure.detail),
                 _ => not_done(Code::Expired, String::new()),
             }),
             End::Unknown(_) => Outcome::Unknown {
@@ -528,6 +540,22 @@ mod tests {
             let again;
             (id, again) = asked(client.on_deadline(client.deadline().unwrap()));
             assert_eq!((again.number, again.low), (2, low));
+        }
+    }
+
+    #[test]
+    fn a_write_in_doubt_that_finds_no_space_is_settled() {
+        let refusal = refused(Code::NoSpace);
+        for (settled, end) in [(written(), written()), (done(Answer::Never), refusal.clone())] {
+            let mut client = LocalClient::default();
+            client.set_cluster(cluster(70_000, at(0)));
+            let (id, _) = asked(client.begin(at(0), del(), TIMEOUT, || ID));
+            client.on_reply(at(1), id, lost());
+            let (id, _) = asked(client.on_deadline(at(100)));
+            assert!(matches!(client.on_reply(at(101), id, refusal.clone()), Next::Wait));
+            let (id, settle) = asked(client.on_deadline(at(300)));
+            assert_eq!(settle.op.write(), Some(&Op::Settle));
+            assert_eq!(ended(client.on_reply(at(301), id, settled)), end.outcome);
         }
     }
 

@@ -401,7 +401,8 @@ impl ClientMachine {
     }
 
     /// Ends all operations of the caller without another attempt.
-    fn give_up_callers(&mut self, effects: &mut Vec<Effect>) {
+    #[doc(hidden)]
+    pub fn give_up_callers(&mut self, effects: &mut Vec<Effect>) {
         for serial in self.operations.find(Operation::is_caller) {
             self.give_up(serial, effects);
         }

@@ -94,6 +94,13 @@ impl ClientMachine {
         }
     }
 
+    /// Stops repeating a write that is in doubt, and settles it. Returns `false` if there is none.
+    pub fn settle_doubtful_write(&mut self, now: Time) -> bool {
+        let serial = self.operations.find(Operation::is_caller).pop();
+        let operation = serial.and_then(|serial| self.operations.get_mut(serial));
+        operation.is_some_and(|operation| operation.settle_from(now))
+    }
+
     /// No unknown write will be settled, so the next write lets the cluster drop their replies.
     pub fn release_unknown_writes(&mut self) {
         self.writes.release_unknown();
