@@ -21,8 +21,8 @@ use synod_paxos::{LogTime, NodeId, Slot};
 pub const QUOTA_DETAIL: &str = "memory quota";
 /// The detail of [`Code::NotSupported`] contains this command if it is the remedy.
 pub const UPGRADE_DETAIL: &str = "synod finish-upgrade";
-/// The detail of [`Code::Busy`] begins with this if there is no space to keep the write's reply.
-pub const REPLIES_DETAIL: &str = "too many replies are kept for clients";
+/// The detail of [`Code::Busy`] begins with this if the client's own kept replies leave no space for another.
+pub const REPLIES_DETAIL: &str = "too many replies are kept for this client";
 
 /// A cause of a refusal that shares its [`Code`] with others. Only the detail's text carries it over the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub enum Detail {
     UpgradeUnfinished,
     /// Any other cause.
     Other,
-    /// There is no space to keep the write's reply.
+    /// The client's own kept replies leave no space for another.
     RepliesFull,
 }
 

@@ -101,11 +101,11 @@ pub(in crate::machine) fn not_member() -> Outcome {
 pub(super) fn refused<B>(refusal: Refusal, command: &Command<B>, state: &State) -> Outcome {
     match command.writer {
         Writer::Session(session) => refused_in_session(refusal, command.number, state.session(session)),
-        Writer::Client { .. } => refused_to_client(refusal, command),
+        Writer::Client { .. } => refused_to_client(refusal, command, state),
     }
 }
 
-fn refused_to_client<B>(refusal: Refusal, command: &Command<B>) -> Outcome {
+fn refused_to_client<B>(refusal: Refusal, command: &Command<B>, state: &State) -> Outcome {
     let (number, low) = (command.number, command.low);
     let (code, detail) = match refusal {
         Refusal::NumberReused => (
@@ -123,7 +123,8 @@ fn refused_to_client<B>(refusal: Refusal, command: &Command<B>) -> Outcome {
             format!("number {number} is {IN_FLIGHT_MAX} or more above the lowest whose reply is awaited, {low}"),
         ),
         Refusal::Busy if matches!(command.op, Op::Effects(_)) => (Code::Busy, "the program must run again".into()),
-        Refusal::Busy | Refusal::SessionExpired => (Code::Busy, REPLIES_DETAIL.into()),
+        Refusal::Busy if !command.is_keyed() && !state.clients().is_full() => (Code::Busy, REPLIES_DETAIL.into()),
+        Refusal::Busy | Refusal::SessionExpired => (Code::Busy, "too many replies are kept for clients".into()),
     };
     refuse(code, detail)
 }
