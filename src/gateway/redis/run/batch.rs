@@ -330,7 +330,9 @@ impl Batch {
             Some(_) if self.shrink() => self.begin(unix_ms),
             Some(error) => {
                 self.writes[0] = false; // it has changed no key
-                self.end(vec![Ended::Reply(error.into())])
+                let next = self.end(vec![Ended::Reply(error.into())]);
+                self.part_max = Some(1); // the next unit is likely to be refused too
+                next
             }
         }
     }
@@ -395,6 +397,9 @@ impl Batch {
         self.has_changed_keys |= writes.any(|(may_write, ended)| may_write && has_run(ended));
         self.program.units.drain(..ended.len());
         drop(writes);
+        if !self.is_one_command {
+            self.part_max = self.part_max.map(|units| (2 * units).min(UNITS_MAX));
+        }
         Next::Ended(ended)
     }
 }

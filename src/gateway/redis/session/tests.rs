@@ -414,11 +414,20 @@ fn a_final_refusal_concerns_only_its_own_command() {
     ] {
         for mut store in [Store::new(), Store::version2()] {
             let (mut client, refusal) = (Client::new(), Some(not_done(code, detail)));
-            store.plan = [refusal.clone(), None, refusal].into();
+            store.plan = [refusal.clone(), None, refusal.clone(), refusal].into();
             let replies = client.talk(&mut store, "SET a 1 | SET big 1 | SET b 1 | PING | MGET a big b");
             assert_eq!(replies, format!("+OK {error} +OK +PONG *3 $1 1 $-1 $1 1"));
         }
     }
+}
+
+#[test]
+fn the_commands_behind_a_refused_one_share_requests_again() {
+    let (mut store, mut client) = (Store::new(), Client::new());
+    store.plan = vec![Some(not_done(Code::NoSpace, "")); 9].into();
+    let replies = client.talk(&mut store, &["SET k v"; 256].join(" | "));
+    assert_eq!(replies.matches("+OK").count(), 255);
+    assert_eq!(store.writes, 8);
 }
 
 #[test]
