@@ -34,6 +34,8 @@ pub struct Scripts {
 struct Cached {
     text: Bytes,
     used: u64,
+    /// Whether it is known to compile.
+    is_checked: bool,
 }
 
 impl Scripts {
@@ -49,18 +51,29 @@ impl Scripts {
         Some(cached.text.clone())
     }
 
-    /// Checks that a script compiles, if the node has time for that. Otherwise its first call reports the error, in the
-    /// turn that the slow queue gives it.
-    pub(super) fn check(&mut self, text: &[u8], now: Time) -> Result<(), Error> {
+    /// Adds a client's script, unless it is known not to compile.
+    pub(super) fn load(&mut self, hash: &[u8], text: &[u8], now: Time) -> Result<(), Error> {
+        let was_checked = self.texts.get(hash).is_some_and(|cached| cached.is_checked);
+        let is_checked = was_checked || self.check(text, now)?;
+        self.insert(hash, text);
+        if let Some(cached) = self.texts.get_mut(hash) {
+            cached.is_checked = is_checked;
+        }
+        Ok(())
+    }
+
+    /// Checks that a script compiles. Returns `false` if the node has no time for that. Its first call then reports the error,
+    /// in the turn that the slow queue gives it.
+    fn check(&mut self, text: &[u8], now: Time) -> Result<bool, Error> {
         if self.checked_until > now + CHECK_BURST * CHECK_SHARE {
-            return Ok(());
+            return Ok(false);
         }
         let wall = || self.clocks.map_or(Duration::ZERO, |clocks| (clocks.wall)());
         let (began, checked) = (wall(), lua::check(text));
         let estimate = Duration::from_nanos(lua::compile_steps(text) * synod_engine::program::STEP_NANOS_MAX);
         let cost = estimate.max(wall().saturating_sub(began));
         self.checked_until = self.checked_until.max(now) + cost * CHECK_SHARE;
-        checked
+        checked.map(|()| true)
     }
 
     /// Adds a script under its hash.
@@ -73,7 +86,8 @@ impl Scripts {
         self.uses += 1;
         self.bytes += ENTRY_BYTES + text.len();
         self.by_use.insert(self.uses, hash.clone());
-        self.texts.insert(hash, Cached { text, used: self.uses });
+        let (used, is_checked) = (self.uses, false);
+        self.texts.insert(hash, Cached { text, used, is_checked });
         while self.bytes > CACHE_BYTES_MAX
             && let Some((_, oldest)) = self.by_use.pop_first()
             && let Some(evicted) = self.texts.remove(&oldest)
@@ -114,6 +128,16 @@ mod tests {
         scripts.clocks = Some(lua::Clocks { wall, coarse, cpu });
         let is_checked = |ms| scripts.check(b")", Time::from_millis(ms)).is_err();
         assert_eq!([3_000, 3_100, 3_200].map(is_checked), [true, false, true]);
+    }
+
+    #[test]
+    fn a_script_that_was_loaded_unchecked_is_checked_when_it_is_loaded_again() {
+        let mut scripts = Scripts {
+            checked_until: Time::from_millis(1_000),
+            ..Scripts::default()
+        };
+        let is_loaded = |ms| scripts.load(b"hash", b")", Time::from_millis(ms)).is_ok();
+        assert_eq!([0, 1_000].map(is_loaded), [true, false]);
     }
 
     #[test]

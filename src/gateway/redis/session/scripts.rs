@@ -46,10 +46,7 @@ pub(super) fn load(text: &[u8], context: &mut Context<'_>) -> Result<Bytes, Erro
         return Err(lua::TURNED_OFF);
     }
     let hash = Bytes::from(lua::sha1_hex(text));
-    if shared.scripts.get(&hash).is_none() {
-        shared.scripts.check(text, context.now)?;
-        shared.scripts.insert(&hash, text);
-    }
+    shared.scripts.load(&hash, text, context.now)?;
     Ok(hash)
 }
 
