@@ -89,11 +89,6 @@ impl Machine {
         self.clients.runner.total_steps()
     }
 
-    /// How many units have run from the slow queue with their whole budget, since the start.
-    pub fn slow_units(&self) -> u64 {
-        self.clients.slow_units()
-    }
-
     /// Whether clients wait for batches that this node has proposed.
     pub fn has_proposed_writes(&self) -> bool {
         self.clients.waiting().proposed_batches > 0

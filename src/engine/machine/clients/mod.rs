@@ -116,6 +116,7 @@ impl Clients {
     pub(super) fn on_turn(&mut self, now: Time, unix_ms: u64) {
         self.reads.on_turn(now);
         self.runner.on_turn(now, unix_ms);
+        self.runner.slow.is_full_taken = self.writes.queue().first_attempt() == Some(Attempt::Full);
     }
 
     /// A peer needs this node's vote or read index, so no slow unit is alone.
@@ -129,6 +130,7 @@ impl Clients {
     }
 
     /// Number of attempts with the whole budget since the start.
+    #[cfg(test)]
     pub(super) fn slow_units(&self) -> u64 {
         self.runner.slow.full_attempts()
     }

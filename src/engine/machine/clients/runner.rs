@@ -139,6 +139,7 @@ impl Runner {
             End::Later if run.is_cut_short() => End::Slow(Attempt::Full),
             end => end,
         };
+        let is_finished = matches!(end, End::Reply(_)) && !run.is_cut_short();
         let ran = run.finish();
         let steps = ran.steps + (call.program.len() / PROGRAM_BYTES_PER_STEP) as u64;
         self.total_steps += steps;
@@ -146,8 +147,8 @@ impl Runner {
         if call.attempt != Attempt::Second {
             self.turn_steps[kind as usize] += steps;
         }
-        let has_reply = matches!(end, End::Reply(_));
-        self.slow.on_run(kind, call.attempt, call.connection, steps, has_reply);
+        self.slow
+            .on_run(kind, call.attempt, call.connection, steps, is_finished);
         (end, ran)
     }
 

@@ -87,6 +87,8 @@ pub(super) struct SlowQueue {
     /// Steps of the second attempts in this turn, by kind.
     second_steps: [u64; 2],
     heartbeat: Heartbeat,
+    /// A program has been taken for its full attempt. A write may first wait for open entries, and no other starts meanwhile.
+    pub(super) is_full_taken: bool,
     /// The connection of the last full attempt, as long as nothing else has asked for service since.
     alone: Option<Connection>,
     /// What the last unit of a connection was, unless it was tiny. When the first map is full it replaces the second.
@@ -131,7 +133,7 @@ enum Heartbeat {
     Sent,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Speed {
     Fast,
     Unknown,
@@ -180,6 +182,7 @@ impl SlowQueue {
             write_bytes: 0,
             second_steps: [0; 2],
             heartbeat: Heartbeat::Needed,
+            is_full_taken: false,
             alone: None,
             speeds: Default::default(),
             now: Time::ZERO,
@@ -201,6 +204,7 @@ impl SlowQueue {
         self.write_bytes
     }
 
+    #[cfg(test)]
     pub(super) fn full_attempts(&self) -> u64 {
         self.full_attempts
     }
@@ -252,8 +256,8 @@ impl SlowQueue {
         let (lane, class) = match attempt {
             Attempt::Full => (&mut self.full, Speed::Slow),
             Attempt::First | Attempt::Second => {
-                let known = self.speeds.iter().find_map(|speeds| speeds.get(&job.connection()));
-                (&mut self.second, known.copied().unwrap_or(Speed::Unknown))
+                let speed = self.speed_of(job.connection());
+                (&mut self.second, speed)
             }
         };
         lane.waiting[kind as usize].push(&[class as u64, origin.user, origin.script], Waiting { job, leaves_at });
@@ -274,7 +278,8 @@ impl SlowQueue {
     }
 
     fn is_full_rested(&self) -> bool {
-        self.full.unmeasured.is_none() && (self.now >= self.full.not_before || self.alone.is_some() && self.len() == 1)
+        let is_pause_over = self.now >= self.full.not_before || self.alone.is_some() && self.len() == 1;
+        !self.is_full_taken && self.full.unmeasured.is_none() && is_pause_over
     }
 
     /// The attempt that a program of this kind may make now.
@@ -294,9 +299,7 @@ impl SlowQueue {
     pub(super) fn pop(&mut self, kind: Kind) -> Option<Job> {
         let lane = match self.due(kind)? {
             Attempt::Full => {
-                // A write may first wait for open entries. No other full attempt starts meanwhile.
-                (self.heartbeat, self.alone) = (Heartbeat::Needed, None);
-                self.full.not_before = self.now + self.full.pause_max;
+                (self.heartbeat, self.alone, self.is_full_taken) = (Heartbeat::Needed, None, true);
                 &mut self.full
             }
             Attempt::First | Attempt::Second => &mut self.second,
@@ -306,13 +309,20 @@ impl SlowQueue {
         Some(job)
     }
 
-    /// An attempt has taken `steps`. `has_reply`: it was not undone.
-    pub(super) fn on_run(&mut self, kind: Kind, attempt: Attempt, connection: Connection, steps: u64, has_reply: bool) {
+    /// An attempt has taken `steps`. `is_finished`: none of its units was undone.
+    pub(super) fn on_run(
+        &mut self,
+        kind: Kind,
+        attempt: Attempt,
+        connection: Connection,
+        steps: u64,
+        is_finished: bool,
+    ) {
         match attempt {
             Attempt::First => {}
             Attempt::Second => {
                 self.second_steps[kind as usize] += steps;
-                if !has_reply {
+                if !is_finished {
                     self.second.pause_after(kind, self.now);
                 }
             }
@@ -324,9 +334,16 @@ impl SlowQueue {
         }
         if attempt == Attempt::Full && steps > FAST_STEPS {
             self.note(connection, Speed::Slow);
-        } else if has_reply && steps > SHARE_STEPS_MIN {
+        } else if is_finished && steps > SHARE_STEPS_MIN {
             self.note(connection, Speed::Fast);
+        } else if is_finished && self.speed_of(connection) == Speed::Slow {
+            self.note(connection, Speed::Unknown); // it may only have missed a turn
         }
+    }
+
+    fn speed_of(&self, connection: Connection) -> Speed {
+        let known = self.speeds.iter().find_map(|speeds| speeds.get(&connection));
+        known.copied().unwrap_or(Speed::Unknown)
     }
 
     fn note(&mut self, connection: Connection, speed: Speed) {

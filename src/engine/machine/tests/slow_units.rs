@@ -148,11 +148,38 @@ fn a_fast_connection_goes_before_faulty_ones_that_call_its_script_and_a_new_one_
 }
 
 #[test]
+fn a_small_command_before_a_faulty_script_does_not_make_its_connection_fast() {
+    let mut flood = Flood::start(0, true, |_| unreachable!());
+    let fast = write("loop app.jobs 500");
+    flood.assert_serves(5_000, &fast, 20);
+    let (pipeline, endless) = (write("get k;loop app.jobs 99999"), write("loop app.jobs 99999"));
+    let open = |index| (endless.clone(), send(&mut flood.cluster, index, flood.at, &pipeline));
+    flood.faulty = (0..1_000).map(open).collect();
+    flood.run(300);
+    flood.assert_serves(5_000, &fast, 300);
+}
+
+#[test]
+fn a_slow_write_that_expires_while_it_waits_for_open_entries_delays_no_other() {
+    let (mut cluster, leader) = started();
+    hold_votes(&mut cluster);
+    cluster.write(leader, put("other", "a"));
+    cluster.deadline_ms = 100;
+    let expired = cluster.write(leader, program("loop k 5000"));
+    cluster.run(150 * MS);
+    cluster.release();
+    assert_eq!(answer(&cluster, expired), Err(Code::Expired));
+    let request = send(&mut cluster, 1, leader, &write("loop k 5000"));
+    cluster.run(150 * MS);
+    assert!(cluster.reply(request).is_some() && answer(&cluster, request).is_ok());
+}
+
+#[test]
 fn slow_units_take_a_quarter_of_the_time_and_alternate_between_users() {
     let endless = |index: u64| [write, read][index as usize % 2](&format!("loop app.{index} 99999"));
     let mut flood = Flood::start(20, true, endless);
     flood.run(4_000);
-    let units = flood.cluster.machine(flood.leader).slow_units();
+    let units = flood.cluster.machine(flood.leader).clients.slow_units();
     assert!((8..=11).contains(&units), "{units} units of 100 ms");
     let mut flood = Flood::start(20, true, |index| write(&format!("loop app.{index} 99999")));
     for _ in 0..5 {
@@ -199,7 +226,7 @@ fn a_slow_unit_has_no_effect_before_its_full_attempt_which_follows_a_heartbeat_a
     assert_eq!(heartbeats.get(), 2);
     hold_votes(&mut cluster);
     cluster.run(20 * MS);
-    assert_eq!(cluster.machine(leader).slow_units(), 0);
+    assert_eq!(cluster.machine(leader).clients.slow_units(), 0);
     cluster.release();
     cluster.run(200 * MS);
     assert_eq!(reply(&cluster, request), AT_LIMIT);
@@ -224,7 +251,10 @@ fn a_write_leaves_the_slow_queue_within_a_second_however_late_its_deadline() {
     let refused = requests
         .iter()
         .filter(|request| answer(&cluster, **request) == Err(Code::Busy));
-    assert_eq!(refused.count() as u64 + cluster.machine(leader).slow_units(), 20);
+    assert_eq!(
+        refused.count() as u64 + cluster.machine(leader).clients.slow_units(),
+        20
+    );
     assert!(cluster.machine(leader).clients.is_idle());
 }
 
