@@ -227,7 +227,8 @@ fn trace_form(context: &Context<'_>, node: &Node<'_>) -> TraceForm {
     let (config, members) = (&context.shared.config, node.machine.node_list(context.now).nodes);
     let own = members.iter().find(|member| member.node == config.node);
     let address = |member: &NodeRecord| Some((member.node, page_address(member, own?)?.to_string()));
-    let shows_values = config.allow_faults || config.api_listen.is_some();
+    let may_use_api = context.shared.users.is_some() || context.check_channel().is_ok();
+    let shows_values = config.allow_faults || config.api_listen.is_some() && may_use_api;
     TraceForm::Page {
         pages: members.iter().filter_map(address).collect(),
         more: vec![
