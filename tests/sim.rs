@@ -157,7 +157,7 @@ fn after_every_refusal_on_every_port_a_connection_is_as_good_as_new() {
         total += &run(&options).counts;
         missing(&total).is_empty()
     });
-    assert!(is_covered, "no write followed these: {:?}", missing(&total));
+    assert!(is_covered, "these never happened: {:?}", missing(&total));
 }
 
 #[test]

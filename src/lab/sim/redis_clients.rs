@@ -35,7 +35,8 @@ const JITTER_US: u64 = 1_500;
 /// Longest stall in the middle of a command.
 const STALL_MAX: Duration = Duration::from_secs(2);
 const DIAL_TIMEOUT: Duration = Duration::from_millis(500);
-/// Longest wait for the next reply. A command makes at most three requests that each have 1.5 seconds by default.
+/// Longest wait for the next reply of a node that may be faulty. A healthy one gets four of its timeouts, because a command
+/// makes at most three requests.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(6);
 /// One conversation in this number moves to another node without a reason.
 const MOVES: u8 = 20;
@@ -187,9 +188,7 @@ impl World {
             }
             (Some((_, Timer::ReplyTimeout)), Some(conversation), Some(connection)) if state.must_be_served => {
                 let (node, text) = (state.node, format!("a healthy node does not answer: {conversation}"));
-                // A node with a longer timeout may still be waiting for the election. Its client gives up and tries another.
-                let is_overdue = self.nodes[node].redis_timeout < REPLY_TIMEOUT;
-                if is_overdue && self.majority().contains(&node) && self.is_intact(connection) {
+                if self.majority().contains(&node) && self.is_intact(connection) {
                     let rule = "liveness";
                     self.shared
                         .checks
@@ -224,7 +223,14 @@ impl World {
             _ if conversation.is_over() => return self.end_conversation(client),
             Some(_) if matches!(state.timer, Some((_, Timer::Send))) => {}
             Some(pause) => self.set_redis_timer(client, pause, Timer::Send),
-            None => self.set_redis_timer(client, REPLY_TIMEOUT, Timer::ReplyTimeout),
+            None => {
+                let (node, must_be_served) = (state.node, state.must_be_served);
+                let patience = match must_be_served && self.majority().contains(&node) {
+                    true => 4 * self.nodes[node].redis_timeout,
+                    false => REPLY_TIMEOUT,
+                };
+                self.set_redis_timer(client, patience, Timer::ReplyTimeout);
+            }
         }
         Ok(())
     }

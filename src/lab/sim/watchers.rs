@@ -266,7 +266,7 @@ fn range(rng: &mut Rng) -> KeyRange {
         },
         _ => KeyRange::of_prefix(["", "", "k", "t"][rng.usize(0..4)]),
     };
-    let content = [RangeContent::Values, RangeContent::Keys][rng.usize(0..2)];
+    let content = [RangeContent::Values, RangeContent::Tagged, RangeContent::Keys][rng.usize(0..3)];
     KeyRange { content, ..range }
 }
 

@@ -37,6 +37,9 @@ struct Item {
     lease: Option<Bytes>,
 }
 
+/// The kind of a collection, or the value of a string.
+type NewValue = (Option<u8>, Bytes);
+
 /// The store after each slot.
 #[derive(Debug, Default)]
 pub(super) struct Expected {
@@ -44,7 +47,7 @@ pub(super) struct Expected {
     /// All values of each key, by the slot that set or removed them.
     past: BTreeMap<Bytes, Vec<(Slot, Option<Item>)>>,
     /// The key that changed, or the keys, at each revision, with the new value.
-    pub(super) changes: Vec<(u64, Bytes, Option<Bytes>)>,
+    pub(super) changes: Vec<(u64, Bytes, Option<NewValue>)>,
     /// Revision and log time after each slot; the first is slot 1.
     slots: Vec<(u64, LogTime)>,
     slot: Slot,
@@ -207,7 +210,8 @@ impl Expected {
             Some(item) => drop(self.present.insert(key.clone(), item.clone())),
             None => drop(self.present.remove(key)),
         }
-        let value = item.as_ref().map(|item| item.value.clone());
+        let kind = |item: &Item| item.collection.as_ref().map(|(kind, _)| *kind);
+        let value = item.as_ref().map(|item| (kind(item), item.value.clone()));
         self.changes.push((self.revision, key.clone(), value));
         self.remember(key, item);
     }

@@ -70,9 +70,13 @@ impl Expected {
         let shown = within.map(|(revision, key, value)| KeyChange {
             revision: *revision,
             key: key.clone(),
-            value: value.as_ref().map(|value| match range.content {
+            value: value.as_ref().map(|(kind, value)| match range.content {
                 RangeContent::Values => value.clone(),
-                RangeContent::Keys | RangeContent::Count | RangeContent::Tagged => Default::default(),
+                RangeContent::Tagged => match kind {
+                    Some(kind) => vec![1, *kind].into(),
+                    None => [&[0], &value[..]].concat().into(),
+                },
+                RangeContent::Keys | RangeContent::Count => Default::default(),
             }),
         });
         shown.collect()

@@ -13,8 +13,6 @@ mod neighbour;
 mod refusals;
 mod resident;
 
-pub use refusals::service_events;
-
 use super::client::{Mix, SimClient};
 use super::env::Arrival;
 use super::network::Host;
@@ -60,6 +58,15 @@ struct Service<'a> {
     host: usize,
     residents: Vec<Resident>,
     rng: Rng,
+}
+
+/// The events that runs with this phase count: one for each pair of port and refusal, when a connection has met it and then
+/// written, and one for each kind of misbehaviour.
+pub fn service_events() -> impl Iterator<Item = &'static str> {
+    REFUSALS
+        .iter()
+        .flat_map(|refusal| refusal.events)
+        .chain(neighbour::EVENTS)
 }
 
 impl World {

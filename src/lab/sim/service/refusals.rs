@@ -137,8 +137,3 @@ impl Refusal {
         reply.contains(self.requests[dialect as usize].1)
     }
 }
-
-/// For each pair of port and refusal, the event that a run counts when a connection has met it and then written.
-pub fn service_events() -> impl Iterator<Item = &'static str> {
-    REFUSALS.iter().flat_map(|refusal| refusal.events)
-}
