@@ -119,6 +119,7 @@ impl Channel<TcpStream> {
             let mut socket = OneRead(Some(&mut self.socket));
             match session.read(&mut socket, &mut scratch) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock && socket.0.is_none() => {}
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => {
                     let _ = session.flush(&mut self.socket); // an alert, which says why
                     return Err(error);

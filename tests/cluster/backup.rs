@@ -1,11 +1,15 @@
 //! Backup and restore with real processes: from a running cluster to a new one that continues from the backup.
 
 use super::{Writers, verify};
-use crate::support::{self, PATIENCE, RawClient, TestCluster, client, start_cluster};
+use crate::support::{self, PATIENCE, RawClient, TLS, TestCluster, client, start_cluster, wait_for};
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::io::Write;
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
+use std::sync::Arc;
+use std::time::Duration;
 use synod::kv::{Answer, Done, Op, SessionRef};
 use synod::paxos::Slot;
 use synod::wire::{Code, Outcome, RequestOp, Served};
@@ -347,4 +351,41 @@ fn check_restart_and_damage(new: &mut TestCluster, mut reader: synod::client::bl
     assert!(new.kill_node(2));
     new.start_node(2).expect("it starts again");
     new.wait_for("verify finds no damage", |cluster| verify(cluster).0 == Some(0));
+}
+
+#[test]
+fn a_backup_outlasts_being_stopped_and_continued() {
+    for flags in [&[][..], &[TLS]] {
+        let (cluster, place) = (start_cluster(1, flags), tempfile::tempdir().expect("a directory"));
+        let proxy = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        proxy.set_nonblocking(true).expect("a socket option");
+        let mut tool = Command::new(env!("CARGO_BIN_EXE_synod"))
+            .args(["--timeout", "40s", "backup", text(&place.path().join("backup"))])
+            .envs(cluster.variables())
+            .env("SYNOD_ENDPOINTS", proxy.local_addr().expect("an address").to_string())
+            .stdout(Stdio::null())
+            .spawn()
+            .expect("synod runs");
+        wait_for("the backup ends", || {
+            if let Ok((near, _)) = proxy.accept() {
+                near.set_nonblocking(false).expect("a socket option");
+                // The tool waits for the first answer, which the proxy holds back.
+                for signal in [Signal::STOP, Signal::CONT].repeat(5) {
+                    std::thread::sleep(Duration::from_millis(5));
+                    kill_process(Pid::from_child(&tool), signal).expect("it is our child");
+                }
+                relay(near, TcpStream::connect(cluster.address(1)).expect("the node listens"));
+            }
+            tool.try_wait().expect("it is our child").is_some()
+        });
+        assert!(tool.wait().expect("it has ended").success(), "{flags:?}");
+    }
+}
+
+/// Copies bytes in both directions until one side closes.
+fn relay(one: TcpStream, other: TcpStream) {
+    let (one, other) = (Arc::new(one), Arc::new(other));
+    for (from, to) in [(Arc::clone(&one), Arc::clone(&other)), (other, one)] {
+        std::thread::spawn(move || std::io::copy(&mut &*from, &mut &*to).and(to.shutdown(Shutdown::Both)));
+    }
 }

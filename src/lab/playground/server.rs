@@ -89,8 +89,8 @@ impl Site {
     fn converse(&self, mut stream: TcpStream) -> io::Result<()> {
         let (mut input, mut buffer, deadline) = (Vec::new(), vec![0; 64 * 1024], Deadline::start());
         let response = loop {
-            stream.set_read_timeout(deadline.left()?)?;
-            let count = stream.read(&mut buffer)?;
+            let count =
+                deadline.wait_for(|left| stream.set_read_timeout(left).and_then(|()| stream.read(&mut buffer)))?;
             input.extend_from_slice(&buffer[..count]);
             match standalone::parse(&input, count == 0, &Hosts::new([]), script::BYTES_MAX) {
                 Some(Ok(request)) => break self.respond(&request).encode(request.method == "HEAD"),
@@ -101,17 +101,13 @@ impl Site {
         };
         let (mut rest, deadline) = (response.as_bytes(), Deadline::start());
         while !rest.is_empty() {
-            stream.set_write_timeout(deadline.left()?)?;
-            rest = &rest[stream.write(rest)?..];
+            let count = deadline.wait_for(|left| stream.set_write_timeout(left).and_then(|()| stream.write(rest)))?;
+            rest = &rest[count..];
         }
         // Closing with unread input would reset the connection, and the client might miss a refusal.
         stream.shutdown(Shutdown::Write)?;
-        loop {
-            stream.set_read_timeout(deadline.left()?)?;
-            if stream.read(&mut buffer)? == 0 {
-                return Ok(());
-            }
-        }
+        while deadline.wait_for(|left| stream.set_read_timeout(left).and_then(|()| stream.read(&mut buffer)))? > 0 {}
+        Ok(())
     }
 
     fn respond(&self, request: &PageRequest<'_>) -> Response {
@@ -161,6 +157,16 @@ struct Deadline(Instant);
 
 #[expect(clippy::disallowed_methods, reason = "sockets have real deadlines")]
 impl Deadline {
+    /// Runs a read or write with the time that is left, and again if a signal interrupts it.
+    fn wait_for(&self, mut transfer: impl FnMut(Option<Duration>) -> io::Result<usize>) -> io::Result<usize> {
+        loop {
+            match transfer(self.left()?) {
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                result => return result,
+            }
+        }
+    }
+
     fn start() -> Deadline {
         Deadline(Instant::now() + TRANSFER_TIMEOUT)
     }
