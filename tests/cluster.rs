@@ -7,8 +7,10 @@ mod storage;
 use crate::support::ports::Ports;
 use crate::support::{self, PATIENCE, RawClient, SHORT_ELECTION_TIMEOUT, TestCluster, client, start_cluster};
 use bytes::Bytes;
+use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeMap;
 use std::os::unix::process::ExitStatusExt;
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
@@ -353,7 +355,7 @@ fn a_leader_transfers_leadership_before_it_shuts_down() {
     // The successor must have answered within the last three heartbeats.
     let mut cluster = start_cluster(3, &["--heartbeat", "600ms"]);
     let leader = cluster.wait_for_leader();
-    cluster.signal(leader, rustix::process::Signal::TERM);
+    cluster.signal(leader, Signal::TERM);
     assert!(cluster.wait_for_end(leader).success());
     cluster.wait_for_line(&["hands leadership over"]);
     assert_ne!(cluster.wait_for_leader(), leader);
@@ -434,7 +436,7 @@ fn the_last_log_lines_of_a_node_outlast_its_restart() {
 
 /// Runs `synod verify`. Returns its exit code and output.
 fn verify(cluster: &TestCluster) -> (Option<i32>, String) {
-    let output = std::process::Command::new(env!("CARGO_BIN_EXE_synod"))
+    let output = Command::new(env!("CARGO_BIN_EXE_synod"))
         .args(["--endpoints", &cluster.endpoints(), "verify"])
         .output()
         .expect("synod runs");
@@ -444,16 +446,6 @@ fn verify(cluster: &TestCluster) -> (Option<i32>, String) {
 
 #[test]
 fn ten_seconds_of_torture_inject_every_fault_and_lose_no_write() {
-    // Every run must pass. A slow machine needs several to check enough operations.
-    let (mut done, mut redis_done) = (0, 0);
-    while done <= 1000 || redis_done <= 100 {
-        let results = torture_for_ten_seconds().results;
-        done += results.done;
-        redis_done += results.redis.expect("Redis clients ran").done;
-    }
-}
-
-fn torture_for_ten_seconds() -> torture::Report {
     let directory = tempfile::tempdir().expect("the system has room for a directory");
     let duration = Duration::from_secs(10);
     let has_all_kinds =
@@ -468,10 +460,14 @@ fn torture_for_ten_seconds() -> torture::Report {
         is_verbose: true,
     };
     println!("seed {seed}: make torture DURATION=10s SEED={seed}");
+    let minimum = torture::Operations {
+        native: 1001,
+        redis: 101,
+    };
     let report = loop {
         let ports = Ports::reserve();
         let options = support::options(directory.path(), &ports, 5, &["--allow-faults"]);
-        match torture::run(options, &settings, || false) {
+        match torture::run_with_minimum(options, &settings, minimum, || false) {
             Err(ClusterError::PortTaken { .. }) => {}
             ended => break ended.expect("a cluster to torture"),
         }
@@ -479,9 +475,11 @@ fn torture_for_ten_seconds() -> torture::Report {
     println!("{report}");
     assert_eq!(report.code(), 0, "{report}");
     for kind in torture::schedule::FaultKind::ALL {
-        assert!(report.cycles.contains_key(&kind), "{} never happened", kind.name());
+        assert!(report.cycles.get(&kind) > Some(&0), "{} never happened", kind.name());
     }
-    report
+    assert!(report.results.done > 1000, "{report}");
+    let redis = report.results.redis.as_ref();
+    assert!(redis.is_some_and(|redis| redis.done > 100), "{report}");
 }
 
 #[test]
@@ -490,20 +488,20 @@ fn ctrl_c_ends_a_starting_cluster_and_a_torture_run() {
     for (flags, patience) in [(&["--torture", "10m"][..], 3000), (&[], 0)] {
         let directory = tempfile::tempdir().expect("the system has room for a directory");
         let ports = Ports::reserve();
-        let mut launcher = std::process::Command::new(env!("CARGO_BIN_EXE_synod"))
+        let mut launcher = Command::new(env!("CARGO_BIN_EXE_synod"))
             .args(["cluster", "--nodes", "5", "--base-port", &ports.base.to_string()])
             .arg("--data-dir")
             .arg(directory.path())
             .args(flags)
             .args(["--", "--segment-bytes", "8MiB"])
-            .stdout(std::process::Stdio::null())
+            .stdout(Stdio::null())
             .spawn()
             .expect("synod runs");
         // The launcher takes signals before it starts the first node.
         support::wait_for("node 1 starts", || directory.path().join("1").exists());
         std::thread::sleep(Duration::from_millis(patience));
-        let pid = rustix::process::Pid::from_child(&launcher);
-        rustix::process::kill_process(pid, rustix::process::Signal::INT).expect("it runs");
+        let pid = Pid::from_child(&launcher);
+        kill_process(pid, Signal::INT).expect("it runs");
         support::wait_for("it ends", || launcher.try_wait().expect("a child").is_some());
         let status = launcher.wait().expect("it ends");
 

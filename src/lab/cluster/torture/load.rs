@@ -19,7 +19,7 @@ use std::fs::{self, File};
 use std::io::{self, BufReader};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -80,6 +80,8 @@ end
 const ROUND: Duration = Duration::from_secs(20);
 /// A remaining time shorter than this extends the last round.
 const ROUND_MIN: Duration = Duration::from_secs(2);
+/// Length of each stream's rounds when the run takes longer than planned. They differ, so that the streams stay offset.
+const EXTRA_ROUNDS: [Duration; 2] = [Duration::from_millis(1500), Duration::from_millis(2300)];
 /// Timeout of an operation. It is short, so that histories contain operations with unknown outcomes.
 const OPERATION_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout of an attempt, after which a client tries another node. A stopped node does not reply.
@@ -89,6 +91,10 @@ pub(super) const CHECK_TIME: Duration = Duration::from_secs(60);
 
 /// The running clients.
 pub(super) struct Load {
+    /// Whether the clients should end after their current round.
+    is_ending: Arc<AtomicBool>,
+    /// Operations that were done in completed rounds.
+    done: Arc<AtomicUsize>,
     interrupt: Arc<AtomicBool>,
     /// Whether a history is not linearizable, or the clients cannot continue.
     has_failed: Arc<AtomicBool>,
@@ -96,6 +102,15 @@ pub(super) struct Load {
     checker: JoinHandle<io::Result<ClientResults>>,
     /// `None`: the nodes have no Redis ports at the usual addresses.
     redis: Option<RedisClients>,
+}
+
+/// Numbers of operations that were done.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Operations {
+    /// By the clients of the binary protocol.
+    pub native: usize,
+    /// By the Redis clients, if there are any.
+    pub redis: u64,
 }
 
 /// The results of the clients.
@@ -127,7 +142,8 @@ struct Round {
 }
 
 impl Load {
-    /// Starts the clients, which end after `duration`. Histories are written to `directory`.
+    /// Starts the clients, which run until [`Load::end`]. Their rounds are planned to fill `duration`. Histories are
+    /// written to `directory`.
     pub(super) fn start(
         cluster: &LocalCluster,
         directory: &Path,
@@ -137,6 +153,8 @@ impl Load {
     ) -> io::Result<Load> {
         let interrupt = Arc::new(AtomicBool::new(false));
         let has_failed = Arc::new(AtomicBool::new(false));
+        let is_ending = Arc::new(AtomicBool::new(false));
+        let done = Arc::new(AtomicUsize::new(0));
         let (rounds, finished) = channel();
         let mut streams = Vec::new();
         for number in 0..2 {
@@ -158,6 +176,7 @@ impl Load {
                 beginning,
                 until: beginning + duration,
                 rounds: rounds.clone(),
+                is_ending: Arc::clone(&is_ending),
                 interrupt: Arc::clone(&interrupt),
             };
             let has_failed = Arc::clone(&has_failed);
@@ -167,12 +186,14 @@ impl Load {
                 ended
             }));
         }
-        let failed = Arc::clone(&has_failed);
-        let checker = std::thread::spawn(move || check_all(&finished, &failed));
-        let flags = (Arc::clone(&interrupt), Arc::clone(&has_failed));
-        let start_redis = || RedisClients::start(cluster, seed, (beginning, duration), flags);
+        let (counted, failed) = (Arc::clone(&done), Arc::clone(&has_failed));
+        let checker = std::thread::spawn(move || check_all(&finished, &counted, &failed));
+        let flags = [&is_ending, &interrupt, &has_failed].map(Arc::clone);
+        let start_redis = || RedisClients::start(cluster, seed, beginning, flags);
         let redis = cluster.has_redis_ports().then(start_redis).transpose()?;
         Ok(Load {
+            is_ending,
+            done,
             interrupt,
             has_failed,
             streams,
@@ -184,6 +205,16 @@ impl Load {
     /// Whether the run should end early.
     pub(super) fn has_failed(&self) -> bool {
         self.has_failed.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn has_done(&self, minimum: Operations) -> bool {
+        self.done.load(Ordering::Relaxed) >= minimum.native
+            && self.redis.as_ref().is_none_or(|redis| redis.done() >= minimum.redis)
+    }
+
+    /// Lets the clients finish their rounds and end.
+    pub(super) fn end(&self) {
+        self.is_ending.store(true, Ordering::Relaxed);
     }
 
     /// Whether all clients have ended.
@@ -221,6 +252,7 @@ struct Stream {
     beginning: Instant,
     until: Instant,
     rounds: Sender<Round>,
+    is_ending: Arc<AtomicBool>,
     interrupt: Arc<AtomicBool>,
 }
 
@@ -229,12 +261,17 @@ impl Stream {
         let mut longest = if self.number == 0 { ROUND } else { ROUND / 2 };
         for round in 0.. {
             let left = self.until.saturating_duration_since(now());
-            let is_over = left.is_zero() || (round > 0 && left < ROUND_MIN);
+            let is_over = round > 0 && self.is_ending.load(Ordering::Relaxed);
             if is_over || self.interrupt.load(Ordering::Relaxed) {
                 break;
             }
-            // A short remaining time extends this round.
-            let length = if left < longest + ROUND_MIN { left } else { longest };
+            let length = if left.is_zero() || (round > 0 && left < ROUND_MIN) {
+                EXTRA_ROUNDS[self.number as usize]
+            } else if left < longest + ROUND_MIN {
+                left // a short remaining time extends this round
+            } else {
+                longest
+            };
             longest = ROUND;
             self.round(round, length)?;
         }
@@ -261,12 +298,13 @@ impl Stream {
 }
 
 /// Checks each history as it arrives, until the clients have ended.
-fn check_all(rounds: &Receiver<Round>, has_failed: &AtomicBool) -> io::Result<ClientResults> {
+fn check_all(rounds: &Receiver<Round>, done: &AtomicUsize, has_failed: &AtomicBool) -> io::Result<ClientResults> {
     let mut results = ClientResults::default();
     for Round { file, begun } in rounds {
         let history = history::read(BufReader::new(File::open(&file)?))
             .map_err(|error| io::Error::other(format!("{}: {error}", file.display())))?;
         results.add(&history, begun);
+        done.store(results.done, Ordering::Relaxed);
         let verdict = check::check(&history, CHECK_TIME);
         match &verdict {
             Verdict::Linearizable(_) => {

@@ -16,7 +16,7 @@ mod redis;
 mod report;
 pub mod schedule;
 
-pub use load::ClientResults;
+pub use load::{ClientResults, Operations};
 pub use redis::RedisResults;
 pub use report::{GAP_MAX, Report};
 
@@ -34,8 +34,12 @@ use synod_node::console;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Time for the nodes to elect a leader before the first fault.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(20);
+/// Time for a running node to confirm a fault, also on a busy machine. A fault that is not confirmed does not count.
+const DEBUG_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time after the last fault for the nodes to reach the same state, and for the clients to end their operations.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time after the last fault for the clients to do a minimum of operations.
+const MINIMUM_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The settings of a torture run.
 #[derive(Clone, Debug)]
@@ -56,14 +60,25 @@ pub struct Settings {
 /// The cluster did not start, or this process had an I/O error. Failures of the cluster during the test are in the
 /// report.
 pub fn run(
+    options: Options,
+    settings: &Settings,
+    is_interrupted: impl FnMut() -> bool,
+) -> Result<Report, ClusterError> {
+    run_with_minimum(options, settings, Operations::default(), is_interrupted)
+}
+
+/// Like [`run`], but after the faults the clients continue until they have done `minimum`, for at most two minutes.
+pub fn run_with_minimum(
     mut options: Options,
     settings: &Settings,
+    minimum: Operations,
     mut is_interrupted: impl FnMut() -> bool,
 ) -> Result<Report, ClusterError> {
     fs::create_dir_all(&settings.directory).map_err(ClusterError::Io)?;
     let mut log = Log::create(settings).map_err(ClusterError::Io)?;
     options.serve_redis();
     let mut cluster = LocalCluster::start(options)?;
+    cluster.set_debug_timeout(DEBUG_TIMEOUT);
     cluster.wait_for_leader_unless(LEADER_TIMEOUT, &mut is_interrupted, |id, line| log.take(id, line))?;
     let nodes = cluster.ids();
     let beginning = now();
@@ -83,8 +98,12 @@ pub fn run(
         is_interrupted: false,
     };
     let outcome = driver.inject_faults(settings, &load, &mut is_interrupted);
+    let lasted = beginning.elapsed();
+    let ended = driver.end_faults();
+    let outcome = outcome.and_then(|()| driver.wait_for_operations(minimum, &load, &mut is_interrupted));
     let end = beginning.elapsed();
-    driver.end_faults().map_err(ClusterError::Io)?;
+    load.end();
+    ended.map_err(ClusterError::Io)?;
     if driver.is_interrupted || driver.has_failed() || load.has_failed() || outcome.is_err() {
         load.interrupt();
     }
@@ -96,11 +115,8 @@ pub fn run(
     driver.stop(&mut is_interrupted).map_err(ClusterError::Io)?;
     Ok(Report {
         cycles: driver.nemesis.cycles().clone(),
-        gap: driver
-            .nemesis
-            .availability()
-            .longest_gap(&results.writes, end.min(*duration)),
-        lasted: end,
+        gap: driver.nemesis.availability().longest_gap(&results.writes, end),
+        lasted,
         results,
         disagreement: agreed?,
         died: driver.died,
@@ -121,7 +137,7 @@ struct Driver {
 
 impl Driver {
     /// Injects the scheduled faults until the time is over and none is left, or something has failed. A fault waits while
-    /// its node is down.
+    /// its node is down, and the run is extended so that the fault lasts as long as it would have.
     fn inject_faults(
         &mut self,
         settings: &Settings,
@@ -129,17 +145,14 @@ impl Driver {
         is_interrupted: &mut impl FnMut() -> bool,
     ) -> Result<(), ClusterError> {
         let mut faults = schedule::draw(settings.seed, self.nemesis.nodes().len(), settings.duration);
-        let end = |is_any_left| {
-            settings.duration
-                + if is_any_left {
-                    CONVERGENCE_TIMEOUT
-                } else {
-                    Duration::ZERO
-                }
-        };
-        while self.beginning.elapsed() < end(!faults.is_empty()) && !self.has_failed() && !load.has_failed() {
-            self.is_interrupted |= is_interrupted();
-            if self.is_interrupted {
+        let mut end = settings.duration;
+        while !self.is_cut_short(load, is_interrupted) {
+            let limit = if faults.is_empty() {
+                end
+            } else {
+                end + CONVERGENCE_TIMEOUT
+            };
+            if self.beginning.elapsed() >= limit {
                 break;
             }
             self.poll()?;
@@ -148,9 +161,29 @@ impl Driver {
             if let Some(index) = due.position(|fault| self.nemesis.can_begin(&self.cluster, fault)) {
                 let fault = faults.remove(index);
                 self.nemesis.begin_fault(&mut self.cluster, self.beginning, &fault);
+                end = end.max(self.beginning.elapsed() + fault.duration.min(settings.duration - fault.at));
             }
         }
         Ok(())
+    }
+
+    fn wait_for_operations(
+        &mut self,
+        minimum: Operations,
+        load: &Load,
+        is_interrupted: &mut impl FnMut() -> bool,
+    ) -> Result<(), ClusterError> {
+        let until = now() + MINIMUM_TIMEOUT;
+        while !load.has_done(minimum) && now() < until && !self.is_cut_short(load, is_interrupted) {
+            self.poll()?;
+        }
+        Ok(())
+    }
+
+    /// Whether the run was interrupted, or something has failed.
+    fn is_cut_short(&mut self, load: &Load, is_interrupted: &mut impl FnMut() -> bool) -> bool {
+        self.is_interrupted |= is_interrupted();
+        self.is_interrupted || self.has_failed() || load.has_failed()
     }
 
     /// Reads the nodes' logs, checks for ended processes, and ends faults that are due.
@@ -192,8 +225,7 @@ impl Driver {
     ) -> Result<Option<String>, ClusterError> {
         let until = now() + CONVERGENCE_TIMEOUT;
         loop {
-            self.is_interrupted |= is_interrupted();
-            if self.is_interrupted || self.has_failed() || load.has_failed() {
+            if self.is_cut_short(load, is_interrupted) {
                 return Ok(None); // another failure is reported
             }
             self.poll()?;

@@ -53,20 +53,21 @@ struct Shared {
     addresses: Vec<String>,
     security: Security,
     beginning: Instant,
-    duration: Duration,
     history: Mutex<History>,
     wrong_reply: Mutex<Option<WrongReply>>,
+    is_ending: Arc<AtomicBool>,
     interrupt: Arc<AtomicBool>,
     has_failed: Arc<AtomicBool>,
 }
 
 impl RedisClients {
-    /// Starts the clients. They stop when `interrupt` is set, and set `has_failed` when they get a wrong reply.
+    /// Starts the clients. They read the keys of the remaining rounds when `is_ending` is set, stop when `interrupt` is
+    /// set, and set `has_failed` when they get a wrong reply.
     pub(super) fn start(
         cluster: &LocalCluster,
         seed: u64,
-        (beginning, duration): (Instant, Duration),
-        (interrupt, has_failed): (Arc<AtomicBool>, Arc<AtomicBool>),
+        beginning: Instant,
+        [is_ending, interrupt, has_failed]: [Arc<AtomicBool>; 3],
     ) -> io::Result<RedisClients> {
         let addresses = cluster
             .ids()
@@ -78,9 +79,9 @@ impl RedisClients {
             addresses: addresses.collect(),
             security: cluster.security()?,
             beginning,
-            duration,
             history: Mutex::new(History::new(&prefix)),
             wrong_reply: Mutex::new(None),
+            is_ending,
             interrupt,
             has_failed,
         });
@@ -96,6 +97,12 @@ impl RedisClients {
         };
         let threads = (0..CLIENTS).map(spawn).collect();
         Ok(RedisClients { shared, threads })
+    }
+
+    /// Number of commands that were done so far.
+    pub(super) fn done(&self) -> u64 {
+        let history = lock(&self.shared.history);
+        history.counts().get(History::REPLIES).copied().unwrap_or_default()
     }
 
     pub(super) fn has_ended(&self) -> bool {
@@ -123,13 +130,13 @@ impl RedisClients {
 
 impl Shared {
     fn run(&self, client: usize, mut rng: Rng) -> Result<(), WrongReply> {
-        let mut connection = None;
+        let (mut connection, mut ending_since) = (None, None);
         for number in 0.. {
             thread::sleep(BEAT - Duration::from_nanos(self.time().0 % BEAT.as_nanos() as u64));
             let mut history = lock(&self.history);
-            let elapsed = self.beginning.elapsed();
-            let is_ending = elapsed >= self.duration;
-            if self.is_stopped() || (is_ending && history.is_checked()) || elapsed >= self.duration + AUDIT_TIMEOUT {
+            let is_ending = self.is_ending.load(Ordering::Relaxed);
+            let is_late = is_ending && ending_since.get_or_insert_with(now).elapsed() >= AUDIT_TIMEOUT;
+            if self.is_stopped() || (is_ending && history.is_checked()) || is_late {
                 break;
             }
             let mut conversation = match history.begin_audit(client, self.time(), is_ending, &mut rng) {
