@@ -8,7 +8,7 @@ mod applications;
 mod programs;
 
 use crate::support::redis::REDIS_FLAGS;
-use crate::support::{SHORT_ELECTION_TIMEOUT, TestCluster, now, read_some, start_cluster, start_default_cluster};
+use crate::support::{SHORT_ELECTION_TIMEOUT, TestCluster, now, read_some, start_cluster};
 use rustix::process::Signal;
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -267,11 +267,24 @@ fn waiters_subscribers_and_scripts_work_across_nodes_and_outlast_the_leader() {
 
     cluster.nodes.kill_node(leader);
     producer.wait_for("GET k", "$-1");
-    // A peer that does not send the script within half a second counts as not having it.
-    producer.wait_for(&format!("EVALSHA {hash} 0"), ":1");
+    assert_eq!(producer.talk(&format!("EVALSHA {hash} 0")), ":1");
     assert_eq!(worker.talk("LLEN jobs"), "*2 $4 jobs $1 a :0");
     let messages = "*3\r\n$9\r\nsubscribe\r\n$4\r\nnews\r\n:1\r\n*3\r\n$7\r\nmessage\r\n$4\r\nnews\r\n$6\r\npushed\r\n";
     assert_eq!(subscriber.read(messages.len()), messages);
+}
+
+#[test]
+fn with_a_longer_timeout_a_node_waits_longer_for_a_script_of_its_peer() {
+    let mut cluster = start_cluster(3, &["--redis-listen", REDIS_ADDRESS, "--redis-timeout", "30s"]);
+    let leader = cluster.wait_for_leader();
+    let holder = leader % 3 + 1;
+    let loaded = Redis::connect(cluster.redis_address(holder)).talk("SCRIPT LOAD \"return 7\"");
+    let mut client = Redis::connect(cluster.redis_address(leader));
+    assert!(cluster.signal(holder, Signal::STOP));
+    client.send(&format!("EVALSHA {} 0\r\n", loaded.strip_prefix("$40 ").unwrap()));
+    cluster.rest(Duration::from_millis(700)); // longer than a node waits by default
+    assert!(cluster.signal(holder, Signal::CONT));
+    assert_eq!(client.read(4), ":7\r\n");
 }
 
 #[test]
@@ -297,10 +310,10 @@ fn a_client_that_reads_nothing_fills_a_bounded_part_of_the_memory() {
 
 #[test]
 fn without_a_majority_every_command_has_an_answer_and_the_connection_stays() {
-    let mut cluster = start_default_cluster(3, &["--redis-listen", REDIS_ADDRESS]);
+    let mut cluster = start_cluster(3, &["--redis-listen", REDIS_ADDRESS, "--redis-timeout", "3s"]);
     let leader = cluster.wait_for_leader();
     let mut client = Redis::connect(cluster.nodes.redis_address(leader));
-    client.wait_for("SET k v", "+OK");
+    assert_eq!(client.talk("SET k v"), "+OK");
     for node in (1..=3).filter(|node| *node != leader) {
         cluster.nodes.kill_node(node);
     }

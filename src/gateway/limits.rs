@@ -62,8 +62,9 @@ pub const PAGE_COMMAND_TIMEOUT: Duration = Duration::from_secs(8);
 pub const QUESTIONS_MAX: usize = 8;
 /// The same for the questions of Redis clients, whose replies are usually short.
 pub const REDIS_QUESTIONS_MAX: usize = 256;
-/// Time for a peer to answer one of those. After it, the peer counts as having no subscribers and no scripts.
-pub const REDIS_QUESTION_TIMEOUT: Duration = Duration::from_millis(500);
+/// A peer has `--redis-timeout` divided by this to answer one of those. After that, it counts as having no subscribers and
+/// no scripts.
+pub const REDIS_QUESTION_TIMEOUT_DIVISOR: u32 = 3;
 /// Maximum number of commands that a node carries out for others in one turn.
 pub const NODE_COMMANDS_PER_TURN: usize = 8;
 /// Maximum number of data commands that a node carries out for others at the same time.

@@ -8,7 +8,7 @@ use crate::cluster::collector::{Answer, Purpose};
 use crate::context::{Context, Cost, OtherClients};
 use crate::host::Node;
 use crate::kept_replies::Occasion;
-use crate::limits::{REDIS_QUESTION_TIMEOUT, REDIS_READER_PATIENCE, TYPED_BYTES_MAX};
+use crate::limits::{REDIS_QUESTION_TIMEOUT_DIVISOR, REDIS_READER_PATIENCE, TYPED_BYTES_MAX};
 use crate::local_client::{LocalClient, Next, Task};
 use crate::redis::questions::Question;
 use crate::redis::sentinel::{Sentinel, Switch, View};
@@ -94,7 +94,8 @@ impl RedisSession {
             .map(|member| member.node);
         let peers: Vec<NodeId> = members.filter(|id| *id != context.shared.config.node).collect();
         let line = question.line();
-        if !context.ask_nodes(node, &peers, line.as_bytes(), (Purpose::Redis, REDIS_QUESTION_TIMEOUT)) {
+        let timeout = context.shared.redis.shared.timeout() / REDIS_QUESTION_TIMEOUT_DIVISOR;
+        if !context.ask_nodes(node, &peers, line.as_bytes(), (Purpose::Redis, timeout)) {
             run(context, |_, _, inner| self.commands.on_answers(None, inner));
         }
     }
