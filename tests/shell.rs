@@ -141,7 +141,7 @@ impl Terminal {
         let directory = tempfile::tempdir().expect("a directory");
         let mut child = Command::new("script")
             .args(["--quiet", "--command"])
-            .arg(format!("{SYNOD} --endpoints {endpoints} shell"))
+            .arg(format!("{SYNOD} --endpoints {endpoints} --timeout 30s shell"))
             .arg("/dev/null")
             .env("XDG_STATE_HOME", directory.path())
             .env("TERM", "xterm")
@@ -175,20 +175,13 @@ impl Terminal {
 
     fn expect(&mut self, parts: &[&str]) {
         for part in parts {
-            self.expect_any(&[part]);
-        }
-    }
-
-    /// Waits for one of these parts, and returns it.
-    fn expect_any<'a>(&mut self, parts: &[&'a str]) -> &'a str {
-        loop {
-            if let Some((at, part)) = parts.iter().find_map(|part| Some((self.seen.find(part)?, part))) {
-                self.seen.drain(..at + part.len());
-                return part;
+            while !self.seen.contains(part) {
+                let bytes = self.output.recv_timeout(Duration::from_secs(30));
+                let bytes = bytes.unwrap_or_else(|_| panic!("{part:?} is missing: {}", self.seen));
+                self.seen += &String::from_utf8_lossy(&bytes);
             }
-            let bytes = self.output.recv_timeout(Duration::from_secs(30));
-            let bytes = bytes.unwrap_or_else(|_| panic!("{parts:?} is missing: {}", self.seen));
-            self.seen += &String::from_utf8_lossy(&bytes);
+            let end = self.seen.find(part).expect("just seen") + part.len();
+            self.seen.drain(..end);
         }
     }
 
@@ -213,13 +206,7 @@ fn the_prompt_completes_keys_and_survives_ctrl_c() {
     let cluster = start_cluster(1, &[]);
     let mut terminal = Terminal::open(&cluster.endpoints());
     terminal.send("put colour blue\r", &["OK 1", PROMPT]);
-    // The prompt does not wait for a slow node, and offers no keys then.
-    crate::support::wait_for("the key is completed", || {
-        terminal.send("get co\t\r", &[]);
-        let answer = terminal.expect_any(&["blue", "the answer is no"]);
-        terminal.expect(&[PROMPT]);
-        answer == "blue"
-    });
+    terminal.send("get co\t\r", &["blue", PROMPT]);
     terminal.send("get none\r", &["the answer is no", PROMPT]);
     terminal.send(" put k secret\r", &["OK 2", PROMPT]);
     // Ctrl-C ends the input of a command, and a command that runs.

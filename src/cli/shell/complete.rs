@@ -22,7 +22,7 @@ use std::cell::RefCell;
 use std::ffi::OsString;
 use std::time::Duration;
 
-/// Longest wait for keys: a person waits for the prompt.
+/// Longest wait for keys without `--timeout`: a person waits for the prompt.
 const TIMEOUT: Duration = Duration::from_millis(300);
 /// Most keys that are offered.
 const KEYS_MAX: u32 = 100;
@@ -55,7 +55,11 @@ struct Partial {
 impl Completion {
     pub(super) fn new(global: &Global) -> Completion {
         let client = global.options().and_then(|mut options| {
-            options.timeout = TIMEOUT.min(global.timeout);
+            options.timeout = if global.has_timeout_flag {
+                global.timeout
+            } else {
+                TIMEOUT.min(global.timeout)
+            };
             Client::connect_with(&global.endpoints, options, global.security()?.clone())
         });
         Completion {

@@ -46,7 +46,8 @@ In the shell:
   help COMMAND    Explain a command and its flags
   exit            End the shell, as Ctrl-D does
 
-Tab completes commands, flags and keys. Ctrl-C ends a running command.
+Tab completes commands, flags and keys; it waits 300ms for keys, or as long as --timeout.
+Ctrl-C ends a running command.
 Words are split as in other shells: put 'a key' \"a value\" # a comment
 A quoted value may span lines. `txn - <<END` reads the lines up to END.
 ";
