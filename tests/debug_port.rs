@@ -519,13 +519,10 @@ fn without_a_quorum_a_write_reports_its_outcome_by_its_deadline() {
             .status(leader)
             .is_some_and(|status| status["role"] != "leader")
     });
-    let start = Instant::now();
-    nc.send(b"put k 2\n");
-    let end = nc.reply().pop().unwrap();
-    assert!(
-        end.starts_with("ERR no_") && start.elapsed() < Duration::from_secs(5),
-        "not before the default timeout: {end}"
-    );
+    // The gateway's tests show in simulated time that the reply comes by this timeout.
+    assert_eq!(nc.json("config")["request_timeout"], "1s");
+    let end = nc.ask("put k 2").pop().unwrap();
+    assert!(end.starts_with("ERR no_"), "{end}");
     nc.send(b"json put k 3\n");
     let reply = nc.reply();
     assert!(
@@ -699,6 +696,8 @@ fn hundreds_of_idle_and_slow_debug_clients_do_not_block_a_node() {
     });
     let refused: Vec<String> = more.into_iter().map(Nc::rest).filter(|rest| !rest.is_empty()).collect();
     assert_eq!(refused, vec!["ERR too_many_connections\n"; 9]);
+    let cpu_time = |nc: &mut Nc| Duration::from_micros(nc.json("status")["cpu_us"].as_u64().unwrap());
+    let mut before = cpu_time(&mut nc);
     for (number, client) in slow.iter_mut().enumerate() {
         // These clients request much output, or endless output, and read nothing.
         let asks: &[u8] = match number % 3 {
@@ -709,8 +708,12 @@ fn hundreds_of_idle_and_slow_debug_clients_do_not_block_a_node() {
         client.send(asks);
     }
     // A node that waited for one of them would answer no write, and lose its leadership.
+    // One that worked too long for them would spend CPU time, which other processes do not add to.
     for number in 0..50 {
         nc.ok(&format!("put k {number}"));
+        let after = cpu_time(&mut nc);
+        assert!(after - before < Duration::from_secs(2), "{:?}", after - before);
+        before = after;
     }
     assert_eq!(nc.json("status")["ballot"], ballot, "the leader stayed");
 

@@ -310,6 +310,28 @@ fn an_http_request_on_an_old_debug_connection_displaces_a_silent_one() {
     assert!(!bench.is_open(silent[0]) && bench.is_open(silent[1]));
 }
 
+#[test]
+fn without_a_quorum_a_debug_write_ends_at_the_request_timeout() {
+    let (timeout, step) = (Duration::from_secs(1), Duration::from_millis(10));
+    let mut bench = Bench::with(None, |config| config.request_timeout = timeout);
+    let (id, began) = (bench.connect(Port::Debug, "alice"), bench.now);
+    bench.send(id, b"put k v\n");
+    while bench.now.since(began) < timeout {
+        assert_eq!(bench.text(id), "", "the node tries again until then");
+        for (asked, _) in bench.requests() {
+            let outcome = Outcome::NotDone {
+                code: Code::NoQuorum,
+                retry_after_ms: 50,
+                detail: String::new(),
+            };
+            bench.reply(asked, Reply { outcome, leader: None });
+        }
+        bench.pass(step);
+    }
+    let reply = bench.text(id);
+    assert!(reply.contains("ERR no_quorum"), "{reply}");
+}
+
 fn is_busy(frames: &[(u64, Frame)]) -> bool {
     let outcome = match frames {
         [(_, Frame::Reply(Reply { outcome, .. }))] => outcome,

@@ -28,6 +28,7 @@ use synod::client::Options as ClientOptions;
 use synod::client::blocking::Client;
 use synod::cluster::local::{ClusterError, LocalCluster, Options};
 use synod::kv::SessionRef;
+use synod::machine::QUEUE_WAIT_MAX;
 use synod::wire::frame;
 use synod::wire::{Code, Frame, Hello, Outcome, Request, RequestOp};
 
@@ -204,20 +205,8 @@ impl TestCluster {
     /// version.
     pub fn wait_until_settled(&mut self) {
         let ids: Vec<u16> = self.ids().into_iter().filter(|id| self.is_running(*id)).collect();
-        let statuses =
-            |nodes: &LocalCluster| Vec::from_iter(ids.iter().map(|id| nodes.status(*id).unwrap_or_default()));
-        self.wait_for("all nodes vote", |cluster| {
-            statuses(cluster).iter().all(|status| status["voter"] == true)
-        });
-        // Nodes without a leader campaign when a peer connects, and otherwise only after their election timeout.
-        if let [_, .., last] = ids[..]
-            && statuses(self).iter().all(|status| status["promised"].is_null())
-        {
-            self.kill_node(last);
-            self.start_node(last).expect("it starts again");
-        }
         self.wait_for("the cluster has settled", |cluster| {
-            let all = statuses(cluster);
+            let all = Vec::from_iter(ids.iter().map(|id| cluster.status(*id).unwrap_or_default()));
             let is_settled = |status: &Value| {
                 status["voter"] == true
                     && status["has_quorum"] == true
@@ -462,8 +451,10 @@ impl RawClient {
         }
     }
 
-    /// Sends a request and waits for its reply; `None` if the connection closed first. As the protocol asks of
-    /// every client, it sends the request again after `busy`, which a node answers after a pause of 200 ms.
+    /// Sends a request and waits for its reply; `None` if the connection closed first.
+    ///
+    /// A node that was paused sheds the requests that have waited for [`QUEUE_WAIT_MAX`]. It answers `busy` and asks to
+    /// send them again after that time, which this does. Every other refusal is returned, also any other `busy`.
     pub fn request(&mut self, session: SessionRef, number: u64, op: RequestOp) -> Option<Outcome> {
         let until = now() + PATIENCE;
         loop {
@@ -471,9 +462,9 @@ impl RawClient {
                 Outcome::NotDone {
                     code: Code::Busy,
                     retry_after_ms,
-                    ..
-                } if now() < until => {
-                    std::thread::sleep(Duration::from_millis(retry_after_ms.into()));
+                    detail,
+                } if u128::from(retry_after_ms) == QUEUE_WAIT_MAX.as_millis() && detail.is_empty() && now() < until => {
+                    std::thread::sleep(QUEUE_WAIT_MAX);
                 }
                 outcome => return Some(outcome),
             }
