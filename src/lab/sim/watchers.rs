@@ -19,7 +19,8 @@ use std::time::Duration;
 use synod_client::End;
 use synod_client::machine::Input as ClientInput;
 use synod_engine::machine::PROGRESS_EVERY;
-use synod_proto::kv::{Range as KeyRange, RangeContent};
+use synod_proto::kv::typed::TypedValue;
+use synod_proto::kv::{KeyChanges, Range as KeyRange, RangeContent};
 use synod_proto::wire::{Frame, Outcome, Reply, Request, RequestOp, Served};
 
 /// Most watching clients of a run.
@@ -170,8 +171,8 @@ impl World {
                     self.watch_within(client, PAUSE_US);
                 }
                 if list.revision > after {
-                    let op = RequestOp::Watch { range, after };
-                    self.record_list(client, &op, list)?;
+                    let list = without_tags(list.clone(), range.content);
+                    self.record_list(client, &RequestOp::Watch { range, after }, &list)?;
                 }
                 return Ok(());
             }
@@ -268,6 +269,19 @@ fn range(rng: &mut Rng) -> KeyRange {
     };
     let content = [RangeContent::Values, RangeContent::Tagged, RangeContent::Keys][rng.usize(0..3)];
     KeyRange { content, ..range }
+}
+
+/// A history has plain values, in which a collection is empty.
+fn without_tags(mut list: KeyChanges, content: RangeContent) -> KeyChanges {
+    if content == RangeContent::Tagged {
+        for value in list.changes.iter_mut().flat_map(|change| &mut change.value) {
+            *value = match TypedValue::from_tagged(value) {
+                TypedValue::String(plain) => plain,
+                TypedValue::Collection(_) => Default::default(),
+            };
+        }
+    }
+    list
 }
 
 #[cfg(test)]
