@@ -7,6 +7,7 @@ use super::replies::check_runs_once;
 use super::{CheckResult, Checks, SlotState, fail};
 use synod_engine::machine::Machine;
 use synod_engine::snapshots::SnapshotInfo;
+use synod_engine::storage::snapshot::temporary_name;
 use synod_engine::storage::{DAMAGED_SUFFIX, Files};
 use synod_paxos::{NodeId, Role, Slot};
 use synod_proto::kv::Applied;
@@ -231,7 +232,7 @@ impl Checks {
             .map(|process| process.turn.storage_status().snapshots.kept);
         let kept = kept.unwrap_or_default();
         let most = self.directory_bytes_max(node.id, &kept, (node.segment_bytes.into(), node.snapshot_bytes));
-        if bytes <= most {
+        if bytes <= most + spare_excess(&files, &kept) {
             return Ok(());
         }
         let text = format!(
@@ -259,4 +260,16 @@ impl Checks {
             _ => 4 * disk.written + 4 * segment_bytes + 2 * kept.first().map_or(0, |only| only.bytes),
         }
     }
+}
+
+/// The spare file is the snapshot before the kept ones, so it is larger than those after the data has shrunk. By how much.
+fn spare_excess(files: &[(String, u64)], kept: &[SnapshotInfo]) -> u64 {
+    let [newest, .., older] = kept else { return 0 };
+    let is_retired = |name: &String| name.ends_with(".snap.tmp") && *name < temporary_name(older.slot);
+    let spare = files
+        .iter()
+        .filter(|(name, _)| is_retired(name))
+        .map(|(_, bytes)| *bytes)
+        .max();
+    spare.unwrap_or(0).saturating_sub(newest.bytes.max(older.bytes))
 }
