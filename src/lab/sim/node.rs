@@ -276,8 +276,10 @@ impl SimNode {
         self.settings.quota = quota;
     }
 
-    /// From the next start on, a few waiting requests are no overload.
-    pub(super) fn allow_long_queues(&mut self) {
+    /// From the next start on, a few waiting requests are no overload, and the entries of one turn fit a segment even if they
+    /// hold large replies, as they do with real sizes.
+    pub(super) fn allow_bursts(&mut self) {
+        self.settings.batch_bytes = self.settings.batch_bytes.min(self.segment_bytes as usize / 16);
         self.settings.queue_requests = self.settings.queue_requests.max(1_000);
     }
 

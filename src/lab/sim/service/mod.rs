@@ -153,7 +153,7 @@ impl Service<'_> {
             world.repair_node(node);
             world.nodes[node].upgrade();
             world.nodes[node].set_quota(Quota { bytes, is_explicit });
-            world.nodes[node].allow_long_queues();
+            world.nodes[node].allow_bursts();
             world.stop_process(node, StopCause::Killed);
         }
         world.permit_all_but(None)?;
