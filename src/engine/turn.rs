@@ -297,17 +297,19 @@ impl<F: Files> Turn<F> {
     }
 
     /// A snapshot that is being loaded does not lower the quota: it replaces the state, and refused writes would not make
-    /// it smaller.
+    /// it smaller. Neither does the replaced state, which is freed over many turns.
     fn measure_memory(&mut self, now: Time, env: &mut impl Environment<F::File>) {
         if now < self.memory_at {
             return;
         }
         self.memory_at = now + MEMORY_EVERY;
         let Some(memory) = env.memory() else { return };
-        if !self.snapshots.is_loading() {
+        if self.snapshots.is_loading() {
+            if memory.is_nearly_exhausted() {
+                self.snapshots.stop_loading();
+            }
+        } else if !self.snapshots.has_replaced() {
             self.machine.step(now, Input::Memory(memory), &mut self.effects);
-        } else if memory.is_nearly_exhausted() {
-            self.snapshots.stop_loading();
         }
     }
 

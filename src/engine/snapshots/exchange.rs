@@ -190,6 +190,11 @@ impl<Fs: Files> Snapshots<Fs> {
         {
             self.replaced.push(state);
         }
+        self.has_replaced()
+    }
+
+    /// Whether a replaced state still takes memory.
+    pub(crate) fn has_replaced(&self) -> bool {
         !self.replaced.is_empty()
     }
 

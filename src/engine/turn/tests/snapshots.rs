@@ -435,29 +435,34 @@ fn a_snapshot_of_a_founded_cluster_alone_is_no_beginning_of_another() {
     assert!(why.to_string().contains("synod restore"), "{why}");
 }
 
+/// A node that has begun to load a fetched snapshot, with its disk and the snapshot's slot.
+fn loading(is_damaged: bool) -> (Turn<SimDisk>, RecordingEnvironment, SimDisk, Slot) {
+    let disk = SimDisk::new(7);
+    let (mut turn, mut env) = begin(&disk).unwrap();
+    let mut writer = Writer::default();
+    writer.work(&mut turn, &mut env, 1).unwrap();
+    let behind = disk.fork();
+    writer.write(&mut turn, &mut env, 200).unwrap();
+    let newest = turn.storage_status().snapshots.kept[0];
+    let (slot, bytes, content) = (newest.slot, newest.bytes, newest.content);
+    let mut file = disk.contents(&snapshot_name(slot)).unwrap();
+    file[bytes as usize / 2] ^= u8::from(is_damaged);
+
+    let (mut turn, mut env) = begin(&behind).unwrap();
+    turn.start(&mut env).unwrap();
+    let (fetching, mut context) = turn.snapshots_at(env.now);
+    let offer = Offer { slot, bytes, content };
+    fetching.begin_fetch(NodeId(2), offer, &mut context).unwrap();
+    let (from, transfer) = (Remote::Peer(NodeId(2)), Transfer::chunk(slot, 0, file.into()));
+    fetching.on_transfer(from, transfer, &mut context).unwrap();
+    assert!(turn.snapshots.is_loading());
+    (turn, env, behind, slot)
+}
+
 #[test]
 fn a_fetched_snapshot_without_memory_for_two_states_is_checked_and_left_to_the_next_start() {
     for is_damaged in [false, true] {
-        let disk = SimDisk::new(7);
-        let (mut turn, mut env) = begin(&disk).unwrap();
-        let mut writer = Writer::default();
-        writer.work(&mut turn, &mut env, 1).unwrap();
-        let behind = disk.fork();
-        writer.write(&mut turn, &mut env, 200).unwrap();
-        let newest = turn.storage_status().snapshots.kept[0];
-        let (slot, bytes, content) = (newest.slot, newest.bytes, newest.content);
-        let mut file = disk.contents(&snapshot_name(slot)).unwrap();
-        file[bytes as usize / 2] ^= u8::from(is_damaged);
-
-        let (mut turn, mut env) = begin(&behind).unwrap();
-        turn.start(&mut env).unwrap();
-        let (fetching, mut context) = turn.snapshots_at(env.now);
-        let offer = Offer { slot, bytes, content };
-        fetching.begin_fetch(NodeId(2), offer, &mut context).unwrap();
-        let (from, transfer) = (Remote::Peer(NodeId(2)), Transfer::chunk(slot, 0, file.into()));
-        env.requests.push(TurnInput::Transfer { from, transfer });
-        turn.run(&mut env).unwrap();
-        assert!(turn.snapshots.is_loading());
+        let (mut turn, mut env, behind, slot) = loading(is_damaged);
         let (limit, used) = (1 << 30, 1 << 30);
         (env.memory, env.now) = (Some(crate::machine::Memory { limit, used }), env.now + MEMORY_EVERY);
         let ended = (0..20).find_map(|_| turn.run(&mut env).err());
@@ -468,4 +473,22 @@ fn a_fetched_snapshot_without_memory_for_two_states_is_checked_and_left_to_the_n
         let (turn, _) = begin(&behind).unwrap();
         assert_eq!(turn.machine().restored() == slot, !is_damaged);
     }
+}
+
+#[test]
+fn a_replaced_state_does_not_lower_the_quota_while_it_is_freed() {
+    let (mut turn, mut env, _, slot) = loading(false);
+    // Without whole turns, nothing is freed, and the node does not begin to lead.
+    for _ in 0..20 {
+        let (snapshots, mut context) = turn.snapshots_at(env.now);
+        snapshots.step(0, true, &mut context).unwrap();
+    }
+    assert!(turn.machine().state().applied() == slot && !turn.snapshots.is_loading());
+    let (limit, used) = (1 << 30, 1 << 30);
+    (env.memory, env.now) = (Some(crate::machine::Memory { limit, used }), env.now + MEMORY_EVERY);
+    turn.measure_memory(env.now, &mut env);
+    assert_eq!(turn.machine().memory(), None);
+    while turn.snapshots.free_replaced() {}
+    turn.measure_memory(env.now + MEMORY_EVERY, &mut env);
+    assert_eq!(turn.machine().memory(), env.memory);
 }
