@@ -125,6 +125,14 @@ fn synod(cluster: &TestCluster, arguments: &[&str]) -> Output {
     command.envs(cluster.variables()).args(arguments).output().unwrap()
 }
 
+/// A client that does not move to the leader.
+#[cfg(target_os = "linux")]
+fn staying_client(endpoints: &[String], timeout: Duration) -> Client {
+    let mut options = synod::client::Options::random().unwrap();
+    (options.timeout, options.follow_leader) = (timeout, false);
+    Client::connect(endpoints, options).unwrap()
+}
+
 /// The reply line of a Redis `SET`.
 fn redis_set(address: SocketAddr, key: &str, value: &str) -> String {
     let mut stream = TcpStream::connect(address).unwrap();
@@ -185,11 +193,11 @@ fn a_follower_that_is_short_of_real_memory_stops_writes_until_keys_are_deleted()
                 .iter()
                 .all(|bytes| *bytes < MEMORY_KIB << 10)
     }));
-    // Replies pass through the follower, so the writes cannot outrun it, however slow it is.
+    // The clients stay with the follower. Their replies pass through it, so the writes cannot outrun it, however slow it is.
     let address = [cluster.address(follower).to_string()];
     let mut filler = Filler {
-        patient: client(&address, TIMEOUT),
-        hasty: client(&address, Duration::from_millis(400)),
+        patient: staying_client(&address, TIMEOUT),
+        hasty: staying_client(&address, Duration::from_millis(400)),
         keys_per_group: 1,
         value_bytes: 500_000,
     };
@@ -200,12 +208,15 @@ fn a_follower_that_is_short_of_real_memory_stops_writes_until_keys_are_deleted()
     let doctor = String::from_utf8(synod(&cluster, &["doctor"]).stdout).unwrap();
     assert!(doctor.contains("defragment"), "{doctor}");
 
-    // The last values stay, so the allocator cannot return the others to the system.
-    let used = |nodes: &LocalCluster| numbers(nodes, "memory_used_bytes")[usize::from(follower) - 1];
-    let (full, deleted) = (used(&cluster.nodes), groups - 4);
-    (0..deleted).for_each(|group| filler.run(group, true));
-    let freed = (deleted * filler.value_bytes) as u64;
-    assert!(cluster.wait_until(TIMEOUT, |nodes| (1..full - freed / 8).contains(&used(nodes))));
+    // The last values stay, so the allocator cannot return the others to the system. Whether their gaps join into blocks
+    // that count as free depends on the heap's layout. Either way writes must resume, and must go into the gaps.
+    let deleted = groups - 4;
+    (0..deleted).chain([groups]).for_each(|group| filler.run(group, true));
     (0..deleted / 2).for_each(|group| filler.run(group, false));
+    let used = |nodes: &LocalCluster| numbers(nodes, "memory_used_bytes")[usize::from(follower) - 1];
+    let is_reserve_free = |nodes: &LocalCluster| (1..(MEMORY_KIB << 10) / 8 * 7).contains(&used(nodes));
+    assert!(cluster.wait_until(TIMEOUT, |nodes| {
+        numbers(nodes, "keys") == [(4 + deleted / 2) as u64; 3] && is_reserve_free(nodes)
+    }));
     cluster.rest(Duration::from_millis(1)); // fails if a node has ended
 }

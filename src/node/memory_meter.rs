@@ -106,4 +106,33 @@ mod tests {
             assert_eq!(found, expected, "{limits:?}, {reusable} reusable");
         }
     }
+
+    #[test]
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    fn freed_memory_counts_as_unused_only_where_the_largest_value_fits() {
+        const IS_ALONE: &str = "SYNOD_TEST_IS_ALONE";
+        // Other tests would change the heap, so this one runs in a process of its own.
+        if std::env::var_os(IS_ALONE).is_none() {
+            let mut alone = std::process::Command::new(std::env::current_exe().unwrap());
+            alone.args(["--exact", std::thread::current().name().unwrap()]);
+            let output = alone.env(IS_ALONE, "1").output().unwrap();
+            let text = String::from_utf8_lossy(&output.stdout);
+            return assert!(text.contains("ok. 1 passed"), "{text}");
+        }
+        let mut meter = MemoryMeter::open().unwrap();
+        let mut values = Vec::from_iter((0..400).map(|_| black_box(vec![1_u8; 100_000])));
+        let full = meter.gauge.read().unwrap().data;
+        meter.limits = MemoryLimits {
+            resident: None,
+            data: Some(full),
+            mapped: None,
+        };
+        let mut used_after_keeping_every = |nth: usize| {
+            let freed = values.iter_mut().rev().enumerate().filter(|(index, _)| index % nth > 0);
+            freed.for_each(|(_, value)| *value = Vec::new());
+            meter.measure(Time::ZERO).unwrap().used
+        };
+        assert!(used_after_keeping_every(5) >= full, "gaps of 400 kB");
+        assert!(used_after_keeping_every(100) < full - 16_000_000, "gaps of 10 MB");
+    }
 }
