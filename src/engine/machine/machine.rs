@@ -49,6 +49,8 @@ pub struct Machine {
     pub(super) time: Timekeeper,
     pub(super) reports: Reports,
     pub(super) memory: RealMemory,
+    /// The room for kept replies and what it carried, at the last news of a quota.
+    pub(super) reply_bytes_max: u64,
     pub(super) leadership: Leadership,
     batch_wait: BatchWait,
     pub(super) sync_times: SyncTimes,
@@ -89,6 +91,7 @@ impl Machine {
             time: Timekeeper::new(&settings),
             reports: Reports::default(),
             memory: RealMemory::default(),
+            reply_bytes_max: 0,
             leadership: Leadership::new(settings.prefer_after),
             batch_wait: BatchWait::default(),
             sync_times: SyncTimes::default(),

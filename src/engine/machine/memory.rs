@@ -85,6 +85,7 @@ impl Machine {
     pub(super) fn on_memory(&mut self, memory: Memory, effects: &mut Vec<Effect>) {
         let usage = self.state.usage();
         self.memory.last = Some((memory, memory.usage_max(usage)));
+        self.note_reply_room();
         let (quota, was_short) = (self.own_quota_bytes(), self.memory.is_short);
         let percent = if was_short { SHORT_PERCENT.1 } else { SHORT_PERCENT.0 };
         self.memory.is_short = is_quota_lowered(quota) && usage >= quota / 100 * percent;

@@ -139,6 +139,7 @@ impl Machine {
             keeps_up_since: keeps_up.then_some(since),
         };
         self.reports.last.insert(from, report);
+        self.note_reply_room();
     }
 
     /// Reports to all peers that read reports, and schedules the next report.

@@ -8,6 +8,7 @@
 
 use super::clients::refuse;
 use super::machine::Machine;
+use super::memory::is_quota_lowered;
 use super::quota::Quota;
 use crate::kv::clients::REPLIES_BYTES_MAX;
 use crate::kv::{Command, State};
@@ -19,6 +20,8 @@ use synod_proto::wire::{Code, Outcome};
 pub const SMALL_REPLY_BYTES: u64 = 1024;
 /// The room is this fraction of the quota.
 const QUOTA_PER_ROOM: u64 = 4;
+/// The same for a lowered quota. Data may fill that, so the replies must fit into the reserve of real memory.
+const LOWERED_QUOTA_PER_ROOM: u64 = 16;
 /// With this much for each member, the largest reply fits a user's share at any node.
 const ROOM_PER_MEMBER_BYTES_MIN: u64 = 4 << 20;
 /// With this much, it fits beside that of another user.
@@ -32,17 +35,26 @@ pub(super) struct ReplyRoom {
     bytes: u64,
     /// Nodes that serve clients. A node cannot know the users at the others, so each has its part of a user's share.
     members: u64,
+    /// Bytes of kept replies that count against no limit, because a larger room admitted them. Otherwise a falling quota
+    /// would stop even deletes until they expire.
+    carried_bytes: u64,
 }
 
 impl ReplyRoom {
     pub(super) fn new(quota_bytes: u64, members: usize) -> ReplyRoom {
         let members = members.max(1) as u64;
         let least = ROOM_BYTES_MIN.max(members * ROOM_PER_MEMBER_BYTES_MIN);
+        let part = |fraction: u64| (quota_bytes / fraction).min(ROOM_BYTES_MAX).max(least);
         let bytes = match quota_bytes {
             bytes if bytes == Quota::NONE.bytes => bytes,
-            bytes => (bytes / QUOTA_PER_ROOM).min(ROOM_BYTES_MAX).max(least),
+            bytes if is_quota_lowered(bytes) => part(LOWERED_QUOTA_PER_ROOM),
+            _ => part(QUOTA_PER_ROOM),
         };
-        ReplyRoom { bytes, members }
+        ReplyRoom {
+            bytes,
+            members,
+            carried_bytes: 0,
+        }
     }
 
     /// Whether a reply of `bytes` to `command` fits beside the `used` bytes of all clients.
@@ -52,7 +64,7 @@ impl ReplyRoom {
         (command, bytes): (&Command, u64),
         used: u64,
     ) -> Result<(), Outcome> {
-        let limit = self.bytes / 16 * sixteenths(command, bytes).0;
+        let limit = self.bytes / 16 * sixteenths(command, bytes).0 + self.carried_bytes;
         check(state, (command, bytes), (used, limit), "in the cluster")
     }
 
@@ -63,7 +75,7 @@ impl ReplyRoom {
         (command, bytes): (&Command, u64),
         used: u64,
     ) -> Result<(), Outcome> {
-        let limit = self.bytes / self.members / 16 * sixteenths(command, bytes).1;
+        let limit = self.bytes / self.members / 16 * sixteenths(command, bytes).1 + self.carried_bytes;
         check(state, (command, bytes), (used, limit), "by this user at this node")
     }
 }
@@ -110,7 +122,18 @@ fn check(
 impl Machine {
     pub(super) fn reply_room(&self) -> ReplyRoom {
         let members = self.replica.membership();
-        ReplyRoom::new(self.quota_limit().0, members.voters().len() + members.learners().len())
+        let room = ReplyRoom::new(self.quota_limit().0, members.voters().len() + members.learners().len());
+        let lost_bytes = self.reply_bytes_max.saturating_sub(room.bytes);
+        ReplyRoom {
+            carried_bytes: lost_bytes.min(self.state.kept_reply_bytes()),
+            ..room
+        }
+    }
+
+    /// The quota may have changed. What is carried only shrinks unless the room does, so new replies cannot extend it.
+    pub(super) fn note_reply_room(&mut self) {
+        let room = self.reply_room();
+        self.reply_bytes_max = room.bytes + room.carried_bytes;
     }
 
     /// Whether so many replies are kept that clients should release even moderate ones at once.

@@ -1,8 +1,9 @@
 //! The room for kept replies, and the share of one user.
 
 use super::cluster::Cluster;
+use super::upgrade::others;
 use crate::kv::{Action, Op, SessionRef, Txn};
-use crate::machine::Quota;
+use crate::machine::{Memory, Quota};
 use std::time::Duration;
 use synod_paxos::{LogTime, NodeId};
 use synod_proto::wire::request::Detail;
@@ -19,8 +20,12 @@ const KEYED: (u64, u64) = (77, 0);
 
 /// A cluster with one large value.
 fn started() -> (Cluster, NodeId) {
+    started_with(QUOTA_BYTES)
+}
+
+fn started_with(quota_bytes: u64) -> (Cluster, NodeId) {
     let mut cluster = Cluster::start(&[3; 3]);
-    let (bytes, is_explicit) = (QUOTA_BYTES, true);
+    let (bytes, is_explicit) = (quota_bytes, true);
     cluster.quotas.insert(ALL[0], Quota { bytes, is_explicit });
     cluster.stop_node(ALL[0]);
     cluster.start_node(ALL[0], 3);
@@ -141,4 +146,57 @@ fn the_idempotency_keys_of_one_user_stop_neither_its_other_writes_nor_the_keys_o
     assert!((3_000..3_500).contains(&done), "{done}");
     assert_eq!(burst(&mut cluster, (leader, Some(1)), 5_000..5_001, FIRST, small()), 1);
     assert_eq!(burst(&mut cluster, (leader, Some(2)), 5_001..5_002, KEYED, small()), 1);
+}
+
+#[test]
+fn the_lowest_quota_refuses_no_delete_or_pop_and_admits_only_the_least_room_of_further_replies() {
+    let (mut cluster, leader) = started_with(80 << 20);
+    let (short, at) = (others(leader)[0], (leader, None));
+    let user = (leader, Some(1));
+    for (id, text) in [(100, "add list a"), (101, "add list b")] {
+        assert_eq!(burst(&mut cluster, at, id..id + 1, FIRST, program(text)), 1);
+    }
+    assert_eq!(burst(&mut cluster, user, 1..6, FIRST, fetch()), 3);
+    assert_eq!(burst(&mut cluster, at, 10..30, FIRST, fetch()), 12);
+    let exhaust = |cluster: &mut Cluster| {
+        let (limit, used) = (1 << 30, 1 << 30);
+        cluster.measure_memory(short, Memory { limit, used });
+        cluster.run(SOON);
+        assert_eq!(cluster.machine(leader).quota().lowest, (77, short));
+    };
+    exhaust(&mut cluster);
+    for (at, id) in [(at, 30), (user, 40)] {
+        assert_eq!(burst(&mut cluster, at, id..id + 1, FIRST, txn([Action::del("a")])), 1);
+        assert_eq!(
+            burst(&mut cluster, at, id + 1..id + 2, KEYED, txn([Action::del("b")])),
+            1
+        );
+        assert_eq!(burst(&mut cluster, at, id + 2..id + 3, FIRST, program("pop list")), 1);
+    }
+    assert_eq!(burst(&mut cluster, at, 50..70, FIRST, fetch()), 2);
+    exhaust(&mut cluster);
+    assert_eq!(
+        burst(&mut cluster, at, 70..90, FIRST, fetch()),
+        0,
+        "the room is granted once"
+    );
+    cluster.run(Duration::from_secs(50));
+    assert_eq!(
+        burst(&mut cluster, at, 200..220, FIRST, fetch()),
+        9,
+        "nothing is carried"
+    );
+}
+
+#[test]
+fn replies_take_at_most_a_sixteenth_of_a_lowered_quota() {
+    let (mut cluster, leader) = started_with(1 << 30);
+    let (limit, used) = (256 << 20, 0);
+    cluster.measure_memory(leader, Memory { limit, used });
+    let (quota_bytes, _) = cluster.machine(leader).quota().lowest;
+    let done = burst(&mut cluster, (leader, None), 0..20, FIRST, fetch());
+    assert!(
+        (1..=quota_bytes as usize / 16).contains(&(done * VALUE_BYTES)),
+        "{done}"
+    );
 }
