@@ -163,15 +163,21 @@ fn replies_are_freed_when_they_are_large_or_their_connection_closes() {
 }
 
 #[test]
-fn a_pop_whose_reply_the_log_cannot_keep_leaves_the_list_as_it_was() {
+fn a_command_that_consumes_more_than_the_log_can_keep_has_no_effect() {
     let cluster = start("64MiB");
     let mut redis = Redis::connect(&cluster);
     for _ in 0..3 {
         redis.call(&["RPUSH", "jobs", &"x".repeat(800_000)]);
+        redis.call(&["XADD", "events", "*", "event", &"x".repeat(800_000)]);
     }
+    redis.ask("XGROUP CREATE events readers 0");
+    redis.call(&["SET", "text", &"x".repeat(800_000)]);
     for reply in [
         redis.ask("LPOP jobs 3"),
         redis.transaction(&["LRANGE jobs 0 -1", "DEL jobs"]),
+        redis.ask("XREADGROUP GROUP readers r NOACK STREAMS events >"),
+        redis.transaction(&["GET text", "GET text", "GETSET text new"]),
+        redis.transaction(&["GET text", "GET text", "SET text new GET"]),
     ] {
         assert!(
             reply.starts_with("-ERR nothing was done") && reply.contains("take fewer"),
@@ -179,6 +185,8 @@ fn a_pop_whose_reply_the_log_cannot_keep_leaves_the_list_as_it_was() {
         );
     }
     assert_eq!(redis.transaction(&["LRANGE jobs 0 -1", "EXPIRE jobs 600"]), "*2");
+    assert_eq!(redis.ask("XREADGROUP GROUP readers r STREAMS events >"), "*1");
+    assert_eq!(redis.ask("GETSET text new"), "$800000");
     assert_eq!(redis.ask("LPOP jobs 2"), "*2");
     assert_eq!(redis.ask("LLEN jobs"), ":1");
 }

@@ -77,6 +77,10 @@ pub trait View {
     /// then does not count its downtime towards them.
     fn mark_conditional(&mut self);
 
+    /// Declares that this unit's reply holds data that cannot be read again, although no effect removes it. The unit then
+    /// takes effect only if its reply is kept.
+    fn mark_consuming(&mut self) {}
+
     /// Takes steps from the unit's budget.
     fn spend(&mut self, steps: u64) -> Result<(), Stop>;
 
@@ -168,7 +172,7 @@ pub enum Stop {
     Steps(u64),
     /// Its effects exceed [`EFFECTS_BYTES_MAX`].
     EffectBytes,
-    /// It removes data, and the log cannot keep its reply, which a failover would then lose.
+    /// It removes or replaces data, and the log cannot keep its reply, which a failover would then lose.
     ReplyBytes,
     /// An effect exceeds a limit, and was not applied.
     Invalid(EffectError),
@@ -190,7 +194,7 @@ impl fmt::Display for Stop {
             Stop::EffectBytes => write!(f, "its changes exceed the limit of {EFFECTS_BYTES_MAX} bytes"),
             Stop::ReplyBytes => write!(
                 f,
-                "it removes data, so its reply must survive a failover in the log, and exceeds the limit of \
+                "it removes or replaces data, so its reply must survive a failover in the log, and exceeds the limit of \
                  {ANSWER_BYTES_MAX} bytes, or {UNIT_BYTES_MAX} with its changes: take fewer elements at once"
             ),
             Stop::Invalid(error) => error.fmt(f),

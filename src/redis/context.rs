@@ -262,6 +262,11 @@ impl<'a> Context<'a> {
         self.view.random()
     }
 
+    /// See [`View::mark_consuming`].
+    pub fn mark_consuming(&mut self) {
+        self.view.mark_consuming();
+    }
+
     /// See [`View::mark_conditional`].
     pub fn mark_conditional(&mut self) {
         self.view.mark_conditional();

@@ -20,7 +20,7 @@
 //! * `map`: the ordered map below all tables. `key` and `stored`: its keys and values.
 //! * `tree`: the elements of a collection.
 //! * [`databases`]: the key prefixes whose keys are counted separately.
-//! * `usage`: the memory that the quota counts.
+//! * `usage`: the memory that the quota counts. `open_values`: the lengths that unapplied writes may store.
 //! * `digest`: the digests that replicas compare.
 //! * [`snapshot`]: the state as of one slot, read while later slots are applied. [`item`]: its parts.
 //!   `cut`: the map's share of it.
@@ -42,6 +42,7 @@ mod lease_actions;
 mod leases;
 mod map;
 mod notices;
+mod open_values;
 mod overlay;
 mod pages;
 mod read_txn;
@@ -79,9 +80,10 @@ pub use collection::{Collection, HoldsCollection};
 pub use expiry::{Expiry, LeaseNumber, Lifetime};
 pub use key::Key;
 pub use notices::{Notice, What};
+pub(crate) use open_values::{OpenLength, OpenValues};
 pub use overlay::Overlay;
 pub(crate) use pages::Filled;
-pub(crate) use replies::REPLY_OVERHEAD_BYTES;
+pub(crate) use replies::{CLIENT_REPLY_BYTES_MAX, REPLY_OVERHEAD_BYTES};
 pub(crate) use room::{EntryRoom, UNIT_BYTES_MAX};
 pub(crate) use run::UnitTimes;
 pub use run::{Access, Ran, Run, SpaceCheck, Terms};

@@ -36,12 +36,11 @@ const SESSION_LIMITS: Limits = Limits {
     lowest_reserve: VALUE_BYTES_MAX + REPLY_OVERHEAD_BYTES,
 };
 /// The largest reply is that of a transaction.
-const CLIENT_LIMITS: Limits = {
-    let largest = REPLY_OVERHEAD_BYTES + ACTIONS_MAX * ACTION_OVERHEAD_BYTES + ANSWER_BYTES_MAX;
-    Limits {
-        kept_bytes: 2 * largest,
-        lowest_reserve: largest,
-    }
+pub(crate) const CLIENT_REPLY_BYTES_MAX: usize =
+    REPLY_OVERHEAD_BYTES + ACTIONS_MAX * ACTION_OVERHEAD_BYTES + ANSWER_BYTES_MAX;
+const CLIENT_LIMITS: Limits = Limits {
+    kept_bytes: 2 * CLIENT_REPLY_BYTES_MAX,
+    lowest_reserve: CLIENT_REPLY_BYTES_MAX,
 };
 
 const _: () = assert!(SESSION_LIMITS.kept_bytes >= 2 * SESSION_LIMITS.lowest_reserve + KEY_BYTES_MAX);

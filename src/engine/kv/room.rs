@@ -28,7 +28,7 @@ pub(super) struct Progress {
     pub(super) reply_bytes: usize,
     /// Whether an earlier unit has a part in the reply.
     pub(super) has_earlier_units: bool,
-    /// Whether the present unit removes a key or an element.
+    /// Whether the present unit removes a key or an element, or is [marked](crate::program::View::mark_consuming).
     pub(super) removes_data: bool,
 }
 

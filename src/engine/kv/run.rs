@@ -400,6 +400,10 @@ impl View for Run<'_> {
         Ok(())
     }
 
+    fn mark_consuming(&mut self) {
+        self.removes_data = true;
+    }
+
     fn mark_conditional(&mut self) {
         self.is_conditional = true;
     }

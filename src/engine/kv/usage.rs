@@ -6,6 +6,7 @@
 
 use super::command::{Command, Op, VALUE_BYTES_MAX, Writer};
 use super::elements::elements_bytes;
+use super::open_values::OpenLength;
 use super::replies::{ACTION_OVERHEAD_BYTES, REPLY_OVERHEAD_BYTES, Replies};
 use super::state::State;
 use super::tree::Tree;
@@ -47,9 +48,10 @@ impl State {
         leases.id_bytes() + LEASE_OVERHEAD_BYTES * leases.len() as u64 + attachments
     }
 
-    /// The largest reply that is kept for `op`, in bytes. A value that it repeats counts with its present length, and what
-    /// `op` adds to it.
-    pub(crate) fn reply_bytes_max(&self, op: &Op) -> u64 {
+    /// The largest reply that is kept for `op`, in bytes. A value that it repeats counts with the length that it may have
+    /// after the `open` writes of its key, and what `op` adds to it.
+    pub(crate) fn reply_bytes_max(&self, op: &Op, open: impl Fn(&[u8]) -> OpenLength) -> u64 {
+        let value_bytes = |key: &[u8]| open(key).bytes_max(self.value_bytes(key));
         let carried = match op {
             Op::Open | Op::Close => return 0,
             // If the condition fails, the reply has the current value.
@@ -65,24 +67,24 @@ impl State {
                 key,
                 want_previous: true,
             }
-            | Op::Cas { key, .. } => self.value_bytes(key),
+            | Op::Cas { key, .. } => value_bytes(key),
             // The reply of a program is known only when it runs.
             Op::Put { .. } | Op::Del { .. } | Op::Settle | Op::Load(_) | Op::Program(_) => 0,
             Op::Effects(effects) => effects.reply.as_ref().map_or(0, |reply| reply.len()),
             Op::Txn(txn) => usize::max(
-                self.answers_bytes_max(&txn.then),
-                self.answers_bytes_max(&txn.otherwise),
+                Self::answers_bytes_max(&txn.then, value_bytes),
+                Self::answers_bytes_max(&txn.otherwise, value_bytes),
             ),
         };
         (REPLY_OVERHEAD_BYTES + carried) as u64
     }
 
-    fn answers_bytes_max(&self, actions: &[Action]) -> usize {
+    fn answers_bytes_max(actions: &[Action], value_bytes: impl Fn(&[u8]) -> usize) -> usize {
         let has_get = actions.iter().any(|action| matches!(action, Action::Get { .. }));
         let (mut added, mut bytes) = (BTreeMap::<&[u8], usize>::new(), 0);
         for action in actions {
             match action {
-                Action::Get { key } => bytes += self.value_bytes(key) + added.get(&**key).unwrap_or(&0),
+                Action::Get { key } => bytes += value_bytes(key) + added.get(&**key).unwrap_or(&0),
                 Action::AddDecimal { .. } => bytes += NUMBER_BYTES_MAX,
                 _ => {}
             }
@@ -149,7 +151,7 @@ fn action_growth_max(action: &Action) -> u64 {
 }
 
 /// The most that `action` adds to the value of its key; `None`: it writes no value.
-fn written_bytes_max(action: &Action) -> Option<usize> {
+pub(super) fn written_bytes_max(action: &Action) -> Option<usize> {
     match action {
         Action::Get { .. }
         | Action::Del { .. }
@@ -258,7 +260,7 @@ mod tests {
             let mut state = State::new();
             for (number, op) in [(1, first), (2, second)] {
                 let data_max = state.data_usage() + growth_max(op);
-                let replies_max = state.kept_reply_bytes() + state.reply_bytes_max(op);
+                let replies_max = state.kept_reply_bytes() + state.reply_bytes_max(op, |_| OpenLength::default());
                 run(&mut state, Writer::Client { id, valid_until }, number, op.clone());
                 assert!(
                     state.data_usage() <= data_max && state.kept_reply_bytes() <= replies_max,

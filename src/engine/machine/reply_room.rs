@@ -11,7 +11,7 @@ use super::machine::Machine;
 use super::memory::is_quota_lowered;
 use super::quota::Quota;
 use crate::kv::clients::REPLIES_BYTES_MAX;
-use crate::kv::{Command, State};
+use crate::kv::{CLIENT_REPLY_BYTES_MAX, Command, State};
 use synod_proto::units::round_size;
 use synod_proto::wire::request::REPLIES_DETAIL;
 use synod_proto::wire::{Code, Outcome};
@@ -75,13 +75,18 @@ impl ReplyRoom {
         (command, bytes): (&Command, u64),
         used: u64,
     ) -> Result<(), Outcome> {
-        let limit = self.bytes / self.members / 16 * sixteenths(command, bytes).1 + self.carried_bytes;
+        let limit = self.share_bytes(command, bytes);
         check(state, (command, bytes), (used, limit), "by this user at this node")
+    }
+
+    /// What one user may hold at this node after a reply of `bytes` to `command`.
+    pub(super) fn share_bytes<B>(self, command: &Command<B>, bytes: u64) -> u64 {
+        self.bytes / self.members / 16 * sixteenths(command, bytes).1 + self.carried_bytes
     }
 }
 
 /// How much of the room may be in use after this reply: by all users, and by one.
-fn sixteenths(command: &Command, bytes: u64) -> (u64, u64) {
+fn sixteenths<B>(command: &Command<B>, bytes: u64) -> (u64, u64) {
     if bytes > SMALL_REPLY_BYTES {
         (12, 9)
     } else if command.is_keyed() {
@@ -97,13 +102,19 @@ fn check(
     (used, limit): (u64, u64),
     whose: &str,
 ) -> Result<(), Outcome> {
+    // A client's later replies are dropped only after its lowest number has run, so they must not hold that one back.
+    // Large ones leave space for it, and a small one may pass them.
+    let is_large = bytes > SMALL_REPLY_BYTES;
+    let limit = match is_large && command.number > command.low && !command.is_keyed() {
+        true => limit.saturating_sub(CLIENT_REPLY_BYTES_MAX as u64),
+        false => limit,
+    };
     if bytes == 0 || used + bytes <= limit || state.keeps_no_reply_for(command) {
         return Ok(());
     }
     let id = command.writer.id();
     let (freed, is_lowest) = (state.kept_bytes_of(id, command.low), command.number == command.low);
-    // A client's later replies are dropped only after its lowest number has run, so they must not hold that one back.
-    let own = if is_lowest {
+    let own = if is_lowest && !is_large {
         state.kept_bytes_of(id, u64::MAX)
     } else {
         freed
@@ -113,8 +124,8 @@ fn check(
     }
     let [used, limit, bytes] = [used, limit, bytes].map(round_size);
     let detail = format!(
-        "{REPLIES_DETAIL}: {used} of {limit} are in use {whose}, and this write may add {bytes}; they expire within two \
-         minutes, and a higher --quota gives them more"
+        "{REPLIES_DETAIL}: {used} of {limit} are in use {whose}, and this write may add {bytes}; they are freed when \
+         their clients move on or expire, and a higher --quota gives them more"
     );
     Err(refuse(Code::Busy, detail))
 }

@@ -4,6 +4,9 @@
 //! forwarded request names a user, so the client's own node keeps this account. It is lost at a restart, which only delays
 //! the limit.
 //!
+//! The reply of a program is not known before it runs. So a client whose program has taken its user beyond the share is
+//! expected to get such a reply again, for a while. Users within their share are not affected.
+//!
 //! Not here: the size of a share (`reply_room`).
 
 #![expect(clippy::disallowed_types, reason = "the hash table is never iterated")]
@@ -11,7 +14,7 @@
 use super::io::RequestId;
 use super::reply_room::{ReplyRoom, SMALL_REPLY_BYTES};
 use crate::kv::command::IN_FLIGHT_MAX;
-use crate::kv::{Command, Op, REPLY_OVERHEAD_BYTES, State};
+use crate::kv::{Command, Op, OpenLength, OpenValues, REPLY_OVERHEAD_BYTES, State};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use std::collections::{BTreeMap, VecDeque};
@@ -21,7 +24,10 @@ use synod_proto::wire::{Outcome, Request};
 
 /// Time between two checks whether the replies of a client have expired.
 const CHECK_EVERY: Duration = Duration::from_secs(2);
-/// Most such checks at once.
+/// How long a program that has exceeded the share sets the estimate for the next ones. It is below the default timeout
+/// of a Redis command, so a wrong estimate only delays it.
+const ESTIMATE_FOR: Duration = Duration::from_secs(1);
+/// Most checks at once.
 const CHECKS_MAX: usize = 1024;
 /// The charge for an idempotency key beside its reply. With it, the largest share holds fewer keys than the cluster does.
 const KEY_BYTES: u64 = 640;
@@ -36,6 +42,11 @@ pub(super) struct ReplyShares {
     users: BTreeMap<u64, u64>,
     /// Each client once, with the time of its next check, ascending.
     checks: VecDeque<(Time, u128)>,
+    /// What the writes of this period of [`CHECK_EVERY`] and of the one before may store, and when this one ends.
+    values: [OpenValues; 2],
+    period_end: Option<Time>,
+    /// The room at the last write.
+    room: Option<ReplyRoom>,
 }
 
 /// What one client holds.
@@ -45,6 +56,8 @@ struct Held {
     is_keyed: bool,
     /// The numbers and sizes of large replies to writes that are not applied yet.
     expected: Vec<(u64, u64)>,
+    /// The size of the replies that its programs are expected to have, and until when.
+    estimate: Option<(u64, Time)>,
     /// Whether it has written since the last check.
     is_active: bool,
     /// Bytes. Never zero, so a share also bounds the number of its clients.
@@ -58,6 +71,9 @@ impl ReplyShares {
             clients: HashMap::with_hasher(FixedState::with_seed(seed)),
             users: BTreeMap::new(),
             checks: VecDeque::new(),
+            values: Default::default(),
+            period_end: None,
+            room: None,
         }
     }
 
@@ -86,7 +102,12 @@ impl ReplyShares {
             return Ok(());
         }
         self.check_idle(now, state);
-        let (id, number, low, bytes) = (writer.id(), request.number, request.low, state.reply_bytes_max(op));
+        self.room = Some(room);
+        let (id, number, low) = (writer.id(), request.number, request.low);
+        let mut bytes = state.reply_bytes_max(op, |key| OpenLength::of(key, &self.values));
+        if let (Op::Program(_), Some(held)) = (op, self.clients.get(&id)) {
+            bytes = bytes.max(held.estimate_at(now));
+        }
         // Only the name of the write matters from here on.
         let name = Command {
             writer,
@@ -96,6 +117,7 @@ impl ReplyShares {
         };
         self.update(id, state, |held| held.forget(number, low));
         room.check_share(state, (&name, bytes), self.users.get(&user).copied().unwrap_or(0))?;
+        self.values[0].note(op);
         self.clients.entry(id).or_insert_with(|| {
             self.checks.push_back((now + CHECK_EVERY, id));
             Held::default()
@@ -118,12 +140,37 @@ impl ReplyShares {
             self.update(command.writer.id(), state, |held| {
                 held.forget(command.number, command.low)
             });
+            if let Op::Effects(_) = command.op {
+                self.estimate_next(now, command);
+            }
         }
         self.check_idle(now, state);
     }
 
+    /// Remembers the large reply of a program, if its user now holds more than its share.
+    fn estimate_next<B>(&mut self, now: Time, command: &Command<B>) {
+        let id = command.writer.id();
+        let (Some(held), Some(room)) = (self.clients.get_mut(&id), self.room) else {
+            return;
+        };
+        let bytes = held.charged;
+        let is_over = |used: &u64| *used > room.share_bytes(command, bytes);
+        if bytes > SMALL_REPLY_BYTES
+            && bytes >= held.estimate_at(now)
+            && self.users.get(&held.user).is_some_and(is_over)
+        {
+            held.estimate = Some((bytes, now + ESTIMATE_FOR));
+        }
+    }
+
     /// Ends the charges for replies that have expired, and for writes that were never applied.
     fn check_idle(&mut self, now: Time, state: &State) {
+        if self.period_end.is_none_or(|end| end <= now) {
+            let last = std::mem::take(&mut self.values[0]);
+            let is_recent = self.period_end.is_some_and(|end| now < end + CHECK_EVERY);
+            self.values[1] = if is_recent { last } else { OpenValues::default() };
+            self.period_end = Some(now + CHECK_EVERY);
+        }
         for _ in 0..CHECKS_MAX {
             let Some((_, id)) = self.checks.front().copied().filter(|(due, _)| *due <= now) else {
                 return;
@@ -155,6 +202,12 @@ impl ReplyShares {
 }
 
 impl Held {
+    fn estimate_at(&self, now: Time) -> u64 {
+        self.estimate
+            .filter(|(_, end)| now < *end)
+            .map_or(0, |(bytes, _)| bytes)
+    }
+
     /// Expects no reply for `number`, nor for any below `low`.
     fn forget(&mut self, number: u64, low: u64) {
         self.expected.retain(|(other, _)| *other != number && *other >= low);

@@ -154,6 +154,9 @@ fn set_with(cx: &mut Context<'_>, name: &Bytes, new: &[u8], options: &SetOptions
     let key = cx.key(name)?;
     let previous = options.returns_previous.then(|| value(cx, &key)).transpose()?;
     let is_done = store(cx, &key, new, options)?;
+    if is_done && matches!(previous, Some(Reply::Bulk(_))) {
+        cx.mark_consuming();
+    }
     Ok(previous.unwrap_or(if is_done { OK } else { Reply::Null }))
 }
 

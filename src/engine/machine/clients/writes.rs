@@ -10,7 +10,7 @@ use super::reply::{Requester, check_valid_until, not_done, refuse, refused, repl
 use super::runner::{Call, Runner};
 use super::slow_queue::{Attempt, Job, Kind};
 use super::write_queue::{QueuedWrite, WriteQueue};
-use crate::kv::{Answer, Applied, Command, Op, State};
+use crate::kv::{Answer, Applied, Command, Op, OpenLength, OpenValues, State};
 use crate::machine::agreement::Agreement;
 use crate::machine::io::{Effect, Settings};
 use crate::machine::quota::Growth;
@@ -46,6 +46,7 @@ pub(in crate::machine) struct ProposedBatch {
     pub(super) waiters: Vec<Waiter>,
     /// The most that its writes add to the usage.
     pub(super) growth: Growth,
+    values: OpenValues,
     /// The replies that are too large for the entry, by the index of their command.
     pub(super) large_replies: BTreeMap<usize, Bytes>,
 }
@@ -60,6 +61,7 @@ struct Forming<'a> {
     /// The most that the open entries add to the usage, and the same for this one.
     open_growth: Growth,
     growth: Growth,
+    values: OpenValues,
     /// Bytes of the large replies that are held for other entries.
     held_bytes: usize,
     large_replies: BTreeMap<usize, Bytes>,
@@ -177,6 +179,7 @@ impl Writes {
                 .values()
                 .fold(Growth::default(), |sum, open| sum + open.growth),
             growth: Growth::default(),
+            values: OpenValues::default(),
             held_bytes: held.map(Bytes::len).sum::<usize>() + self.large_replies.bytes(),
             large_replies: BTreeMap::new(),
         };
@@ -191,6 +194,7 @@ impl Writes {
             entry,
             waiters: forming.waiters,
             growth: forming.growth,
+            values: forming.values,
             large_replies: forming.large_replies,
         })
     }
@@ -214,7 +218,13 @@ impl Writes {
                 // Its client may have lost the connection and be reading to learn the outcome (`uncertain-write-is-decided`).
                 Err(not_done(Code::Busy))
             } else if write.program().is_none() || write.attempt != Attempt::First || runner.has_time(Kind::Write) {
-                forming.add(&write, self.queue.programs(), &mut self.programs, runner)
+                forming.add(
+                    &write,
+                    self.queue.programs(),
+                    &self.proposed,
+                    &mut self.programs,
+                    runner,
+                )
             } else if !write.has_waited && self.queue.len() > self.queue.programs() {
                 passed.push(write);
                 continue;
@@ -267,6 +277,7 @@ impl Writes {
                 entry,
                 waiters,
                 growth,
+                values: OpenValues::default(),
                 large_replies,
             },
         );
@@ -386,11 +397,13 @@ impl Forming<'_> {
         &mut self,
         write: &QueuedWrite,
         behind: usize,
+        proposed: &BTreeMap<Slot, ProposedBatch>,
         programs: &mut Programs,
         runner: &mut Runner,
     ) -> Result<Offered, Outcome> {
         let (command, pending) = (&write.command, self.open_growth + self.growth);
         check_valid_until(command, self.next.stamps.0.time)?;
+        let open = |key: &[u8]| OpenLength::of(key, proposed.values().map(|open| &open.values).chain([&self.values]));
         if let Op::Program(program) = &command.op {
             let is_full = self.held_bytes >= HELD_BYTES_MAX;
             if is_full && write.attempt != Attempt::First {
@@ -416,7 +429,8 @@ impl Forming<'_> {
                     Prepared::Slow(attempt) => return Ok(Offered::Slow(attempt)),
                     Prepared::Refuse(refusal) => return Err(refusal),
                 };
-            let (data, replies) = (growth, self.next.quota.state.reply_bytes_max(&op));
+            let (data, replies) = (growth, self.next.quota.state.reply_bytes_max(&op, open));
+            self.values.note(&op);
             self.growth = self.growth + Growth { data, replies };
             let command = Command { op, ..*command };
             self.batch
@@ -434,10 +448,11 @@ impl Forming<'_> {
                 Err(_) if self.next.quota.state.clients().is_key_used(command) => 0,
                 Err(detail) => return Err(over_quota(detail)),
             };
-            let replies = self.next.quota.state.reply_bytes_max(&command.op);
+            let replies = self.next.quota.state.reply_bytes_max(&command.op, open);
             self.next.check_reply(command, replies, pending)?;
             let batch_bytes = self.batch.bytes();
             self.batch.try_push(command).map_err(undecodable)?;
+            self.values.note(&command.op);
             programs.on_native_write(batch_bytes, self.next.slot);
             self.growth = self.growth + Growth { data, replies };
             self.bytes += write.bytes;

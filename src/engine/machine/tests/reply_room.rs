@@ -2,7 +2,7 @@
 
 use super::cluster::Cluster;
 use super::upgrade::others;
-use crate::kv::{Action, Op, SessionRef, Txn};
+use crate::kv::{Action, Expect, Op, SessionRef, Txn};
 use crate::machine::{Memory, Quota};
 use std::time::Duration;
 use synod_paxos::{LogTime, NodeId};
@@ -199,4 +199,66 @@ fn replies_take_at_most_a_sixteenth_of_a_lowered_quota() {
         (1..=quota_bytes as usize / 16).contains(&(done * VALUE_BYTES)),
         "{done}"
     );
+}
+
+/// A write that fails, and so returns the value of `key`.
+fn failing_cas(key: &'static str) -> Op {
+    Op::Cas {
+        key: key.into(),
+        expect: Expect::Version(u64::MAX),
+        value: vec![0; 100].into(),
+        want_previous: false,
+    }
+}
+
+#[test]
+fn a_reply_counts_with_the_value_that_an_unapplied_write_stores() {
+    let half = || Action::Append {
+        key: "k".into(),
+        suffix: vec![0; VALUE_BYTES / 2].into(),
+    };
+    let put = || txn([Action::put("k", vec![0; VALUE_BYTES])]);
+    for (user, store, fitting) in [
+        (None, put(), 9),
+        (None, txn([half(), half()]), 9),
+        (None, program("fill k 1000000"), 9),
+        (Some(1), put(), 2),
+    ] {
+        let (mut cluster, leader) = started();
+        let ops = [store]
+            .into_iter()
+            .chain(vec![failing_cas("k"); 20])
+            .chain(vec![failing_cas("small"); 200]);
+        let writes = ops
+            .zip(1_000..)
+            .map(|(op, id)| write(&cluster, id, FIRST, op))
+            .collect();
+        assert_eq!(count_done(&mut cluster, (leader, user), writes), 1 + fitting + 200);
+    }
+}
+
+#[test]
+fn large_replies_of_later_numbers_leave_the_share_to_the_lowest() {
+    let (mut cluster, leader) = started();
+    let at = (leader, Some(1));
+    let twice = txn([Action::get("big"), Action::get("big"), Action::del("absent")]);
+    let mut done = |name, op: &Op| burst(&mut cluster, at, 0..1, name, op.clone());
+    assert_eq!([done((2, 1), &twice), done((3, 1), &small())], [0, 1]);
+    assert_eq!([done((1, 1), &twice), done((2, 2), &twice)], [1, 1]);
+}
+
+#[test]
+fn programs_that_have_exceeded_the_share_are_held_to_it_for_a_while() {
+    let (mut cluster, leader) = started();
+    let (at, large) = ((leader, Some(1)), program("repeat k 100000"));
+    let round = |cluster: &mut Cluster, ids, number, op: &Op| burst(cluster, at, ids, (number, number), op.clone());
+    assert_eq!(round(&mut cluster, 0..100, 1, &program("get k")), 100);
+    assert_eq!(round(&mut cluster, 0..8, 2, &large), 8, "their size is not known yet");
+    assert_eq!(round(&mut cluster, 8..100, 2, &program("get k")), 92, "others go on");
+    assert_eq!(round(&mut cluster, 0..8, 3, &program("get k")), 8);
+    // The first two were within the share, so they have no estimate.
+    assert_eq!(round(&mut cluster, 2..8, 4, &large), 2);
+    assert_eq!(burst(&mut cluster, (leader, Some(2)), 200..202, FIRST, fetch()), 2);
+    cluster.run(Duration::from_secs(1));
+    assert_eq!(round(&mut cluster, 0..100, 5, &program("get k")), 100);
 }

@@ -169,6 +169,9 @@ fn deliver_new(
     if ranks.is_empty() {
         return Ok(Vec::new());
     }
+    if !request.needs_ack {
+        cx.mark_consuming(); // the group never gets these entries again
+    }
     let (history, mut entries) = (History::of(&stream), Vec::new());
     for (subkey, fields) in stream.0.ranks(ranks) {
         let id = Id::of_subkey(subkey);
