@@ -133,6 +133,11 @@ impl Gateway {
         self.shared.connections(port).len()
     }
 
+    /// The number of Redis commands that were read so far.
+    pub fn redis_commands(&self) -> u64 {
+        self.shared.redis.shared.counts.commands
+    }
+
     /// The metrics that are not counters.
     pub fn gauges(&self, node: &Node<'_>) -> Gauges {
         self.shared.gauges(node)

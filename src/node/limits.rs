@@ -7,6 +7,18 @@ pub(crate) const PEER_READ_BUDGET_BYTES: usize = 4 << 20;
 /// Approximate limit of bytes read from all clients each time a turn collects input. Clients left out are first the
 /// next time.
 pub(crate) const TURN_READ_BYTES: u64 = 4 << 20;
+/// Time after which a turn reads no further client of one class.
+pub(crate) const TURN_READ_TIME: Duration = Duration::from_millis(10);
+/// The same for light Redis clients, which are usually the most.
+pub(crate) const TURN_LIGHT_READ_TIME: Duration = Duration::from_millis(30);
+/// Number of new clients whose unread input a turn looks at, to find the smallest.
+pub(crate) const PEEKS_MAX: usize = 1024;
+/// Bytes of each that it looks at.
+pub(crate) const PEEK_BYTES: usize = 512;
+/// A client is light if it has last sent at most this many bytes at once.
+pub(crate) const LIGHT_BYTES_MAX: u64 = 4 << 10;
+/// The same for Redis commands.
+pub(crate) const LIGHT_COMMANDS_MAX: u64 = 4;
 /// Number of inputs after which a turn reads from no further client.
 pub(crate) const TURN_INPUTS_MAX: usize = 2048;
 /// Number of connections that close while a turn collects input, after which it reads from no further client. Each takes

@@ -20,6 +20,7 @@ pub(crate) struct Link {
     pub(crate) peer_side: Option<Box<PeerSide>>,
     /// The gateway has adopted it after the HELLO of a client.
     pub(crate) is_adopted: bool,
+    pub(crate) class: Class,
     /// It may use TLS and came from the address of a member, so its handshake goes first, and it is not closed to make
     /// room.
     pub(crate) is_from_member: bool,
@@ -53,6 +54,18 @@ pub(crate) enum Overdue {
     Handshake,
 }
 
+/// How much a client has last sent at once. Each class has its own time in a turn.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Class {
+    /// Little, and no Redis command: the renewal of a lease, for example.
+    Native,
+    /// A few small Redis commands.
+    Light,
+    /// It has sent nothing yet.
+    New,
+    Heavy,
+}
+
 impl Link {
     /// A new connection. Without a `state`, the gateway has its bytes.
     pub(crate) fn new(connection: Connection, port: Port, state: Option<State>) -> Link {
@@ -68,6 +81,7 @@ impl Link {
             port,
             peer_side: state.map(peer_side).map(Box::new),
             is_adopted: false,
+            class: Class::New,
             is_from_member: false,
             timer: Timer::default(),
             counted: Held::default(),

@@ -8,6 +8,7 @@ use crate::reply::{Protocol, Reply};
 use crate::subscribers::SubscriberCounts;
 use crate::table;
 use bytes::Bytes;
+use std::borrow::Borrow;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use synod_engine::program::{self, BYTES_PER_STEP, Origin, View};
 use synod_proto::kv::effect::PROGRAM_REPLY_BYTES_MAX;
@@ -41,8 +42,13 @@ pub struct Options {
 
 impl program::Executor for Executor {
     fn run(&mut self, program: &Bytes, view: &mut dyn View) -> Option<Vec<u8>> {
-        let outcomes = match Program::decode(program) {
-            Ok(program) => self.run_program(&program, view),
+        let decoded = Program::decode_head(program).and_then(|(head, mut units)| {
+            // A later unit that cannot be read ends the program, and is the first of the next one.
+            let first = units.next().transpose()?;
+            Ok((head, first.into_iter().chain(units.map_while(Result::ok))))
+        });
+        let outcomes = match decoded {
+            Ok((head, units)) => self.run_units(&head, units, view),
             Err(error) => vec![failed(Error::new(format!(
                 "ERR the leader cannot read this request: {error}"
             )))],
@@ -51,8 +57,11 @@ impl program::Executor for Executor {
     }
 
     fn origin(&self, program: &Bytes) -> Origin {
-        let program = Program::decode(program).unwrap_or_default();
-        let commands = match program.units.first().map(|unit| &unit.body) {
+        let Ok((program, mut units)) = Program::decode_head(program) else {
+            return Origin::default();
+        };
+        let first = units.next().and_then(Result::ok);
+        let commands = match first.as_ref().map(|unit| &unit.body) {
             Some(Body::Command(words)) => std::slice::from_ref(words),
             Some(Body::Transaction { commands, .. }) => commands,
             None => &[],
@@ -83,10 +92,19 @@ impl Executor {
 
     /// Runs units until one must wait or ends the program. Returns the outcomes of those that ran.
     pub fn run_program(&mut self, program: &Program, view: &mut dyn View) -> Vec<Outcome> {
-        let mut outcomes = Vec::with_capacity(program.units.len());
+        self.run_units(program, program.units.iter(), view)
+    }
+
+    fn run_units(
+        &mut self,
+        program: &Program,
+        units: impl Iterator<Item = impl Borrow<Unit>>,
+        view: &mut dyn View,
+    ) -> Vec<Outcome> {
+        let mut outcomes = Vec::new();
         let mut reply_bytes = EMPTY_REPLY_BYTES;
-        for unit in &program.units {
-            let Some(outcome) = self.run_unit(program, unit, reply_bytes, view) else {
+        for unit in units {
+            let Some(outcome) = self.run_unit(program, unit.borrow(), reply_bytes, view) else {
                 break;
             };
             reply_bytes += outcome.encoded_bytes();

@@ -120,6 +120,16 @@ impl Program {
 
     /// Reads what [`Program::encode`] wrote. The words share `bytes`.
     pub fn decode(bytes: &Bytes) -> Result<Program, DecodeError> {
+        let (head, units) = Program::decode_head(bytes)?;
+        let units = units.collect::<Result<_, _>>()?;
+        Ok(Program { units, ..head })
+    }
+
+    /// The program without units, and the units, which are decoded on demand: often only the first of a thousand runs.
+    /// The caller stops at the first error.
+    pub(crate) fn decode_head(
+        bytes: &Bytes,
+    ) -> Result<(Program, impl Iterator<Item = Result<Unit, DecodeError>>), DecodeError> {
         let mut reader = Reader::new(bytes);
         let from = &mut reader;
         take_format(from)?;
@@ -137,14 +147,23 @@ impl Program {
             false => None,
         };
         let scripts = take_list(from, |from| Ok((take_string(from)?, take_string(from)?)))?;
-        let units = take_list(from, take_unit)?;
-        reader.finish()?;
-        Ok(Program {
+        let count = from.u32("units")?;
+        let mut reader = Some(reader);
+        if count == 0 {
+            reader.take().map_or(Ok(()), Reader::finish)?;
+        }
+        let units = (1..=count).map_while(move |number| {
+            let unit = take_unit(reader.as_mut()?);
+            let end = reader.take_if(|_| number == count).map_or(Ok(()), Reader::finish);
+            Some(unit.and_then(|unit| end.map(|()| unit)))
+        });
+        let head = Program {
             protocol,
             user,
             scripts,
-            units,
-        })
+            units: Vec::new(),
+        };
+        Ok((head, units))
     }
 }
 
@@ -316,6 +335,10 @@ mod tests {
         let bytes = program.encode();
         assert_eq!(Program::decode(&bytes), Ok(program));
         assert!((0..bytes.len()).all(|length| Program::decode(&bytes.slice(..length)).is_err()));
+        let cut = bytes.slice(..bytes.len() - 1);
+        let (_, units) = Program::decode_head(&cut).expect("units are decoded on demand");
+        assert_eq!(units.map(|unit| unit.is_ok()).collect::<Vec<_>>(), [true, false]);
+        assert!(Program::decode(&[&bytes[..], b"x"].concat().into()).is_err());
 
         let outcomes = vec![
             Outcome::Reply("+OK\r\n".into()),

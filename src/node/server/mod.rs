@@ -11,10 +11,11 @@
 //! The server speaks only to peers. It reads and writes the sockets of clients for the [`Gateway`], which has their bytes.
 //!
 //! * `accept`: listeners. `read`: bytes to frames, frames to inputs. `handshake`: carries out the actions of the
-//!   connection protocol. `links`: dialling and closing. `tls`: TLS handshakes.
+//!   connection protocol. `links`: dialling and closing. `tls`: TLS handshakes. `clients`: whose input a turn reads.
 //! * `environment`: the [`Environment`](synod_engine::env::Environment) for the turn. `host`: the same for the gateway.
 
 mod accept;
+mod clients;
 mod environment;
 mod handshake;
 mod host;
@@ -26,10 +27,7 @@ mod tls;
 
 use super::certificates::Certificates;
 use super::election_log::ElectionLog;
-use super::limits::{
-    BUSY_POLL_TIME, EVENTS_PER_POLL, POLLS_PER_GATHER, POSTPONED_CLIENTS_MIN, READ_CHUNK_BYTES, TURN_CLOSES_MAX,
-    TURN_INPUTS_MAX, TURN_READ_BYTES,
-};
+use super::limits::{BUSY_POLL_TIME, EVENTS_PER_POLL, POLLS_PER_GATHER, POSTPONED_CLIENTS_MIN, READ_CHUNK_BYTES};
 use super::link::{Link, Overdue};
 use super::memory_meter::MemoryMeter;
 use super::peer_addresses::PeerAddresses;
@@ -41,6 +39,7 @@ use super::syncer::Syncer;
 use super::users_file::UsersFile;
 use accept::Listeners;
 use bytes::Bytes;
+use clients::Rounds;
 use environment::{Delayed, unix_us};
 use mio::{Events, Poll, Token, Waker};
 use std::collections::BTreeMap;
@@ -101,8 +100,7 @@ pub struct Server {
     ready: PendingIds,
     /// Those of them that are no peers, from the poll until they are read. Empty between turns.
     ready_clients: PendingIds,
-    /// The client that was read last. The next turn begins with the client of the next higher number.
-    served_last: u64,
+    rounds: Rounds,
     /// Connections with unsent output whose socket may accept some.
     dirty: PendingIds,
     /// Reused memory for the numbers taken from `ready` and `dirty`.
@@ -197,7 +195,7 @@ impl Server {
             actions: Vec::new(),
             ready: PendingIds::default(),
             ready_clients: PendingIds::default(),
-            served_last: 0,
+            rounds: Rounds::default(),
             dirty: PendingIds::default(),
             taken: Vec::new(),
             timers: Timers::default(),
@@ -291,6 +289,7 @@ impl Server {
     fn gather_inputs(&mut self, machine: &Machine, wait: Option<Duration>) -> io::Result<()> {
         self.gateway.monitor().metrics.turns += 1;
         self.tls.begin_turn();
+        self.rounds.begin_turn();
         self.pause();
         self.reload_users(machine);
         self.follow_peers(machine);
@@ -360,28 +359,6 @@ impl Server {
                 .into_iter()
                 .flatten()
                 .all(|at| at > self.clock)
-    }
-
-    /// Reads the clients that are ready, until the turn has enough input. The remaining clients come first in the next
-    /// turn, which does not wait. So a thousand busy clients delay neither heartbeats nor each other for long.
-    fn read_clients(&mut self, machine: &Machine) {
-        let now = self.clock;
-        let mut others = std::mem::take(&mut self.taken);
-        self.ready_clients.take(&mut others);
-        let (bytes_before, links_before) = (self.gateway.monitor().metrics.bytes_in, self.links.len());
-        let first = others.partition_point(|number| *number <= self.served_last);
-        for number in others[first..].iter().chain(&others[..first]).copied() {
-            let closed = links_before.saturating_sub(self.links.len());
-            let has_enough =
-                self.gateway.monitor().metrics.bytes_in - bytes_before >= TURN_READ_BYTES || closed >= TURN_CLOSES_MAX;
-            if has_enough || self.inputs.len() + self.gateway.inputs().len() >= TURN_INPUTS_MAX {
-                self.ready.note(number);
-            } else {
-                self.served_last = number;
-                self.serve(number, machine, now);
-            }
-        }
-        self.taken = others;
     }
 
     /// Carries out the injected fault `pause`: the whole loop sleeps.

@@ -22,6 +22,8 @@ use synod_redis::table::Spec;
 /// Maximum bytes and units of a batch, unless it has only one unit.
 const BYTES_MAX: usize = 1 << 20;
 const UNITS_MAX: usize = 1024;
+/// After a request of which only some units ran, the next one has at most this many times as many.
+const RESENT_FACTOR: usize = 32;
 
 /// A request that is in the table of data commands.
 #[derive(Clone, Debug)]
@@ -57,6 +59,8 @@ pub struct Batch {
     part: usize,
     /// A limit for `part`, after a request was too large or has met other writes.
     part_max: Option<usize>,
+    /// A limit for the next request alone, so that a long batch is not encoded again for each of its units.
+    resent_max: Option<usize>,
     is_one_command: bool,
     /// The executor has asked for a script.
     sends_scripts: bool,
@@ -248,7 +252,8 @@ impl Batch {
 
     /// The request for the next units, of which there is at least one.
     pub fn begin(&mut self, unix_ms: u64) -> Next {
-        self.part = self.writes.len().min(self.part_max.unwrap_or(usize::MAX));
+        let limits = [self.part_max, self.resent_max.take()];
+        self.part = limits.into_iter().flatten().fold(self.writes.len(), usize::min);
         let is_observed = self.version2.as_ref().is_some_and(version2::State::has_watched_keys);
         if !self.avoids_native
             && !is_observed
@@ -345,6 +350,8 @@ impl Batch {
         if matches!(outcomes.last(), Some(program::Outcome::NeedsScript(_))) && !self.sends_scripts {
             self.sends_scripts = true;
             outcomes.pop();
+        } else if outcomes.len() < self.part {
+            self.resent_max = Some(RESENT_FACTOR * outcomes.len());
         }
         match outcomes.is_empty() {
             true => self.begin(unix_ms),
@@ -401,5 +408,25 @@ impl Batch {
             self.part_max = self.part_max.map(|units| (2 * units).min(UNITS_MAX));
         }
         Next::Ended(ended)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_batch_is_not_sent_again_for_each_unit_that_runs_alone() {
+        let (mut batch, words) = (Batch::default(), vec![Bytes::from("LPOP"), Bytes::from("list")]);
+        let (spec, script) = (synod_redis::table::find(&words).unwrap(), None);
+        let command = DataCommand { spec, words, script };
+        (0..1_000).for_each(|_| batch.push(0, command.clone()));
+        let sent = [1, 1, 32, 966].map(|ran| {
+            batch.begin(0);
+            let reply = program::Outcome::encode_all(&vec![program::Outcome::Aborted; ran]);
+            batch.on_reply(&reply.into(), 0);
+            batch.part()
+        });
+        assert_eq!(sent, [1_000, 32, 32, 966]);
     }
 }

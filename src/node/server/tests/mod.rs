@@ -5,6 +5,7 @@ mod clients;
 mod clock;
 mod http;
 mod peers;
+mod rounds;
 mod tls;
 mod users;
 

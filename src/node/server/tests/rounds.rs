@@ -1,0 +1,61 @@
+//! The time that a turn spends on reading clients.
+
+use super::*;
+
+/// With this clock, reading a client takes at least a millisecond.
+fn ticking(origin: &Instant) -> Duration {
+    clock::advance(Duration::from_millis(1));
+    clock::elapsed(origin)
+}
+
+fn ping(stream: &mut TcpStream, count: usize) {
+    stream.write_all(&b"PING\r\n".repeat(count)).unwrap();
+}
+
+fn is_answered(stream: &TcpStream) -> bool {
+    stream.peek(&mut [0]).is_ok()
+}
+
+/// Runs turns until `is_so`. Returns the most commands that one of them has read.
+fn turn_until(node: &mut Node, mut is_so: impl FnMut(&Server) -> bool) -> u64 {
+    let mut most = 0;
+    wait_for("the clients are served", || {
+        let before = node.server().gateway.redis_commands();
+        node.turn().unwrap();
+        most = most.max(node.server().gateway.redis_commands() - before);
+        is_so(node.server())
+    });
+    most
+}
+
+#[test]
+fn a_turn_reads_pipelines_for_a_limited_time_and_others_pass_them() {
+    const CLIENTS: usize = 120;
+    const COMMANDS: usize = 20;
+    let node = OneNode::start(1000);
+    node.assert_serves();
+    node.ask(|node| {
+        turn_until(node, |server| server.address(Port::Redis).is_some());
+        let address = node.server().address(Port::Redis).unwrap();
+        let mut streams: Vec<_> = (0..CLIENTS + 2).map(|_| TcpStream::connect(address).unwrap()).collect();
+        streams.iter().for_each(|stream| stream.set_nonblocking(true).unwrap());
+        turn_until(node, |server| server.gateway.clients(Port::Redis) == CLIENTS + 2);
+        let (mut newest, mut light) = (streams.pop().unwrap(), streams.pop().unwrap());
+        ping(&mut light, 1);
+        turn_until(node, |_| light.read(&mut [0; 64]).is_ok());
+        node.server_mut().elapsed = ticking;
+
+        // The pipelines are new in the first round, and known to be heavy in the second.
+        for bystander in [&mut newest, &mut light] {
+            ping(bystander, 1);
+            streams.iter_mut().for_each(|stream| ping(stream, COMMANDS));
+            let first = turn_until(node, |_| is_answered(bystander));
+            assert!(streams.iter().filter(|stream| is_answered(stream)).count() < CLIENTS / 2);
+            let most = first.max(turn_until(node, |_| streams.iter().all(is_answered)));
+            assert!(most <= 10 * COMMANDS as u64 + 1, "{most} commands in one turn");
+            for stream in &mut streams {
+                assert_eq!(stream.read(&mut [0; 1024]).unwrap(), COMMANDS * "+PONG\r\n".len());
+            }
+        }
+    });
+}
