@@ -156,14 +156,9 @@ impl Acceptor {
         self.accepted.range(from..).map(|(slot, vote)| (*slot, vote))
     }
 
-    /// Slots up to `upto` whose vote has a ballot that `is_proven`. A watermark proves votes at its own ballot as
-    /// chosen.
-    pub(crate) fn slots_at(&self, is_proven: impl Fn(Ballot) -> bool, upto: Slot) -> Vec<Slot> {
-        self.accepted
-            .range(..=upto)
-            .filter(|(_, vote)| is_proven(vote.ballot))
-            .map(|(slot, _)| *slot)
-            .collect()
+    /// The votes up to `upto`, from the highest slot down.
+    pub(crate) fn votes_down_from(&self, upto: Slot) -> impl Iterator<Item = (Slot, &Vote)> {
+        self.accepted.range(..=upto).rev().map(|(slot, vote)| (*slot, vote))
     }
 
     /// Drops votes up to `upto`. The learner has these slots as chosen, and every promise says so.
@@ -275,7 +270,9 @@ mod tests {
         assert_eq!(acceptor.accept(ballot(2, 2), Slot(7), &entry(b"b")), Ok(Change::New));
         assert_eq!(acceptor.vote(Slot(7)).map(|vote| vote.ballot), Some(ballot(2, 2)));
         assert!(
-            acceptor.slots_at(|at| at == ballot(1, 1), Slot(9)).is_empty(),
+            acceptor
+                .votes_down_from(Slot(9))
+                .all(|(_, vote)| vote.ballot != ballot(1, 1)),
             "a watermark of ballot 1.1 proves nothing here"
         );
         acceptor.check();

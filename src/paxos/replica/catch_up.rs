@@ -2,7 +2,8 @@
 //! * `compare-ballots`: A watermark proves only entries that were accepted at the ballot of its leader. An older entry
 //!   may have lost, so the chosen one is fetched.
 
-use super::{Proposer, Replica};
+use super::{AcceptorState, Proposer, Replica};
+use crate::acceptor::Vote;
 use crate::message::{Heartbeat, HeartbeatAck};
 use crate::outbox::{Note, Outbox, Output};
 use crate::time::Time;
@@ -123,25 +124,31 @@ impl Replica {
     /// proves (`compare-ballots`), and fetches the others.
     pub(super) fn on_watermark(&mut self, now: Time, from: NodeId, ballot: Ballot, upto: Slot, out: &mut Outbox) {
         if upto > self.learner.chosen_upto() {
-            let rules = self.config.rules;
-            let is_proven = |accepted_at| accepted_at == ballot || !rules.compare_ballots;
-            let proven = self
-                .acceptor()
-                .map(|acceptor| acceptor.slots_at(is_proven, upto))
-                .unwrap_or_default();
-            for slot in proven {
-                let entry = self
-                    .acceptor()
-                    .and_then(|acceptor| acceptor.vote(slot))
-                    .map(|vote| vote.entry.clone());
-                if let Some(entry) = entry {
-                    self.learner.learn(slot, &entry);
-                }
-            }
+            self.learn_proven_votes(ballot, upto);
             self.learner.observe(upto);
             self.catch_up.prefer(from);
         }
         self.after_learning(now, out);
+    }
+
+    /// Learns the votes that continue the chosen prefix, and those behind a gap that no earlier watermark has covered.
+    /// Thousands may wait behind a gap, so looking at all of them for each message would stall the node.
+    fn learn_proven_votes(&mut self, ballot: Ballot, upto: Slot) {
+        let (AcceptorState::Up(acceptor), learner) = (&self.acceptor, &mut self.learner) else {
+            return;
+        };
+        let is_proven = |vote: &Vote| vote.ballot == ballot || !self.config.rules.compare_ballots;
+        while let next = learner.chosen_upto().next()
+            && let Some(vote) = acceptor.vote(next).filter(|vote| next <= upto && is_proven(vote))
+        {
+            learner.learn(next, &vote.entry);
+        }
+        for (slot, vote) in acceptor.votes_down_from(upto) {
+            // `learn` also checks that a known slot has this entry.
+            if is_proven(vote) && !learner.learn(slot, &vote.entry) {
+                break;
+            }
+        }
     }
 
     /// The chosen prefix may have grown. The acceptor drops its votes there, and missing entries are fetched.

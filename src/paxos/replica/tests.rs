@@ -102,6 +102,35 @@ fn heartbeat(n1: &mut Replica, now: Time, out: &mut Outbox) -> Heartbeat {
     sent.expect("a leader's round is a heartbeat to all")
 }
 
+#[test]
+fn votes_behind_a_gap_are_learned_once_each_and_a_late_vote_closes_the_gap() {
+    let (mut n2, mut out) = (replica(2), Outbox::default());
+    let mut accept = |n2: &mut Replica, slot, chosen_upto| {
+        let message = Message::Accept {
+            ballot: ballot(1, 1),
+            config: 1,
+            slot: Slot(slot),
+            chosen_upto: Slot(chosen_upto),
+            entry: entry(b"a"),
+        };
+        n2.on_message(MS(100), NodeId(1), message, &mut out);
+    };
+    [2, 4, 5, 6]
+        .into_iter()
+        .for_each(|slot| accept(&mut n2, slot, slot - 1));
+    accept(&mut n2, 3, 2);
+    accept(&mut n2, 7, 6);
+    let known = Vec::from_iter((1..=7).filter(|slot| n2.learner.knows(Slot(*slot))));
+    assert_eq!(
+        known,
+        [2, 4, 5, 6],
+        "no watermark looks again below a slot that is known"
+    );
+    accept(&mut n2, 1, 0);
+    accept(&mut n2, 8, 7);
+    assert_eq!(n2.learner.chosen_upto(), Slot(7));
+}
+
 /// Otherwise a change in that slot would be unknown to the proposer, which could run past the configuration's last slot.
 #[test]
 fn a_chosen_slot_opens_the_window_only_once_it_is_applied() {
