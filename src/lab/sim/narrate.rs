@@ -371,7 +371,7 @@ pub(super) fn note(note: &Note) -> (String, bool) {
 
 /// The invariants that the checker knows (`docs/invariants.md`), and the reason for each. The last two are no
 /// invariants of the store.
-pub const RULES: [(&str, &str); 68] = [
+pub const RULES: [(&str, &str); 69] = [
     (
         "never-accept-below-promise",
         "a new leader relies on the promise: whatever is accepted below it, the leader does not see",
@@ -564,6 +564,10 @@ pub const RULES: [(&str, &str); 68] = [
     (
         "number-names-one-write",
         "a write with a number that the cluster knows gets the earlier write's reply, and does not run",
+    ),
+    (
+        "replies-fit-their-room",
+        "a transaction that only reads must keep no reply, or a user who may only read could stop the writes of others",
     ),
     (
         "ordinary-requests-succeed",
