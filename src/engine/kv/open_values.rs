@@ -10,10 +10,19 @@ use synod_proto::kv::Effect;
 
 /// Shorter values are not noted. They add at most as much to a reply as its overhead, which is counted.
 const NOTED_BYTES_MIN: usize = 64;
+/// Memory for the keys of one group, and that of each in addition to its name.
+const KEYS_BYTES_MAX: usize = 8 << 20;
+const KEY_OVERHEAD_BYTES: usize = 64;
 
 /// What a group of writes may do to the lengths of values, in any order.
 #[derive(Debug, Default)]
-pub(crate) struct OpenValues(BTreeMap<Box<[u8]>, OpenLength>);
+pub(crate) struct OpenValues {
+    by_key: BTreeMap<Box<[u8]>, OpenLength>,
+    /// About the memory of `by_key`.
+    bytes: usize,
+    /// For all other keys: what the writes may do whose keys found no space.
+    of_any: OpenLength,
+}
 
 /// The same for one key, bytes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -42,17 +51,26 @@ impl OpenValues {
     }
 
     fn add(&mut self, key: &[u8], longest: usize, appended: usize) {
-        if longest >= NOTED_BYTES_MIN || appended > 0 {
-            let length = self.0.entry(key.into()).or_default();
-            *length = length.and(OpenLength { longest, appended });
+        if longest < NOTED_BYTES_MIN && appended == 0 {
+            return;
         }
+        let length = match self.bytes < KEYS_BYTES_MAX {
+            true => self.by_key.entry(key.into()).or_insert_with(|| {
+                self.bytes += KEY_OVERHEAD_BYTES + key.len();
+                OpenLength::default()
+            }),
+            false => self.by_key.get_mut(key).unwrap_or(&mut self.of_any),
+        };
+        *length = length.and(OpenLength { longest, appended });
     }
 }
 
 impl OpenLength {
     /// What all `groups` may do to `key`.
     pub(crate) fn of<'a>(key: &[u8], groups: impl IntoIterator<Item = &'a OpenValues>) -> OpenLength {
-        let lengths = groups.into_iter().filter_map(|group| group.0.get(key).copied());
+        let lengths = groups
+            .into_iter()
+            .map(|group| group.by_key.get(key).copied().unwrap_or(group.of_any));
         lengths.fold(OpenLength::default(), OpenLength::and)
     }
 
@@ -66,5 +84,20 @@ impl OpenLength {
     /// The longest that a value of `applied_bytes` can become.
     pub(super) fn bytes_max(self, applied_bytes: usize) -> usize {
         (applied_bytes.max(self.longest) + self.appended).min(VALUE_BYTES_MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_keys_take_bounded_memory_and_no_length_is_forgotten() {
+        let mut values = OpenValues::default();
+        let key = |number: usize| format!("{number:01000}").into_bytes();
+        (0..20_000).for_each(|number| values.add(&key(number), 100 + number, 0));
+        assert!(values.by_key.len() * 1_000 <= KEYS_BYTES_MAX);
+        let longest = |number| OpenLength::of(&key(number), [&values]).bytes_max(0);
+        assert_eq!([0, 15_000].map(longest), [100, 20_099]);
     }
 }

@@ -26,6 +26,8 @@ const LOWERED_QUOTA_PER_ROOM: u64 = 16;
 const ROOM_PER_MEMBER_BYTES_MIN: u64 = 4 << 20;
 /// With this much, it fits beside that of another user.
 const ROOM_BYTES_MIN: u64 = 8 << 20;
+/// A client's replies above its lowest number fit into the smallest share beside the largest reply, up to this size.
+const LATER_BYTES_FREE: u64 = 128 << 10;
 /// Beyond this, the state machine refuses new idempotency keys.
 const ROOM_BYTES_MAX: u64 = REPLIES_BYTES_MAX / 2;
 
@@ -103,16 +105,17 @@ fn check(
     whose: &str,
 ) -> Result<(), Outcome> {
     // A client's later replies are dropped only after its lowest number has run, so they must not hold that one back.
-    // Large ones leave space for it, and a small one may pass them.
-    let is_large = bytes > SMALL_REPLY_BYTES;
-    let limit = match is_large && command.number > command.low && !command.is_keyed() {
+    // Many large ones leave space for it, and a small one may pass them.
+    let (id, is_large) = (command.writer.id(), bytes > SMALL_REPLY_BYTES);
+    let is_later = is_large && command.number > command.low && !command.is_keyed();
+    let later_bytes = || state.kept_bytes_of(id, u64::MAX) - state.kept_bytes_of(id, command.low) + bytes;
+    let limit = match is_later && later_bytes() > LATER_BYTES_FREE {
         true => limit.saturating_sub(CLIENT_REPLY_BYTES_MAX as u64),
         false => limit,
     };
     if bytes == 0 || used + bytes <= limit || state.keeps_no_reply_for(command) {
         return Ok(());
     }
-    let id = command.writer.id();
     let (freed, is_lowest) = (state.kept_bytes_of(id, command.low), command.number == command.low);
     let own = if is_lowest && !is_large {
         state.kept_bytes_of(id, u64::MAX)

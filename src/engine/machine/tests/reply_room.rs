@@ -248,6 +248,21 @@ fn large_replies_of_later_numbers_leave_the_share_to_the_lowest() {
 }
 
 #[test]
+fn a_user_who_holds_some_replies_can_still_pipeline_moderate_ones() {
+    let (mut cluster, leader) = started();
+    let at = (leader, Some(1));
+    assert_eq!(burst(&mut cluster, at, 0..1, FIRST, fetch()), 1);
+    assert_eq!(
+        burst(&mut cluster, at, 1..2, FIRST, txn([Action::put("k", vec![0; 2_000])])),
+        1
+    );
+    let writes = (1..=20)
+        .map(|number| write(&cluster, 2_000, (number, 1), failing_cas("k")))
+        .collect();
+    assert_eq!(count_done(&mut cluster, at, writes), 20);
+}
+
+#[test]
 fn programs_that_have_exceeded_the_share_are_held_to_it_for_a_while() {
     let (mut cluster, leader) = started();
     let (at, large) = ((leader, Some(1)), program("repeat k 100000"));
