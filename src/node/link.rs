@@ -63,6 +63,9 @@ pub(crate) enum Class {
     Light,
     /// It has sent nothing yet.
     New,
+    /// More, on a port without scripts.
+    Bulk,
+    /// More, on the Redis port.
     Heavy,
 }
 

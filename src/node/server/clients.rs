@@ -12,8 +12,9 @@ use crate::limits::{
 use crate::link::Class;
 use std::time::Duration;
 use synod_engine::machine::Machine;
+use synod_gateway::Port;
 
-const CLASSES: [Class; 4] = [Class::Native, Class::Light, Class::New, Class::Heavy];
+const CLASSES: [Class; 5] = [Class::Native, Class::Light, Class::New, Class::Bulk, Class::Heavy];
 
 /// The clients of each class.
 #[derive(Debug, Default)]
@@ -110,7 +111,8 @@ impl Server {
             link.class = match bytes <= LIGHT_BYTES_MAX && commands <= LIGHT_COMMANDS_MAX {
                 true if commands == 0 => Class::Native,
                 true => Class::Light,
-                false => Class::Heavy,
+                false if link.port == Port::Redis => Class::Heavy,
+                false => Class::Bulk,
             };
         }
     }
