@@ -239,7 +239,8 @@ impl Clients {
     }
 }
 
-fn write(state: &mut State, op: Op, number: u64, now_ms: u64) -> Done {
+fn write(state: &mut State, mut op: Op, number: u64, now_ms: u64) -> Done {
+    op.translate_version_zero(); // as a node does before it proposes
     let command = Command {
         writer: Writer::Client {
             id: 7,
