@@ -219,7 +219,7 @@ fn streams(hello: &[u8], may_follow: impl Fn(FrameType) -> bool) -> Vec<Vec<u8>>
 }
 
 /// The names of the frames in a reply, and the text of its errors. A reply consists of whole frames, or is text for a
-/// client that used the wrong port.
+/// client that used the wrong port. Text also follows the frame that opens a debug session.
 fn describe_reply(answer: &[u8]) -> String {
     let (mut buffer, mut words) = (BytesMut::from(answer), String::new());
     if frame::looks_like_text(answer) {
@@ -228,6 +228,7 @@ fn describe_reply(answer: &[u8]) -> String {
     while let Some((header, body)) = frame::next_frame(&mut buffer, FRAME_BYTES_MAX).expect("a node says frames") {
         match frame::decode(header, body).expect("a node says what it can read") {
             Frame::Error { code, detail } => words += &format!("{code:?} {detail} "),
+            Frame::DebugReply { text } if text == "OK\n" => return words + "a debug session",
             other => words += &format!("{} ", other.name()),
         }
     }
