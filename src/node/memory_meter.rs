@@ -12,7 +12,7 @@ use synod_platform::{MemoryGauge, MemoryLimits, MemoryUse};
 const LIMITS_EVERY: Duration = Duration::from_secs(2);
 /// Smallest block that counts as reusable. The largest value fits into it.
 const BLOCK_BYTES_MIN: u64 = 2 << 20;
-/// Most blocks that one measurement allocates. Each costs a few microseconds.
+/// Maximum number of blocks that one measurement allocates. Each costs a few microseconds.
 const BLOCKS_MAX: u64 = 256;
 
 /// The limits of this process, and the means to read its use.

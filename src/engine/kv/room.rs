@@ -7,7 +7,7 @@ use super::txn::ANSWER_BYTES_MAX;
 use crate::program::{Allowance, Stop};
 use synod_proto::wire::body::BODY_BYTES_MAX;
 
-/// Most bytes of effects and reply in an entry that holds nothing else.
+/// Maximum bytes of effects and reply in an entry that holds nothing else.
 pub(crate) const UNIT_BYTES_MAX: usize = BODY_BYTES_MAX - 1024;
 
 /// What the leader has left for a program.

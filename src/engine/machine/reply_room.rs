@@ -67,18 +67,23 @@ impl ReplyRoom {
         used: u64,
     ) -> Result<(), Outcome> {
         let limit = self.bytes / 16 * sixteenths(command, bytes).0 + self.carried_bytes;
-        check(state, (command, bytes), (used, limit), "in the cluster")
+        check(state, (command, bytes, 0), (used, limit), "in the cluster")
     }
 
-    /// The same beside the `used` bytes of its user at this node.
+    /// The same beside the `used` bytes of its user at this node. `unapplied`: the bytes expected for the client's other writes.
     pub(super) fn check_share(
         self,
         state: &State,
-        (command, bytes): (&Command, u64),
+        (command, bytes, unapplied): (&Command, u64, u64),
         used: u64,
     ) -> Result<(), Outcome> {
         let limit = self.share_bytes(command, bytes);
-        check(state, (command, bytes), (used, limit), "by this user at this node")
+        check(
+            state,
+            (command, bytes, unapplied),
+            (used, limit),
+            "by this user at this node",
+        )
     }
 
     /// What one user may hold at this node after a reply of `bytes` to `command`.
@@ -100,7 +105,7 @@ fn sixteenths<B>(command: &Command<B>, bytes: u64) -> (u64, u64) {
 
 fn check(
     state: &State,
-    (command, bytes): (&Command, u64),
+    (command, bytes, unapplied): (&Command, u64, u64),
     (used, limit): (u64, u64),
     whose: &str,
 ) -> Result<(), Outcome> {
@@ -108,7 +113,7 @@ fn check(
     // Many large ones leave space for it, and a small one may pass them.
     let (id, is_large) = (command.writer.id(), bytes > SMALL_REPLY_BYTES);
     let is_later = is_large && command.number > command.low && !command.is_keyed();
-    let later_bytes = || state.kept_bytes_of(id, u64::MAX) - state.kept_bytes_of(id, command.low) + bytes;
+    let later_bytes = || state.kept_bytes_of(id, u64::MAX) - state.kept_bytes_of(id, command.low) + unapplied + bytes;
     let limit = match is_later && later_bytes() > LATER_BYTES_FREE {
         true => limit.saturating_sub(CLIENT_REPLY_BYTES_MAX as u64),
         false => limit,

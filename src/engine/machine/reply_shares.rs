@@ -27,7 +27,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(2);
 /// How long a program that has exceeded the share sets the estimate for the next ones. It is below the default timeout
 /// of a Redis command, so a wrong estimate only delays it.
 const ESTIMATE_FOR: Duration = Duration::from_secs(1);
-/// Most checks at once.
+/// Maximum number of checks at once.
 const CHECKS_MAX: usize = 1024;
 /// The charge for an idempotency key beside its reply. With it, the largest share holds fewer keys than the cluster does.
 const KEY_BYTES: u64 = 640;
@@ -116,7 +116,10 @@ impl ReplyShares {
             op: Op::Settle,
         };
         self.update(id, state, |held| held.forget(number, low));
-        room.check_share(state, (&name, bytes), self.users.get(&user).copied().unwrap_or(0))?;
+        let expected = self.clients.get(&id).into_iter().flat_map(|held| &held.expected);
+        let unapplied = expected.map(|(_, bytes)| bytes).sum();
+        let used = self.users.get(&user).copied().unwrap_or(0);
+        room.check_share(state, (&name, bytes, unapplied), used)?;
         self.values[0].note(op);
         self.clients.entry(id).or_insert_with(|| {
             self.checks.push_back((now + CHECK_EVERY, id));

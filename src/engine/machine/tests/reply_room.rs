@@ -263,6 +263,21 @@ fn a_user_who_holds_some_replies_can_still_pipeline_moderate_ones() {
 }
 
 #[test]
+fn a_burst_of_later_numbers_leaves_the_share_to_the_lowest() {
+    let (mut cluster, leader) = started();
+    let at = (leader, Some(1));
+    assert_eq!(
+        burst(&mut cluster, at, 1..2, FIRST, txn([Action::put("k", vec![0; 100_000])])),
+        1
+    );
+    let later = (2..=21)
+        .map(|number| write(&cluster, 1_000, (number, 1), failing_cas("k")))
+        .collect();
+    assert!(count_done(&mut cluster, at, later) > 0);
+    assert_eq!(burst(&mut cluster, at, 0..1, FIRST, fetch()), 1);
+}
+
+#[test]
 fn programs_that_have_exceeded_the_share_are_held_to_it_for_a_while() {
     let (mut cluster, leader) = started();
     let (at, large) = ((leader, Some(1)), program("repeat k 100000"));
