@@ -18,6 +18,8 @@ use synod_proto::wire::{Code, Outcome};
 
 /// A kept reply above this size is large.
 pub const SMALL_REPLY_BYTES: u64 = 1024;
+/// The detail of a refusal begins with this if the replies of other clients are in the way.
+pub(super) const OTHERS_DETAIL: &str = "too many replies are kept for clients";
 /// The room is this fraction of the quota.
 const QUOTA_PER_ROOM: u64 = 4;
 /// The same for a lowered quota. Data may fill that, so the replies must fit into the reserve of real memory.
@@ -114,6 +116,7 @@ fn check(
     let (id, is_large) = (command.writer.id(), bytes > SMALL_REPLY_BYTES);
     let is_later = is_large && command.number > command.low && !command.is_keyed();
     let later_bytes = || state.kept_bytes_of(id, u64::MAX) - state.kept_bytes_of(id, command.low) + unapplied + bytes;
+    let whole_limit = limit;
     let limit = match is_later && later_bytes() > LATER_BYTES_FREE {
         true => limit.saturating_sub(CLIENT_REPLY_BYTES_MAX as u64),
         false => limit,
@@ -130,9 +133,14 @@ fn check(
     if used.saturating_sub(own) + bytes <= limit || (is_lowest && bytes <= freed) {
         return Ok(());
     }
+    // A client gives up its unknown writes if it is in its own way, so others' replies must not look like that.
+    let cause = match used.saturating_sub(state.kept_bytes_of(id, u64::MAX)) + bytes <= whole_limit {
+        true => REPLIES_DETAIL,
+        false => OTHERS_DETAIL,
+    };
     let [used, limit, bytes] = [used, limit, bytes].map(round_size);
     let detail = format!(
-        "{REPLIES_DETAIL}: {used} of {limit} are in use {whose}, and this write may add {bytes}; they are freed when \
+        "{cause}: {used} of {limit} are in use {whose}, and this write may add {bytes}; they are freed when \
          their clients move on or expire, and a higher --quota gives them more"
     );
     Err(refuse(Code::Busy, detail))

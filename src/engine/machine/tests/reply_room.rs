@@ -3,11 +3,12 @@
 use super::cluster::Cluster;
 use super::upgrade::others;
 use crate::kv::{Action, Expect, Op, SessionRef, Txn};
+use crate::machine::reply_room::OTHERS_DETAIL;
 use crate::machine::{Memory, Quota};
 use std::time::Duration;
 use synod_paxos::{LogTime, NodeId};
 use synod_proto::wire::request::Detail;
-use synod_proto::wire::{Outcome, Request, RequestOp};
+use synod_proto::wire::{Code, Outcome, Request, RequestOp};
 
 const ALL: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const SOON: Duration = Duration::from_millis(200);
@@ -73,6 +74,11 @@ fn count_done(cluster: &mut Cluster, (at, user): (NodeId, Option<u64>), writes: 
     let is_done = |request: &&u64| match &cluster.reply(**request).expect("it is answered").outcome {
         Outcome::Done(_) => true,
         Outcome::NotDone { code, detail, .. } if Detail::of(*code, detail) == Detail::RepliesFull => false,
+        Outcome::NotDone {
+            code: Code::Busy,
+            detail,
+            ..
+        } if detail.starts_with(OTHERS_DETAIL) => false,
         other => panic!("{other:?}"),
     };
     requests.iter().filter(is_done).count()
@@ -275,6 +281,23 @@ fn a_burst_of_later_numbers_leaves_the_share_to_the_lowest() {
         .collect();
     assert!(count_done(&mut cluster, at, later) > 0);
     assert_eq!(burst(&mut cluster, at, 0..1, FIRST, fetch()), 1);
+}
+
+#[test]
+fn a_client_is_blamed_only_if_its_own_replies_are_in_the_way() {
+    for (user, fitting) in [(None, 9), (Some(1), 2)] {
+        let (mut cluster, leader) = started();
+        assert_eq!(burst(&mut cluster, (leader, user), 0..20, FIRST, fetch()), fitting);
+        for (id, expected) in [(1_000, Detail::RepliesFull), (2_000, Detail::Other)] {
+            let write = write(&cluster, id, (2, 1), fetch());
+            let request = cluster.submit(leader, user, write);
+            cluster.run(SOON);
+            let Outcome::NotDone { code, detail, .. } = &cluster.reply(request).expect("it is answered").outcome else {
+                panic!("there is no room");
+            };
+            assert_eq!((*code, Detail::of(*code, detail)), (Code::Busy, expected), "{detail}");
+        }
+    }
 }
 
 #[test]
