@@ -173,6 +173,7 @@ fn revision_warning(backup: &Summary, min_revision: Option<u64>) -> Option<Strin
 pub(super) fn as_json(header: &Header) -> Value {
     let summary = &header.summary;
     json!({
+        "cluster_id": format!("{:016x}", header.cluster_id),
         "slot": summary.slot.0,
         "revision": summary.revision,
         "keys": summary.keys,

@@ -203,6 +203,22 @@ fn export_selects_keys_of_a_released_backup_and_check_prints_none() {
 }
 
 #[test]
+fn count_prints_the_number_of_keys_or_nothing() {
+    let count = |bytes: &[u8], more: &[&str]| {
+        let output = synod_reading(bytes, &[&["inspect", "--count"], more].concat());
+        (output.status.code(), String::from_utf8(output.stdout).expect("text"))
+    };
+    let backup = golden_backup();
+    let truncated = &backup[..backup.len() - 40];
+    assert_eq!(count(&backup, &["--check", "-"]), (Some(0), "4\n".into()));
+    assert_eq!(count(truncated, &["-"]), (Some(0), "4\n".into()));
+    assert_eq!(count(truncated, &["--check", "-"]), (Some(6), String::new()));
+    assert_eq!(count(&backup[..20], &["-"]), (Some(6), String::new()));
+    assert_eq!(count(b"", &["-"]), (Some(1), String::new()));
+    assert_eq!(count(b"", &["mistyped.snap"]), (Some(2), String::new()));
+}
+
+#[test]
 fn restore_and_inspect_tell_foreign_files_from_damaged_backups() {
     let place = tempfile::tempdir().expect("a temporary directory can be created");
     let (file, target) = (place.path().join("input"), place.path().join("target"));

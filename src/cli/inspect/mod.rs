@@ -3,9 +3,10 @@
 //! Files are only read, one part at a time, so memory is bounded by the largest part. The segments of a directory are
 //! read as one log; this distinguishes a torn tail from damage. Each part is one line.
 //!
-//! * `show`: each part as a JSON object. `printer`: the output. `hex`: bytes in hex. The parser:
-//!   [`crate::storage::inspect`].
+//! * `show`: each part as a JSON object. `printer`: the output. `hex`: bytes in hex. `count`: the keys of a backup.
+//!   The parser: [`crate::storage::inspect`].
 
+mod count;
 mod hex;
 mod printer;
 mod show;
@@ -45,6 +46,10 @@ pub struct InspectArgs {
     /// Verify every byte, but print only a summary and any damage: no keys and no values
     #[arg(long, conflicts_with = "hex")]
     check: bool,
+    /// Print only the number of keys in a backup, as `synod list --count` does for a cluster. Without --check, only the
+    /// header is read. Exits with 1 if the file is not a backup
+    #[arg(long, conflicts_with = "hex")]
+    count: bool,
 }
 
 /// Runs the command and returns the exit code.
@@ -52,6 +57,9 @@ pub struct InspectArgs {
 /// # Errors
 /// Standard output cannot be written.
 pub fn run(global: &Global, args: &InspectArgs) -> io::Result<u8> {
+    if args.count {
+        return count::run(&args.files, args.check, global.output);
+    }
     let mut printer = Printer::new(global.output, args.check);
     let shown = match &args.hex {
         Some(hex) => hex::show_hex(hex, &mut printer),
