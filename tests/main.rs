@@ -30,6 +30,7 @@ mod protocol_md;
 mod quota;
 mod quota_redis;
 mod read_leases;
+mod ready;
 mod recipes;
 mod redis;
 mod remote;

@@ -1,9 +1,13 @@
-//! `synod ready`: asks one node for `/readyz`. This is the health check of the container image, which has no `curl`.
+//! `synod ready`: asks one node for `/readyz` or `/livez`. These are the health checks of the container image, which has
+//! no `curl`. Not here: the check of the whole cluster before a restart (`all.rs`).
+
+mod all;
 
 use super::global::parse_endpoint;
 use super::{Global, exit};
 use crate::console::{print_error, report};
 use crate::environment;
+use crate::paxos::NodeId;
 use clap::Args;
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, ToSocketAddrs};
@@ -21,11 +25,31 @@ pub struct ReadyArgs {
     /// The node's --http-listen address, or its debug port on this machine
     #[arg(env = "SYNOD_HTTP_LISTEN", value_name = "HOST:PORT", default_value = "127.0.0.1:7101", value_parser = parse_endpoint)]
     address: String,
+    /// Request /livez instead: only check that the node runs, whatever its peers do
+    #[arg(long)]
+    live: bool,
+    /// Instead, wait up to --timeout until every member of the cluster at --endpoints is ready. This takes the usual TLS
+    /// flags, and the admin right
+    #[arg(long, conflicts_with = "live")]
+    all: bool,
+    /// With --all, leave out these members, such as the one that you are about to restart
+    #[arg(long, requires = "all", value_name = "ID", value_delimiter = ',', value_parser = clap::value_parser!(u16).range(1..))]
+    except: Vec<u16>,
 }
 
 /// Runs the command and returns the exit code.
 pub fn run(global: &Global, args: &ReadyArgs) -> u8 {
-    let address = &args.address;
+    if !args.all {
+        return check_one(global, &args.address, if args.live { "/livez" } else { "/readyz" });
+    }
+    let except: Vec<NodeId> = args.except.iter().copied().map(NodeId).collect();
+    all::wait(global, &except).unwrap_or_else(|error| {
+        print_error(&error.to_string());
+        exit::of_error(&error)
+    })
+}
+
+fn check_one(global: &Global, address: &str, path: &str) -> u8 {
     let stream = match connect(address, global.timeout) {
         Ok(stream) => stream,
         Err(error) => {
@@ -34,7 +58,7 @@ pub fn run(global: &Global, args: &ReadyArgs) -> u8 {
         }
     };
     let mut response = Vec::new();
-    let ended = request(stream, global.timeout, &mut response);
+    let ended = request(stream, path, global.timeout, &mut response);
     match (parse(&String::from_utf8_lossy(&response)), ended) {
         (Some((code, reason)), _) => {
             report(format!("{reason}\n").as_bytes());
@@ -46,7 +70,7 @@ pub fn run(global: &Global, args: &ReadyArgs) -> u8 {
         }
         (None, _) => {
             print_error(&format!(
-                "{address} does not serve /readyz: give a node's --http-listen address or its debug port"
+                "{address} does not serve {path}: give a node's --http-listen address or its debug port"
             ));
             exit::PROTOCOL
         }
@@ -69,9 +93,9 @@ fn connect(address: &str, timeout: Duration) -> io::Result<TcpStream> {
 }
 
 /// HTTP/1.0 needs no `Host`, so this works under any name of the node.
-fn request(mut stream: TcpStream, timeout: Duration, response: &mut Vec<u8>) -> io::Result<()> {
+fn request(mut stream: TcpStream, path: &str, timeout: Duration, response: &mut Vec<u8>) -> io::Result<()> {
     stream.set_read_timeout(Some(timeout))?;
-    stream.write_all(b"GET /readyz HTTP/1.0\r\n\r\n")?;
+    stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())?;
     stream.take(RESPONSE_BYTES_MAX).read_to_end(response).map(drop)
 }
 
