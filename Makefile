@@ -35,7 +35,7 @@
 ##   make test-hosts                                    nodes and tools on separate hosts, in network namespaces (root)
 ##   make test-page [CHROMIUM=chromium]                 the web UI in a real browser
 ##   make test-dist [BUILT=dir] [FILTER=word]           the package, image, Compose file and Helm chart; needs root
-##   make test-promtool [PROMTOOL=promtool]             check /metrics and the documented alert rules
+##   make test-promtool [PROMTOOL=promtool]             check /metrics, and when the documented alerts fire
 ##   make test-prometheus [PROMETHEUS=prometheus]       evaluate the dashboard and alert queries
 ##
 ## Other checks
@@ -230,7 +230,7 @@ test-reconnect:
 	CONNECTIONS=$(CONNECTIONS) $(TEST) --release --test all tls::reconnect -- --ignored --nocapture --test-threads=1
 
 test-promtool:
-	PROMTOOL=$(PROMTOOL) $(TEST) --test all http::promtool -- --ignored
+	PROMTOOL=$(PROMTOOL) $(TEST) --test all -- --ignored http::promtool alerts::
 
 test-prometheus:
 	PROMETHEUS=$(PROMETHEUS) $(TEST) --test all prometheus:: -- --ignored

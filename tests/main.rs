@@ -1,6 +1,7 @@
 //! All integration tests in one program: it is linked once, and tests that wait for real processes run at the same time
 //! as those that compute. `cargo test --test all cluster` runs the tests of one file.
 
+mod alerts;
 mod api;
 mod bad_input;
 mod certs;

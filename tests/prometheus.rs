@@ -102,13 +102,15 @@ fn dashboard_queries() -> Vec<String> {
     targets.map(filled).collect()
 }
 
-/// The expression of every documented alert. A comparison returns nothing while all is well, and with `bool` a number.
+/// The expression of every documented alert. While all is well, a comparison or `unless` returns nothing, and with
+/// `bool` or `and` a number.
 fn alert_queries() -> Vec<String> {
     let lines = OPERATIONS.lines();
     let queries = lines.filter_map(|line| line.trim_start().strip_prefix("expr: "));
     let with_numbers = |query: &str| {
         let words = query.split(' ').map(|word| match word {
             "==" | "!=" | "<" | ">" | "<=" | ">=" => format!("{word} bool"),
+            "unless" => "and".into(),
             _ => word.into(),
         });
         words.collect::<Vec<String>>().join(" ")
