@@ -9,7 +9,7 @@ use std::time::Duration;
 use std::{io, thread};
 use synod_paxos::time::Time;
 use synod_paxos::{MemberRole, NodeId};
-use synod_proto::wire::members::MemberView;
+use synod_proto::wire::members::{MemberView, PROBLEM_ELSEWHERE};
 use synod_proto::wire::{Code, MembersOp, MembersRequest, MembersView, RequestOp, Served};
 
 /// How long [`Client::members`] looks for a leader before it returns the view of another node.
@@ -70,24 +70,35 @@ impl Client {
     ) -> Result<MembersView, Error> {
         let (timeout, now) = (self.options.timeout, self.pool.now());
         let goal = Goal { op: &op, before: seen };
-        let request = MembersRequest {
-            config: seen.config,
-            op: op.clone(),
-        };
-        let accepted = match self.request_members(request, limit.map_or(timeout, |limit| limit.min(timeout))) {
-            // A repeated attempt is refused if the first one has changed the configuration.
-            Err(Error::Unknown(failure)) if failure.cause == Cause::Code(Code::Refused) => match self.members() {
-                Ok(view) if view.leader.is_some() && goal.stage(&view) != Stage::Absent => view,
-                _ => return Err(Error::Unknown(failure)),
-            },
-            answer => answer?,
-        };
+        let accepted = self.request_change(goal, limit.map_or(timeout, |limit| limit.min(timeout)))?;
         let until = match op {
             // A successor that has lost its election does not try again.
             MembersOp::Leader(_) => Some(now + limit.unwrap_or(timeout)),
             _ => limit.map(|limit| now + limit),
         };
         self.wait_for_goal(goal, accepted, until, on_wait)
+    }
+
+    /// Returns the first view that has the change.
+    fn request_change(&mut self, goal: Goal<'_>, timeout: Duration) -> Result<MembersView, Error> {
+        let (mut config, until) = (goal.before.config, self.pool.now() + timeout);
+        loop {
+            let op = goal.op.clone();
+            let refusal = match self.request_members(MembersRequest { config, op }, until.since(self.pool.now())) {
+                Err(error) if is_refusal(&error) => error,
+                answer => return answer,
+            };
+            let Some(view) = self.members().ok().filter(|view| view.leader.is_some()) else {
+                return Err(refusal);
+            };
+            match refusal {
+                // A repeated attempt is refused if the first one has changed the configuration.
+                Error::Unknown(_) if goal.stage(&view) != Stage::Absent => return Ok(view),
+                // The leader has stored addresses in between. After more than one step, a change may have been undone.
+                Error::NotDone(_) if view.config == config + 1 && roles(&view).eq(roles(goal.before)) => config += 1,
+                _ => return Err(refusal),
+            }
+        }
     }
 
     fn wait_for_goal(
@@ -156,8 +167,11 @@ impl Goal<'_> {
             MembersOp::Leader(node) if view.leader == Some(*node) => return Stage::Complete,
             MembersOp::Leader(_) => return Stage::Switching,
             MembersOp::Change { add, remove } => {
+                // A connected member is shown at the address that it advertises.
                 let are_added = add.iter().all(|new| {
-                    member(new.node).is_some_and(|found| found.target == Some(new.role) && found.address == new.address)
+                    member(new.node).is_some_and(|found| {
+                        found.target == Some(new.role) && (found.address == new.address || found.lag.is_some())
+                    })
                 });
                 let are_removed = remove
                     .iter()
@@ -177,12 +191,22 @@ impl Goal<'_> {
         };
         // A leader begins another change only after the last one is complete.
         let has_switched = view.is_complete || view.members.iter().any(is_changing);
-        match (is_recorded, is_staged, has_switched) {
+        let is_placed = !self.added(view).any(|new| new.problem.starts_with(PROBLEM_ELSEWHERE));
+        match (is_recorded, is_staged, has_switched && is_placed) {
             (false, ..) => Stage::Absent,
             (true, true, _) => Stage::Staged,
             (true, false, false) => Stage::Switching,
             (true, false, true) => Stage::Complete,
         }
+    }
+
+    /// The members of `view` that the request adds, or gives another address or role.
+    fn added(self, view: &MembersView) -> impl Iterator<Item = &MemberView> {
+        let add = match self.op {
+            MembersOp::Change { add, .. } => Vec::from_iter(add.iter().map(|new| new.node)),
+            _ => Vec::new(),
+        };
+        view.members.iter().filter(move |member| add.contains(&member.node))
     }
 
     fn waits_for(self, view: &MembersView) -> String {
@@ -197,6 +221,16 @@ impl Goal<'_> {
 fn voters(view: &MembersView) -> impl Iterator<Item = NodeId> {
     let voters = view.members.iter().filter(|member| member.role == MemberRole::Voter);
     voters.map(|member| member.node)
+}
+
+/// What a request can change about the members, without their addresses.
+fn roles(view: &MembersView) -> impl Iterator<Item = (NodeId, MemberRole, Option<MemberRole>, bool)> {
+    let members = view.members.iter();
+    members.map(|member| (member.node, member.role, member.target, member.is_preferred))
+}
+
+fn is_refusal(error: &Error) -> bool {
+    matches!(error, Error::NotDone(failure) | Error::Unknown(failure) if failure.cause == Cause::Code(Code::Refused))
 }
 
 /// Somebody else has changed the members. Unless that was the very next configuration, this change may have been

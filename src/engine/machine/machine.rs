@@ -59,6 +59,8 @@ pub struct Machine {
     notices: Notices,
     pub(super) out: Outbox,
     pub(super) started: Time,
+    /// When this process took its present configuration.
+    pub(super) switched_at: Time,
     /// It has applied all that a leader reported as chosen, at some time since it started.
     pub(super) has_caught_up: bool,
     pub(super) lag: Lag,
@@ -104,6 +106,7 @@ impl Machine {
             notices: Notices::default(),
             out: Outbox::default(),
             started: Time::ZERO,
+            switched_at: Time::ZERO,
             has_caught_up: false,
             is_halted: false,
             is_pausing: false,

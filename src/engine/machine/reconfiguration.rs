@@ -16,6 +16,7 @@ impl Machine {
         if !self.replica.follow(now, configurations, &mut self.out) {
             return;
         }
+        self.switched_at = now;
         let current = configurations.current().expect("configuration 1 needs no switch");
         for (peer, named) in self.identity.switch(current) {
             self.replica.know(peer, named);

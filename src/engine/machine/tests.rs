@@ -1,5 +1,6 @@
 //! Tests of a single machine, which the test steps by hand.
 
+mod addresses;
 mod cluster;
 mod log_time;
 mod memory;

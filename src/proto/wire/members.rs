@@ -13,6 +13,9 @@ const OP_CANCEL: u8 = 3;
 const OP_PREFER: u8 = 4;
 const OP_LEADER: u8 = 5;
 
+/// The beginning of the [`MemberView::problem`] of a member that is about to be shown at the address that follows.
+pub const PROBLEM_ELSEWHERE: &str = "advertises";
+
 /// Longest [`MemberView::problem`], bytes.
 const PROBLEM_BYTES_MAX: usize = 255;
 /// Bytes of a member in a view, without its texts.
@@ -84,7 +87,7 @@ pub struct MembersView {
 pub struct MemberView {
     /// Its id.
     pub node: NodeId,
-    /// Its address in the configuration.
+    /// The address that it advertises, or else that in the configuration; empty if there is none.
     pub address: String,
     /// Its role in the configuration.
     pub role: MemberRole,

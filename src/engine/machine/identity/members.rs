@@ -188,6 +188,11 @@ impl Members {
         self.peers.get(&peer).map(|peer| &peer.listed[..])
     }
 
+    /// Whether the last HELLO of any peer had no `--cluster`.
+    pub(super) fn has_peer_without_list(&self) -> bool {
+        self.peers.values().any(|peer| peer.listed.is_empty())
+    }
+
     /// `newer-configuration-decides-links`, for a peer in `config`.
     ///
     /// # Errors
@@ -206,7 +211,10 @@ impl Members {
     pub(super) fn address_of(&self, node: NodeId) -> Arc<str> {
         let known = [&self.advertised, &self.configured, &self.listed];
         let mut addresses = known.into_iter().filter_map(|known| known.get(&node));
-        addresses.next().cloned().unwrap_or_default()
+        addresses
+            .find(|address| !address.is_empty())
+            .cloned()
+            .unwrap_or_default()
     }
 
     /// The same `Arc` is returned until the list changes.

@@ -301,6 +301,11 @@ impl Identity {
         }
     }
 
+    /// Whether this node, or a peer that it has met, runs without `--cluster`.
+    pub(super) fn has_member_without_list(&self) -> bool {
+        self.listed_by(self.info.node).is_none_or(|listed| listed.is_empty()) || self.members.has_peer_without_list()
+    }
+
     /// The newest incarnation of any node, as far as this one knows.
     pub(super) fn incarnation_of(&self, node: NodeId) -> Option<Incarnation> {
         if node == self.info.node {

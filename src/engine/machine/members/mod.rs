@@ -5,9 +5,11 @@
 //! nothing depends on the client that asked for it.
 //!
 //! * `plan`: the members after a request. `fitness`: whether the nodes are ready for it. `leadership`: transfers.
+//! * `addresses`: where the members are.
 //!
 //! Not here: what every node does when the configuration changes (`reconfiguration`).
 
+mod addresses;
 mod fitness;
 mod leadership;
 mod plan;
@@ -26,16 +28,21 @@ use synod_paxos::ballot::CONFIG_MAX;
 use synod_paxos::time::Time;
 use synod_paxos::{Configuration, EntryKind, Member, MemberRole, NodeId, Role};
 use synod_proto::wire::hello::VERSION_WITH_CONFIG;
-use synod_proto::wire::members::MemberView;
+use synod_proto::wire::members::{MemberView, NewMember, PROBLEM_ELSEWHERE};
 use synod_proto::wire::request::UPGRADE_DETAIL;
 use synod_proto::wire::{Code, MembersOp, MembersRequest, MembersView, Outcome, Served, body};
 
 impl Machine {
     /// The newest chosen configuration, and the state of its members as far as this node knows.
     pub fn members_view(&self, now: Time) -> MembersView {
-        let (config, members) = self.newest_members();
+        let (config, members) = self.newest_members(now);
         let (fitness, voters) = (self.fitness(now), plan::voters(&members));
         let lacks_voter = |listed: Vec<NodeId>| !voters.iter().all(|voter| listed.contains(voter));
+        let elsewhere = |member: &Member| {
+            let advertised = self.advertised_by(member.node)?;
+            let is_due = self.keeps_address(now, member) && *advertised != member.address;
+            is_due.then(|| format!("{PROBLEM_ELSEWHERE} {advertised}"))
+        };
         let view = |member: &Member| MemberView {
             node: member.node,
             address: member.address.clone(),
@@ -44,7 +51,8 @@ impl Machine {
             is_preferred: member.is_preferred,
             has_outdated_list: self.identity.listed_by(member.node).is_some_and(lacks_voter),
             lag: fitness.lag(member.node),
-            problem: fitness.current_for(member.node, &voters).err().unwrap_or_default(),
+            problem: (elsewhere(member).or_else(|| fitness.current_for(member.node, &voters).err()))
+                .unwrap_or_default(),
         };
         let is_changing = members.iter().any(Member::is_changing);
         // The first entry of a configuration is the barrier of its first leader.
@@ -66,14 +74,14 @@ impl Machine {
         Outcome::Done(Served::Members(Box::new(self.members_view(now))))
     }
 
-    /// The number and the members of the pending configuration, or else of the current one.
-    fn newest_members(&self) -> (u64, Vec<Member>) {
+    /// The number and the members of the pending configuration, or else of the current one, at their present addresses.
+    fn newest_members(&self, now: Time) -> (u64, Vec<Member>) {
         if let Some(newest) = self.state.configurations().iter().next_back() {
-            return (newest.number, newest.members.clone());
+            return (newest.number, self.locate(now, &newest.members));
         }
-        let founder =
-            |node: &NodeId| Member::new(*node, self.identity.address_of(*node).to_string(), MemberRole::Voter);
-        (1, self.replica.membership().voters().iter().map(founder).collect())
+        let founder = |node: &NodeId| Member::new(*node, self.founder_address(*node), MemberRole::Voter);
+        let founders = Vec::from_iter(self.replica.membership().voters().iter().map(founder));
+        (1, self.locate(now, &founders))
     }
 
     fn fitness(&self, now: Time) -> Fitness<'_> {
@@ -143,7 +151,7 @@ impl Machine {
     /// Proposes the configuration that `request` asks for. `Err`: the outcome is known at once.
     fn begin_change(&mut self, now: Time, request: &MembersRequest) -> Result<(), Outcome> {
         self.check_settled()?;
-        let (number, members) = self.newest_members();
+        let (number, members) = self.newest_members(now);
         let planned = match &request.op {
             MembersOp::Change { add, remove } => plan::change(&members, add, remove),
             MembersOp::Prefer(nodes) => plan::prefer(&members, nodes),
@@ -169,8 +177,30 @@ impl Machine {
                 )));
             }
         };
+        if let MembersOp::Change { add, .. } = &request.op {
+            add.iter()
+                .try_for_each(|new| self.check_place(new, &members))
+                .map_err(refused)?;
+        }
         self.fitness(now).check_change(&members, &next).map_err(refused)?;
         self.propose_members(now, number, next)
+    }
+
+    /// Refuses an address at which a running member is not. The id was probably meant for a new node.
+    fn check_place(&self, NewMember { node, address, .. }: &NewMember, members: &[Member]) -> Result<(), String> {
+        let member = members.iter().find(|member| member.node == *node);
+        let (Some(member), Some(advertised)) = (member, self.advertised_by(*node)) else {
+            return Ok(());
+        };
+        let listed = self.settings.addresses.get(node).map_or("", String::as_str);
+        let known = [&*advertised, &member.address, listed];
+        if known.iter().any(|known| known.eq_ignore_ascii_case(address)) {
+            return Ok(());
+        }
+        Err(format!(
+            "{node} is running at {advertised}, not at {address}: correct the id or the address. To move {node}, restart it \
+             at the new address"
+        ))
     }
 
     /// Proposes the configuration after `number`, with the newest incarnation of each voter.
@@ -202,24 +232,32 @@ impl Machine {
         Ok(())
     }
 
-    /// A leader completes the change in progress, and hands over to a preferred voter, once the nodes are ready for it.
+    /// The members that a leader proposes by itself now: the end of the change in progress, or new addresses.
+    fn next_members(&self, now: Time) -> Option<Vec<Member>> {
+        let current = self.state.configurations().current();
+        if !current.is_some_and(|current| current.members.iter().any(Member::is_changing)) {
+            return self.address_update(now);
+        }
+        let (_, members) = self.newest_members(now);
+        let is_ready = self.fitness(now).obstacles_to_targets(&members).is_empty();
+        is_ready.then(|| plan::finish(&members))
+    }
+
+    /// A leader completes the change in progress, stores addresses, and hands over to a preferred voter, once the nodes
+    /// are ready for it.
     pub(super) fn pursue_targets(&mut self, now: Time) {
-        let Some(current) = self
-            .state
-            .configurations()
-            .current()
-            .filter(|_| self.is_settled())
-            .cloned()
-        else {
+        if !self.is_settled() || self.state.version() < VERSION_WITH_CONFIG {
+            return;
+        }
+        if let Some(next) = self.next_members(now) {
+            // If the window is full, the next report brings another try.
+            let number = self.state.configurations().number();
+            return self.propose_members(now, number, next).unwrap_or_default();
+        }
+        let Some(current) = self.state.configurations().current().cloned() else {
             return;
         };
         let members = &current.members;
-        if members.iter().any(Member::is_changing) && self.fitness(now).obstacles_to_targets(members).is_empty() {
-            // If the window is full, the next report brings another try.
-            self.propose_members(now, current.number, plan::finish(members))
-                .unwrap_or_default();
-            return;
-        }
         let is_preferred = current.member(self.settings.node).is_some_and(|own| own.is_preferred);
         let Some(wait) = self.leadership.for_preference.wait(now).filter(|_| !is_preferred) else {
             return;
@@ -258,7 +296,7 @@ impl Machine {
         if to == self.settings.node {
             return Err(self.members_outcome(now));
         }
-        let (_, members) = self.newest_members();
+        let (_, members) = self.newest_members(now);
         plan::check_voter(&members, to).map_err(refused)?;
         let mut preferred = members.iter().filter(|member| member.is_preferred).peekable();
         if preferred.peek().is_some() && !preferred.any(|member| member.node == to) {
