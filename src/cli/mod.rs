@@ -15,7 +15,8 @@
 //! * [`members`]: lists and changes the members.
 //! * [`certs`]: the certificates of a cluster. [`ready`]: the health check of one node.
 //! * `args`: the definition of the command line, and its parser. `global`: the flags that all subcommands share, with those of `tls`.
-//! * `observe`: what all nodes show at one moment. `quota`: how full they are.
+//! * `observe`: what all nodes show at one moment. `quota`: how full they are. `diagnosis`: what has happened to them,
+//!   and the next step.
 //! * [`sim`]: simulated clusters under faults. [`lesson`]: what goes wrong if a rule of the protocol is broken.
 //!   [`playground`]: a simulated cluster in the browser.
 //! * [`shell`]: a prompt for all commands. [`pages`]: completion scripts of shells, and manual pages.
@@ -31,6 +32,7 @@ mod collection_lines;
 pub mod data;
 mod data_file;
 pub mod debug;
+mod diagnosis;
 pub mod doctor;
 pub mod exit;
 pub mod explain;

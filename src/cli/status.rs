@@ -1,5 +1,6 @@
-//! `synod status`: one row for each endpoint, and one for each member that is not among them.
+//! `synod status`: one row for each endpoint, and one for each member that is not among them. Below is the diagnosis.
 
+use super::diagnosis::{self, STATUS_TIMEOUT};
 use super::{Global, Output, exit};
 use crate::client::probe::{NoStatus, NodeStatus};
 use crate::console::{counted, print};
@@ -7,9 +8,6 @@ use crate::text::escape;
 use serde_json::{Value, json};
 use std::io;
 use std::time::Duration;
-
-/// A node that does not reply within this time is shown as silent.
-const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The columns that fit a terminal of 80 characters; `--output json` has everything.
 const COLUMNS: [&str; 9] = [
@@ -27,11 +25,14 @@ pub fn run(global: &Global) -> io::Result<u8> {
     let nodes = global.survey(STATUS_TIMEOUT)?.statuses()?;
     let own = nodes.iter().filter(|node| node.stray.is_none());
     let answers: Vec<Answer> = own.map(|node| node.answer.clone()).collect();
+    let diagnosis = diagnosis::of(global, &nodes)?;
     let text = match global.output {
-        Output::Json => escape::json_line(as_json(&nodes)),
+        Output::Json => escape::json_line(diagnosis::added_to(as_json(&nodes), diagnosis.as_ref())),
         Output::Text => {
             let lines = [no_quorum(&answers), upgrade(&answers), tls(&answers), users(&answers)];
-            table(&rows(&nodes)) + &lines.into_iter().flatten().collect::<String>()
+            table(&rows(&nodes))
+                + &lines.into_iter().flatten().collect::<String>()
+                + &diagnosis::text(diagnosis.as_ref())
         }
     };
     print(text.as_bytes())?;

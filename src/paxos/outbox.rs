@@ -370,8 +370,8 @@ impl fmt::Display for Note {
             Note::DigestsAgree { slot } => write!(f, "agrees with a quorum at slot={slot}: serves again"),
             Note::Diverged { slot } => write!(
                 f,
-                "DIVERGED at slot={slot}: a quorum has another state; serves, votes and leads no more: start it again, and \
-                 if it diverges again, give it an empty data directory"
+                "DIVERGED at slot={slot}: a quorum has another state; serves, votes and leads no more: keep its data \
+                 directory; `synod status` names the next step"
             ),
             Note::Recovers { incarnation, needed } => {
                 write!(

@@ -66,7 +66,7 @@ pub fn run(global: &Global, args: &BundleArgs) -> io::Result<u8> {
         "created": humantime::format_rfc3339_seconds(today).to_string(),
         "synod": VERSION.as_str(),
         "reports": reports.list,
-        "doctor": doctor::findings(&now),
+        "doctor": doctor::findings(global, &now)?,
     });
     let names = Names::of(&bundle);
     names.redact(&mut bundle);

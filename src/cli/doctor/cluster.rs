@@ -1,8 +1,9 @@
 //! Examines the running nodes of a cluster: what they report of themselves, and how they differ from each other.
 //!
-//! Not here: a machine before its first start ([`super::machine`]).
+//! Not here: a machine before its first start ([`super::machine`]), and what to do about symptoms (`diagnosis`).
 
 use super::Finding;
+use crate::cli::diagnosis::disk_reserve;
 use crate::cli::observe::{Facts, Node, Observation};
 use crate::cli::quota::Usage;
 use crate::cli::{status, verify};
@@ -13,8 +14,6 @@ use std::collections::BTreeSet;
 
 /// A node that lacks more slots will be busy for a while to catch up.
 const LAG_MAX: u64 = 1_000;
-/// Below `--disk-reserve`, whose default this is, writes are refused.
-const FREE_BYTES_MIN: u64 = 16 << 20;
 /// Room for some time.
 const FREE_BYTES_LOW: u64 = 1 << 30;
 
@@ -67,7 +66,7 @@ fn silent(nodes: &[Node]) -> Vec<Finding> {
         .filter_map(|node| Some((&node.name, node.answer.as_ref().err()?)));
     let finding = |(name, problem): (&String, &String)| {
         let text = format!("{name} does not answer: {problem}");
-        Finding::change("nodes", text, "start that node, or correct its address")
+        Finding::symptom("nodes", text)
     };
     silent.map(finding).collect()
 }
@@ -75,14 +74,7 @@ fn silent(nodes: &[Node]) -> Vec<Finding> {
 fn leader(facts: &[&Facts]) -> Option<Finding> {
     // The leader itself may be out of this machine's reach.
     let has_quorum = |facts: &&Facts| facts.status["has_quorum"] == true;
-    let advice = "start the missing nodes, or repair the network between them";
-    let none = || {
-        Finding::change(
-            "leader",
-            "there is no leader, so the cluster cannot serve writes",
-            advice,
-        )
-    };
+    let none = || Finding::symptom("leader", "there is no leader, so the cluster cannot serve writes");
     (!facts.iter().any(has_quorum)).then(none)
 }
 
@@ -99,35 +91,24 @@ fn state(node: &Facts) -> Vec<Finding> {
         ));
     }
     if status["role"] == "removed" {
-        let advice = "stop it and take it out of --endpoints, or add it with `synod members add`";
-        findings.push(Finding::hint("members", "it is not a member", advice));
+        findings.push(Finding::hint("members", "it is not a member", ""));
     } else if status["voter"] == false && status["role"] != "learner" {
         let reason = status["voter_reason"].as_str().unwrap_or("no reason is given");
         let text = format!("it does not count as a voter: {reason}");
         findings.push(match awaits_confirmation(reason) {
-            true => Finding::hint(
-                "votes",
-                text,
-                "wait: the other nodes confirm it when they have answered",
-            ),
-            false => Finding::change("votes", text, "keep the other nodes up: it recovers by itself"),
+            true => Finding::hint("votes", text, ""),
+            false => Finding::symptom("votes", text),
         });
     }
     if status["disk_stalled"] == true {
         let text = "a sync of its log has run for an election timeout, so it cannot vote";
-        findings.push(Finding::change(
-            "votes",
-            text,
-            "check its disk, and keep the other nodes up",
-        ));
+        findings.push(Finding::symptom("votes", text));
     }
-    let advice = "check the disk, and do not restart the node until a majority of the others is healthy";
     let damage = verify::damage(status).into_iter();
-    findings.extend(damage.map(|found| Finding::change("data", format!("it reports damage: {found}"), advice)));
+    findings.extend(damage.map(|found| Finding::symptom("data", format!("it reports damage: {found}"))));
     if !status["diverged"].is_null() {
         let text = format!("its data differs: {}", status::cell(&status["diverged_reason"]));
-        let advice = "keep its log, and restart the node; `synod verify` names the first slot that differs";
-        findings.push(Finding::change("data", text, advice));
+        findings.push(Finding::symptom("data", text));
     }
     for (name, advice) in [
         (
@@ -166,7 +147,7 @@ fn links(node: &Facts, all: &[&Facts]) -> Vec<Finding> {
         let failure = failures.into_iter().find(|failure| failure["id"] == *id);
         let reason = failure.map(|failure| format!(": {}", status::cell(&failure["reason"])));
         let text = format!("it cannot connect to node {id}{}", reason.unwrap_or_default());
-        Finding::change("links", text, "check the firewall, and the addresses in --cluster")
+        Finding::symptom("links", text)
     });
     at(node, findings.collect())
 }
@@ -192,8 +173,8 @@ fn free_space(node: &Facts) -> Option<Finding> {
     let free = node.number("free_bytes")?;
     let text = format!("{} are free on its disk", round_size(free));
     let finding = match free {
-        ..FREE_BYTES_MIN => Finding::change("free_space", text, "free up space outside the data directory"),
-        FREE_BYTES_MIN..FREE_BYTES_LOW => Finding::hint("free_space", text, "free up space before writes are refused"),
+        _ if free < disk_reserve(&node.status) => Finding::symptom("free_space", text),
+        ..FREE_BYTES_LOW => Finding::hint("free_space", text, "free up space before writes are refused"),
         _ => Finding::fine("free_space", text),
     };
     at(node, vec![finding]).pop()

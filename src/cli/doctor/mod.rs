@@ -3,12 +3,14 @@
 //! * `machine`: before the first start, the machine and the disk of a data directory. `cluster`: all running nodes.
 //!   `network`: what lies between them.
 //!
-//! Not here: the state of the nodes without advice ([`super::status`]), and why one request was slow.
+//! Not here: the next step for a cluster that lacks nodes or data (`diagnosis`, the last finding), and why one request
+//! was slow.
 
 mod cluster;
 mod machine;
 mod network;
 
+use super::diagnosis::{self, Diagnosis};
 use super::observe::{Observation, observe};
 use super::{Global, Output, exit};
 use crate::console::print;
@@ -75,6 +77,19 @@ impl Finding {
         Finding::new(Level::Change, subject, text, advice)
     }
 
+    /// A problem whose next step depends on the other nodes, so that only the diagnosis can name it.
+    fn symptom(subject: &'static str, text: impl Into<String>) -> Finding {
+        Finding::change(subject, text, "")
+    }
+
+    fn diagnosis(diagnosis: Diagnosis) -> Finding {
+        let level = match diagnosis.is_outside_cluster() {
+            true => Level::Hint,
+            false => Level::Change,
+        };
+        Finding::new(level, "diagnosis", diagnosis.finding(), diagnosis.next_step())
+    }
+
     fn new(level: Level, subject: &'static str, text: impl Into<String>, advice: impl Into<String>) -> Finding {
         let (text, advice) = (text.into(), advice.into());
         Finding {
@@ -130,7 +145,7 @@ pub fn run(global: &Global, args: &DoctorArgs) -> io::Result<u8> {
         Some(directory) => (machine::examine(directory), true),
         None => {
             let now = observe(global, EVENTS)?;
-            (examine(&now), now.is_any_up())
+            (examine(global, &now)?, now.is_any_up())
         }
     };
     let text = match global.output {
@@ -146,17 +161,18 @@ pub fn run(global: &Global, args: &DoctorArgs) -> io::Result<u8> {
 }
 
 /// The findings about a running cluster, as JSON.
-pub(super) fn findings(now: &Observation) -> Value {
-    as_json(&examine(now))
+pub(super) fn findings(global: &Global, now: &Observation) -> io::Result<Value> {
+    Ok(as_json(&examine(global, now)?))
 }
 
-fn examine(now: &Observation) -> Vec<Finding> {
+fn examine(global: &Global, now: &Observation) -> io::Result<Vec<Finding>> {
     let mut findings = cluster::examine(now);
     // A report that cannot be read comes from a build that has changed it.
     let reports = now.reports.as_ref().and_then(|reports| reports.parse().ok());
     findings.extend(reports.into_iter().flat_map(|reports| network::examine(&reports)));
     findings.sort_by_key(|finding| finding.level);
-    findings
+    findings.extend(diagnosis::ask(global)?.map(Finding::diagnosis));
+    Ok(findings)
 }
 
 /// The finding, and below it the advice.

@@ -5,7 +5,7 @@
 mod show;
 
 use super::data::show_failure;
-use super::{Global, Output, exit};
+use super::{Global, Output, diagnosis, exit};
 use crate::client::blocking::{Client, Error};
 use crate::client::{Cause, End, Failure};
 use crate::console::{print, print_error, print_note, report, signals};
@@ -218,10 +218,16 @@ pub fn run(global: &Global, args: &MembersArgs) -> io::Result<u8> {
     let before = match client.members() {
         Ok(view) => view,
         Err(Error::Io(error)) => return Err(error),
-        Err(Error::NotDone(failure) | Error::Unknown(failure)) => return Ok(fail(global, End::NotDone(failure))),
+        Err(Error::NotDone(failure) | Error::Unknown(failure)) => {
+            let code = fail(global, End::NotDone(failure));
+            return diagnosis::note(global).map(|()| code);
+        }
     };
     if op == MembersOp::List {
         return list(global, &before);
+    }
+    if before.leader.is_none() {
+        diagnosis::note(global)?;
     }
     if let (Action::Replace { .. }, MembersOp::Change { add, remove }) = (action, &mut op)
         && let Err(detail) = fit_replacement(add, remove, &before)
@@ -256,9 +262,10 @@ fn checked(op: MembersOp) -> Result<MembersOp, String> {
 }
 
 fn list(global: &Global, view: &MembersView) -> io::Result<u8> {
+    let found = diagnosis::ask(global)?;
     let text = match global.output {
-        Output::Json => escape::json_line(show::json(view)),
-        Output::Text => show::list(view),
+        Output::Json => escape::json_line(diagnosis::added_to(show::json(view), found.as_ref())),
+        Output::Text => show::list(view) + &diagnosis::text(found.as_ref()),
     };
     print(text.as_bytes())?;
     Ok(if view.leader.is_some() { exit::DONE } else { exit::NO })

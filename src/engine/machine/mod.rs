@@ -54,7 +54,7 @@ pub use identity::{DialList, Identity, Origin, ReadLeaseView};
 pub use io::{DamageFinding, Effect, Input, Note, RequestId, Settings};
 pub use machine::Machine;
 pub use memory::{Memory, is_quota_lowered};
-pub use notices::awaits_confirmation;
+pub use notices::{awaits_confirmation, has_lost_state, is_superseded};
 pub use quota::{Quota, QuotaView};
 pub use reply_room::SMALL_REPLY_BYTES;
 pub use status::Status;

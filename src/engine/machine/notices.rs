@@ -79,7 +79,11 @@ impl Notices {
             Some(progress) if progress.peers == peers => {
                 if !progress.is_reported && now >= progress.since + STUCK_AFTER {
                     progress.is_reported = true;
-                    let words = durable_state(replica, identity);
+                    let words = format!(
+                        "{}: start them with their data directories. If those are gone, `synod status` names the ones \
+                         for `synod salvage`",
+                        durable_state(replica, identity)
+                    );
                     effects.push(Effect::Note(Note::WaitsForMemory { words }));
                 }
             }
@@ -94,7 +98,21 @@ impl Notices {
     }
 }
 
+// Tools recognize a `voter_reason` by these words, also that of an older version.
 const UNCONFIRMED: &str = "not confirmed yet";
+const LOST: &str = "lost its memory";
+const RECOVERS: &str = "recovers";
+const SUPERSEDED: &str = "another process runs under this id";
+
+/// Whether the `voter_reason` of a status says that the node has lost its durable state, and has not recovered yet.
+pub fn has_lost_state(voter_reason: &str) -> bool {
+    voter_reason.starts_with(LOST) || voter_reason.starts_with(RECOVERS)
+}
+
+/// Whether the `voter_reason` of a status says that another process uses the node's id.
+pub fn is_superseded(voter_reason: &str) -> bool {
+    voter_reason.contains(SUPERSEDED)
+}
 
 /// Whether the `voter_reason` of a status says that the node only waits for its peers to confirm its data directory.
 pub fn awaits_confirmation(voter_reason: &str) -> bool {
@@ -107,7 +125,7 @@ pub(super) fn durable_state(replica: &Replica, identity: &Identity) -> String {
         let advice = identity.witnesses().map_or(String::new(), |(met, needed)| {
             format!("; {}", needs_peers("remembered by", &met, needed))
         });
-        return format!("lost its memory: {reason}{advice}");
+        return format!("{LOST}: {reason}{advice}");
     }
     let Some(view) = replica.recovery() else {
         return match identity.unconfirmed_by() {
@@ -120,9 +138,9 @@ pub(super) fn durable_state(replica: &Replica, identity: &Identity) -> String {
     };
     let chosen = replica.learner().chosen_upto();
     match view.stage {
-        Stage::Asking => needs_peers("recovers, answered by", &view.answered, view.needed),
-        Stage::Learning { upto } => format!("recovers: learns what is chosen up to slot {upto}, knows {chosen}"),
-        Stage::Closing => "recovers: has all, and writes so".into(),
+        Stage::Asking => needs_peers(&format!("{RECOVERS}, answered by"), &view.answered, view.needed),
+        Stage::Learning { upto } => format!("{RECOVERS}: learns what is chosen up to slot {upto}, knows {chosen}"),
+        Stage::Closing => format!("{RECOVERS}: has all, and writes so"),
     }
 }
 
@@ -133,8 +151,5 @@ fn needs_peers(what: &str, has: &[NodeId], needed: usize) -> String {
     } else {
         names.join(" ")
     };
-    format!(
-        "{what} {names}, needs {needed} peers with intact data: start them with their data directories; if these \
-         are gone, save the remaining data with `synod salvage`, or restore a backup"
-    )
+    format!("{what} {names}, needs {needed} peers with intact data")
 }

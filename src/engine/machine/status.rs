@@ -82,7 +82,7 @@ pub struct Status {
     pub generation: u32,
     /// The first slot at which the state differs from that of a peer or a quorum. Then this node serves no client.
     pub diverged: Option<Slot>,
-    /// Which nodes differ, and what an operator can do.
+    /// Which nodes differ.
     pub diverged_reason: String,
     /// `false` only by fault injection.
     pub acceptor_up: bool,
@@ -193,6 +193,11 @@ impl Machine {
         }
     }
 
+    /// Its `--cluster-name`.
+    pub fn cluster_name(&self) -> &str {
+        &self.settings.cluster_name
+    }
+
     /// Reads that a lease confirmed since the start.
     pub fn lease_reads(&self) -> u64 {
         self.clients.reads.by_lease()
@@ -237,9 +242,7 @@ impl Machine {
             Health::Suspect { peer, .. } => {
                 format!("it differs from {peer}; no quorum has shown yet who is wrong, so it serves nobody")
             }
-            Health::Diverged { .. } => {
-                "it differs from a quorum: start it again; if it diverges again, give it an empty data directory".into()
-            }
+            Health::Diverged { .. } => "it differs from a quorum".into(),
         }
     }
 
@@ -259,7 +262,7 @@ impl Machine {
         } else if let Some(strangers) = self.identity.surrounded_by() {
             let names: Vec<String> = strangers.iter().map(NodeId::to_string).collect();
             format!(
-                "its data directory belongs to another cluster than those of {}: start it with its own, or with an empty one",
+                "its data directory belongs to another cluster than those of {}",
                 names.join(" ")
             )
         } else if own.number < newest && !self.replica.votes() {

@@ -90,6 +90,7 @@ pub fn json(
     });
     for more in [
         members(machine, &status, now),
+        disk(machine),
         leases(&status),
         snapshots(storage, now),
         versions(&status),
@@ -141,7 +142,12 @@ fn members(machine: &Machine, status: &Status, now: Time) -> Value {
         "voters": ids(&status.voters),
         "learners": ids(&status.learners),
         "outdated_list": members.any(|member| member.node == status.id && member.has_outdated_list),
+        "cluster_name": machine.cluster_name(),
     })
+}
+
+fn disk(machine: &Machine) -> Value {
+    json!({ "disk_reserve_bytes": machine.disk_reserve(), "lagging": machine.is_lagging() })
 }
 
 fn quota(status: &Status, memory: Option<Memory>) -> Value {

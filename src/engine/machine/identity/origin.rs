@@ -38,13 +38,12 @@ impl Origin {
             Origin::Cluster(own) if own == cluster_id(name, roster) => Ok(()),
             Origin::Backup(own) => Err(format!(
                 "the data directory of {node} holds a backup (slot {}, digest {:016x}) that is no part of this founded cluster: \
-                 to join the cluster, start {node} with an empty data directory; to begin a new cluster from the backup, \
-                 restore the directories of all nodes",
+                 keep it, and run `synod status` for the next step",
                 own.slot, own.digest
             )),
             Origin::Cluster(own) => Err(format!(
-                "the data directory of {node} holds a snapshot of cluster {own:016x}, not of this founded cluster: to join \
-                 the cluster, start {node} with an empty data directory"
+                "the data directory of {node} holds a snapshot of cluster {own:016x}, not of this founded cluster: keep it, \
+                 and run `synod status` for the next step"
             )),
         }
     }

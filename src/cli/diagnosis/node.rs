@@ -1,0 +1,142 @@
+//! The facts about one node that a diagnosis needs, from its status. Older versions report fewer of them.
+
+use crate::client::probe::{NoStatus, NodeStatus};
+use crate::machine::{has_lost_state, is_superseded};
+use crate::paxos::NodeId;
+use serde_json::Value;
+
+/// The default of `--disk-reserve`, for nodes that do not report theirs.
+const DISK_RESERVE_DEFAULT: u64 = 16 << 20;
+
+/// An endpoint, or a member that is none of the endpoints.
+#[derive(Clone, Debug)]
+pub(super) struct Node {
+    /// Empty: not known.
+    pub(super) address: String,
+    /// The member that the surveyed cluster expects here. `None`: it expects none, or not the node that answers.
+    pub(super) member: Option<NodeId>,
+    pub(super) answer: Result<State, NoStatus>,
+}
+
+/// What a node's data directory holds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Holds {
+    /// Nothing, and it knows of no loss.
+    Nothing,
+    /// A backup from which no cluster is founded yet. Only admins are told the digest.
+    Backup { slot: u64, digest: Option<String> },
+    /// Less than it has promised and voted for: it was emptied, is an old copy, or its log was damaged.
+    Remains,
+    /// Its whole part of a founded cluster.
+    Data,
+}
+
+/// What a node reports.
+#[derive(Clone, Debug)]
+pub(super) struct State {
+    pub(super) id: NodeId,
+    pub(super) holds: Holds,
+    /// The id of its cluster, once that is founded.
+    pub(super) cluster: Option<String>,
+    /// `None` before 0.4.0.
+    pub(super) cluster_name: Option<String>,
+    /// Whether it uses `--join`.
+    pub(super) joins: bool,
+    pub(super) config: u64,
+    /// Empty before 0.3.0.
+    pub(super) voters: Vec<NodeId>,
+    pub(super) learners: Vec<NodeId>,
+    pub(super) is_removed: bool,
+    pub(super) is_superseded: bool,
+    pub(super) has_quorum: bool,
+    pub(super) applied: u64,
+    pub(super) keys: Option<u64>,
+    pub(super) peers_up: Vec<NodeId>,
+    pub(super) waits_for: Vec<NodeId>,
+    pub(super) tls_failures: Vec<(NodeId, String)>,
+    pub(super) has_certificate: bool,
+    pub(super) differs: bool,
+    pub(super) votes: bool,
+    pub(super) is_damaged: bool,
+    /// Its disk hangs, or it applies nothing although it installs no snapshot.
+    pub(super) is_stalled: bool,
+    pub(super) is_full: bool,
+}
+
+impl Node {
+    pub(super) fn of(row: &NodeStatus) -> Node {
+        Node {
+            address: row.address.clone(),
+            member: row.id.filter(|_| row.stray.is_none()),
+            answer: row.answer.as_ref().map(State::of).map_err(NoStatus::clone),
+        }
+    }
+
+    /// The node with this status answers at the member's address. If it has another id, the address is wrong, and the
+    /// member may be running elsewhere.
+    pub(super) fn set_occupant(&mut self, status: &Value) {
+        let state = State::of(status);
+        if self.member == Some(state.id) {
+            self.answer = Ok(state);
+        }
+    }
+
+    /// `n3`, or the address.
+    pub(super) fn name(&self) -> String {
+        self.member.map_or_else(|| self.address.clone(), |id| id.to_string())
+    }
+}
+
+impl State {
+    pub(super) fn of(status: &Value) -> State {
+        let text = |name: &str| status[name].as_str().map(String::from);
+        let number = |name: &str| status[name].as_u64();
+        let list = |name: &str| status[name].as_array().into_iter().flatten();
+        let ids = |name: &str| list(name).filter_map(id_of).collect();
+        let reason = status["voter_reason"].as_str().unwrap_or_default();
+        let (is_founded, applied) = (status["founded"] == true, number("applied").unwrap_or(0));
+        let failure = |failure: &Value| Some((id_of(&failure["id"])?, failure["reason"].as_str()?.to_owned()));
+        State {
+            id: id_of(&status["id"]).unwrap_or(NodeId(0)),
+            holds: match (is_founded, applied) {
+                _ if has_lost_state(reason) => Holds::Remains,
+                (true, _) => Holds::Data,
+                (false, 0) => Holds::Nothing,
+                (false, slot) => Holds::Backup {
+                    slot,
+                    digest: text("digest"),
+                },
+            },
+            cluster: text("cluster_id").filter(|_| is_founded),
+            cluster_name: text("cluster_name"),
+            joins: list("join").next().is_some(),
+            config: number("config").unwrap_or(0),
+            voters: ids("voters"),
+            learners: ids("learners"),
+            is_removed: status["role"] == "removed",
+            is_superseded: is_superseded(reason),
+            has_quorum: status["has_quorum"] == true,
+            applied,
+            keys: number("keys"),
+            peers_up: ids("peers_up"),
+            waits_for: ids("waits_for"),
+            tls_failures: list("tls_failures").filter_map(failure).collect(),
+            has_certificate: text("tls_mode").is_some_and(|mode| mode != "off"),
+            differs: !status["diverged"].is_null(),
+            votes: status["voter"] == true,
+            is_damaged: list("damage").next().is_some(),
+            is_stalled: status["disk_stalled"] == true
+                || (status["lagging"] == true && number("installing_slot").is_none()),
+            is_full: number("free_bytes").is_some_and(|free| free < disk_reserve(status)),
+        }
+    }
+}
+
+/// The free space below which the node with this status counts as full.
+pub(in crate::cli) fn disk_reserve(status: &Value) -> u64 {
+    status["disk_reserve_bytes"].as_u64().unwrap_or(DISK_RESERVE_DEFAULT)
+}
+
+fn id_of(value: &Value) -> Option<NodeId> {
+    value.as_u64()?.try_into().ok().map(NodeId)
+}

@@ -1,0 +1,409 @@
+//! From the states of all nodes to the diagnosis. Each list of rules begins with what endangers the data most.
+
+use super::node::{Holds, Node, State};
+use super::{Cluster, Diagnosis};
+use crate::client::probe::NoStatus;
+use crate::paxos::NodeId;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// How a client or a peer with TLS describes a node without it.
+const SPEAKS_NO_TLS: &str = "speaks no TLS";
+
+/// The most urgent problem of these nodes; `None` if they have none.
+pub(super) fn diagnose(nodes: &[Node]) -> Option<Diagnosis> {
+    if states(nodes).next().is_none() {
+        let refusal = nodes.iter().find_map(refusal).map(String::from);
+        return Some(Diagnosis::NoAnswer { refusal });
+    }
+    let clusters = clusters(nodes);
+    match &clusters[..] {
+        [] => before_founding(nodes),
+        [cluster] => Founded::of(nodes, cluster).diagnose(),
+        [own, others @ ..] => {
+            let at_members = |other: &&Cluster| {
+                let members = answers(nodes).filter(|(node, _)| node.member.is_some());
+                members.into_iter().any(|(_, state)| state.is_of(other))
+            };
+            Some(match others.iter().find(at_members).cloned() {
+                Some(other) => Diagnosis::WrongDirectory {
+                    own: own.clone(),
+                    other,
+                },
+                None => Diagnosis::TwoClusters { clusters },
+            })
+        }
+    }
+}
+
+/// The founded clusters, in the order of the nodes.
+fn clusters(nodes: &[Node]) -> Vec<Cluster> {
+    let mut clusters: Vec<Cluster> = Vec::new();
+    let (members, others): (Vec<_>, Vec<_>) = answers(nodes).partition(|(node, _)| node.member.is_some());
+    for (node, state) in members.into_iter().chain(others) {
+        let Some(id) = &state.cluster else { continue };
+        if !clusters.iter().any(|known| known.id == *id) {
+            let (id, nodes, keys, serves) = (id.clone(), Vec::new(), None, false);
+            clusters.push(Cluster {
+                id,
+                nodes,
+                keys,
+                serves,
+            });
+        }
+        for cluster in clusters.iter_mut().filter(|known| known.id == *id) {
+            if !cluster.nodes.iter().any(|(known, _)| *known == state.id) {
+                cluster.nodes.push((state.id, node.address.clone()));
+            }
+            cluster.keys = cluster.keys.max(state.keys);
+            cluster.serves |= state.has_quorum;
+        }
+    }
+    clusters
+}
+
+/// No node that answers belongs to a founded cluster.
+fn before_founding(nodes: &[Node]) -> Option<Diagnosis> {
+    if let Some(found) = without_tls(nodes).or_else(|| unreachable(nodes.iter())) {
+        return Some(found);
+    }
+    let all = ids(states(nodes));
+    let silent = Vec::from_iter(nodes.iter().filter(|node| node.answer.is_err()));
+    let unseen = states(nodes).flat_map(|state| &state.waits_for);
+    let unseen = unseen.filter(|id| !all.contains(id)).map(NodeId::to_string);
+    // An awaited node without a known address is probably one of the silent endpoints.
+    let missing = match silent.is_empty() {
+        true => Vec::from_iter(BTreeSet::from_iter(unseen)),
+        false => silent.into_iter().map(Node::name).collect(),
+    };
+    if !missing.is_empty() {
+        return Some(Diagnosis::NodesMissing { missing });
+    }
+    if states(nodes).any(|state| state.holds == Holds::Remains) {
+        let remains = ids(states(nodes).filter(|state| state.holds == Holds::Remains && state.applied > 0));
+        return Some(Diagnosis::AllDataLost { remains });
+    }
+    let mut backups: BTreeMap<_, BTreeSet<NodeId>> = BTreeMap::new();
+    for state in states(nodes) {
+        if let Holds::Backup { slot, digest } = &state.holds {
+            backups.entry((*slot, digest)).or_default().insert(state.id);
+        }
+    }
+    let backups = backups.into_iter().rev();
+    let mut backups = Vec::from_iter(backups.map(|((slot, _), ids)| (Vec::from_iter(ids), slot)));
+    if backups.len() > 1 {
+        return Some(Diagnosis::DifferentBackups { backups });
+    }
+    let empty = ids(states(nodes).filter(|state| state.holds == Holds::Nothing));
+    let addresses = BTreeMap::from_iter(answers(nodes).map(|(node, state)| (state.id, &node.address)));
+    let list = Vec::from_iter(addresses.iter().map(|(id, address)| format!("{}={address}", id.0))).join(" ");
+    Some(match backups.pop() {
+        Some((restored, _)) if !empty.is_empty() => Diagnosis::PartialRestore { restored, empty },
+        // With `--cluster`, the nodes found the cluster as soon as they are connected.
+        _ if !states(nodes).any(|state| state.joins) => {
+            not_connected(&Vec::from_iter(states(nodes))).unwrap_or(Diagnosis::NoLeader)
+        }
+        Some((_, slot)) => Diagnosis::WaitsForInitRestored { list, slot },
+        None => Diagnosis::WaitsForInit { list },
+    })
+}
+
+/// The nodes, as seen from the only founded cluster among them.
+struct Founded<'a> {
+    nodes: &'a [Node],
+    cluster: &'a Cluster,
+    /// Of the newest configuration that a node reports.
+    voters: Vec<NodeId>,
+    learners: Vec<NodeId>,
+    /// The members that answer.
+    members: Vec<&'a State>,
+}
+
+impl<'a> Founded<'a> {
+    fn of(nodes: &'a [Node], cluster: &'a Cluster) -> Founded<'a> {
+        let own = states(nodes).filter(|state| state.is_of(cluster) && !state.voters.is_empty());
+        let (voters, learners) = match own.max_by_key(|state| state.config) {
+            Some(newest) => (newest.voters.clone(), newest.learners.clone()),
+            // Before 0.3.0, all nodes are voters, and the status does not list them.
+            None => {
+                let (named, silent) = (nodes.iter().filter_map(|node| node.member), states(nodes));
+                let peers = silent.flat_map(|state| state.peers_up.iter().copied());
+                (Vec::from_iter(BTreeSet::from_iter(named.chain(peers))), Vec::new())
+            }
+        };
+        let member = |id: &NodeId| {
+            let with_id = states(nodes).filter(|state| state.id == *id);
+            with_id.max_by_key(|state| (state.holds == Holds::Data, state.is_of(cluster)))
+        };
+        let members = voters.iter().chain(&learners).filter_map(member).collect();
+        Founded {
+            nodes,
+            cluster,
+            voters,
+            learners,
+            members,
+        }
+    }
+
+    fn diagnose(&self) -> Option<Diagnosis> {
+        let rules = [
+            Founded::duplicate_id,
+            |all: &Self| without_tls(all.nodes),
+            Founded::lost_majority,
+            Founded::no_majority,
+            Founded::full_disk,
+            Founded::damage,
+            Founded::diverged,
+            Founded::misfit,
+            Founded::stalled,
+            Founded::silent_member,
+            |all: &Self| not_connected(&all.members),
+            Founded::recovering,
+            |all: &Self| (!all.cluster.serves).then_some(Diagnosis::NoLeader),
+            Founded::outsider,
+        ];
+        rules.iter().find_map(|rule| rule(self))
+    }
+
+    fn quorum(&self) -> usize {
+        self.voters.len() / 2 + 1
+    }
+
+    /// How many voters with their data a node needs to recover ([`crate::paxos::Membership::witnesses`]).
+    fn witnesses(&self) -> usize {
+        self.voters.len() + 1 - self.quorum()
+    }
+
+    /// The voters that answer, and of which `is_so` holds.
+    fn voters_with(&self, is_so: impl Fn(&State) -> bool) -> Vec<NodeId> {
+        let voters = self.members.iter().filter(|state| self.voters.contains(&state.id));
+        ids(voters.copied().filter(|state| is_so(state)))
+    }
+
+    fn silent(&self, among: &[NodeId]) -> Vec<NodeId> {
+        let is_silent = |id: &NodeId| self.members.iter().all(|state| state.id != *id);
+        among.iter().copied().filter(is_silent).collect()
+    }
+
+    /// `advice-keeps-the-only-copy`: whether `node` would recover with an empty directory.
+    fn can_recover(&self, node: NodeId) -> bool {
+        let is_witness = |state: &State| state.id != node && state.holds == Holds::Data && !state.differs;
+        self.voters_with(is_witness).len() >= self.witnesses()
+    }
+
+    /// The nodes whose directories `synod salvage` accepts, including learners and former members.
+    fn survivors(&self) -> Vec<NodeId> {
+        let has_entries = |state: &&State| state.holds == Holds::Data || state.applied > 0;
+        ids(states(self.nodes)
+            .filter(|state| state.is_of(self.cluster))
+            .filter(has_entries))
+    }
+
+    fn duplicate_id(&self) -> Option<Diagnosis> {
+        let is_second = |(node, state): &(&Node, &State)| {
+            let is_first = |other: &Node| {
+                other.member == Some(state.id) && other.answer.as_ref().is_ok_and(|first| first.is_of(self.cluster))
+            };
+            node.member.is_none() && state.is_of(self.cluster) && self.nodes.iter().any(is_first)
+        };
+        let (_, state) = answers(self.nodes).find(|found| found.1.is_superseded || is_second(found))?;
+        Some(Diagnosis::DuplicateId { node: state.id })
+    }
+
+    fn lost_majority(&self) -> Option<Diagnosis> {
+        let lost = self.voters_with(|state| state.holds != Holds::Data);
+        if self.voters.len() - lost.len() >= self.witnesses() {
+            return None;
+        }
+        let (survivors, silent) = (
+            self.survivors(),
+            self.silent(&[&self.voters[..], &self.learners].concat()),
+        );
+        Some(match survivors.is_empty() && silent.is_empty() {
+            true => Diagnosis::AllDataLost { remains: Vec::new() },
+            false => Diagnosis::LostMajority {
+                lost,
+                survivors,
+                silent,
+            },
+        })
+    }
+
+    fn no_majority(&self) -> Option<Diagnosis> {
+        let intact = self.voters_with(|state| state.holds == Holds::Data).len();
+        let silent = self.silent(&self.voters);
+        if self.cluster.serves || silent.is_empty() || intact >= self.quorum() {
+            return None;
+        }
+        let refusing = self
+            .nodes
+            .iter()
+            .filter(|node| node.member.is_some_and(|id| silent.contains(&id)));
+        unreachable(refusing).or_else(|| {
+            let can_recover = silent.iter().all(|node| self.can_recover(*node));
+            let salvage = (!can_recover).then(|| self.survivors());
+            Some(Diagnosis::NoMajority { silent, salvage })
+        })
+    }
+
+    fn full_disk(&self) -> Option<Diagnosis> {
+        let nodes = ids(self.members.iter().copied().filter(|state| state.is_full));
+        let unable = self.voters_with(|state| state.is_full).len() + self.silent(&self.voters).len();
+        let refuses_writes = self.voters.len() - unable < self.quorum();
+        (!nodes.is_empty()).then_some(Diagnosis::FullDisk { nodes, refuses_writes })
+    }
+
+    /// A node that has set its log aside also reports damage, until it has recovered.
+    fn damage(&self) -> Option<Diagnosis> {
+        let is_damaged = |state: &&&State| state.is_damaged && state.holds == Holds::Data;
+        let node = self.members.iter().find(is_damaged)?.id;
+        let has_peers = self.can_recover(node);
+        Some(Diagnosis::Damage { node, has_peers })
+    }
+
+    fn diverged(&self) -> Option<Diagnosis> {
+        let state = self
+            .members
+            .iter()
+            .filter(|state| state.differs)
+            .min_by_key(|state| state.votes)?;
+        let (node, silent) = (state.id, self.silent(&self.voters));
+        let can_recover = !state.votes && self.can_recover(node);
+        Some(match can_recover || silent.is_empty() {
+            true => Diagnosis::Diverged { node, can_recover },
+            // Only the silent voters can show who is right.
+            false => Diagnosis::NoMajority {
+                silent,
+                salvage: Some(self.survivors()),
+            },
+        })
+    }
+
+    /// Nodes without a cluster that this one refuses.
+    fn misfit(&self) -> Option<Diagnosis> {
+        let unfounded = || states(self.nodes).filter(|state| state.cluster.is_none());
+        let has_backup = |state: &&State| matches!(state.holds, Holds::Backup { .. }) && self.can_recover(state.id);
+        let nodes = ids(unfounded().filter(has_backup));
+        if !nodes.is_empty() {
+            return Some(Diagnosis::StrayBackup { nodes });
+        }
+        let mut own = states(self.nodes).filter(|state| state.is_of(self.cluster));
+        let name = own.find_map(|state| state.cluster_name.clone())?;
+        let is_misnamed = |state: &&State| state.cluster_name.as_ref().is_some_and(|other| *other != name);
+        let mut empty = unfounded().filter(|state| state.holds == Holds::Nothing);
+        let node = empty.find(is_misnamed)?.id;
+        Some(Diagnosis::WrongName { node, name })
+    }
+
+    fn stalled(&self) -> Option<Diagnosis> {
+        let is_stalled = |state: &&&State| state.is_stalled && state.holds == Holds::Data;
+        let node = self.members.iter().find(is_stalled)?.id;
+        Some(Diagnosis::Stalled { node })
+    }
+
+    fn silent_member(&self) -> Option<Diagnosis> {
+        let nodes = self.silent(&[&self.voters[..], &self.learners].concat());
+        let rows = self
+            .nodes
+            .iter()
+            .filter(|node| node.member.is_some_and(|id| nodes.contains(&id)));
+        if let Some(found) = unreachable(rows) {
+            return Some(found);
+        }
+        // If the cluster serves, and too few voters answer here to explain that, the others are running too.
+        let is_connected = |id: &NodeId| self.members.iter().any(|state| state.peers_up.contains(id));
+        match nodes.iter().find(|id| is_connected(id) || !self.can_recover(**id)) {
+            Some(node) => Some(Diagnosis::Unreachable {
+                name: node.to_string(),
+                reason: "other nodes still count on it".into(),
+            }),
+            None => (!nodes.is_empty()).then_some(Diagnosis::NodeDown { nodes }),
+        }
+    }
+
+    fn recovering(&self) -> Option<Diagnosis> {
+        let nodes = ids(self.members.iter().copied().filter(|state| state.holds != Holds::Data));
+        (!nodes.is_empty()).then_some(Diagnosis::Recovering { nodes })
+    }
+
+    fn outsider(&self) -> Option<Diagnosis> {
+        let is_member = |state: &State| !state.is_removed && self.members.iter().any(|member| member.id == state.id);
+        if let Some((node, state)) = answers(self.nodes).find(|(_, state)| !is_member(state)) {
+            return Some(Diagnosis::NotAMember {
+                node: state.id,
+                address: node.address.clone(),
+                was_member: state.cluster.is_some(),
+            });
+        }
+        let mut silent = self
+            .nodes
+            .iter()
+            .filter(|node| node.answer.is_err() && node.member.is_none());
+        unreachable(silent.clone()).or_else(|| {
+            let address = silent.next()?.address.clone();
+            Some(Diagnosis::UnusedEndpoint { address })
+        })
+    }
+}
+
+impl State {
+    fn is_of(&self, cluster: &Cluster) -> bool {
+        self.cluster.as_ref() == Some(&cluster.id)
+    }
+}
+
+/// A node without TLS that this client, or a peer that requires TLS, cannot talk to.
+fn without_tls(nodes: &[Node]) -> Option<Diagnosis> {
+    let at_client = |node: &&Node| refusal(node).is_some_and(|why| why.contains(SPEAKS_NO_TLS));
+    let at_peer = |state: &State| {
+        let is_lacking = |id: &NodeId| states(nodes).any(|other| other.id == *id && !other.has_certificate);
+        let mut failed = state.tls_failures.iter().map(|(id, _)| id);
+        failed
+            .find(|id| is_lacking(id) && !state.peers_up.contains(id))
+            .map(NodeId::to_string)
+    };
+    let name = nodes.iter().find(at_client).map(Node::name);
+    let name = name.or_else(|| states(nodes).find_map(at_peer))?;
+    Some(Diagnosis::NoTls { name })
+}
+
+/// The first of these nodes at whose address something is running.
+fn unreachable<'a>(mut nodes: impl Iterator<Item = &'a Node>) -> Option<Diagnosis> {
+    nodes.find_map(|node| {
+        let (name, reason) = (node.name(), refusal(node)?.into());
+        Some(Diagnosis::Unreachable { name, reason })
+    })
+}
+
+/// Why a node that is running gives no status. A machine that is off also times out.
+fn refusal(node: &Node) -> Option<&str> {
+    match &node.answer {
+        Err(NoStatus::NoAnswer(why)) if !why.starts_with("timed out") => Some(why),
+        _ => None,
+    }
+}
+
+fn not_connected(states: &[&State]) -> Option<Diagnosis> {
+    states.iter().find_map(|from| {
+        let is_missing = |to: &&&State| to.id != from.id && !from.peers_up.contains(&to.id);
+        let to = states.iter().find(is_missing)?.id;
+        let failure = from.tls_failures.iter().find(|(id, _)| *id == to);
+        Some(Diagnosis::NotConnected {
+            from: from.id,
+            to,
+            reason: failure.map(|(_, reason)| reason.clone()),
+        })
+    })
+}
+
+fn answers(nodes: &[Node]) -> impl Iterator<Item = (&Node, &State)> {
+    nodes.iter().filter_map(|node| Some((node, node.answer.as_ref().ok()?)))
+}
+
+fn states(nodes: &[Node]) -> impl Iterator<Item = &State> {
+    answers(nodes).map(|(_, state)| state)
+}
+
+/// Ascending, and each once: several endpoints may lead to one node.
+fn ids<'a>(states: impl Iterator<Item = &'a State>) -> Vec<NodeId> {
+    Vec::from_iter(BTreeSet::from_iter(states.map(|state| state.id)))
+}

@@ -1,0 +1,389 @@
+//! The rules, on made-up states. `tests/disasters` follows the advice with real nodes.
+
+use super::rules::diagnose;
+use super::*;
+
+/// What is at a member's address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Intact,
+    Down,
+    /// Running, but it refuses this client.
+    Closed,
+    Empty,
+    /// Empty, and a peer has told it so.
+    Emptied,
+    /// It has taken a new incarnation, and has fetched nothing yet.
+    Recovering,
+    Restored,
+    OtherBackup,
+    OtherCluster,
+    /// Its log is set aside, and a snapshot is left.
+    LogLost,
+    /// The scrub has found damage.
+    Damaged,
+    Outvoted,
+    Full,
+}
+
+use Kind::{
+    Closed, Damaged, Down, Emptied, Empty, Full, Intact, LogLost, OtherBackup, OtherCluster, Outvoted, Recovering,
+    Restored,
+};
+
+const KINDS: [Kind; 13] = [
+    Intact,
+    Down,
+    Closed,
+    Empty,
+    Emptied,
+    Recovering,
+    Restored,
+    OtherBackup,
+    OtherCluster,
+    LogLost,
+    Damaged,
+    Outvoted,
+    Full,
+];
+
+impl Kind {
+    /// Whether it answers, and could help another node to recover.
+    fn is_witness(self) -> bool {
+        matches!(self, Intact | Damaged | Full)
+    }
+
+    fn is_silent(self) -> bool {
+        matches!(self, Down | Closed)
+    }
+}
+
+/// The status of node `id` among `kinds`, with the fields of 0.3.0.
+fn status(id: u16, kinds: &[Kind]) -> Value {
+    let all = Vec::from_iter(1..=kinds.len() as u16);
+    let up = all
+        .iter()
+        .filter(|peer| **peer != id && !kinds[usize::from(**peer) - 1].is_silent());
+    let serves = kinds.iter().filter(|kind| kind.is_witness()).count() > kinds.len() / 2;
+    let mut status = json!({
+        "id": id, "role": "follower", "founded": true, "cluster_id": "a", "config": 1, "voters": all, "applied": 90,
+        "keys": 7, "digest": "d", "voter": true, "voter_reason": "founded, and remembers its promises",
+        "has_quorum": serves, "peers_up": Vec::from_iter(up), "free_bytes": 1_u64 << 40, "tls_mode": "off",
+    });
+    let unfounded = |applied: u64, reason: &str| {
+        json!({
+            "founded": false, "cluster_id": "0", "applied": applied, "voter": false, "voter_reason": reason,
+            "has_quorum": false,
+        })
+    };
+    let changes = match kinds[usize::from(id) - 1] {
+        Intact | Down | Closed => json!({}),
+        Empty => unfounded(0, "the cluster is not founded yet"),
+        Emptied => unfounded(
+            0,
+            "lost its memory: n1 remembers this node with incarnation 1:a, not 1:b",
+        ),
+        Recovering => {
+            json!({ "applied": 0, "voter": false, "voter_reason": "recovers, answered by nobody, needs 2 peers" })
+        }
+        Restored => unfounded(
+            50,
+            "the cluster is not founded yet: this data directory holds a backup of slot 50",
+        ),
+        OtherBackup => unfounded(
+            60,
+            "the cluster is not founded yet: this data directory holds a backup of slot 60",
+        ),
+        OtherCluster => json!({ "cluster_id": "b", "has_quorum": false }),
+        LogLost => unfounded(70, "lost its memory: its log was damaged, and is set aside"),
+        Damaged => json!({ "damage": [{ "file": "wal" }] }),
+        Outvoted => json!({ "diverged": 80, "voter": false }),
+        Full => json!({ "free_bytes": 1_000 }),
+    };
+    for (name, value) in changes.as_object().unwrap() {
+        status[name] = value.clone();
+    }
+    status
+}
+
+fn row(id: u16, answer: Result<Value, NoStatus>) -> NodeStatus {
+    NodeStatus {
+        id: Some(NodeId(id)),
+        address: format!("db{id}:1"),
+        answer,
+        via: None,
+        stray: None,
+    }
+}
+
+fn rows(kinds: &[Kind], joins: bool) -> Vec<NodeStatus> {
+    let row = |(id, kind): (u16, &Kind)| {
+        let mut status = status(id, kinds);
+        if joins {
+            status["join"] = json!(["db:1"]);
+        }
+        let answer = match kind {
+            Down => Err(NoStatus::Down("connection refused".into())),
+            Closed => Err(NoStatus::NoAnswer("clients need TLS here".into())),
+            _ => Ok(status),
+        };
+        row(id, answer)
+    };
+    (1..).zip(kinds).map(row).collect()
+}
+
+fn diagnosis(rows: &[NodeStatus]) -> Option<Diagnosis> {
+    diagnose(&Vec::from_iter(rows.iter().map(Node::of)))
+}
+
+#[track_caller]
+fn expect(rows: &[NodeStatus], name: &str, words: &str) {
+    let found = diagnosis(rows);
+    let text = text(found.as_ref());
+    let found = found.as_ref().map_or("", Diagnosis::name);
+    assert!(
+        found == name && text.contains(words),
+        "not {name} with {words:?}, but {found}: {text}"
+    );
+}
+
+#[test]
+fn the_diagnosis_follows_from_the_states_of_all_nodes() {
+    let table: &[(&[Kind], &str, &str)] = &[
+        (&[Intact, Intact, Intact], "", ""),
+        (&[Down], "no_answer", "keep its directory, which `synod salvage`"),
+        (&[Closed, Down], "no_answer", "clients need TLS"),
+        (&[Empty, Empty, Down], "nodes_missing", "start n3, with the old data"),
+        (&[Restored, Restored, Down], "nodes_missing", "Found no cluster"),
+        (&[Emptied, Emptied, Down], "nodes_missing", "the only copy"),
+        (&[Empty, Empty, Closed], "unreachable", "n3"),
+        (
+            &[Empty, Restored, Empty],
+            "partial_restore",
+            "leave n2 alone. Stop n1 and n3",
+        ),
+        (
+            &[Restored, OtherBackup, Restored],
+            "different_backups",
+            "slot 60 on n2; slot 50 on n1 and n3",
+        ),
+        (&[LogLost, Empty, LogLost], "all_data_lost", "directories of n1 and n3"),
+        (&[Emptied, Emptied, Emptied], "all_data_lost", "restore a backup"),
+        (&[Recovering, Emptied, Emptied], "all_data_lost", "restore a backup"),
+        (&[Emptied, Intact, Intact], "recovering", "recovers by itself"),
+        (&[Emptied, Intact], "recovering", "n1"),
+        (&[Emptied, LogLost, Intact, Intact], "recovering", "n1 and n2"),
+        (
+            &[Emptied, Emptied, Intact],
+            "lost_majority",
+            "`synod salvage` on the directory of n3",
+        ),
+        (&[Restored, Restored, Intact], "lost_majority", "directory of n3"),
+        (
+            &[Emptied, Emptied, Empty, Down, Intact],
+            "lost_majority",
+            "directories of n4 and n5",
+        ),
+        (&[Emptied, Down, Intact], "no_majority", "start n2 with the old data"),
+        (
+            &[Down, Down, Intact],
+            "no_majority",
+            "gone for good, run `synod salvage` on the directory of n3",
+        ),
+        (
+            &[Down, Intact],
+            "no_majority",
+            "gone for good, start with an empty directory",
+        ),
+        (&[Closed, Closed, Intact], "unreachable", "n1"),
+        (&[Down, Intact, Intact], "node_down", "start n1"),
+        (&[Restored, Intact, Intact], "stray_backup", "stop n1, move"),
+        (&[Restored, Down, Intact], "no_majority", "start n2"),
+        (
+            &[OtherCluster, OtherCluster, Intact],
+            "wrong_directory",
+            "it may be the one with fewer nodes",
+        ),
+        (
+            &[Outvoted, Intact, Intact],
+            "diverged",
+            "restart n1. If it diverges again, move",
+        ),
+        (&[Outvoted, Down, Intact], "no_majority", "start n2"),
+        (
+            &[Outvoted, Outvoted, Intact],
+            "diverged",
+            "keep a copy of every directory",
+        ),
+        (&[Damaged], "damage", "do not restart n1"),
+        (&[Damaged, Intact, Intact], "damage", "wait for the repair, keep"),
+        (&[Full, Intact, Intact], "full_disk", "full on n1\n"),
+        (&[Full, Full, Intact], "full_disk", "writes are refused"),
+        (&[Full], "full_disk", "`synod salvage`"),
+    ];
+    for (kinds, name, words) in table {
+        for joins in [false, true] {
+            println!("{kinds:?}, --join: {joins}");
+            expect(&rows(kinds, joins), name, words);
+        }
+    }
+    expect(
+        &rows(&[Empty, Empty], true),
+        "waits_for_init",
+        "`synod init 1=db1:1 2=db2:1`",
+    );
+    expect(
+        &rows(&[Restored], true),
+        "waits_for_init_restored",
+        "`synod init --restored 1=db1:1`",
+    );
+    expect(&rows(&[Empty, Empty], false), "no_leader", "wait");
+}
+
+#[test]
+fn one_changed_field_is_diagnosed_at_its_node() {
+    let tls_failure = json!([{ "id": 3, "reason": "its certificate has expired" }]);
+    for (changes, name, words) in [
+        (json!({ "disk_stalled": true }), "stalled", "disk of n2"),
+        (json!({ "lagging": true }), "stalled", "disk of n2"),
+        (json!({ "lagging": true, "installing_slot": 99 }), "", ""),
+        (json!({ "disk_reserve_bytes": 1_u64 << 41 }), "full_disk", "n2"),
+        (
+            json!({ "peers_up": [1] }),
+            "not_connected",
+            "n2 has no connection to n3",
+        ),
+        (
+            json!({ "peers_up": [1], "tls_failures": tls_failure }),
+            "no_tls",
+            "restart n3 with --tls-cert",
+        ),
+        (
+            json!({ "voter_reason": "lost its memory: another process runs under this id" }),
+            "duplicate_id",
+            "n2",
+        ),
+        (
+            json!({ "voter": false, "voter_reason": "not confirmed yet: 1 more" }),
+            "",
+            "",
+        ),
+        (
+            json!({ "founded": false, "applied": 0, "cluster_name": "test" }),
+            "wrong_name",
+            "--cluster-name synod",
+        ),
+    ] {
+        let mut rows = rows(&[Intact; 3], true);
+        rows[0].answer.as_mut().unwrap()["cluster_name"] = "synod".into();
+        for (field, value) in changes.as_object().unwrap() {
+            rows[1].answer.as_mut().unwrap()[field] = value.clone();
+        }
+        expect(&rows, name, words);
+    }
+}
+
+#[test]
+fn endpoints_that_are_no_members_are_diagnosed_too() {
+    let fourth = |kind| Ok(status(4, &[Intact, Intact, Intact, kind]));
+    let mut removed = status(4, &[Intact; 4]);
+    (removed["role"], removed["config"]) = (json!("removed"), json!(0));
+    let no_tls = NoStatus::NoAnswer("the other side speaks no TLS".into());
+    for (answer, name, words) in [
+        (fourth(Empty), "not_a_member", "run `synod members add 4=db4:1`"),
+        (Ok(removed), "not_a_member", "stop n4"),
+        (fourth(Restored), "stray_backup", "n4"),
+        (
+            fourth(OtherCluster),
+            "two_clusters",
+            "b (7 keys, no quorum) on n4 at db4:1",
+        ),
+        (Ok(status(3, &[Intact; 3])), "duplicate_id", "n3"),
+        (Err(no_tls), "no_tls", "restart db4:1"),
+        (Err(NoStatus::Down(String::new())), "unused_endpoint", "take db4:1 out"),
+    ] {
+        let mut rows = rows(&[Intact; 3], true);
+        let stray = Some(String::new());
+        rows.push(NodeStatus {
+            stray,
+            ..row(4, answer)
+        });
+        expect(&rows, name, words);
+    }
+}
+
+#[test]
+fn nodes_that_do_not_list_their_voters_are_diagnosed() {
+    let mut rows = rows(&[Emptied, Emptied, Intact], false);
+    for status in rows.iter_mut().flat_map(|row| &mut row.answer) {
+        (status["voters"], status["config"]) = (Value::Null, Value::Null);
+    }
+    expect(&rows, "lost_majority", "directory of n3");
+}
+
+/// Every combination of up to three nodes, and a sample of larger clusters.
+fn combinations() -> impl Iterator<Item = Vec<Kind>> {
+    let nth =
+        |size: u32, number: usize| (0..size).map(move |place| KINDS[number / KINDS.len().pow(place) % KINDS.len()]);
+    let small = (1..=3).flat_map(move |size| (0..KINDS.len().pow(size)).map(move |number| nth(size, number).collect()));
+    let mut rng = fastrand::Rng::with_seed(1);
+    let large = (0..4_000).map(move |_| {
+        let kind = |rng: &mut fastrand::Rng| {
+            if rng.bool() {
+                Intact
+            } else {
+                KINDS[rng.usize(..KINDS.len())]
+            }
+        };
+        (0..rng.usize(4..=7)).map(|_| kind(&mut rng)).collect()
+    });
+    small.chain(large)
+}
+
+/// Judges the text that an operator reads, by what the nodes really hold.
+#[test]
+fn no_advice_gives_up_the_only_copy() {
+    for kinds in combinations() {
+        let found = diagnosis(&rows(&kinds, true));
+        assert_eq!(found.is_none(), kinds.iter().all(|kind| *kind == Intact), "{kinds:?}");
+        let Some(found) = found else { continue };
+        let step = found.next_step();
+        let says = |words: &[&str]| words.iter().any(|word| step.contains(word));
+        let check = |holds: bool, rule: &str| assert!(holds, "{rule}: {kinds:?}: {step}");
+        let count = |is_so: fn(Kind) -> bool| kinds.iter().filter(|kind| is_so(**kind)).count();
+        // Without its own nodes, the other cluster is the only one, and the test does not know its state.
+        if count(|kind| kind == OtherCluster) > 0 && !matches!(found, Diagnosis::WrongDirectory { .. }) {
+            continue;
+        }
+        let needed = kinds.len().div_ceil(2);
+
+        check(!says(&["delete", "remove", "wipe", "rm "]), "nothing is deleted");
+        if says(&["an empty", "by itself"]) {
+            let with_data = count(Kind::is_witness) + count(|kind| kind == Outvoted);
+            check(with_data >= needed, "an empty node can recover");
+        }
+        if says(&["an empty"]) {
+            check(count(Kind::is_witness) >= needed, "the witnesses are sound");
+            check(says(&["aside", "gone for good"]), "the directory is kept");
+        }
+        if says(&["synod init"]) {
+            let is_alike = kinds.iter().all(|kind| *kind == kinds[0]);
+            check(
+                is_alike && matches!(kinds[0], Empty | Restored | OtherBackup),
+                "a founding loses nothing",
+            );
+            check(says(&["--restored"]) == (kinds[0] != Empty), "a restore is checked");
+        }
+        if let Diagnosis::LostMajority { survivors, silent, .. } = &found {
+            for (id, kind) in (1..).map(NodeId).zip(&kinds) {
+                let may_have_data = kind.is_witness() || kind.is_silent() || *kind == Outvoted;
+                let is_named = survivors.contains(&id) || silent.contains(&id);
+                check(is_named == may_have_data, "salvage reads every copy");
+            }
+        }
+        if matches!(found, Diagnosis::AllDataLost { .. }) {
+            let copies = count(|kind| kind.is_witness() || kind.is_silent() || kind == Outvoted);
+            check(copies == 0, "no copy is left");
+        }
+    }
+}

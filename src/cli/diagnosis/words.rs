@@ -1,0 +1,321 @@
+//! A diagnosis as text: its stable name, what has happened, and the next step.
+
+use super::{Cluster, Diagnosis};
+use crate::console::counted;
+use crate::paxos::NodeId;
+use std::fmt::{self, Display};
+
+impl Diagnosis {
+    /// The name in JSON output.
+    pub(in crate::cli) fn name(&self) -> &'static str {
+        match self {
+            Diagnosis::NoAnswer { .. } => "no_answer",
+            Diagnosis::NodesMissing { .. } => "nodes_missing",
+            Diagnosis::WaitsForInit { .. } => "waits_for_init",
+            Diagnosis::WaitsForInitRestored { .. } => "waits_for_init_restored",
+            Diagnosis::PartialRestore { .. } => "partial_restore",
+            Diagnosis::DifferentBackups { .. } => "different_backups",
+            Diagnosis::AllDataLost { .. } => "all_data_lost",
+            Diagnosis::LostMajority { .. } => "lost_majority",
+            Diagnosis::NoMajority { .. } => "no_majority",
+            Diagnosis::Recovering { .. } => "recovering",
+            Diagnosis::TwoClusters { .. } => "two_clusters",
+            Diagnosis::WrongDirectory { .. } => "wrong_directory",
+            Diagnosis::StrayBackup { .. } => "stray_backup",
+            Diagnosis::WrongName { .. } => "wrong_name",
+            Diagnosis::DuplicateId { .. } => "duplicate_id",
+            Diagnosis::FullDisk { .. } => "full_disk",
+            Diagnosis::Damage { .. } => "damage",
+            Diagnosis::Diverged { .. } => "diverged",
+            Diagnosis::Stalled { .. } => "stalled",
+            Diagnosis::NoTls { .. } => "no_tls",
+            Diagnosis::Unreachable { .. } => "unreachable",
+            Diagnosis::NodeDown { .. } => "node_down",
+            Diagnosis::NotConnected { .. } => "not_connected",
+            Diagnosis::NoLeader => "no_leader",
+            Diagnosis::NotAMember { .. } => "not_a_member",
+            Diagnosis::UnusedEndpoint { .. } => "unused_endpoint",
+        }
+    }
+
+    /// Whether the cluster itself is healthy, and the problem is only with a node or an address outside it.
+    pub(in crate::cli) fn is_outside_cluster(&self) -> bool {
+        matches!(self, Diagnosis::NotAMember { .. } | Diagnosis::UnusedEndpoint { .. })
+    }
+
+    /// What has happened.
+    pub(in crate::cli) fn finding(&self) -> String {
+        match self {
+            Diagnosis::NoAnswer { refusal: None } => "no node answers".into(),
+            Diagnosis::NoAnswer { refusal: Some(why) } => format!("no node gives its status: {why}"),
+            Diagnosis::NodesMissing { missing } => format!(
+                "no node that answers has a cluster, and there is no answer from {}",
+                and(missing)
+            ),
+            Diagnosis::WaitsForInit { .. } => {
+                "all nodes are empty: the cluster is new, or has lost all its data".into()
+            }
+            Diagnosis::WaitsForInitRestored { slot, .. } => {
+                format!("all nodes hold a backup of slot {slot}, and wait for the founding")
+            }
+            Diagnosis::PartialRestore { restored, empty } => format!(
+                "the restore is incomplete: there is a backup on {}, and nothing on {}",
+                and(restored),
+                and(empty)
+            ),
+            Diagnosis::DifferentBackups { backups } => {
+                let backups = backups
+                    .iter()
+                    .map(|(nodes, slot)| format!("slot {slot} on {}", and(nodes)));
+                format!(
+                    "the nodes hold different backups: {}",
+                    Vec::from_iter(backups).join("; ")
+                )
+            }
+            Diagnosis::AllDataLost { .. } => "no node has the cluster's log any more".into(),
+            Diagnosis::LostMajority { lost, .. } => format!(
+                "the majority is lost: the cluster's data is missing on {}, and too few voters are left to recover it",
+                and(lost)
+            ),
+            Diagnosis::NoMajority { silent, .. } => {
+                format!(
+                    "the cluster needs more voters, and there is no answer from {}",
+                    and(silent)
+                )
+            }
+            Diagnosis::Recovering { nodes } => {
+                format!("the data is missing on {}, and enough other nodes have it", and(nodes))
+            }
+            Diagnosis::TwoClusters { clusters } => {
+                let each = Vec::from_iter(clusters.iter().map(Cluster::to_string));
+                format!("the endpoints lead to {} clusters: {}", each.len(), each.join("; "))
+            }
+            Diagnosis::WrongDirectory { own, other } => {
+                format!("the members' data directories belong to two clusters: {own}; {other}")
+            }
+            Diagnosis::StrayBackup { nodes } => {
+                format!(
+                    "a backup was restored on {}, but the other nodes still have their cluster",
+                    and(nodes)
+                )
+            }
+            Diagnosis::WrongName { node, name } => format!("{node} is of another cluster: its name is not {name:?}"),
+            Diagnosis::DuplicateId { node } => format!("two processes run as {node}"),
+            Diagnosis::FullDisk { nodes, refuses_writes } => {
+                let effect = if *refuses_writes { ", so writes are refused" } else { "" };
+                format!("the disk is full on {}{effect}", and(nodes))
+            }
+            Diagnosis::Damage { node, has_peers: true } => format!("{node} has damaged files"),
+            Diagnosis::Damage { node, .. } => {
+                format!("{node} has damaged files, and its memory may hold the only good copy")
+            }
+            Diagnosis::Diverged {
+                node,
+                can_recover: true,
+            } => format!("the data of {node} differs from the majority's"),
+            Diagnosis::Diverged { node, .. } => {
+                format!("the data of {node} differs from another node's, and no majority shows which is right")
+            }
+            Diagnosis::Stalled { node } => format!("{node} is stalled: its disk hangs, or it does not keep up"),
+            Diagnosis::NoTls { name } => format!("{name} is running without TLS"),
+            Diagnosis::Unreachable { name, reason } => format!("{name} gives no status here: {reason}"),
+            Diagnosis::NodeDown { nodes } => format!("there is no answer from {}", and(nodes)),
+            Diagnosis::NotConnected { from, to, reason } => {
+                let reason = reason.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
+                format!("{from} has no connection to {to}{reason}")
+            }
+            Diagnosis::NoLeader => "the nodes are connected, but have no leader".into(),
+            Diagnosis::NotAMember { node, was_member, .. } => match was_member {
+                true => format!("{node} has been removed from the cluster"),
+                false => format!("{node} has not been added to the cluster"),
+            },
+            Diagnosis::UnusedEndpoint { address } => {
+                format!("nothing answers at {address}, and no member has that address")
+            }
+        }
+    }
+
+    /// What to do. After that, the next diagnosis may name another step.
+    pub(in crate::cli) fn next_step(&self) -> String {
+        match self {
+            Diagnosis::NoAnswer { refusal: None } => format!(
+                "check --endpoints, and start the nodes with their data directories. If a node exits, its log says why; \
+                 keep its directory, which `synod salvage` may still read {}",
+                see("A node does not start")
+            ),
+            Diagnosis::NoAnswer { .. } => "check --endpoints, and this command's flags for TLS and users".into(),
+            Diagnosis::NodesMissing { missing } => format!(
+                "start {}, with the old data if there is any: it may be the only copy. Found no cluster before all nodes answer",
+                and(missing)
+            ),
+            Diagnosis::WaitsForInit { list } => format!(
+                "if the cluster is new, run `synod init {list}`. If it had data, start the nodes with their old directories, \
+                 or else restore a backup on each {}",
+                see("Restoring")
+            ),
+            Diagnosis::WaitsForInitRestored { list, .. } => format!("run `synod init --restored {list}`"),
+            Diagnosis::PartialRestore { restored, empty } => format!(
+                "leave {} alone. Stop {}, and run `synod restore` there with the same backup and a new directory {}",
+                and(restored),
+                and(empty),
+                see("Restoring")
+            ),
+            Diagnosis::DifferentBackups { .. } => format!(
+                "choose one backup. Stop the nodes that do not hold it, move their directories aside, and run `synod restore` \
+                 there with that backup and the same --min-revision {}",
+                see("Restoring")
+            ),
+            Diagnosis::AllDataLost { remains } if remains.is_empty() => format!(
+                "stop the nodes, move their directories aside, and restore a backup on each {}",
+                see("Restoring")
+            ),
+            Diagnosis::AllDataLost { remains } => format!("keep all directories, and {}", salvage(remains)),
+            Diagnosis::LostMajority {
+                lost,
+                survivors,
+                silent,
+            } => format!(
+                "if the old data of {} still exists, start with that. Otherwise {}",
+                and(lost),
+                salvage(&sorted([&survivors[..], silent].concat()))
+            ),
+            Diagnosis::NoMajority {
+                silent,
+                salvage: survivors,
+            } => {
+                let otherwise = match survivors.as_deref() {
+                    None => format!("start with an empty directory {}", see("Losing a disk")),
+                    Some([]) => format!("restore a backup {}", see("Restoring")),
+                    Some(survivors) => salvage(survivors),
+                };
+                format!(
+                    "start {} with the old data, or repair the network. Only if that data is gone for good, {otherwise}",
+                    and(silent)
+                )
+            }
+            Diagnosis::Recovering { .. } => {
+                "wait, and keep the other nodes up: each such node recovers by itself".into()
+            }
+            Diagnosis::TwoClusters { .. } => format!(
+                "decide which cluster is yours, and leave only its nodes in --endpoints. If the other one is a leftover, take a \
+                 backup of it, stop it, and keep its directories {}",
+                see("Two clusters")
+            ),
+            Diagnosis::WrongDirectory { .. } => format!(
+                "decide which cluster is yours; it may be the one with fewer nodes. Stop the nodes of the other, move their \
+                 directories aside, and start them with their own directories if those exist, or else with new ones {}",
+                see("Wrong data directories")
+            ),
+            Diagnosis::StrayBackup { nodes } => format!(
+                "to keep the cluster, stop {}, move the restored directory aside, and start again with an empty one. To go back \
+                 to the backup, restore it on all nodes {}",
+                and(nodes),
+                see("Restoring")
+            ),
+            Diagnosis::WrongName { node, name } => {
+                format!("start {node} with --cluster-name {name} and a new directory")
+            }
+            Diagnosis::DuplicateId { .. } => "stop both, keep both directories, and start only one of them".into(),
+            Diagnosis::FullDisk { .. } => format!(
+                "free space outside the data directory, or enlarge the disk; no restart is needed. If `synod backup` fails \
+                 meanwhile, `synod salvage` can write a backup to another disk {}",
+                see("A full disk")
+            ),
+            Diagnosis::Damage { has_peers: true, .. } => {
+                format!(
+                    "wait for the repair, keep the other nodes up, and check the disk {}",
+                    see("Damage")
+                )
+            }
+            Diagnosis::Damage { node, .. } => format!(
+                "do not restart {node}. Copy the data with `synod export` now, and wait for the repair {}",
+                see("Damage")
+            ),
+            Diagnosis::Diverged {
+                node,
+                can_recover: true,
+            } => format!(
+                "keep a copy of its directory and its log, and restart {node}. If it diverges again, move its directory aside, \
+                 and start it with an empty one {}",
+                see("Divergence")
+            ),
+            Diagnosis::Diverged { .. } => format!(
+                "keep a copy of every directory, and restart the nodes that differ, one at a time {}",
+                see("Divergence")
+            ),
+            Diagnosis::Stalled { node } => format!(
+                "check the disk of {node}, and keep the other nodes up. It serves again as soon as it keeps up {}",
+                see("A stalled node")
+            ),
+            Diagnosis::NoTls { name } => {
+                format!(
+                    "restart {name} with --tls-cert, --tls-key and --tls-ca, and with --users if the others have it"
+                )
+            }
+            Diagnosis::Unreachable { name, .. } => format!(
+                "check that {name} is not paused, its address, the network to it, and this command's flags for TLS and users"
+            ),
+            Diagnosis::NodeDown { nodes } => format!(
+                "start {}, or repair the network. If a directory is lost or unusable, move it aside and start with an empty \
+                 one; if a machine is gone, use `synod members replace`",
+                and(nodes)
+            ),
+            Diagnosis::NotConnected { reason: Some(_), .. } => "correct the certificates (docs/security.md)".into(),
+            Diagnosis::NotConnected { from, .. } => format!(
+                "unless a node has just started, read the reason in the log of {from}: check the addresses, the firewall, and \
+                 that the nodes have matching flags"
+            ),
+            Diagnosis::NoLeader => {
+                "wait for the election. If it does not end, check `synod doctor` for faults and slow disks".into()
+            }
+            Diagnosis::NotAMember {
+                node,
+                address,
+                was_member,
+            } => {
+                let add = format!("`synod members add {}={address}`", node.0);
+                match was_member {
+                    true => format!("stop {node} and take it out of --endpoints, or add it again with {add}"),
+                    false => format!("run {add}, or use `synod members replace` if it replaces a node"),
+                }
+            }
+            Diagnosis::UnusedEndpoint { address } => format!("take {address} out of --endpoints, or start its node"),
+        }
+    }
+}
+
+impl Display for Cluster {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let nodes = Vec::from_iter(self.nodes.iter().map(|(id, address)| format!("{id} at {address}")));
+        let keys = self.keys.map(|keys| counted(keys, "key") + ", ").unwrap_or_default();
+        let state = if self.serves { "serving" } else { "no quorum" };
+        write!(f, "{} ({keys}{state}) on {}", self.id, and(&nodes))
+    }
+}
+
+fn salvage(from: &[NodeId]) -> String {
+    let directories = if from.len() == 1 { "directory" } else { "directories" };
+    format!(
+        "run `synod salvage` on the {directories} of {}, and restore the result as a new cluster {}",
+        and(from),
+        see("A lost majority")
+    )
+}
+
+fn see(section: &str) -> String {
+    format!("(docs/operations.md, \"{section}\")")
+}
+
+fn sorted(mut nodes: Vec<NodeId>) -> Vec<NodeId> {
+    nodes.sort_unstable();
+    nodes
+}
+
+/// `n1, n2 and n3`.
+fn and(items: &[impl Display]) -> String {
+    let items = Vec::from_iter(items.iter().map(ToString::to_string));
+    match &items[..] {
+        [others @ .., last] if !others.is_empty() => format!("{} and {last}", others.join(", ")),
+        _ => items.concat(),
+    }
+}
