@@ -2,6 +2,7 @@
 //! the README.
 
 mod backup;
+mod failed_restore;
 mod storage;
 
 use crate::support::ports::Ports;

@@ -54,6 +54,7 @@ mod quota;
 pub mod ready;
 pub mod reports;
 pub mod restore;
+mod restore_owner;
 pub mod salvage;
 mod secret;
 pub mod shell;

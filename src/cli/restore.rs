@@ -1,21 +1,24 @@
 //! `synod restore`: creates the data directories of a new cluster from one backup.
 //!
-//! The whole backup is verified before anything is created. Each directory then has the same snapshot, without the
-//! sessions and clients of the old cluster ([`crate::storage::backup`]). Nodes that start on them found a new cluster.
+//! The directories are marked first, so that nodes refuse them if anything fails ([`crate::storage::restore`]). Then the
+//! whole backup is verified. Each directory gets the same snapshot, without the sessions and clients of the old cluster
+//! ([`crate::storage::backup`]).
 
 use super::data_file::{self, DataFile};
+use super::restore_owner::Owner;
 use super::{Global, Output, exit};
-use crate::console::{counted, print_error, report};
+use crate::console::{counted, print_error, print_note, report};
 use crate::kv::item::Summary;
 use crate::kv::{REVISION_GAP, TIMELINE_VERSION};
-use crate::storage::identity::IDENTITY_NAME;
+use crate::storage::restore::{self, Restore, RestoreError};
 use crate::storage::snapshot::Header;
 use crate::storage::{Disk, Failure, OpenError, backup};
 use crate::text::escape;
 use crate::tls::date;
 use clap::Args;
 use serde_json::{Value, json};
-use std::fs::{self, File};
+use std::collections::VecDeque;
+use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
@@ -29,7 +32,7 @@ pub struct RestoreArgs {
     /// A file written by `synod backup` or `synod salvage`, or a pipe; - means standard input
     #[arg(value_name = "FILE")]
     backup: PathBuf,
-    /// A new or empty directory (`lost+found` is ignored); repeat for each node of the new cluster
+    /// A new or empty directory (`lost+found` is ignored), or that of a failed restore; repeat for each node of the new cluster
     #[arg(long = "data-dir", required = true, value_name = "DIR")]
     data_dirs: Vec<PathBuf>,
     /// Start the new cluster's revisions, and so its fencing tokens, above N. Use the same N for every node
@@ -43,12 +46,13 @@ pub struct RestoreArgs {
 /// Standard output cannot be written.
 pub fn run(global: &Global, args: &RestoreArgs) -> io::Result<u8> {
     for directory in &args.data_dirs {
-        if let Err(why) = check_empty(directory) {
-            print_error(&format!("{}: {why}; nothing was made", directory.display()));
+        if let Err(error) = restore::check(&Disk::new(directory)) {
+            print_error(&format!("{error}; nothing was made"));
             return Ok(exit::NOT_DONE);
         }
     }
-    match restore(args) {
+    let mut targets = VecDeque::new();
+    match restore(args, &mut targets) {
         Ok(header) => {
             report(words(global.output, &header, &args.data_dirs).as_bytes());
             if let Some(warning) = revision_warning(&header.summary, args.min_revision) {
@@ -58,6 +62,10 @@ pub fn run(global: &Global, args: &RestoreArgs) -> io::Result<u8> {
         }
         Err((code, message)) => {
             print_error(&message);
+            for target in targets.iter().filter(|target| target.restore.is_marked()) {
+                let directory = target.path.display();
+                print_error(&format!("no node starts on {directory} until the restore is repeated"));
+            }
             Ok(code)
         }
     }
@@ -69,44 +77,6 @@ pub(super) fn code(error: &OpenError) -> u8 {
         OpenError::Damage(_) | OpenError::NewerFormat { .. } | OpenError::NewerRecord { .. } => exit::DAMAGED,
         _ => exit::NOT_DONE,
     }
-}
-
-/// The only entry of a new ext4 volume.
-const OF_NEW_VOLUME: &str = "lost+found";
-/// Number of names listed in an error message.
-const NAMES_MAX: usize = 3;
-
-fn check_empty(directory: &Path) -> Result<(), String> {
-    let mut names = match names(directory) {
-        Ok(names) => names,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        Err(error) => return Err(error.to_string()),
-    };
-    names.retain(|name| name != OF_NEW_VOLUME);
-    if names.is_empty() {
-        return Ok(());
-    }
-    names.sort();
-    let what = if names.iter().any(|name| name == IDENTITY_NAME) {
-        "it is the data directory of a node"
-    } else {
-        "the directory is not empty"
-    };
-    let others = match names.len().saturating_sub(NAMES_MAX) {
-        0 => String::new(),
-        others => format!(" and {others} more"),
-    };
-    names.truncate(NAMES_MAX);
-    Err(format!(
-        "{what}, it holds {}{others}; restore into a new directory, or move these files away",
-        names.join(", ")
-    ))
-}
-
-fn names(directory: &Path) -> io::Result<Vec<String>> {
-    fs::read_dir(directory)?
-        .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()))
-        .collect()
 }
 
 /// Opens a backup; returns it and its name. `command`: the command line that reads one from standard input.
@@ -130,7 +100,13 @@ pub(super) fn open(path: &Path, command: &str) -> Result<(File, String), Refusal
     Ok((file, name))
 }
 
-fn restore(args: &RestoreArgs) -> Result<Header, Refusal> {
+/// After an error, `targets` has the directories that are not finished.
+fn restore<'a>(args: &'a RestoreArgs, targets: &mut VecDeque<Target<'a>>) -> Result<Header, Refusal> {
+    for path in &args.data_dirs {
+        if targets.iter().all(|target| target.path != path) {
+            targets.push_back(Target::begin(path).map_err(target_refusal)?);
+        }
+    }
     let (file, name) = open(&args.backup, "synod restore - --data-dir DIR")?;
     let reopen = || {
         let file = file.try_clone();
@@ -138,10 +114,51 @@ fn restore(args: &RestoreArgs) -> Result<Header, Refusal> {
     };
     let min_revision = args.min_revision.unwrap_or(0);
     let proven = backup::prove_with_min_revision(reopen()?, &name, min_revision).map_err(refusal)?;
-    for directory in &args.data_dirs {
-        backup::begin_cluster(reopen()?, &name, &proven, &Disk::new(directory)).map_err(refusal)?;
+    for target in targets.iter() {
+        let written = target.restore.write(reopen()?, &name, &proven);
+        written.map_err(target_refusal)?;
+    }
+    while let Some(target) = targets.pop_front() {
+        target.finish().map_err(target_refusal)?;
     }
     Ok(proven.header)
+}
+
+/// A directory that is being restored.
+struct Target<'a> {
+    path: &'a Path,
+    restore: Restore<Disk>,
+    owner: Option<Owner>,
+}
+
+impl Target<'_> {
+    fn begin(path: &Path) -> Result<Target<'_>, RestoreError> {
+        let owner = Owner::of(path);
+        let restore = Restore::begin(Disk::new(path))?;
+        if let Some(owner) = &owner {
+            // A repeated restore finds the owner by the directory. `finish` reports a failure.
+            owner.give(&restore.names()?).unwrap_or_default();
+        }
+        Ok(Target { path, restore, owner })
+    }
+
+    fn finish(self) -> Result<(), RestoreError> {
+        if let Some(owner) = &self.owner {
+            let (directory, user) = (self.path.display(), owner.user);
+            match owner.give(&self.restore.names()?) {
+                Ok(()) => print_note(format_args!("{directory} and its files belong to user {user}")),
+                Err(error) => print_error(&format!("warning: cannot give {directory} to user {user}: {error}")),
+            }
+        }
+        self.restore.finish()
+    }
+}
+
+fn target_refusal(error: RestoreError) -> Refusal {
+    match error {
+        RestoreError::File(error) => refusal(error),
+        RestoreError::Occupied { .. } | RestoreError::OtherSnapshot(_) => (exit::NOT_DONE, error.to_string()),
+    }
 }
 
 /// The next step that the error itself gives is for a node's directory, and does not fit a backup.
@@ -222,7 +239,9 @@ fn words(output: Output, header: &Header, directories: &[PathBuf]) -> String {
         Output::Text => {
             let mut words: String = names.iter().map(|name| format!("restored {name}\n")).collect();
             let (summary, taken) = (as_words(&header.summary), taken_words(header));
-            words.push_str(&format!("{summary}{taken}; start a node on each\n"));
+            words.push_str(&format!(
+                "{summary}{taken}; start a node on each; with --join, then run `synod init --restored`\n"
+            ));
             words
         }
     }
@@ -244,25 +263,5 @@ mod tests {
         };
         assert!(warns(1, None) && warns(2, None) && warns(2, Some(1000)));
         assert!(!warns(2, Some(1 << 40)) && !warns(3, None) && !warns(3, Some(1000)));
-    }
-
-    #[test]
-    fn a_new_volume_counts_as_empty_and_other_files_are_named() {
-        let place = tempfile::tempdir().expect("the system has room for a directory");
-        let volume = place.path().join("volume");
-        assert_eq!(check_empty(&volume), Ok(()), "it is not there yet");
-        fs::create_dir_all(volume.join(OF_NEW_VOLUME)).expect("it can be made");
-        assert_eq!(check_empty(&volume), Ok(()));
-        fs::write(volume.join("notes.txt"), "").expect("it can be written");
-        let words = check_empty(&volume).expect_err("somebody's file is there");
-        assert!(words.contains("not empty") && words.contains("notes.txt"), "{words}");
-        for name in [IDENTITY_NAME, "wal-0000000001.log", "wal-0000000002.log"] {
-            fs::write(volume.join(name), "").expect("it can be written");
-        }
-        let words = check_empty(&volume).expect_err("a node's files are there");
-        assert!(
-            words.contains("data directory of a node") && words.contains("1 more"),
-            "{words}"
-        );
     }
 }

@@ -101,6 +101,11 @@ fn recover_once<F: Files>(
         .identity()
         .check_options()
         .map_err(RecoverError::OptionsMismatch)?;
+    // Before the founding, only a restore writes a snapshot. Without it, the node would count as empty.
+    let is_unfounded = machine.cluster_id() == 0 && !machine.has_lost_memory();
+    if is_unfounded && let Some((_, damage)) = restart.damaged.first() {
+        return Err(RecoverError::Directory(OpenError::DamagedRestore(damage.clone())));
+    }
     storage.check_reach(&restart).map_err(RecoverError::Directory)?;
     note_origin(&mut machine, &storage, restart.header.as_ref())?;
     let damaged = restart.damaged.drain(..).map(|(_, damage)| damage);

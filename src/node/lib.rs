@@ -30,7 +30,7 @@
 //!
 //! | modules | subject |
 //! |---|---|
-//! | `run` | a node from start to end |
+//! | `run`, `ownership` | a node from start to end; a data directory of another user |
 //! | `server` | the loop: listeners, reading, writing, dialling, TLS handshakes |
 //! | `link`, `connection`, `transport`, `socket` | one socket: its owner, its readiness, its encryption, its options |
 //! | `slab`, `pending_ids`, `limits` | the table of sockets, which of them need attention, and the limits of a turn |
@@ -62,6 +62,7 @@ pub mod logging;
 mod memory;
 mod memory_meter;
 pub mod own_id;
+mod ownership;
 mod peer_addresses;
 mod pending_ids;
 mod resolver;

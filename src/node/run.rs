@@ -1,6 +1,7 @@
 //! A node from start to end: combines directory, sockets and machine, and runs turns until it is asked to stop.
 
 use super::limits::SHUTDOWN_TIMEOUT;
+use super::ownership;
 use super::rlimit;
 use super::server::{Server, ServerError};
 use super::signals::Signals;
@@ -36,6 +37,8 @@ pub struct Node {
 pub enum StartError {
     /// The data directory cannot be used.
     Directory(OpenError),
+    /// The data directory belongs to another user. The text names the owner and the next step.
+    OtherOwner(OpenError, String),
     /// The sockets cannot be used.
     Server(ServerError),
     /// The system provides no random numbers, which identities need.
@@ -217,7 +220,10 @@ fn open_directory(config: &Config, seed: u64) -> Result<Turn<Disk>, StartError> 
         Progress::LogLost => records = 0,
     });
     let (turn, identity) = opened.map_err(|why| match why {
-        RecoverError::Directory(error) => StartError::Directory(error),
+        RecoverError::Directory(error) => match ownership::advice(&error, &config.data_dir) {
+            Some(advice) => StartError::OtherOwner(error, advice),
+            None => StartError::Directory(error),
+        },
         RecoverError::CannotApply(reason) => StartError::CannotApply(reason),
         RecoverError::OptionsMismatch(reason) => StartError::OptionsMismatch(reason),
     })?;
@@ -254,7 +260,10 @@ impl StartError {
                 | ServerError::Certificates(_)
                 | ServerError::Users(_),
             ) => 2,
-            StartError::Directory(_) | StartError::CannotApply(_) | StartError::OptionsMismatch(_) => 3,
+            StartError::Directory(_)
+            | StartError::OtherOwner(..)
+            | StartError::CannotApply(_)
+            | StartError::OptionsMismatch(_) => 3,
             StartError::Server(_) | StartError::Randomness(_) => 4,
             StartError::Fatal(_) => 1,
         }
@@ -265,6 +274,7 @@ impl fmt::Display for StartError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             StartError::Directory(error) => error.fmt(f),
+            StartError::OtherOwner(error, advice) => write!(f, "{error}; {advice}"),
             StartError::Server(error) => error.fmt(f),
             StartError::Randomness(error) => write!(f, "the system gives no random numbers: {error}"),
             StartError::CannotApply(reason) => write!(f, "the log cannot be applied: {reason}"),
@@ -277,7 +287,7 @@ impl fmt::Display for StartError {
 impl std::error::Error for StartError {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
         match self {
-            StartError::Directory(error) => Some(error),
+            StartError::Directory(error) | StartError::OtherOwner(error, _) => Some(error),
             StartError::Server(error) => Some(error),
             StartError::Fatal(error) => Some(error),
             StartError::Randomness(_) | StartError::CannotApply(_) | StartError::OptionsMismatch(_) => None,

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use synod::kv::{Answer, Done, Op, SessionRef};
 use synod::paxos::Slot;
+use synod::storage::{Disk, Files};
 use synod::wire::{Code, Outcome, RequestOp, Served};
 
 /// The Unix time at the beginning of 2020, in microseconds.
@@ -64,6 +65,10 @@ fn restore(file: &Path, directories: &[&Path]) -> Output {
         .iter()
         .for_each(|directory| words.extend(["--data-dir", text(directory)]));
     synod(&words)
+}
+
+fn names(directory: &Path) -> Vec<String> {
+    Disk::new(directory).list().expect("it is a directory")
 }
 
 fn flip(file: &Path, offset: usize) {
@@ -133,7 +138,7 @@ fn a_backup_taken_under_load_starts_a_new_cluster() {
 }
 
 /// The bytes of a backup of protocol version 2.
-fn golden_backup() -> Vec<u8> {
+pub(super) fn golden_backup() -> Vec<u8> {
     let lines = include_str!("../golden/snapshot-2.hex").lines();
     let hex: String = lines.filter_map(|line| line.split(' ').nth(1)).collect();
     let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).expect("it is hex");
@@ -246,7 +251,8 @@ fn restore_and_inspect_tell_foreign_files_from_damaged_backups() {
                     "{code:?}: {words}"
                 );
                 assert_eq!(words.contains("damaged"), code_of_inspect == 6, "{words}");
-                assert!(!words.contains("vote") && !target.exists(), "{words}");
+                assert!(!words.contains("vote"), "{words}");
+                assert_eq!(names(&target), ["LOCK", "RESTORING"]);
             }
         }
     }
@@ -279,7 +285,8 @@ fn damage_is_refused_by_name(place: &Path, backup: &Path) {
         assert_eq!(code, Some(6), "{words}");
         assert!(words.contains("bad.snap is damaged at offset"), "{words}");
     }
-    assert!(!target.exists(), "nothing is made of a damaged backup");
+    assert_eq!(names(&target), ["LOCK", "RESTORING"]);
+    let target = place.join("other");
     let (code, words) = refusal(&restore(backup, &[&target, place]));
     assert!(
         code == Some(3) && words.contains("not empty") && !target.exists(),

@@ -16,6 +16,7 @@ use super::data_file::{self, DataFile};
 use super::{Global, exit};
 use crate::console::print_error;
 use crate::storage::inspect::{self, Ended, Kind, log::LogWalk};
+use crate::storage::restore::MARKER_NAME;
 use crate::text::TextFault;
 use clap::Args;
 use printer::{InspectError, Printer};
@@ -160,6 +161,10 @@ fn show_directory(path: &Path, printer: &mut Printer) -> Result<(), InspectError
         let name = name.to_string_lossy();
         if let Some((_, words)) = LEFTOVERS.iter().find(|(suffix, _)| name.ends_with(suffix)) {
             printer.note(&path.display().to_string(), words)?;
+            continue;
+        }
+        if name == MARKER_NAME {
+            printer.note(&path.display().to_string(), "a restore did not finish; repeat it")?;
             continue;
         }
         let (file, kind, name) = open(&path)?;

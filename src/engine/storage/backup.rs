@@ -12,8 +12,8 @@
 //! * `restore-drops-sessions`: It contains no configuration, no session and no record of a client. A late request from a
 //!   client of the old cluster is refused, because it names another cluster or a session that does not exist, and never runs.
 //!
-//! Not here: how a backup is fetched from a running node (`cli::backup`), and when nodes agree on a base
-//! (`machine::identity`).
+//! Not here: how a backup is fetched from a running node (`cli::backup`), a restore that fails (`restore`), and when
+//! nodes agree on a base (`machine::identity`).
 
 use super::error::{Damage, DamageKind, Failure, OpenError};
 use super::files::{File, Files};
@@ -39,7 +39,7 @@ pub struct Proven {
     /// The header of the backup.
     pub header: Header,
     /// The header of the snapshot that the new cluster begins with.
-    beginning: Header,
+    pub(super) beginning: Header,
 }
 
 /// Reads a backup to its end and verifies every checksum, the order and number of its items, and the digest of its
@@ -144,7 +144,7 @@ pub fn not_what_it_says(path: &str, what: String) -> OpenError {
 }
 
 /// Makes `files` the directory of a node of a new cluster, from a verified backup. The directory must be empty or
-/// missing.
+/// missing. [`Restore`](super::restore::Restore) keeps nodes away from it meanwhile.
 ///
 /// # Errors
 /// Any [`OpenError`]; the directory must not be started after one.
@@ -155,7 +155,7 @@ pub fn begin_cluster<F: File, Fs: Files>(file: F, path: &str, proven: &Proven, f
     let written = write_keys(file, path, proven, files);
     if written.is_err() {
         let half_made = temporary_name(proven.header.summary.slot);
-        // The next start would remove it as well.
+        // This frees the space. A repeated restore would remove it as well.
         files.remove(&half_made).unwrap_or_default();
     }
     written
@@ -324,29 +324,6 @@ mod tests {
             match proven(&bad, slot) {
                 Err(OpenError::Damage(damage)) => assert_eq!(damage.file, "out.snap"),
                 other => panic!("flipped at {offset}: {other:?}"),
-            }
-        }
-    }
-
-    #[test]
-    fn a_crash_at_any_step_of_a_restore_leaves_a_whole_snapshot_or_none() {
-        let disk = SimDisk::new(1);
-        let slot = write(&disk, &mut state(40, 100));
-        for step in 1.. {
-            let target = SimDisk::new(step);
-            target.cut_power_after(step);
-            let done = restore(&disk, slot, &target).is_ok();
-            target.crash();
-            if let Some(bytes) = target.contents(&snapshot_name(slot)) {
-                assert!(
-                    prove(target.open(&snapshot_name(slot)).unwrap(), "it").is_ok(),
-                    "{} B",
-                    bytes.len()
-                );
-            }
-            if done {
-                assert!(step > 4, "a restore takes some operations");
-                return;
             }
         }
     }

@@ -130,6 +130,13 @@ pub enum OpenError {
         /// The cluster of the snapshot.
         cluster_id: u64,
     },
+    /// A restore into the directory has begun, and has not finished.
+    UnfinishedRestore {
+        /// The path of the directory.
+        directory: String,
+    },
+    /// The snapshot that a restore has written is damaged, and no cluster has been founded on it.
+    DamagedRestore(Damage),
     /// Bytes are damaged outside the unit that was written last.
     Damage(Damage),
     /// A required file is missing.
@@ -242,6 +249,8 @@ impl OpenError {
             | OpenError::NewerRecord { .. }
             | OpenError::OtherNode { .. }
             | OpenError::StrayedSnapshot { .. }
+            | OpenError::UnfinishedRestore { .. }
+            | OpenError::DamagedRestore(_)
             | OpenError::OtherCluster { .. } => false,
         }
     }
@@ -326,6 +335,16 @@ impl fmt::Display for Finding<'_> {
                 "{file} is a snapshot of cluster {cluster_id:016x}, and nothing else in its directory is of that cluster: to \
                  begin a new cluster with it, make directories by `synod restore`; if this node lost the rest of its \
                  directory, keep the snapshot: `synod status` names the next step (docs/operations.md, \"Losing a disk\")"
+            ),
+            OpenError::UnfinishedRestore { directory } => write!(
+                f,
+                "the restore into {directory} did not finish: repeat `synod restore` with the same --data-dir, or delete \
+                 the directory if this node is to start without the backup (docs/operations.md, \"Restoring\")"
+            ),
+            OpenError::DamagedRestore(damage) => write!(
+                f,
+                "{damage}; this node would start without the restored data: move its directory away, and repeat `synod \
+                 restore` (docs/operations.md, \"Restoring\")"
             ),
             OpenError::Damage(damage) => damage.fmt(f),
             OpenError::Missing { file, reason } => write!(f, "{file} is missing: {reason}"),

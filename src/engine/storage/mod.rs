@@ -20,7 +20,7 @@
 //! * `wal`: the log in use, and its truncation. `recovery`: reading the log back. `reader`, `index`: helpers of both.
 //! * `unit_reader`: takes units apart, for `reader`, [`scrub`] and [`inspect`] alike.
 //! * [`snapshot`]: the state in a file, and the snapshots of a directory at a start. [`scrub`]: the search for damage.
-//! * [`backup`]: snapshots outside of a directory, and the start of a new cluster from one.
+//! * [`backup`]: snapshots outside of a directory, and the start of a new cluster from one. [`restore`]: its directory.
 //! * [`inspect`]: shows any of these files, damaged or not. `read_only`: the log of a directory that must not change.
 
 pub mod backup;
@@ -33,6 +33,7 @@ pub(crate) mod read_only;
 mod reader;
 mod recovery;
 mod replacement;
+pub mod restore;
 pub mod scrub;
 pub mod segment;
 pub mod sim;
@@ -120,8 +121,9 @@ impl<Fs: Files> Storage<Fs> {
         let lock = take_directory(&files)?;
         let mut rng = Rng::with_seed(options.seed);
         let identity = Identity::read(&files)?;
-        if let Some(identity) = &identity {
-            check_owner(&files, identity, options)?;
+        match &identity {
+            Some(identity) => check_owner(&files, identity, options)?,
+            None => restore::refuse_unfinished(&files)?,
         }
         remove_temporary_files(&files)?;
         let mut identity = match identity {

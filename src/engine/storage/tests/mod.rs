@@ -5,5 +5,6 @@ mod damage;
 mod directory;
 mod golden;
 mod log;
+mod restore;
 mod reuse;
 mod scrub;

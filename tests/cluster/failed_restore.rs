@@ -1,0 +1,122 @@
+//! What a node makes of the directory of a restore that failed, or that root has run.
+
+use super::backup::golden_backup;
+use crate::support::ports::Ports;
+use crate::support::wait_for;
+use std::fs::{self, File};
+use std::io::Write;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+const SYNODD: &str = env!("CARGO_BIN_EXE_synodd");
+const NOBODY: u32 = 65534;
+
+fn restore(file: &Path, directories: &[&Path]) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
+    command.arg("restore").arg(file).stdout(Stdio::null());
+    for directory in directories {
+        command.arg("--data-dir").arg(directory);
+    }
+    command
+}
+
+/// The exit code and the error output.
+fn run(mut command: Command) -> (Option<i32>, String) {
+    let output = command.output().expect("synod runs");
+    let errors = String::from_utf8_lossy(&output.stderr).into_owned();
+    (output.status.code(), errors)
+}
+
+/// Starts a node, with `--cluster` or `--join` as `flag`, and ends it once it has read its directory. Returns its exit
+/// code if it refused to start, and its log.
+fn start(mut synodd: Command, flag: &str, directory: &Path) -> (Option<i32>, String) {
+    let (ports, log) = (Ports::reserve(), tempfile::NamedTempFile::new().expect("a file"));
+    synodd.args(["--id", "1", flag, &ports.members(1), "--data-dir"]);
+    synodd.arg(directory).stderr(File::create(&log).expect("a file"));
+    let mut node = synodd.spawn().expect("synodd runs");
+    let read_log = || fs::read_to_string(&log).expect("text");
+    wait_for("the node starts or ends", || {
+        node.try_wait().expect("it is our child").is_some() || read_log().contains("read back from")
+    });
+    node.kill().expect("it is our child");
+    (node.wait().expect("it ends").code(), read_log())
+}
+
+fn assert_refused(directory: &Path) {
+    let (code, log) = start(Command::new(SYNODD), "--cluster", directory);
+    assert!(code == Some(3) && log.contains("did not finish"), "{log}");
+}
+
+#[test]
+fn nodes_refuse_the_directories_of_a_failed_restore_until_it_is_repeated() {
+    let place = tempfile::tempdir().expect("a directory");
+    let [file, a, b, c] = ["backup", "a", "b", "c"].map(|name| place.path().join(name));
+    let backup = golden_backup();
+    fs::write(&file, &backup).expect("it can be written");
+
+    let mut killed = restore(Path::new("-"), &[&a]);
+    let mut killed = killed.stdin(Stdio::piped()).spawn().expect("synod runs");
+    let pipe = killed.stdin.as_mut().expect("it is piped");
+    pipe.write_all(&backup[..100]).expect("the pipe has room");
+    wait_for("the restore begins", || {
+        fs::read_dir(&a).is_ok_and(|mut entries| entries.next().is_some())
+    });
+    killed.kill().expect("it is our child");
+    killed.wait().expect("it ends");
+    assert_refused(&a);
+    assert_eq!(run(restore(&file, &[&a])).0, Some(0));
+
+    let (code, errors) = run(restore(&place.path().join("mistyped"), &[&a, &b, &c]));
+    assert!(
+        code == Some(3) && errors.matches("no node starts on").count() == 2,
+        "{errors}"
+    );
+    assert_refused(&c);
+
+    assert_eq!(run(restore(&file, &[&a, &b, &c, &c])).0, Some(0));
+    for directory in [a, b, c] {
+        let (code, log) = start(Command::new(SYNODD), "--cluster", &directory);
+        assert!(code.is_none() && log.contains("4 keys up to slot"), "{log}");
+    }
+}
+
+#[test]
+fn root_restores_for_the_owner_of_the_volume_or_the_node_says_what_to_run() {
+    if !rustix::process::geteuid().is_root() {
+        return eprintln!("skipped: only root can act as another user");
+    }
+    let place = tempfile::tempdir().expect("a directory");
+    fs::set_permissions(&place, fs::Permissions::from_mode(0o755)).expect("it is ours");
+    let [file, volume, of_root, synodd] = ["backup", "volume", "root", "synodd"].map(|name| place.path().join(name));
+    fs::write(&file, golden_backup()).expect("it can be written");
+    fs::create_dir(&volume).expect("a directory");
+    chown(&volume, Some(NOBODY), Some(NOBODY)).expect("root may");
+    // The build directory may be closed to other users. A copy by this process could still be open in another's fork.
+    let copied = Command::new("install").arg(SYNODD).arg(&synodd).status();
+    assert!(copied.expect("install runs").success());
+    let start_as_nobody = |directory: &Path| {
+        let mut command = Command::new(&synodd);
+        command.uid(NOBODY).gid(NOBODY);
+        start(command, "--cluster", directory)
+    };
+
+    let inside = volume.join("1/data");
+    assert_eq!(run(restore(&place.path().join("mistyped"), &[&inside])).0, Some(3));
+    assert!(start_as_nobody(&inside).1.contains("did not finish"));
+    assert_eq!(run(restore(&file, &[&inside, &of_root])).0, Some(0));
+    assert!(start_as_nobody(&inside).1.contains("4 keys up to slot"));
+    assert_eq!(of_root.metadata().expect("it exists").uid(), 0);
+
+    // First the directory is root's, then only its snapshot.
+    let advice = format!("`chown -R {NOBODY}:{NOBODY} {}`", of_root.display());
+    for _ in 0..2 {
+        let (code, log) = start_as_nobody(&of_root);
+        assert!(code == Some(3) && log.contains(&advice), "{log}");
+        chown(&of_root, Some(NOBODY), None).expect("root may");
+    }
+    let followed = Command::new("sh").args(["-c", advice.trim_matches('`')]).status();
+    assert!(followed.expect("sh runs").success());
+    assert!(start_as_nobody(&of_root).1.contains("4 keys up to slot"));
+}
