@@ -18,11 +18,13 @@ use crate::kv::{Expect, Op};
 use crate::paxos::Slot;
 use crate::storage::{Failure, File};
 use crate::text::escape;
+use crate::units::round_size;
 use crate::wire::transfer::{CHUNK_BYTES, OFFSET_OF_NO_BYTE, OFFSET_OF_RECEIPT};
 use crate::wire::{Code, RequestOp, Served, Transfer};
 use bytes::Bytes;
 use clap::Args;
 use serde_json::Value;
+use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -35,6 +37,14 @@ const ASK_AGAIN: Duration = Duration::from_millis(100);
 const ROUNDS_MAX: u32 = 3;
 /// Number of restarts because the snapshot being copied was replaced by a newer one.
 const RESTARTS_MAX: u32 = 10;
+
+/// How long a node that has too little free space for a snapshot gets to make room. It reads its free space every second.
+const PATIENCE_WHEN_FULL: Duration = Duration::from_secs(2);
+/// The default of `--disk-reserve`, which a node keeps free beside a new snapshot.
+const DISK_RESERVE_BYTES: u64 = 16 << 20;
+/// The next step if the nodes cannot provide a backup.
+const SALVAGE: &str = "`synod salvage FILE --data-dir DIR` writes a backup from the nodes' data directories; it needs \
+    neither a majority nor free space on their disks";
 
 /// Write a consistent, verified backup of the running cluster to a file
 #[derive(Args, Debug)]
@@ -77,11 +87,12 @@ pub fn run(global: &Global, args: &BackupArgs) -> io::Result<u8> {
     let end = last_slot(&mut client)?;
     client.close()?;
     let End::Done(Served::Done(done)) = &end else {
-        let what = match end.failure().map(|failure| failure.cause) {
-            Some(Cause::Code(Code::Forbidden)) => "a backup contains all keys, so it requires the admin right",
-            _ => "the cluster is unavailable (if its majority is lost for good, see `synod salvage --help`)",
-        };
-        print_error(&format!("{what}: {end}"));
+        print_error(&match end.failure().map(|failure| failure.cause) {
+            Some(Cause::Code(Code::Forbidden)) => {
+                format!("a backup contains all keys, so it requires the admin right: {end}")
+            }
+            _ => format!("the cluster is unavailable: {end}; if that lasts, {SALVAGE}"),
+        });
         return Ok(exit::of(&end));
     };
     let mut copy = match BackupFile::create(target, args.force) {
@@ -92,8 +103,9 @@ pub fn run(global: &Global, args: &BackupArgs) -> io::Result<u8> {
     let (offer, endpoint) = match fetch(global, &mut copy, done.slot)? {
         Ok(fetched) => fetched,
         Err(CopyError::Failed(failure)) => return Ok(FileError::from(failure).report()),
-        Err(CopyError::Source(reasons)) => {
+        Err(CopyError::Source(reasons) | CopyError::Unable(reasons)) => {
             reasons.lines().for_each(print_error);
+            print_error(&format!("no node could provide a backup; {SALVAGE}"));
             return Ok(exit::UNREACHABLE);
         }
     };
@@ -141,22 +153,30 @@ fn send_receipt(global: &Global, endpoint: &str, slot: Slot) -> io::Result<()> {
 
 /// Copies the file from any node that has it; returns the offer, and the endpoint of the last node.
 fn fetch(global: &Global, copy: &mut PartialFile, floor: Slot) -> io::Result<Result<(Offer, String), CopyError>> {
-    let mut reasons = Vec::new();
+    let (mut reasons, mut unable) = (BTreeMap::new(), Vec::new());
     let mut rounds = 0;
     while rounds < ROUNDS_MAX {
         let before = copy.length;
-        reasons.clear();
         for endpoint in sources(global)? {
-            match copy_from(global, &endpoint, copy, floor) {
+            if unable.contains(&endpoint) {
+                continue;
+            }
+            let why = match copy_from(global, &endpoint, copy, floor) {
                 Ok(offer) => return Ok(Ok((offer, endpoint))),
                 Err(failed @ CopyError::Failed(_)) => return Ok(Err(failed)),
-                Err(CopyError::Source(why)) => reasons.push(format!("{endpoint}: {why}")),
-            }
+                Err(CopyError::Source(why)) => why,
+                Err(CopyError::Unable(why)) => {
+                    unable.push(endpoint.clone());
+                    why
+                }
+            };
+            reasons.insert(endpoint, why);
         }
         rounds = if copy.length > before { 0 } else { rounds + 1 };
         std::thread::sleep(ASK_AGAIN);
     }
-    Ok(Err(CopyError::Source(reasons.join("\n"))))
+    let lines = reasons.iter().map(|(endpoint, why)| format!("{endpoint}: {why}\n"));
+    Ok(Err(CopyError::Source(lines.collect())))
 }
 
 /// The endpoints in the order in which they are tried: followers first, to spare the leader.
@@ -178,6 +198,8 @@ enum CopyError {
     Failed(Failure),
     /// Nodes or the connections to them failed: one line for each.
     Source(String),
+    /// The node cannot take a snapshot, and is not asked again.
+    Unable(String),
 }
 
 /// Copies the missing part from one node.
@@ -218,7 +240,7 @@ fn copy_from(global: &Global, endpoint: &str, copy: &mut PartialFile, floor: Slo
 
 /// Waits until the node has a snapshot of `floor` or a later slot, as long as the node makes progress.
 fn wait_for_offer(global: &Global, endpoint: &str, source: &mut Source, floor: Slot) -> Result<Offer, CopyError> {
-    let (mut seen, mut since) = (Value::Null, now());
+    let (mut wait, began) = (SnapshotWait::new(floor, global.timeout), now());
     loop {
         source.ask(floor, OFFSET_OF_NO_BYTE, 1)?;
         if let Some(Transfer::Offer { slot, bytes, content }) = source.receive(ASK_AGAIN)? {
@@ -228,17 +250,66 @@ fn wait_for_offer(global: &Global, endpoint: &str, source: &mut Source, floor: S
         let Some(Ok(status)) = answers.into_iter().next() else {
             return Err(CopyError::Source("it no longer answers".into()));
         };
-        let progress = ["applied", "snapshot_taking", "snapshot_written", "snapshot_slot"];
-        let progress: Value = progress.iter().map(|name| status[*name].clone()).collect();
-        if progress != seen {
-            (seen, since) = (progress, now());
-        } else if since.elapsed() > global.timeout {
-            let reason = match &status["diverged"] {
-                Value::Null => "it cannot take a snapshot (is its disk full?)",
-                _ => "its state differs from that of the other nodes",
-            };
-            return Err(CopyError::Source(reason.into()));
+        wait.check(&status, began.elapsed())?;
+    }
+}
+
+/// Decides from a node's statuses whether its snapshot is still worth waiting for.
+struct SnapshotWait {
+    floor: Slot,
+    timeout: Duration,
+    progress: [u64; 4],
+    /// The most free space so far. It rises while the node removes files to make room.
+    free_bytes_max: u64,
+    /// When `progress` last changed, and when `free_bytes_max` did.
+    progress_at: Duration,
+    freed_at: Duration,
+}
+
+impl SnapshotWait {
+    fn new(floor: Slot, timeout: Duration) -> SnapshotWait {
+        SnapshotWait {
+            floor,
+            timeout,
+            progress: [0; 4],
+            free_bytes_max: 0,
+            progress_at: Duration::ZERO,
+            freed_at: Duration::ZERO,
         }
+    }
+
+    /// `now`: the time since the wait began.
+    fn check(&mut self, status: &Value, now: Duration) -> Result<(), CopyError> {
+        let number = |name: &str| status[name].as_u64().unwrap_or_default();
+        // Entries after the floor bring the snapshot no nearer. A node without room for one may apply them for ever.
+        let applied = number("applied").min(self.floor.0);
+        let [taking, written, newest] = ["snapshot_taking", "snapshot_written", "snapshot_slot"].map(number);
+        if self.progress != [applied, taking, written, newest] {
+            (self.progress, self.progress_at) = ([applied, taking, written, newest], now);
+        }
+        let free_bytes = number("free_bytes");
+        if free_bytes > self.free_bytes_max {
+            (self.free_bytes_max, self.freed_at) = (free_bytes, now);
+        }
+        let snapshot_bytes = number("snapshot_bytes").max(number("data_bytes"));
+        let is_full = taking == 0 && free_bytes < snapshot_bytes.saturating_add(DISK_RESERVE_BYTES);
+        let is_overdue = now - self.progress_at > self.timeout;
+        if is_full && (is_overdue || now - self.progress_at.max(self.freed_at) > PATIENCE_WHEN_FULL) {
+            let free = round_size(free_bytes);
+            return Err(CopyError::Unable(format!(
+                "its disk is too full for a snapshot ({free} free)"
+            )));
+        }
+        if !is_overdue {
+            return Ok(());
+        }
+        Err(if !status["diverged"].is_null() {
+            CopyError::Unable("its state differs from that of the other nodes".into())
+        } else if taking == 0 && applied == self.floor.0 {
+            CopyError::Unable("it cannot take a snapshot (is its disk full?)".into())
+        } else {
+            CopyError::Source("it makes no progress towards a snapshot".into())
+        })
     }
 }
 
@@ -314,6 +385,7 @@ impl From<io::Error> for CopyError {
 mod tests {
     use super::*;
     use crate::storage::OpenError;
+    use serde_json::json;
 
     const OFFER: Offer = Offer {
         slot: Slot(7),
@@ -368,6 +440,34 @@ mod tests {
         };
         let taken = (1..50).map(is_taken).filter(|taken| *taken).count();
         assert_eq!(taken as u32, RESTARTS_MAX + 1);
+    }
+
+    /// The second in which the wait for a snapshot of slot 7 ends, with a timeout of a minute, and the reason.
+    fn end_of_wait(status: impl Fn(u64) -> Value) -> Option<(u64, String)> {
+        let mut wait = SnapshotWait::new(Slot(7), Duration::from_secs(60));
+        (0..1000).find_map(
+            |second| match wait.check(&status(second), Duration::from_secs(second)) {
+                Err(CopyError::Unable(why)) => Some((second, why)),
+                _ => None,
+            },
+        )
+    }
+
+    #[test]
+    fn a_full_disk_ends_the_wait_soon_and_progress_prolongs_it() {
+        const GIB: u64 = 1 << 30;
+        let status =
+            |applied: u64, free_bytes: u64| json!({ "applied": applied, "free_bytes": free_bytes, "data_bytes": GIB });
+        let second = |status: &dyn Fn(u64) -> Value| end_of_wait(status).map(|(second, _)| second);
+
+        let (at, why) = end_of_wait(|now| status(7 + now, GIB - now)).expect("writes are no progress");
+        assert!(at == 3 && why.contains("too full"), "{at}: {why}");
+        assert_eq!(second(&|now| status(7, now.min(10))), Some(13), "it removes files");
+        assert_eq!(second(&|now| status(7, now)), Some(61), "but never enough");
+        assert_eq!(second(&|now| status(7 + now, 9 * GIB)), Some(61), "an unknown cause");
+        assert_eq!(second(&|now| status(now / 50, 9 * GIB)), Some(411), "it catches up");
+        let writing = |now: u64| json!({ "snapshot_taking": 7, "snapshot_written": now / 50, "free_bytes": 0 });
+        assert_eq!(second(&writing), None);
     }
 
     #[test]

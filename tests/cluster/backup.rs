@@ -377,6 +377,26 @@ fn check_restart_and_damage(new: &mut TestCluster, mut reader: synod::client::bl
 }
 
 #[test]
+fn a_backup_that_no_node_can_provide_names_salvage() {
+    let place = tempfile::tempdir().expect("a temporary directory can be created");
+    let file = place.path().join("backup");
+    let mut cluster = start_cluster(1, &[]);
+    let written = client(&cluster.addresses(), PATIENCE).put("key", "value");
+    written.expect("writes are served");
+    // No disk has room for a snapshot beside this reserve.
+    assert!(cluster.kill_node(1));
+    cluster.set_flags(vec!["--disk-reserve=1000000GiB".into()]);
+    cluster.start_node(1).expect("it starts again");
+    cluster.wait_for_leader();
+    let (code, words) = refusal(&backup(&cluster, &file, &["--timeout", "3s"]));
+    assert!(code != Some(0) && words.contains("`synod salvage FILE"), "{words}");
+
+    assert!(cluster.kill_node(1));
+    let (code, words) = refusal(&backup(&cluster, &file, &["--timeout", "100ms"]));
+    assert!(code == Some(5) && words.contains("`synod salvage FILE"), "{words}");
+}
+
+#[test]
 fn a_backup_outlasts_being_stopped_and_continued() {
     for flags in [&[][..], &[TLS]] {
         let (cluster, place) = (start_cluster(1, flags), tempfile::tempdir().expect("a directory"));
