@@ -99,6 +99,41 @@ fn the_log_says_who_flushed_the_keys_and_omits_other_deletes_of_redis_clients() 
 }
 
 #[test]
+fn scheduled_backups_keep_the_last_intact_one_of_each_cluster_and_its_last_one_with_keys() {
+    let (lost, empty, place) = (start_cluster(1, &[]), start_cluster(1, &[]), directory());
+    let name = |year: u16| format!("synod-{year}0101T000000Z.snap");
+    let take = |cluster, command: &str, year| {
+        run(
+            cluster,
+            place.path(),
+            &format!("{command}; synod backup {}", name(year)),
+        );
+        place.path().join(name(year))
+    };
+    let cut = |file, length| {
+        let file = std::fs::File::options().write(true).open(file);
+        file.and_then(|file| file.set_len(length)).expect("it can be shortened");
+    };
+    std::fs::write(place.path().join(name(2000)), "no backup").expect("it can be written");
+    take(&lost, "synod put a $(seq -s , 1000)", 2001);
+    take(&lost, "synod put b 1", 2002);
+    cut(take(&lost, "true", 2003), 1000); // its header is intact
+    cut(take(&lost, "true", 2004), 20);
+    take(&empty, "true", 2005);
+    take(&empty, "synod put c 1", 2006);
+    take(&empty, "synod del c", 2007);
+    take(&empty, "true", 2008);
+
+    let script = concat!("sh ", env!("CARGO_MANIFEST_DIR"), "/dist/scheduled-backup . 2");
+    let report = run(&empty, place.path(), script);
+    let listed = run(&empty, place.path(), "ls");
+    let listed: Vec<&str> = listed.lines().collect();
+    assert_eq!(listed.len(), 6, "{report}");
+    assert_eq!(listed[..5], [2002, 2003, 2004, 2006, 2008].map(name), "{report}");
+    assert_eq!(report.matches(": kept, because").count(), 4, "{report}");
+}
+
+#[test]
 fn a_scheduled_backup_is_dated_checked_and_shown_in_the_metrics() {
     let [take, check] = blocks("Scheduled backups");
     let (cluster, place) = (start_cluster(1, &[]), directory());
