@@ -14,7 +14,7 @@ COPY . .
 RUN cargo build --release --locked --bins \
     && install -D -t /out/usr/local/bin target/release/synod target/release/synodd \
     && install -D -t /out/usr/local/share/synod dist/scheduled-backup \
-    && install -D -m 644 -t /out/usr/local/share/doc/synod LICENSE \
+    && install -D -m 644 -t /out/usr/local/share/doc/synod LICENSE dist/THIRD-PARTY-NOTICES \
     && install -d /state/synod
 
 FROM ${BASE}
@@ -31,5 +31,6 @@ ENV SYNOD_DATA_DIR=/var/lib/synod/data \
     SYNOD_HTTP_LISTEN=0.0.0.0:7401
 VOLUME /var/lib/synod
 EXPOSE 7001 7401
-HEALTHCHECK --interval=5s --timeout=10s --start-period=10m CMD ["synod", "ready"]
+# Not readiness, which needs peers: Swarm publishes the names of healthy containers only, and replaces the others.
+HEALTHCHECK --interval=5s --timeout=10s --start-period=10m CMD ["synod", "ready", "--live"]
 CMD ["synodd"]

@@ -14,6 +14,8 @@ x-node: &node
     SYNOD_CLUSTER: 1=synod-1:7001,2=synod-2:7001,3=synod-3:7001
     SYNOD_REDIS_LISTEN: 0.0.0.0:7201
     SYNOD_ENDPOINTS: synod-1:7001,synod-2:7001,synod-3:7001 # for `synod` inside a container
+  healthcheck: # `up --wait` waits until the node serves; the image only checks that it runs
+    { test: [CMD, synod, ready], interval: 5s, timeout: 10s, start_period: 10m }
   restart: unless-stopped
   stop_grace_period: 45s # a node repairs damaged files for up to 30 s before it stops
   mem_limit: 1g # the memory quota follows from this

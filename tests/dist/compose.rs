@@ -2,7 +2,7 @@
 
 use crate::container::{Container, Names, Spec, volume};
 use crate::hosts::Network;
-use crate::image::Image;
+use crate::image::{Image, check_health};
 use crate::tools::{REPOSITORY, items, run, strings, text, wait_until};
 use serde_json::Value;
 use std::path::Path;
@@ -40,14 +40,15 @@ fn three_services_form_a_cluster_and_keep_their_data() {
         names.set(name, Some(&hosts[index]));
         Container::start(&hosts[index], spec_of(service, &image, &names, directory.path()))
     };
-    let is_healthy = |node: &Container| image.check_health(node).0 == 0;
+    let test = &services[0].1["healthcheck"]["test"];
+    let is_healthy = |node: &Container| check_health(test, node).0 == 0;
 
     // The other names do not resolve yet. The node must wait for them, and neither exit nor found a cluster alone.
     let first = up(0);
     wait_until("the first node misses a peer", || {
         first.log().contains("synod-3:7001 is unreachable")
     });
-    let (code, reason) = image.check_health(&first);
+    let (code, reason) = check_health(test, &first);
     assert!(code == 1 && reason.starts_with("not ready: "), "{code}: {reason}");
     let mut nodes = [first, up(1), up(2)];
     wait_until("all are healthy", || nodes.iter().all(is_healthy));

@@ -105,17 +105,17 @@ impl Image {
         }
     }
 
-    /// The exit code and output of the health check.
-    pub(crate) fn check_health(&self, container: &Container) -> (i32, String) {
-        let test = strings(&self.config["Healthcheck"]["Test"]);
-        assert_eq!(test[0], "CMD");
-        attempt(&mut container.exec(&test[1..]))
-    }
-
     /// A new volume has the owner of its mount point in the image.
     pub(crate) fn owner(&self, path: &str) -> u32 {
         fs::metadata(self.root.join(&path[1..])).unwrap().uid()
     }
+}
+
+/// The exit code and output of a health check.
+pub(crate) fn check_health(test: &Value, container: &Container) -> (i32, String) {
+    let test = strings(test);
+    assert_eq!(test[0], "CMD");
+    attempt(&mut container.exec(&test[1..]))
 }
 
 #[test]
@@ -137,6 +137,7 @@ fn the_image_runs_a_node_without_root_and_adds_little_to_its_base() {
         "bin/synod",
         "bin/synodd",
         "share/doc/synod/LICENSE",
+        "share/doc/synod/THIRD-PARTY-NOTICES",
         "share/synod/scheduled-backup",
     ];
     assert_eq!(added, expected.map(|file| format!("usr/local/{file}")));
@@ -154,12 +155,25 @@ fn the_image_runs_a_node_without_root_and_adds_little_to_its_base() {
     spec.env.insert("SYNOD_ID".into(), "auto".into());
     spec.env.insert("SYNOD_CLUSTER".into(), "7=db1.example:7001".into());
     let mut node = Container::start(&host, spec.clone());
-    wait_until("the node is healthy", || image.check_health(&node).0 == 0);
+    wait_until("the node is ready", || attempt(&mut node.synod("ready")).0 == 0);
     run(&mut node.synod("put color blue"));
     node.stop();
     let ports = "listening on 0.0.0.0:7001 (binary), 127.0.0.1:7101 (debug), 0.0.0.0:7401 (HTTP); advertised as \
                  db1.example:7001; TLS off; users off";
     assert!(node.log().contains(ports) && node.log().contains(" node 7 "));
+
+    // Under Swarm, nodes find each other only after they have become healthy.
+    let mut lonely = spec.clone();
+    lonely.mounts[0].0 = volume(directory.path().join("other"), spec.user);
+    lonely
+        .env
+        .insert("SYNOD_CLUSTER".into(), "1=db1:7001,2=db2:7001".into());
+    let mut lonely = Container::start(&host, lonely);
+    wait_until("a node without peers is healthy", || {
+        check_health(&image.config["Healthcheck"]["Test"], &lonely).0 == 0
+    });
+    assert_eq!(attempt(&mut lonely.synod("ready")).0, 1);
+    lonely.stop();
 
     spec.host_name = "db2".into();
     let mut stranger = Container::start(&host, spec);

@@ -16,4 +16,5 @@ mod deb;
 mod hosts;
 mod image;
 mod kubelet;
+mod notices;
 mod tools;
