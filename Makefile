@@ -135,7 +135,7 @@ install:
 # The programs in BUILT, and the files that they generate.
 install-files:
 	install -d $(TO)/bin $(TO)/share/synod $(TO)/share/bash-completion/completions $(TO)/share/zsh/site-functions \
-		$(TO)/share/fish/vendor_completions.d $(TO)/lib/systemd/system
+		$(TO)/share/fish/vendor_completions.d $(TO)/share/doc/synod $(TO)/lib/systemd/system
 	install $(BUILT)/synodd $(BUILT)/synod $(TO)/bin
 	$(BUILT)/synod completions bash >$(TO)/share/bash-completion/completions/synod
 	$(BUILT)/synod completions zsh >$(TO)/share/zsh/site-functions/_synod
@@ -143,10 +143,12 @@ install-files:
 	$(BUILT)/synod man --dir $(TO)/share/man/man1
 	for unit in synodd@.service synod-backup.service synod-backup.timer; do \
 		sed 's|/usr/local/|$(PREFIX)/|' dist/systemd/$$unit >$(TO)/lib/systemd/system/$$unit || exit; done
-	install -m 644 dist/grafana-dashboard.json dist/systemd/*.conf $(TO)/share/synod
-	install dist/scheduled-backup $(TO)/share/synod
+	install -m 644 dist/grafana-dashboard.json dist/systemd/*-tls.conf $(TO)/share/synod
+	install dist/scheduled-backup dist/restart-node $(TO)/share/synod
+	install -m 644 LICENSE dist/THIRD-PARTY-NOTICES $(TO)/share/doc/synod
 ifneq ($(SYSCONFDIR),)
-	mkdir -p $(DESTDIR)$(SYSCONFDIR)/synod
+	mkdir -p $(DESTDIR)$(SYSCONFDIR)/synod $(DESTDIR)$(SYSCONFDIR)/needrestart/conf.d
+	install -m 644 dist/systemd/needrestart.conf $(DESTDIR)$(SYSCONFDIR)/needrestart/conf.d/synod.conf
 	for file in synodd.env backup.env; do to=$(DESTDIR)$(SYSCONFDIR)/synod/$$file; \
 		[ -e $$to ] || install -m 644 dist/systemd/$$file $$to || exit; done
 endif
@@ -222,7 +224,7 @@ test-recipes:
 test-hosts:
 	$(TEST) --test all hosts:: -- --ignored --nocapture
 
-# Needs buildah, docker-compose, helm, kubectl, kube-apiserver, kube-controller-manager, etcd, curl, dpkg-dev and systemd.
+# Needs buildah, docker-compose, helm, kubectl, kube-apiserver, kube-controller-manager, etcd, curl, dpkg-dev, lintian and systemd.
 test-dist:
 	BUILT=$(BUILT) $(TEST) --test dist -- $(FILTER)
 

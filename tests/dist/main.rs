@@ -16,5 +16,6 @@ mod deb;
 mod hosts;
 mod image;
 mod kubelet;
+mod machine;
 mod notices;
 mod tools;
