@@ -44,6 +44,7 @@ mod sim;
 mod stalls;
 mod tls;
 mod tour;
+mod two_clusters;
 mod users;
 mod watch;
 mod workloads;

@@ -91,6 +91,7 @@ pub fn run(global: &Global, args: &BackupArgs) -> io::Result<u8> {
             Some(Cause::Code(Code::Forbidden)) => {
                 format!("a backup contains all keys, so it requires the admin right: {end}")
             }
+            Some(Cause::Protocol) => end.to_string(),
             _ => format!("the cluster is unavailable: {end}; if that lasts, {SALVAGE}"),
         });
         return Ok(exit::of(&end));

@@ -102,6 +102,7 @@ pub fn run(global: &Global, args: &DebugArgs) -> io::Result<u8> {
             print_error(&error.to_string());
             Ok(match error {
                 DebugError::NoSuchNode { .. } => exit::USAGE,
+                DebugError::SeveralClusters(_) => exit::PROTOCOL,
                 _ if error.is_refusal() => exit::NOT_DONE,
                 DebugError::NoReply { .. } if may_change => exit::UNKNOWN,
                 _ => exit::UNREACHABLE,

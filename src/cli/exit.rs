@@ -1,7 +1,7 @@
 //! The exit codes of `synod`, and the mapping of outcomes to them.
 
 use crate::client::probe::ReplyEnd;
-use crate::client::{Cause, End};
+use crate::client::{Cause, End, WrongCluster};
 use crate::command::{Class, render};
 use std::io;
 use std::os::unix::process::ExitStatusExt;
@@ -65,8 +65,12 @@ pub fn of(end: &End) -> u8 {
     }
 }
 
-/// The exit code of an error that ended a command early: a flag that cannot be used, or a failure of this process.
+/// The exit code of an error that ended a command early: a flag that cannot be used, nodes that are not of the pinned
+/// cluster, or a failure of this process.
 pub fn of_error(error: &io::Error) -> u8 {
+    if let Some(wrong) = error.get_ref().and_then(|cause| cause.downcast_ref::<WrongCluster>()) {
+        return if wrong.found.is_some() { PROTOCOL } else { UNREACHABLE };
+    }
     match error.kind() {
         io::ErrorKind::InvalidInput if error.get_ref().is_some() => USAGE,
         _ => NOT_DONE,

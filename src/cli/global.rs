@@ -110,7 +110,12 @@ fn flags_beyond(global: &Global, variable: &dyn Fn(&str) -> Option<OsString>) ->
     let implied = variable("SYNOD_ENDPOINTS").unwrap_or_else(|| ENDPOINTS_DEFAULT.into());
     let files = global.tls.files();
     let files = files.map(|(flag, name, file)| (flag, file.as_os_str(), variable(name)));
-    let flags = [("--endpoints", &*endpoints, Some(implied))].into_iter().chain(files);
+    let pin = global.tls.cluster_id.map(|id| OsString::from(id.to_string()));
+    let pin = pin
+        .iter()
+        .map(|id| ("--cluster-id", &**id, variable("SYNOD_CLUSTER_ID")));
+    let flags = [("--endpoints", &*endpoints, Some(implied))].into_iter();
+    let flags = flags.chain(pin).chain(files);
     let given = flags.filter(|(_, value, implied)| implied.as_deref() != Some(value));
     let shown = given.map(|(flag, value, _)| {
         let value = value.to_string_lossy();

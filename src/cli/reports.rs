@@ -109,6 +109,9 @@ pub(super) fn collect(global: &Global, survey: &mut Survey, events: usize) -> Re
         }
         return Ok(Reports { list, viewpoint });
     }
+    if errors.is_empty() {
+        survey.complete().map_err(failure_of)?; // names the cluster that has answered instead of the pinned one
+    }
     let code = match errors.iter().any(DebugError::is_refusal) {
         true => exit::NOT_DONE,
         false => exit::UNREACHABLE,

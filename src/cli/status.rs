@@ -29,7 +29,13 @@ pub fn run(global: &Global) -> io::Result<u8> {
     let text = match global.output {
         Output::Json => escape::json_line(diagnosis::added_to(as_json(&nodes), diagnosis.as_ref())),
         Output::Text => {
-            let lines = [no_quorum(&answers), upgrade(&answers), tls(&answers), users(&answers)];
+            let lines = [
+                cluster_id(&answers),
+                no_quorum(&answers),
+                upgrade(&answers),
+                tls(&answers),
+                users(&answers),
+            ];
             table(&rows(&nodes))
                 + &lines.into_iter().flatten().collect::<String>()
                 + &diagnosis::text(diagnosis.as_ref())
@@ -110,6 +116,12 @@ fn cells(node: &NodeStatus, status: &Value, lag: Option<u64>) -> [String; 7] {
 /// Whether a node leads a majority, or hears from such a leader.
 fn has_quorum(answers: &[Answer]) -> bool {
     answers.iter().flatten().any(|status| status["has_quorum"] == true)
+}
+
+/// The line with the id for `--cluster-id`.
+fn cluster_id(answers: &[Answer]) -> Option<String> {
+    let founded = answers.iter().flatten().find(|status| status["founded"] == true)?;
+    Some(format!("cluster id: {}\n", founded["cluster_id"].as_str()?))
 }
 
 /// A line about a cluster that cannot serve.

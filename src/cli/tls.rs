@@ -1,7 +1,7 @@
-//! The flags of TLS, which all commands share.
+//! The flags that make up a client's [`Security`], which all commands share: TLS, and the pinned cluster.
 
 use super::secret;
-use crate::client::Security;
+use crate::client::{ClusterId, Security};
 use crate::console::print_note;
 use crate::node::own_id;
 use crate::tls::Who;
@@ -11,9 +11,12 @@ use std::io;
 use std::path::{Path, PathBuf, absolute};
 use std::sync::OnceLock;
 
-/// Flags for encrypted connections.
+/// Flags for encrypted connections, and for the cluster that they must lead to.
 #[derive(Args, Clone, Debug, Default)]
 pub struct TlsFlags {
+    /// Use only the cluster with this id, which `synod status` prints
+    #[arg(long, global = true, env = "SYNOD_CLUSTER_ID", value_name = "ID")]
+    pub(super) cluster_id: Option<ClusterId>,
     /// Connect with TLS, trusting the CAs in this file (PEM)
     #[arg(long, global = true, env = "SYNOD_TLS_CA", value_name = "FILE")]
     tls_ca: Option<PathBuf>,
@@ -40,6 +43,9 @@ impl TlsFlags {
         let security = self
             .load()
             .map_err(|words| io::Error::new(io::ErrorKind::InvalidInput, words))?;
+        // Some commands have several clients, such as `export` and `backup`.
+        let security = security.with_shared_cluster();
+        let security = self.cluster_id.into_iter().fold(security, Security::with_cluster_id);
         Ok(self.security.get_or_init(|| security))
     }
 
@@ -99,8 +105,10 @@ impl TlsFlags {
 
     /// The variables that give these flags to another program, whatever its directory is.
     pub(super) fn variables(&self) -> impl Iterator<Item = (&'static str, OsString)> {
+        let pin = self.cluster_id.map(|id| ("SYNOD_CLUSTER_ID", id.to_string().into()));
         self.files()
             .map(|(_, variable, file)| (variable, absolute(file).unwrap_or_else(|_| file.into()).into()))
+            .chain(pin)
     }
 }
 

@@ -124,11 +124,25 @@ impl Connection {
         self.channel.socket_mut()
     }
 
+    pub(super) fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Whether the node's HELLO has arrived.
+    pub(super) fn is_greeted(&self) -> bool {
+        self.greeted
+    }
+
+    /// Whether the name has addresses that were not dialled yet.
+    pub(super) fn has_rest(&self) -> bool {
+        !self.rest.addresses.is_empty()
+    }
+
     pub(super) fn is_dialling(&self) -> bool {
         self.is_dialling
     }
 
-    /// The addresses that are left after a failed dial.
+    /// The addresses that are left after this one has failed.
     pub(super) fn into_rest(mut self, error: &io::Error) -> Route {
         self.rest.fail(self.address, error);
         self.rest

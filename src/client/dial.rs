@@ -121,7 +121,7 @@ impl Write for Stream {
 }
 
 /// Looks up `HOST:PORT`, for at most `timeout`.
-fn look_up(name: &str, timeout: Duration) -> io::Result<Vec<SocketAddr>> {
+pub(super) fn look_up(name: &str, timeout: Duration) -> io::Result<Vec<SocketAddr>> {
     if let Ok(address) = name.parse() {
         return Ok(vec![address]);
     }

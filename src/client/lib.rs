@@ -7,7 +7,7 @@
 //!
 //! It also offers transactions, TTLs, counters, range scans, watches and locks; `docs/rust.md` has an example of each.
 //! The endpoints can be any nodes of the cluster; the client learns the others, and follows changes of the members.
-//! [`Options`] holds the timeouts, and [`Security`] turns on TLS, which needs the `tls` feature.
+//! [`Options`] holds the timeouts, and [`Security`] pins the cluster and turns on TLS, which needs the `tls` feature.
 //!
 //! # Outcomes
 //!
@@ -28,7 +28,8 @@
 //!
 //! * Reads and writes are linearizable, unless you ask for a stale read.
 //! * A write is reported as not done only if every attempt was refused or never sent.
-//! * A write whose outcome is in doubt is never sent to a different cluster, such as one restored from a backup.
+//! * A client stays with the cluster of its first answer, or with the one that [`Security::with_cluster_id`] names. It
+//!   never uses a different one, such as one restored from a backup.
 //! * A watch delivers each change once and in order, even across node failures. If it cannot, it ends with an error.
 //!
 //! # Layers
@@ -51,7 +52,7 @@
 //!
 //! 1. [`outcome`], [`options`], [`blocking`], [`asynchronous`]: what a program sees. Both clients use `calls`.
 //! 2. [`machine`], with `operation` (one operation and its attempts), `writes` (sequence numbers), `links` (which node
-//!    to ask), `discovery` (the member list) and [`backoff`].
+//!    to ask), `discovery` (the member list), `binding` and `census` (which cluster) and [`backoff`].
 //! 3. [`pool`], with `connection` and `channel` (a socket, with or without TLS).
 //! 4. [`tasks`] and [`lock`]: scans and locks, built from single operations.
 //! 5. `tls`, which nodes use too. `probe` and `source` fetch a node's status and snapshots for administration tools.
@@ -61,10 +62,13 @@
 mod alarm;
 pub mod asynchronous;
 pub mod backoff;
+mod binding;
 pub mod blocking;
 mod calls;
+mod census;
 mod channel;
 mod cluster_clock;
+mod cluster_id;
 mod connection;
 #[cfg(feature = "tools")]
 mod dial;
@@ -96,6 +100,7 @@ mod tls_files;
 mod write_id;
 mod writes;
 
+pub use cluster_id::{ClusterId, NotAClusterId, WrongCluster};
 pub use io::{Effect, Input};
 pub use machine::ClientMachine;
 pub use options::{Options, ReadsFrom};

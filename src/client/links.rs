@@ -8,17 +8,18 @@
 //!
 //! The member list adds endpoints to the configured ones, and retires those that earlier lists or hints have added.
 //!
-//! A client belongs to the first cluster that gives it an answer which needs a majority ([`Links::bind`]). A
-//! HELLO is not enough: a single node with the directory of another cluster could draw clients away from the majority
-//! that serves.
+//! Not here: which cluster a client belongs to (`binding`).
 
 use super::backoff::full_jitter;
+use super::binding::{self, Binding};
 use super::cluster_clock::ClusterClock;
+use super::cluster_id::{ClusterId, WrongCluster};
 use super::discovery::MemberList;
 use super::io::Effect;
 use super::keepalive::Keepalive;
 use super::options::{FAULT_RETRY, LEARNED_MAX, LINK_IDLE_MAX, Options, ReadsFrom, TLS_TIMEOUT};
 use fastrand::Rng;
+use std::time::Duration;
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::wire::hello::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
@@ -116,8 +117,7 @@ pub(super) struct Links {
     reader: usize,
     /// The hinted leader, while it is being dialled.
     hinted: Option<usize>,
-    /// The cluster that this client belongs to. Nodes of other clusters are refused. 0: none has answered yet.
-    cluster_id: u64,
+    binding: Binding,
     /// Whether the only endpoint is the node of this process.
     is_within_node: bool,
     is_tls: bool,
@@ -219,7 +219,7 @@ impl Links {
             current,
             reader: current,
             hinted: None,
-            cluster_id: 0,
+            binding: Binding::Free,
             is_within_node: false,
             is_tls: false,
             clock: ClusterClock::default(),
@@ -238,6 +238,11 @@ impl Links {
     /// Handshakes may take [`TLS_TIMEOUT`] longer.
     pub(super) fn allow_for_tls(&mut self) {
         self.is_tls = true;
+    }
+
+    /// The longest time from a dial to the node's HELLO.
+    pub(super) fn handshake_time(&self, options: &Options) -> Duration {
+        options.connect_timeout + if self.is_tls { TLS_TIMEOUT } else { Duration::ZERO }
     }
 
     /// The cluster's version and log time.
@@ -263,21 +268,44 @@ impl Links {
         }
     }
 
-    /// The cluster that this client belongs to; 0: none has answered yet.
-    pub(super) fn cluster_id(&self) -> u64 {
-        self.cluster_id
+    pub(super) fn binding(&self) -> Binding {
+        self.binding
     }
 
     /// A description of a node whose cluster may have replaced this client's.
     pub(super) fn successor(&self) -> Option<String> {
         let is_successor = |endpoint: &&Endpoint| endpoint.foreign == Some(Foreign::Successor);
         let address = &self.all().find(is_successor)?.address;
-        Some(format!("{address} is not a node of cluster {:016x}", self.cluster_id))
+        Some(format!("{address} is not a node of cluster {}", self.binding.bound()?))
     }
 
-    /// Accepts only nodes of this cluster from now on.
-    pub(super) fn require_cluster(&mut self, cluster_id: u64) {
-        self.cluster_id = cluster_id;
+    /// Returns the endpoints whose connections must now be closed, with the reasons. They may be dialled again soon, because
+    /// a name may have further addresses.
+    pub(super) fn set_binding(&mut self, binding: Binding) -> Vec<(usize, Trouble)> {
+        self.binding = binding;
+        let connected = self.open().into_iter().filter(|endpoint| self.is_up(*endpoint));
+        let refusal = |endpoint: usize| binding.check(ClusterId::new(self.endpoints[endpoint].cluster_id)).err();
+        let refused = connected.filter_map(|endpoint| Some((endpoint, refusal(endpoint)?)));
+        let refused: Vec<_> = refused.collect();
+        if refused.iter().any(|(_, wrong)| wrong.found.is_some()) {
+            self.clock.doubt(); // the reading may be that of the other cluster
+        }
+        let trouble = |wrong| Trouble {
+            lasting: false,
+            ..self.refusal(wrong)
+        };
+        refused.into_iter().map(|(at, wrong)| (at, trouble(wrong))).collect()
+    }
+
+    /// The addresses that the client was created with.
+    pub(super) fn configured(&self) -> impl Iterator<Item = &str> {
+        let configured = self.all().filter(|endpoint| endpoint.source == Source::Configured);
+        configured.map(|endpoint| endpoint.address.as_str())
+    }
+
+    /// The endpoints that are connected or being dialled.
+    pub(super) fn open(&self) -> Vec<usize> {
+        (0..self.endpoints.len()).filter(|place| self.is_open(*place)).collect()
     }
 
     pub(super) fn get(&self, endpoint: usize) -> &Endpoint {
@@ -301,7 +329,7 @@ impl Links {
 
     /// Takes a member list in place of all learned endpoints, unless it is outdated or of another cluster.
     pub(super) fn learn(&mut self, list: MemberList) {
-        if !list.replaces(&self.members, self.cluster_id) {
+        if !list.replaces(&self.members, self.binding.expected().map_or(0, ClusterId::get)) {
             return;
         }
         for endpoint in &mut self.endpoints {
@@ -357,7 +385,7 @@ impl Links {
     pub(super) fn is_blocked(&self, now: Time, options: &Options) -> bool {
         let has_reader = options.reads_from != ReadsFrom::Leader
             && (self.is_up(self.reader) || self.endpoints[self.reader].may_dial(now));
-        self.up().is_none() && !has_reader
+        self.binding == Binding::Undecided || (self.up().is_none() && !has_reader)
     }
 
     pub(super) fn is_up(&self, endpoint: usize) -> bool {
@@ -419,6 +447,25 @@ impl Links {
         }
     }
 
+    /// These endpoints have just answered a census. If the current one has not, it may be silent, so one of them is dialled
+    /// as well, like a hinted leader.
+    pub(super) fn prefer(&mut self, answered: Vec<usize>, now: Time, options: &Options, effects: &mut Vec<Effect>) {
+        let is_promising = self.is_up(self.current) || answered.contains(&self.current);
+        if options.follow_leader
+            && !is_promising
+            && let Some(endpoint) = answered.into_iter().find(|at| self.endpoints[*at].may_dial(now))
+        {
+            self.hinted = Some(endpoint);
+            self.dial(endpoint, now, options, effects);
+        }
+    }
+
+    /// The handshake begins again, at another address of the endpoint.
+    pub(super) fn redial(&mut self, endpoint: usize, now: Time, options: &Options) {
+        self.endpoints[endpoint].link = Link::Dialling(now + options.connect_timeout);
+        self.endpoints[endpoint].slow_at = None;
+    }
+
     /// The dial succeeded: sends HELLO.
     pub(super) fn connected(&mut self, endpoint: usize, options: &Options, effects: &mut Vec<Effect>) {
         let Link::Dialling(until) = self.endpoints[endpoint].link else {
@@ -431,7 +478,8 @@ impl Links {
         } else {
             found.link = Link::Greeting(until);
         }
-        let hello = Hello::of_client(options.cluster_name.clone(), self.cluster_id);
+        let cluster_id = self.binding.bound().map_or(0, ClusterId::get);
+        let hello = Hello::of_client(options.cluster_name.clone(), cluster_id);
         effects.push(Effect::Send {
             endpoint,
             request_id: 0,
@@ -453,15 +501,14 @@ impl Links {
                 hello.version_min, hello.version_max
             )));
         }
-        // An operation with attempts in two clusters would have a meaningless outcome.
-        if self.cluster_id != 0 && hello.cluster_id != 0 && hello.cluster_id != self.cluster_id {
-            return Err(self.foreign(hello.cluster_id));
-        }
+        let cluster = binding::cluster_of(hello);
+        self.binding.reconsider(cluster, now);
+        self.binding.check(cluster).map_err(|wrong| self.refusal(wrong))?;
         self.clock.learn(node.version, node.log_time, now);
         let found = &mut self.endpoints[endpoint];
         found.version_max = hello.version_max;
         found.node = Some((node.node, node.debug.clone()));
-        found.cluster_id = if node.founded { hello.cluster_id } else { 0 };
+        found.cluster_id = cluster.map_or(0, ClusterId::get);
         found.link = Link::Up;
         found.failures = 0;
         found.failure = None;
@@ -483,41 +530,32 @@ impl Links {
         Ok(())
     }
 
-    /// Binds the client to the cluster of an endpoint whose answer needed a majority. Returns the endpoints whose
-    /// connections must be closed before the answer is used, with the reasons.
+    /// Binds the client to the cluster of an endpoint that has answered. Returns the endpoints whose connections must be
+    /// closed before the answer is used, with the reasons.
     ///
     /// The answer may open a session, which exists in this cluster only. So no attempt of its writes may reach another
     /// cluster. If the cluster was founded after the endpoint's HELLO, the endpoint itself is returned, since its next
     /// HELLO names the cluster.
     pub(super) fn bind(&mut self, endpoint: usize) -> Vec<(usize, Trouble)> {
-        let cluster_id = self.endpoints[endpoint].cluster_id;
-        if cluster_id == 0 {
-            return vec![(
-                endpoint,
-                Trouble::passing("the cluster was founded after the handshake"),
-            )];
+        match ClusterId::new(self.endpoints[endpoint].cluster_id) {
+            None => {
+                let trouble = Trouble::passing("the cluster was founded after the handshake");
+                vec![(endpoint, trouble)]
+            }
+            Some(_) if self.binding.bound().is_some() => Vec::new(),
+            Some(cluster) => {
+                let is_pinned = false;
+                self.set_binding(Binding::Bound { cluster, is_pinned })
+            }
         }
-        if self.cluster_id == cluster_id {
-            return Vec::new();
-        }
-        self.cluster_id = cluster_id;
-        let is_foreign = |other: &usize| {
-            let other = &self.endpoints[*other];
-            other.link == Link::Up && other.cluster_id != 0 && other.cluster_id != cluster_id
-        };
-        let foreign = (0..self.endpoints.len()).filter(is_foreign);
-        foreign
-            .map(|other| (other, self.foreign(self.endpoints[other].cluster_id)))
-            .collect()
     }
 
-    fn foreign(&self, cluster_id: u64) -> Trouble {
-        let own = self.cluster_id;
+    /// A node without a cluster may soon have this client's: it may be recovering, or waiting to be added.
+    fn refusal(&self, wrong: WrongCluster) -> Trouble {
         Trouble {
-            is_foreign: true,
-            ..Trouble::lasting(format!(
-                "the node belongs to cluster {cluster_id:016x}, the others to {own:016x}"
-            ))
+            detail: wrong.to_string(),
+            lasting: wrong.found.is_some(),
+            is_foreign: wrong.found.is_some() && self.binding.bound().is_some(),
         }
     }
 
@@ -576,10 +614,15 @@ impl Links {
         // The node has changed its mind, for example because the certificates are new. The next dial shows this client's
         // new one.
         let was_allowed = code == ErrorCode::NotAllowed && self.endpoints[endpoint].has_served;
+        // The first release sends no HELLO before this error, which names both ids.
+        let is_foreign = code == ErrorCode::WrongCluster && self.binding.bound().is_some();
         Trouble {
             lasting: trouble.lasting && !was_allowed,
-            is_foreign: code == ErrorCode::WrongCluster && self.cluster_id != 0,
-            ..trouble
+            is_foreign,
+            detail: match is_foreign {
+                true => format!("{}: {}", trouble.detail, WrongCluster::advice(self.binding.is_pinned())),
+                false => trouble.detail,
+            },
         }
     }
 

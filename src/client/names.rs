@@ -22,6 +22,9 @@ pub(super) struct Names {
     sender: Sender<(String, Addresses)>,
     receiver: Receiver<(String, Addresses)>,
     names: BTreeMap<String, Lookup>,
+    /// Names that need no resolver.
+    #[cfg(test)]
+    pub(super) hosts: BTreeMap<String, Vec<SocketAddr>>,
 }
 
 /// The result of a look-up.
@@ -53,6 +56,8 @@ impl Names {
             sender,
             receiver,
             names: BTreeMap::new(),
+            #[cfg(test)]
+            hosts: BTreeMap::new(),
         }
     }
 
@@ -60,6 +65,10 @@ impl Names {
     pub(super) fn ask(&mut self, name: &str, dial: (usize, usize), registry: &Registry) -> Option<Addresses> {
         if let Ok(address) = name.parse() {
             return Some(Ok(vec![address]));
+        }
+        #[cfg(test)]
+        if let Some(addresses) = self.hosts.get(name) {
+            return Some(Ok(addresses.clone()));
         }
         match self.names.remove(name) {
             Some(Lookup::Found(addresses)) => return Some(addresses),

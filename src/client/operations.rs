@@ -91,6 +91,11 @@ impl Operations {
         self.callers
     }
 
+    /// The earliest deadline of an operation.
+    pub(super) fn first_deadline(&self) -> Option<Time> {
+        self.iter().map(|(_, operation)| operation.deadline).min()
+    }
+
     fn iter(&self) -> impl Iterator<Item = (u64, &Operation)> {
         self.open.iter().map(|(serial, operation)| (*serial, &**operation))
     }

@@ -1,16 +1,19 @@
-//! How a client protects its connections, and as which user it connects.
+//! Which nodes a client accepts, how it protects its connections, and as which user it connects.
 
+use super::binding::Binding;
+use super::cluster_id::ClusterId;
 #[cfg(feature = "tls")]
 use super::tls_files::TlsFiles;
 #[cfg(feature = "tls")]
 use crate::tls::{Expected, Files, LoadError, Session};
 #[cfg(feature = "tls")]
-use std::{path::PathBuf, sync::Arc};
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
 #[cfg(feature = "tls")]
 use synod_proto::name::Who;
 use synod_proto::wire::{Frame, Secret};
 
-/// How a client protects its connections. The default is plain text.
+/// How a client protects its connections, and which cluster it accepts. The default is plain text, without a pin.
 ///
 /// Clones share their files. Changed ones are read again before the next dial, so a program that runs for long can go on
 /// after its certificate or the CA was replaced.
@@ -20,6 +23,9 @@ pub struct Security {
     tls: Option<Arc<TlsFiles>>,
     /// Never sent without TLS.
     secret: Option<Secret>,
+    pin: Option<ClusterId>,
+    /// The cluster of the first answer to any client with a clone of this. `None`: each client finds its own.
+    shared: Option<Arc<OnceLock<ClusterId>>>,
 }
 
 impl Security {
@@ -36,6 +42,63 @@ impl Security {
     pub fn with_secret(mut self, secret: Secret) -> Security {
         self.secret = Some(secret);
         self
+    }
+
+    /// The same, but only nodes of this cluster get requests. Operations fail with [`Cause::Protocol`](crate::Cause) if all
+    /// endpoints belong to others. A restored cluster has a new id.
+    ///
+    /// ```no_run
+    /// # use synod_client::{Options, Security, blocking::Client};
+    /// # fn example() -> Result<(), Box<dyn std::error::Error>> {
+    /// let pinned = Security::default().with_cluster_id("e49ccd9964e8af71".parse()?);
+    /// let client = Client::connect_with(&["db:7001"], Options::random()?, pinned)?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn with_cluster_id(mut self, cluster: ClusterId) -> Security {
+        self.pin = Some(cluster);
+        self
+    }
+
+    /// The same, but all clients that get clones of the result stay with the cluster that first answers one of them.
+    #[must_use]
+    pub fn with_shared_cluster(mut self) -> Security {
+        self.shared.get_or_insert_default();
+        self
+    }
+
+    /// The pinned cluster, or else the shared one, once it has answered.
+    pub fn cluster_id(&self) -> Option<ClusterId> {
+        self.pin.or_else(|| self.shared.as_ref()?.get().copied())
+    }
+
+    /// What [`Security::cluster_id`] means for a client.
+    pub(super) fn binding(&self) -> Binding {
+        let is_pinned = self.pin.is_some();
+        let bound = |cluster| Binding::Bound { cluster, is_pinned };
+        self.cluster_id().map_or(Binding::Free, bound)
+    }
+
+    /// A client was answered by this cluster.
+    pub(super) fn share(&self, cluster: ClusterId) {
+        if let Some(shared) = &self.shared {
+            shared.get_or_init(|| cluster);
+        }
+    }
+
+    /// Whether a node of this cluster fits the pin, if there is one.
+    #[cfg(feature = "tools")]
+    pub(super) fn check_pin(&self, found: Option<ClusterId>) -> Result<(), super::WrongCluster> {
+        self.pin.map_or(Ok(()), |_| self.binding().check(found))
+    }
+
+    /// The same, for questions to whichever node answers.
+    #[cfg(feature = "tools")]
+    pub(super) fn for_any_cluster(&self) -> Security {
+        let mut any = self.clone();
+        (any.pin, any.shared) = (None, None);
+        any
     }
 
     /// The secret to send on a connection with this protection.
@@ -64,7 +127,7 @@ impl Security {
         let files = TlsFiles::load(Files { ca: ca.into(), own })?;
         Ok(Security {
             tls: Some(Arc::new(files)),
-            secret: None,
+            ..Security::default()
         })
     }
 

@@ -2,12 +2,19 @@
 //!
 //! It blocks, and is meant for tools. Not here: the choice of pieces, and their use (`cli::backup`).
 
-use super::dial::Stream;
+use super::census::{Census, Verdict};
+use super::cluster_id::{ClusterId, WrongCluster};
+use super::dial::{Stream, look_up};
 use super::security::Security;
 use bytes::BytesMut;
-use std::io::{self, Read, Write};
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::SocketAddr;
+use std::sync::mpsc;
+use std::thread;
+use std::time::{Duration, Instant};
 use synod_paxos::Slot;
+use synod_paxos::time::Time;
 use synod_proto::wire::frame::{self, FRAME_BYTES_MAX, HELLO_BYTES_MAX};
 use synod_proto::wire::hello::NodeHello;
 use synod_proto::wire::message::ErrorCode;
@@ -28,6 +35,8 @@ pub struct Source {
     /// Name and id.
     pub(super) cluster: (String, u64),
     pub(super) version_max: u16,
+    /// Set if the node is not of the cluster that the connection was meant for.
+    wrong: Option<WrongCluster>,
 }
 
 impl Source {
@@ -42,9 +51,84 @@ impl Source {
     /// As [`Source::connect`], with this protection.
     ///
     /// # Errors
-    /// As there, and why one side does not accept the other.
+    /// As there, and why one side does not accept the other. [`WrongCluster`] if the node is founded, and not in the pinned
+    /// cluster.
     pub fn connect_with(address: &str, timeout: Duration, security: &Security) -> io::Result<Source> {
-        let mut stream = Stream::dial(address, timeout, security)?;
+        let source = Source::find(address, timeout, security)?;
+        match source.wrong.filter(|wrong| wrong.is_pinned && wrong.found.is_some()) {
+            Some(wrong) => Err(io::Error::new(ErrorKind::InvalidData, wrong)),
+            None => Ok(source),
+        }
+    }
+
+    /// Connects to a node of any cluster. Of several addresses, it takes one with the cluster of `security`, or else of a
+    /// census.
+    pub(super) fn find(name: &str, timeout: Duration, security: &Security) -> io::Result<Source> {
+        let addresses = look_up(name, timeout)?;
+        let mut results = Vec::new();
+        if security.cluster_id().is_none() && addresses.len() > 1 {
+            results = Source::greet_all(&addresses, timeout, security)?;
+        } else {
+            for address in addresses {
+                match Source::greet(address, timeout, security) {
+                    Ok(source) if source.wrong.is_none() => return Ok(source),
+                    other => results.push(other),
+                }
+            }
+        }
+        // `localhost` has an address at which nobody listens, and its error would hide that of the node.
+        let rank = |result: &io::Result<Source>| match result.as_ref().map_err(io::Error::kind) {
+            Ok(_) => 0,
+            Err(ErrorKind::ConnectionRefused) => 2,
+            Err(ErrorKind::AddrNotAvailable | ErrorKind::NetworkUnreachable) => 3,
+            Err(_) => 1,
+        };
+        let best = results.into_iter().min_by_key(rank);
+        best.unwrap_or_else(|| Err(ErrorKind::WouldBlock.into()))
+    }
+
+    /// Takes a census. Returns the results in the order of `addresses`; only those of its cluster, if it finds one.
+    fn greet_all(
+        addresses: &[SocketAddr],
+        timeout: Duration,
+        security: &Security,
+    ) -> io::Result<Vec<io::Result<Source>>> {
+        #[expect(clippy::disallowed_methods, reason = "a tool lives in real time")]
+        let began = Instant::now();
+        let now = || Time::ZERO + began.elapsed();
+        // The dial and the HELLO have `timeout` each.
+        let mut census = Census::new(Time::ZERO, 1, timeout / 4, Time::ZERO + 2 * timeout);
+        let (sender, receiver) = mpsc::channel();
+        for address in census.on_resolved(0, addresses.to_vec()) {
+            let (sender, security) = (sender.clone(), security.clone());
+            let greet = move || drop(sender.send((address, Source::greet(address, timeout, &security))));
+            thread::Builder::new().name("probe".into()).spawn(greet)?;
+        }
+        let mut results = BTreeMap::new();
+        loop {
+            match census.verdict(now()) {
+                None => {}
+                Some(Verdict::OneAddress) => return Ok(vec![Source::greet(addresses[0], timeout, security)]),
+                Some(Verdict::Split(words)) => return Err(io::Error::new(ErrorKind::InvalidData, words)),
+                Some(Verdict::Nobody) => break,
+                Some(Verdict::Cluster(_, nodes)) => {
+                    results.retain(|address, _| nodes.contains(&(0, *address)));
+                    break;
+                }
+            }
+            if let Ok((address, result)) = receiver.recv_timeout(census.deadline().since(now())) {
+                match &result {
+                    Ok(source) => census.on_hello(now(), address, source.cluster_id()),
+                    Err(_) => census.on_failed(address),
+                }
+                results.insert(address, result);
+            }
+        }
+        Ok(addresses.iter().filter_map(|address| results.remove(address)).collect())
+    }
+
+    fn greet(address: SocketAddr, timeout: Duration, security: &Security) -> io::Result<Source> {
+        let mut stream = Stream::dial(&address.to_string(), timeout, security)?;
         let hello = security.identify(Frame::Hello(Hello::of_client(String::new(), 0)));
         stream.write_all(&frame::encode_to_bytes(&hello, 0))?;
         let (mut inbox, mut scratch) = (BytesMut::new(), vec![0; READ_BYTES]);
@@ -69,18 +153,26 @@ impl Source {
                 }
             }
             match stream.read(&mut scratch)? {
-                0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+                0 => return Err(ErrorKind::UnexpectedEof.into()),
                 count => inbox.extend_from_slice(&scratch[..count]),
             }
         };
-        Ok(Source {
+        let mut source = Source {
             stream,
             inbox,
             scratch,
             node,
             cluster,
             version_max,
-        })
+            wrong: None,
+        };
+        source.wrong = security.binding().check(source.cluster_id()).err();
+        Ok(source)
+    }
+
+    /// The node's cluster. `None`: it is not founded.
+    fn cluster_id(&self) -> Option<ClusterId> {
+        ClusterId::new(self.cluster.1).filter(|_| self.node.founded)
     }
 
     /// The HELLO of the node.
@@ -91,8 +183,11 @@ impl Source {
     /// Requests a piece of a snapshot.
     ///
     /// # Errors
-    /// The error of the socket.
+    /// The error of the socket, or [`WrongCluster`] if the node is not in the cluster of [`Security::cluster_id`].
     pub fn ask(&mut self, slot: Slot, offset: u64, length: u32) -> io::Result<()> {
+        if let Some(wrong) = self.wrong {
+            return Err(io::Error::new(ErrorKind::InvalidData, wrong));
+        }
         let ask = Frame::Transfer(Transfer::Ask { slot, offset, length });
         self.stream.write_all(&frame::encode_to_bytes(&ask, 0))
     }
@@ -129,7 +224,7 @@ impl Source {
                 Some(Frame::Pong { .. }) => {}
                 Some(frame) => return Ok(frame),
                 None => match self.stream.read(&mut self.scratch)? {
-                    0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+                    0 => return Err(ErrorKind::UnexpectedEof.into()),
                     count => self.inbox.extend_from_slice(&self.scratch[..count]),
                 },
             }
@@ -138,7 +233,7 @@ impl Source {
 }
 
 fn is_timeout(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut)
+    matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut)
 }
 
 /// The next whole frame.
@@ -156,15 +251,12 @@ fn unexpected(frame: &Frame) -> io::Error {
         Frame::Error {
             code: ErrorCode::NotAllowed,
             detail,
-        } => io::Error::new(io::ErrorKind::PermissionDenied, detail.as_str()),
+        } => io::Error::new(ErrorKind::PermissionDenied, detail.as_str()),
         Frame::Error { code, detail } => garbled(&format!("it said {code}: {detail}")),
         frame => garbled(&format!("it said {}", frame.name())),
     }
 }
 
 fn garbled(why: &str) -> io::Error {
-    io::Error::new(
-        io::ErrorKind::InvalidData,
-        format!("not a node of this protocol: {why}"),
-    )
+    io::Error::new(ErrorKind::InvalidData, format!("not a node of this protocol: {why}"))
 }

@@ -18,6 +18,7 @@ pub use super::args::ShellArgs;
 
 use super::args::{self, Cli, Command};
 use super::{Global, Output, data, exit};
+use crate::client::Security;
 use crate::client::blocking::Client;
 use crate::command::lexer::Token;
 use crate::command::render::quote;
@@ -192,9 +193,20 @@ impl Shell<'_> {
                     .for_each(|hint| print_error(hint));
                 data::run(&cli.global, self.client(&cli.global)?, command)
             }
-            _ => self.run_process(&line[1..], input),
+            _ => {
+                let found = self.shared_security(&cli.global).and_then(Security::cluster_id);
+                let pin = found.filter(|_| cli.global.tls.cluster_id.is_none());
+                let pin = pin.map(|id| OsString::from(format!("--cluster-id={id}")));
+                self.run_process(&[pin.as_slice(), &line[1..]].concat(), input)
+            }
         };
         code.map(Ran::Ended)
+    }
+
+    /// What keeps all lines with one cluster. `None`: this line names endpoints, a cluster or files of its own.
+    fn shared_security(&self, line: &Global) -> Option<&Security> {
+        let is_same = connection_flags(line) == connection_flags(self.global);
+        is_same.then(|| self.global.security().ok())?
     }
 
     /// The client of the last command, or another one if the line has flags of its own.
@@ -205,7 +217,8 @@ impl Shell<'_> {
         let kept = match kept {
             Some(kept) => kept,
             None => {
-                let mut client = global.client()?;
+                let security = self.shared_security(global).map_or_else(|| global.security(), Ok)?;
+                let mut client = Client::connect_with(&global.endpoints, global.options()?, security.clone())?;
                 if let Some(interrupt) = &self.interrupt {
                     client.interrupt_by(interrupt.clone());
                 }
@@ -335,6 +348,7 @@ fn flags(global: &Global) -> Vec<OsString> {
 /// The flags that lead to the cluster.
 fn connection_flags(global: &Global) -> Vec<OsString> {
     let mut flags = vec![format!("--endpoints={}", global.endpoints.join(",")).into()];
+    flags.extend(global.tls.cluster_id.map(|id| format!("--cluster-id={id}").into()));
     for (name, _, file) in global.tls.files() {
         flags.extend([name.into(), file.into()]);
     }

@@ -109,9 +109,8 @@ impl Driver {
     fn on_command(&mut self, command: Command) {
         match command {
             Command::Watch { token, range, backlog } => {
-                // `after` is a revision of the cluster that has answered the calls or the jobs.
-                self.pool.share_cluster(CALLS, WATCHES);
-                self.pool.share_cluster(JOBS, WATCHES);
+                self.pool.share_members(CALLS, WATCHES);
+                self.pool.share_members(JOBS, WATCHES);
                 let after = backlog.with(|backlog| backlog.received());
                 self.watches.insert(token, backlog);
                 let op = RequestOp::Watch { range, after };
@@ -123,7 +122,7 @@ impl Driver {
                 reply.update(|reply| *reply = Some(outage));
             }
             Command::Spawn { token, job } => {
-                self.pool.share_cluster(CALLS, JOBS);
+                self.pool.share_members(CALLS, JOBS);
                 self.jobs.spawn(token, job, self.mailbox.clone());
             }
             Command::Poll { token } => self.jobs.poll(token),

@@ -31,7 +31,7 @@
 
 use crate::calls::{self, Call};
 use crate::tasks::lookup::Lookup;
-use crate::{Cause, Failure, Options, Security, WriteId, blocking};
+use crate::{Cause, ClusterId, Failure, Options, Security, WriteId, blocking};
 use bytes::Bytes;
 use mailbox::{Mailbox, Request};
 use std::io;
@@ -71,7 +71,7 @@ pub struct Client {
 
 /// Closes the client when the program no longer uses it.
 #[derive(Debug)]
-struct Handle(Arc<Mailbox>);
+struct Handle(Arc<Mailbox>, Security);
 
 impl Drop for Handle {
     fn drop(&mut self) {
@@ -89,11 +89,18 @@ impl Client {
         Client::connect_with(endpoints, options, Security::default())
     }
 
-    /// As [`Client::connect`], with TLS and a user.
+    /// As [`Client::connect`], with TLS, a user or a pinned cluster.
     pub fn connect_with<E: AsRef<str>>(endpoints: &[E], options: Options, security: Security) -> io::Result<Client> {
-        let mailbox = driver::spawn(&blocking::endpoint_list(endpoints)?, &options, security)?;
-        let handle = Arc::new(Handle(mailbox));
+        // Calls, watches and locks have connections of their own.
+        let security = security.with_shared_cluster();
+        let mailbox = driver::spawn(&blocking::endpoint_list(endpoints)?, &options, security.clone())?;
+        let handle = Arc::new(Handle(mailbox, security));
         Ok(Client { handle })
+    }
+
+    /// The cluster that this client stays with. `None`: it has no pin, and no answer yet.
+    pub fn cluster_id(&self) -> Option<ClusterId> {
+        self.handle.1.cluster_id()
     }
 
     /// The value of `key`. It is never older than the newest write that was acknowledged before the call.

@@ -8,6 +8,7 @@
 #![doc = include_str!("../example.md")]
 
 use crate::calls::{self, Call, protocol_error};
+use crate::cluster_id::ClusterId;
 use crate::machine::ClientMachine;
 use crate::options::{CLOSE_TIMEOUT, Options};
 use crate::outcome::{End, Failure};
@@ -144,13 +145,15 @@ impl Client {
         Client::connect_with(endpoints, options, Security::default())
     }
 
-    /// As [`Client::connect`], with protected connections.
+    /// As [`Client::connect`], with TLS, a user or a pinned cluster.
     ///
     /// # Errors
     /// As there.
     pub fn connect_with<E: AsRef<str>>(endpoints: &[E], options: Options, security: Security) -> io::Result<Client> {
         let endpoints = endpoint_list(endpoints)?;
         let options = with_own_ids(options)?;
+        // Watches, locks and forks have connections of their own.
+        let security = security.with_shared_cluster();
         Ok(Client {
             pool: pool(ClientMachine::new(endpoints.clone(), options.clone()), &security)?,
             endpoints,
@@ -302,6 +305,11 @@ impl Client {
 
     fn result(&self, end: io::Result<End>) -> Result<Served, Error> {
         calls::result(end.map_err(Error::Io)?, self.unknown_write())
+    }
+
+    /// The cluster that this client stays with. `None`: it has no pin, and no answer yet.
+    pub fn cluster_id(&self) -> Option<ClusterId> {
+        self.security.cluster_id()
     }
 
     /// The nodes that the client has met, with the addresses of their debug ports.

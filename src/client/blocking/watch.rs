@@ -46,10 +46,7 @@ impl Client {
             None => self.revision()?,
         };
         let options = with_own_ids(self.options.clone()).map_err(Error::Io)?;
-        // `after` is a revision of the cluster that has answered this client.
-        let cluster_id = self.pool.machine(0).cluster_id();
-        let machine = self.new_machine(options).of_cluster(cluster_id);
-        let mut pool = pool(machine, &self.security).map_err(Error::Io)?;
+        let mut pool = pool(self.new_machine(options), &self.security).map_err(Error::Io)?;
         pool.submit(pool.now(), 0, TOKEN, RequestOp::Watch { range, after }, FOREVER);
         Ok(Watch {
             pool,

@@ -14,11 +14,8 @@ impl ClientMachine {
         self
     }
 
-    /// Learns the members that `other` knows, and its cluster unless this client has found one itself.
+    /// Learns the members that `other` knows.
     pub(crate) fn learn_from(&mut self, other: &ClientMachine) {
-        if self.links.cluster_id() == 0 {
-            self.links.require_cluster(other.cluster_id());
-        }
         self.links.learn(other.links.members().clone());
     }
 

@@ -16,11 +16,13 @@
 //! * `watch-stays-in-cluster`: A watch never resumes in another cluster, whose revisions name other changes.
 //!
 //! `sending`: attempts, and what must be true before one. `replies`: what follows from the answers.
-//! `members`: the member list. `watches`: what only watches need. `within_node`: the client inside a node.
+//! `cluster`: staying with one cluster. `members`: the member list.
+//! `watches`: what only watches need. `within_node`: the client inside a node.
 //!
 //! Not here: sockets and clocks (`pool`), the choice of an endpoint (`links`), the names of writes (`writes`), and what
 //! operations wait for (`operations`).
 
+mod cluster;
 mod members;
 mod replies;
 mod sending;
@@ -77,18 +79,6 @@ impl ClientMachine {
             closed: false,
             options,
         }
-    }
-
-    /// A client that accepts only nodes of this cluster.
-    #[must_use]
-    pub fn of_cluster(mut self, cluster_id: u64) -> ClientMachine {
-        self.links.require_cluster(cluster_id);
-        self
-    }
-
-    /// The cluster that this client belongs to; 0: none has answered yet.
-    pub(super) fn cluster_id(&self) -> u64 {
-        self.links.cluster_id()
     }
 
     /// The write of an operation that ended as unknown, if it can be decided with [`Input::Settle`]. Only the last ones

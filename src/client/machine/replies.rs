@@ -36,7 +36,7 @@ impl ClientMachine {
         mut reply: Reply,
         effects: &mut Vec<Effect>,
     ) {
-        if self.binds(&reply.outcome) {
+        if self.binds(endpoint, &reply.outcome) {
             for (other, trouble) in self.links.bind(endpoint) {
                 self.drop_link(now, other, trouble, effects);
             }
@@ -139,13 +139,15 @@ impl ClientMachine {
     }
 
     /// Whether an answer may be used only if it comes from this client's cluster, and makes it that if there is none yet.
-    /// Only a majority can answer from the log, or let a node know the age of its state.
-    fn binds(&self, outcome: &Outcome) -> bool {
-        let is_bound = self.links.cluster_id() != 0;
+    /// That is every answer that shows the caller data. A node that only reports on itself, or is cut off and has nothing to
+    /// show, may hold a misplaced directory.
+    fn binds(&self, endpoint: usize, outcome: &Outcome) -> bool {
+        let is_founded = self.links.cluster_of(endpoint) != 0;
         match outcome {
             Outcome::Done(Served::Done(_)) => true,
-            Outcome::Done(Served::Changes(list)) => is_bound || list.age_ms != u32::MAX,
-            Outcome::Done(Served::Compacted { .. }) => is_bound,
+            Outcome::Done(Served::Changes(list)) => list.age_ms != u32::MAX || !list.changes.is_empty(),
+            Outcome::Done(Served::Stale { .. } | Served::StaleDone { .. }) => is_founded,
+            Outcome::Done(Served::Members(view)) => is_founded && view.leader.is_some(),
             _ => false,
         }
     }

@@ -4,6 +4,7 @@
 
 use super::NoStatus;
 use super::debug_port::ReplyEnd;
+use crate::cluster_id::{ClusterId, WrongCluster};
 use crate::dial::Stream;
 use crate::security::Security;
 use crate::source::Source;
@@ -84,6 +85,13 @@ pub(super) struct Cluster {
     pub(super) id: u64,
 }
 
+impl Cluster {
+    /// Why this is not the pinned cluster. `None`: it is, or there is no pin.
+    pub(super) fn refusal(&self, security: &Security) -> Option<WrongCluster> {
+        security.check_pin(ClusterId::new(self.id)).err()
+    }
+}
+
 impl fmt::Display for Cluster {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?}, {:016x}", self.name, self.id)
@@ -103,7 +111,7 @@ pub(super) struct Contact {
 impl Contact {
     /// `timeout` applies to each step, also of later requests.
     pub(super) fn open(address: &str, timeout: Duration, security: &Security) -> Result<Contact, ContactError> {
-        let source = Source::connect_with(address, timeout, security)?;
+        let source = Source::find(address, timeout, security)?;
         let (name, id) = source.cluster.clone();
         Ok(Contact {
             hello: source.node.clone(),

@@ -22,6 +22,8 @@ const LINE_BYTES_MAX: usize = 64 << 20;
 pub enum DebugError {
     /// No node answers at any endpoint, for these reasons.
     NoEndpoint(String),
+    /// The endpoints lead to several clusters, and none has most of them; with a description.
+    SeveralClusters(String),
     /// The cluster has no such node.
     NoSuchNode { node: NodeId, members: Vec<NodeId> },
     /// The node has not received the command.
@@ -61,6 +63,7 @@ impl fmt::Display for DebugError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             DebugError::NoEndpoint(reasons) => write!(f, "no endpoint answers: {reasons}"),
+            DebugError::SeveralClusters(words) => f.write_str(words),
             DebugError::NoSuchNode { node, members } => {
                 let members: Vec<String> = members.iter().map(|member| member.0.to_string()).collect();
                 write!(f, "there is no node {}: the members are {}", node.0, members.join(", "))

@@ -98,7 +98,7 @@ impl Security {
         options: &Options,
         timeout: Duration,
     ) -> io::Result<Vec<Result<Value, NoStatus>>> {
-        let mut pool = Pool::with_security(self.clone())?;
+        let mut pool = Pool::with_security(self.for_any_cluster())?;
         for (seed, endpoint) in (0..).zip(endpoints) {
             let options = Options {
                 follow_leader: false,
@@ -114,10 +114,20 @@ impl Security {
         while answers.iter().any(Option::is_none) {
             pool.turn(None, &mut completions)?;
             for completion in completions.drain(..) {
-                answers[completion.client] = Some(status(&endpoints[completion.client], completion.end));
+                let status = status(&endpoints[completion.client], completion.end);
+                answers[completion.client] = Some(status.and_then(|status| self.unless_foreign(status)));
             }
         }
         Ok(answers.into_iter().flatten().collect())
+    }
+
+    /// Refuses the status of a node whose cluster is not the pinned one. A node without a cluster may wait to be added.
+    fn unless_foreign(&self, status: Value) -> Result<Value, NoStatus> {
+        let found = status["cluster_id"].as_str().and_then(|id| id.parse().ok());
+        match self.check_pin(found) {
+            Err(wrong) if found.is_some() => Err(NoStatus::NoAnswer(wrong.to_string())),
+            _ => Ok(status),
+        }
     }
 
     /// As [`hello`], with this protection.
@@ -128,7 +138,7 @@ impl Security {
         Ok(Source::connect_with(address, timeout, self)?.into_node())
     }
 
-    /// As [`ask_debug`], with this protection.
+    /// As [`ask_debug`], with this protection. A debug port sends no HELLO, so a pin is not checked; [`Survey::find`] checks it.
     ///
     /// # Errors
     /// As there, and why one side does not accept the other.

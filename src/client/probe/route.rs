@@ -69,6 +69,9 @@ impl Routes {
             let reason = format!("{} now leads to another cluster ({cluster})", entry.address);
             return Err(ContactError::new(ErrorKind::InvalidData, reason));
         }
+        if let Some(wrong) = cluster.refusal(&self.security) {
+            return Err(denied(wrong.to_string()));
+        }
         let mut port = self.session(contact, &entry.address)?;
         if port.node() != self.node {
             port.relay_to(self.node);

@@ -1,7 +1,7 @@
 //! Finds the members of a cluster from any of its endpoints, and the ways to each.
 //!
 //! An address proves nothing: tunnels, load balancers and loopback addresses lead to unexpected nodes. A node is what its
-//! HELLO says, and counts only if it belongs to the cluster of most endpoints.
+//! HELLO says, and counts only if it belongs to the pinned cluster, or without a pin to that of most endpoints.
 //!
 //! Not here: opening a session on one of these ways (`route`).
 
@@ -9,6 +9,8 @@ use super::NoStatus;
 use super::contact::{Cluster, Contact, ContactError};
 use super::debug_port::{DebugError, DebugPort};
 use super::route::{Entry, Routes};
+use crate::census::describe_split;
+use crate::cluster_id::ClusterId;
 use crate::security::Security;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -100,7 +102,7 @@ impl Survey {
     /// Opens a session with `node`. A node that is only silent gets until `timeout`, which also applies to its replies.
     ///
     /// # Errors
-    /// The outer one: the system refuses a thread.
+    /// The outer one: as [`Survey::complete`].
     pub fn find(
         endpoints: &[String],
         node: NodeId,
@@ -116,6 +118,9 @@ impl Survey {
             if opened.is_err() {
                 survey.complete()?;
                 opened = survey.open(node);
+            }
+            if let Some(split) = survey.split() {
+                return Ok(Err(DebugError::SeveralClusters(split)));
             }
             let mut failures = survey.probes.iter().filter_map(|probe| probe.contact.as_ref().err());
             let is_slow = match &opened {
@@ -138,9 +143,10 @@ impl Survey {
     /// Learns the members, and dials those that are not among the endpoints.
     ///
     /// # Errors
-    /// The system refuses a thread.
+    /// The system refuses a thread. [`WrongCluster`](crate::WrongCluster): nodes answer, but none of the pinned cluster.
     pub fn complete(&mut self) -> io::Result<()> {
         self.wait(|_| false);
+        self.check_pin()?;
         for _ in 0..ROUNDS_MAX {
             self.ask_for_members()?;
             for (node, address) in self.members.clone() {
@@ -189,7 +195,7 @@ impl Survey {
     /// The status of each endpoint in their order, and then of the other members.
     ///
     /// # Errors
-    /// The system refuses a thread.
+    /// As [`Survey::complete`].
     pub fn statuses(mut self) -> io::Result<Vec<NodeStatus>> {
         self.complete()?;
         let answers = in_parallel(&mut self.probes, |probe| {
@@ -312,15 +318,40 @@ impl Survey {
         self.probes.iter().filter(|probe| probe.is_endpoint)
     }
 
-    /// The founded cluster of most endpoints; in a tie, the first.
+    /// The cluster at each endpoint that has answered.
+    fn clusters(&self) -> impl DoubleEndedIterator<Item = (&str, &Cluster)> {
+        self.endpoints()
+            .filter_map(|probe| Some((probe.address.as_str(), &probe.contact.as_ref().ok()?.cluster)))
+    }
+
+    /// The pinned cluster, or else the founded cluster of most endpoints; in a tie, the first.
     fn cluster(&self) -> Option<&Cluster> {
-        let clusters = || {
-            self.endpoints()
-                .flat_map(|probe| &probe.contact)
-                .map(|contact| &contact.cluster)
-        };
+        let clusters = || self.clusters().map(|(_, cluster)| cluster);
         let weight = |cluster: &&Cluster| (cluster.id != 0, clusters().filter(|other| other == cluster).count());
-        clusters().rev().max_by_key(weight)
+        let allowed = clusters().filter(|cluster| cluster.refusal(&self.security).is_none());
+        allowed.rev().max_by_key(weight)
+    }
+
+    fn check_pin(&self) -> io::Result<()> {
+        let refusals = self.clusters().map(|(_, cluster)| cluster.refusal(&self.security));
+        let refusals: Option<Vec<_>> = refusals.collect();
+        match refusals.into_iter().flatten().max_by_key(|wrong| wrong.found) {
+            Some(wrong) => Err(io::Error::new(ErrorKind::InvalidData, wrong)),
+            None => Ok(()),
+        }
+    }
+
+    /// Describes the clusters if a census would choose none. A table can show them all, but a command must not go to
+    /// whichever is listed first.
+    fn split(&self) -> Option<String> {
+        let mut found: BTreeMap<ClusterId, Vec<String>> = BTreeMap::new();
+        for (address, cluster) in self.clusters() {
+            if let (Some(id), None) = (ClusterId::new(cluster.id), cluster.refusal(&self.security)) {
+                found.entry(id).or_default().push(address.into());
+            }
+        }
+        let sizes = || found.values().map(Vec::len);
+        (2 * sizes().max()? <= sizes().sum()).then(|| describe_split(found.into_iter()))
     }
 
     /// Whether a node of the cluster has answered. One without a cluster id could belong to any, so it counts only if

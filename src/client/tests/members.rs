@@ -1,6 +1,6 @@
 //! A client follows the members of its cluster.
 
-use super::script::{CLUSTER, Script, done, get, hello_of, node_hello, not_done};
+use super::script::{Script, done, get, hello_of, node_hello, not_done};
 use crate::machine::ClientMachine;
 use crate::options::{HANDOVER_TIME, LEARNED_MAX, Options};
 use synod_paxos::{LogTime, NodeId};
@@ -102,17 +102,15 @@ fn the_highest_configuration_replaces_learned_endpoints_and_configured_ones_stay
 }
 
 #[test]
-fn the_list_of_another_cluster_is_ignored() {
-    let mut script = Script::at_a(&["a", "b"]);
+fn the_list_of_an_unfounded_node_is_ignored() {
+    let mut script = Script::new(&["a"]);
+    script.submit(1, get());
+    script.connected("a");
+    // It lists whatever its flags say.
+    script.frame("a", 0, Frame::Hello(hello_of(1, 0)));
+    script.list("a", 9, "x y");
     script.lost("a");
-    script.submit(2, get());
-    script.connected("b");
-    // An unfounded node is accepted, and lists whatever its flags say.
-    script.frame("b", 0, Frame::Hello(hello_of(2, 0)));
-    script.list("b", 9, "x y");
-    script.answer("b", done(1, Answer::NotFound));
-    assert_eq!(script.client.cluster_id(), CLUSTER);
-    assert!(!script.dials_of_a_read().contains('x'));
+    assert_eq!(script.dials_of_a_read(), "a");
 }
 
 #[test]

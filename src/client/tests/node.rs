@@ -31,6 +31,8 @@ pub(crate) struct Conduct {
     pub(crate) is_forgetful: AtomicBool,
     /// The node answers each HELLO with its own, and this error.
     pub(crate) turns_away: Mutex<Option<ErrorCode>>,
+    /// The cluster id in later HELLOs; 0: the usual one.
+    pub(crate) cluster_id: AtomicU64,
     /// The node reads no request.
     pub(crate) is_deaf: AtomicBool,
     /// Numbers of requests so far: those that end a watch, and the others.
@@ -120,7 +122,11 @@ fn serve(mut stream: Stream, node: u16, state: &Mutex<State>, conduct: &Conduct)
             match frame::decode(header, body).expect("a client's body") {
                 Frame::Hello(_) => {
                     let version = state.lock().expect("no thread panicked").version();
-                    frame::encode(&Frame::Hello(store::hello(node, version, NOW)), 0, &mut out);
+                    let mut hello = store::hello(node, version, NOW);
+                    if let cluster_id @ 1.. = conduct.cluster_id.load(Ordering::SeqCst) {
+                        hello.cluster_id = cluster_id;
+                    }
+                    frame::encode(&Frame::Hello(hello), 0, &mut out);
                     if let Some(code) = *conduct.turns_away.lock().expect("no thread panicked") {
                         let detail = String::new();
                         frame::encode(&Frame::Error { code, detail }, 0, &mut out);

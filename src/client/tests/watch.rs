@@ -195,7 +195,7 @@ fn a_watch_ends_when_its_cluster_is_replaced() {
 }
 
 #[test]
-fn a_watch_takes_no_list_from_a_cluster_that_was_founded_after_the_handshake() {
+fn a_watch_does_not_resume_at_a_node_that_could_still_join_another_cluster() {
     let mut script = Script::watching();
     script.answer("a", changes(6, &[]));
     script.reported();
@@ -207,9 +207,7 @@ fn a_watch_takes_no_list_from_a_cluster_that_was_founded_after_the_handshake() {
     script.connected("b");
     script.frame("b", 0, Frame::Hello(hello));
     script.wait(100);
-    script.did();
-    script.answer("b", changes(9, &[9]));
-    assert!(script.did().starts_with("close b") && script.ends.is_empty());
+    assert!(script.did().contains("b< HELLO; close b") && script.ends.is_empty());
 }
 
 #[test]

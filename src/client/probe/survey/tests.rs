@@ -74,6 +74,18 @@ fn a_members_address_counts_only_if_that_node_of_this_cluster_answers() {
 }
 
 #[test]
+fn a_pin_decides_the_cluster_and_without_one_a_tie_is_a_split() {
+    let mut tie = survey(&[("m1", true, Some((1, 8))), ("m2", true, Some((1, 7)))]);
+    assert!(tie.split().is_some_and(|words| words.contains("7 at m2; ")));
+    let pinned = |id| Security::default().with_cluster_id(ClusterId::new(id).unwrap());
+    tie.security = pinned(7);
+    assert_eq!((tie.split(), ways(&tie, 1).0), (None, "m2".into()));
+    assert!(tie.check_pin().is_ok());
+    tie.security = pinned(9);
+    assert!(tie.check_pin().is_err() && tie.own().next().is_none());
+}
+
+#[test]
 fn the_cluster_is_that_of_most_endpoints() {
     let mixed = survey(&[
         ("m1", true, Some((1, 8))),

@@ -4,8 +4,14 @@
 //! Everything that a turn sends on a connection is written at once at the beginning of the next turn, before the loop
 //! waits. The measured duration of an operation begins at `submit`, before its first byte is sent, and ends after its
 //! last byte is received.
+//!
+//! The pool also keeps its clients with one cluster: it applies the pin of its [`Security`], and takes a `census` of the
+//! endpoints of a client that has none.
+
+mod census;
 
 use super::alarm::Alarm;
+use super::census::Verdict;
 use super::connection::{Connection, ReadOutcome, Route};
 use super::io::{Effect, Input};
 use super::machine::ClientMachine;
@@ -13,11 +19,13 @@ use super::names::{Addresses, Found, Names};
 use super::outcome::End;
 use super::security::Security;
 use super::write_id::WriteId;
+use census::{Censuses, Network};
 use mio::event::Event;
 use mio::{Events, Interest, Poll, Token, Waker};
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use synod_paxos::NodeId;
@@ -53,7 +61,7 @@ struct Line {
     place: Option<usize>,
     /// Whether it will be dialled when its addresses are known.
     is_looked_up: bool,
-    /// Index of the address to dial first. Rises after a dial without an answer.
+    /// Index of the address to dial first. Rises after a dial without a HELLO.
     first: usize,
 }
 
@@ -79,6 +87,7 @@ pub struct Pool {
     alarm: Alarm,
     names: Names,
     security: Security,
+    censuses: Censuses,
     events: Events,
     origin: Instant,
     members: Vec<Member>,
@@ -114,6 +123,7 @@ impl Pool {
             alarm: Alarm::new(poll.registry(), ALARM)?,
             names: Names::new(NAMES),
             security,
+            censuses: Censuses::default(),
             poll,
             events: Events::with_capacity(EVENTS_MAX),
             origin: clock(),
@@ -131,6 +141,9 @@ impl Pool {
 
     /// Adds a client and returns its number.
     pub fn add(&mut self, mut machine: ClientMachine) -> usize {
+        if !matches!(&machine.configured()[..], [only] if only.parse::<SocketAddr>().is_ok()) {
+            machine.await_census();
+        }
         if self.security.is_tls() {
             machine.allow_for_tls();
         }
@@ -194,13 +207,19 @@ impl Pool {
         &self.members[client].machine
     }
 
+    /// Gives a name these addresses.
+    #[cfg(test)]
+    pub(super) fn add_host(&mut self, name: &str, addresses: Vec<SocketAddr>) {
+        self.names.hosts.insert(name.into(), addresses);
+    }
+
     /// Lets another thread end the wait of a turn.
     pub(super) fn waker(&mut self) -> io::Result<Arc<Waker>> {
         self.names.waker(self.poll.registry())
     }
 
-    /// Tells the client `to` which cluster and members the client `from` has found.
-    pub(super) fn share_cluster(&mut self, from: usize, to: usize) {
+    /// Tells the client `to` which members the client `from` has found.
+    pub(super) fn share_members(&mut self, from: usize, to: usize) {
         let [from, to] = self.members.get_disjoint_mut([from, to]).expect("two clients");
         to.machine.learn_from(&from.machine);
     }
@@ -218,11 +237,13 @@ impl Pool {
     /// # Errors
     /// The poll failed. Errors of single connections are handled by the clients.
     pub fn turn(&mut self, until: Option<Time>, completions: &mut Vec<Completion>) -> io::Result<()> {
+        self.end_censuses();
         self.flush();
         if self.completions.is_empty() {
             self.wait(until)?;
         }
         self.ring_alarms();
+        self.end_censuses();
         completions.append(&mut self.completions);
         Ok(())
     }
@@ -254,7 +275,7 @@ impl Pool {
             self.set_alarm(client);
         }
         let alarm = self.alarms.peek().map(|Reverse((at, _))| *at);
-        let earliest = [until, alarm].into_iter().flatten().min();
+        let earliest = [until, alarm, self.censuses.deadline()].into_iter().flatten().min();
         let timeout = earliest.and_then(|at| self.alarm.timeout(at.since(self.now())));
         let mut events = std::mem::replace(&mut self.events, Events::with_capacity(0));
         let polled = self.poll.poll(&mut events, timeout);
@@ -271,6 +292,10 @@ impl Pool {
 
     fn on_event(&mut self, event: &Event) {
         let place = event.token().0;
+        if place >= census::FIRST_TOKEN {
+            let now = self.now();
+            return self.censuses.on_event(now, place, &self.security, &mut self.scratch);
+        }
         let Some(connection) = self.connections.get_mut(place).and_then(Option::as_mut) else {
             return;
         };
@@ -326,7 +351,15 @@ impl Pool {
     fn step_frames(&mut self, place: usize, now: Time) {
         while let Some(connection) = self.connections.get_mut(place).and_then(Option::as_mut) {
             let (client, endpoint) = (connection.client, connection.endpoint);
+            let may_move_on = !connection.is_greeted() && connection.has_rest();
             let mut next = connection.next_frame();
+            if let Ok(Some((_, Frame::Hello(hello)))) = &next
+                && may_move_on
+                && let Some(wrong) = self.members[client].machine.refusal_of(hello)
+            {
+                let connection = self.forget(client, endpoint).expect("it was just read");
+                return self.redial(now, client, endpoint, connection.into_rest(&io::Error::other(wrong)));
+            }
             // A node that turns a client away sends an ERROR together with its HELLO. A write that began between the two
             // would end as unknown.
             if let Ok(Some((_, Frame::Hello(hello)))) = &next
@@ -346,6 +379,50 @@ impl Pool {
                 Err(detail) => Input::Garbled { endpoint, detail },
             };
             self.step(client, now, input);
+        }
+    }
+
+    /// Passes the results of censuses to their clients.
+    fn end_censuses(&mut self) {
+        while self.censuses.deadline().is_some() {
+            let now = self.now();
+            let is_waiting = |client: usize| self.members[client].machine.needs_census();
+            let Some((verdict, clients)) = self.censuses.take_verdict(now, is_waiting) else {
+                return;
+            };
+            for client in clients {
+                if !self.members[client].machine.needs_census() {
+                    continue;
+                }
+                if let Verdict::Cluster(_, nodes) = &verdict {
+                    self.leave_silent_addresses(now, client, nodes);
+                }
+                self.members[client].machine.on_census(now, &verdict, &mut self.effects);
+                self.step(client, now, Input::Deadline);
+            }
+        }
+    }
+
+    /// Moves handshakes from addresses that have not answered a census to addresses of the same name that have.
+    fn leave_silent_addresses(&mut self, now: Time, client: usize, answered: &[(usize, SocketAddr)]) {
+        for endpoint in 0..self.members[client].lines.len() {
+            let of_name = answered.iter().filter(|(of, _)| *of == endpoint);
+            let addresses: Vec<SocketAddr> = of_name.map(|(_, address)| *address).collect();
+            let place = self.members[client].lines[endpoint].place;
+            if let Some(connection) = place.and_then(|place| self.connections[place].as_ref())
+                && !(connection.is_greeted() || addresses.is_empty() || addresses.contains(&connection.address()))
+            {
+                self.forget(client, endpoint);
+                self.redial(now, client, endpoint, Route::new(addresses, client));
+            }
+        }
+    }
+
+    /// Begins the handshake with an endpoint again, at its other addresses.
+    fn redial(&mut self, now: Time, client: usize, endpoint: usize, route: Route) {
+        self.members[client].machine.on_redial(now, endpoint);
+        if let Err(detail) = self.dial(client, endpoint, route) {
+            self.step(client, now, Input::Refused { endpoint, detail });
         }
     }
 
@@ -391,7 +468,11 @@ impl Pool {
     /// Passes an input to a machine, and carries out the effects and everything that follows from them.
     fn step(&mut self, client: usize, now: Time, input: Input) {
         let mut effects = std::mem::take(&mut self.effects);
-        self.members[client].machine.step(now, input, &mut effects);
+        let (machine, binding) = (&mut self.members[client].machine, self.security.binding());
+        if binding.bound().is_some_and(|bound| Some(bound) != machine.cluster_id()) {
+            machine.rebind(now, binding, &mut effects);
+        }
+        machine.step(now, input, &mut effects);
         loop {
             for effect in effects.drain(..) {
                 self.carry_out(client, now, effect);
@@ -402,6 +483,17 @@ impl Pool {
             self.members[client].machine.step(now, input, &mut effects);
         }
         self.effects = effects;
+        let machine = &self.members[client].machine;
+        if let Some(cluster) = machine.cluster_id() {
+            self.security.share(cluster);
+        } else if machine.needs_census() {
+            let mut network = Network {
+                registry: self.poll.registry(),
+                names: &mut self.names,
+                security: &self.security,
+            };
+            self.censuses.join(now, client, machine, &mut network);
+        }
         if !self.members[client].is_stepped {
             self.members[client].is_stepped = true;
             self.stepped.push(client);
@@ -427,7 +519,7 @@ impl Pool {
             }
             Effect::Close { endpoint } => {
                 let connection = self.forget(client, endpoint);
-                if connection.is_some_and(|connection| connection.is_dialling()) {
+                if connection.is_some_and(|connection| !connection.is_greeted()) {
                     let first = &mut self.members[client].lines[endpoint].first;
                     *first = first.wrapping_add(1);
                 }
@@ -467,12 +559,19 @@ impl Pool {
                 addresses,
                 mut dials,
             } = found;
+            let network = Network {
+                registry: self.poll.registry(),
+                names: &mut self.names,
+                security: &self.security,
+            };
+            let is_for_census = self.censuses.on_name(&name, &addresses, &network);
             // The place of a learned endpoint may have gone to another address meanwhile.
             dials.retain(|(client, endpoint)| {
-                let Member { machine, lines, .. } = &self.members[*client];
-                lines[*endpoint].is_looked_up && machine.address(*endpoint) == name
+                self.members.get(*client).is_some_and(|Member { machine, lines, .. }| {
+                    lines[*endpoint].is_looked_up && machine.address(*endpoint) == name
+                })
             });
-            if dials.is_empty() {
+            if dials.is_empty() && !is_for_census {
                 self.names.keep(name, addresses);
                 continue;
             }
@@ -567,7 +666,7 @@ mod tests {
         let unused = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
         let addresses = vec![unused.expect("a port"), node.address.parse().expect("an address")];
         let mut pool = Pool::new().expect("a pool");
-        pool.names.keep("a.test:7001".into(), Ok(addresses));
+        pool.add_host("a.test:7001", addresses);
         let options = Options::random().expect("randomness");
         let client = pool.add(ClientMachine::new(vec!["a.test:7001".into()], options));
         pool.submit(pool.now(), client, 1, RequestOp::Status, Duration::from_secs(120));

@@ -1,0 +1,242 @@
+//! Which cluster a list of endpoints leads to. A client without a pin asks this before its first request.
+//!
+//! Every address of every endpoint is greeted at once. The cluster with more than half of the founded nodes that answer
+//! wins; without one, the census fails. The result does not depend on the order of the endpoints or of the answers, so
+//! separate processes agree as long as the same addresses answer them in time.
+//!
+//! The census ends as soon as the missing answers cannot change its result, so one silent node of three costs nothing.
+//!
+//! Not here: its sockets (`pool::census`), and what a client does with the result (`binding`).
+
+use super::cluster_id::ClusterId;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+use synod_paxos::time::Time;
+
+/// Most addresses of one name that are asked.
+pub(super) const ADDRESSES_MAX: usize = 32;
+
+/// The result of a census.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// There is only one address, so there is nothing to compare.
+    OneAddress,
+    /// No founded node has answered.
+    Nobody,
+    /// This cluster wins. Its nodes have answered at these addresses, each with the index of its endpoint.
+    Cluster(ClusterId, Vec<(usize, SocketAddr)>),
+    /// No cluster wins; with a description.
+    Split(String),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Answer {
+    Awaited,
+    /// The connection failed, or the node is not founded.
+    NoCluster,
+    Cluster(ClusterId),
+}
+
+/// One census.
+#[derive(Debug)]
+pub(super) struct Census {
+    /// With the index of the first endpoint that has the address.
+    answers: BTreeMap<SocketAddr, (usize, Answer)>,
+    endpoints: usize,
+    /// Number of endpoints whose addresses are not known yet.
+    unresolved: usize,
+    began: Time,
+    patience: Duration,
+    deadline: Time,
+}
+
+impl Census {
+    /// Waits until `deadline` for the first HELLO, and then for `patience`, or as long again as that one took.
+    pub(super) fn new(now: Time, endpoints: usize, patience: Duration, deadline: Time) -> Census {
+        Census {
+            answers: BTreeMap::new(),
+            endpoints,
+            unresolved: endpoints,
+            began: now,
+            patience,
+            deadline,
+        }
+    }
+
+    /// Takes the addresses of an endpoint, which are none if its lookup failed. Returns those that must be greeted.
+    pub(super) fn on_resolved(&mut self, endpoint: usize, mut addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
+        self.unresolved -= 1;
+        // Name servers rotate their answers, and all clients must ask the same addresses.
+        addresses.sort();
+        addresses.dedup();
+        addresses.truncate(ADDRESSES_MAX);
+        addresses.retain(|address| !self.answers.contains_key(address));
+        let awaited = addresses.iter().map(|address| (*address, (endpoint, Answer::Awaited)));
+        self.answers.extend(awaited);
+        if self.has_one_address() { Vec::new() } else { addresses }
+    }
+
+    /// A node has sent its HELLO. `cluster`: `None` unless it is founded.
+    pub(super) fn on_hello(&mut self, now: Time, address: SocketAddr, cluster: Option<ClusterId>) {
+        self.deadline = self.deadline.min(now + self.patience.max(now.since(self.began)));
+        self.set(address, cluster.map_or(Answer::NoCluster, Answer::Cluster));
+    }
+
+    /// No node answers at this address.
+    pub(super) fn on_failed(&mut self, address: SocketAddr) {
+        self.set(address, Answer::NoCluster);
+    }
+
+    /// When the missing answers are given up.
+    pub(super) fn deadline(&self) -> Time {
+        self.deadline
+    }
+
+    /// `None`: the missing answers could change the result.
+    pub(super) fn verdict(&self, now: Time) -> Option<Verdict> {
+        if self.has_one_address() {
+            return Some(Verdict::OneAddress);
+        }
+        let mut clusters: BTreeMap<ClusterId, Vec<(usize, SocketAddr)>> = BTreeMap::new();
+        let mut awaited = 0;
+        for (address, (endpoint, answer)) in &self.answers {
+            match answer {
+                Answer::Awaited => awaited += usize::from(now < self.deadline),
+                Answer::NoCluster => {}
+                Answer::Cluster(id) => clusters.entry(*id).or_default().push((*endpoint, *address)),
+            }
+        }
+        if self.unresolved > 0 && now < self.deadline {
+            return None;
+        }
+        let all = awaited + clusters.values().map(Vec::len).sum::<usize>();
+        match clusters.iter().find(|(_, nodes)| 2 * nodes.len() > all) {
+            Some((id, nodes)) => Some(Verdict::Cluster(*id, nodes.clone())),
+            None if awaited > 0 => None,
+            None if clusters.is_empty() => Some(Verdict::Nobody),
+            None => Some(Verdict::Split(describe_split(clusters.iter().map(|(id, nodes)| {
+                (*id, nodes.iter().map(|(_, address)| address.to_string()).collect())
+            })))),
+        }
+    }
+
+    fn has_one_address(&self) -> bool {
+        self.endpoints == 1 && self.answers.len() == 1
+    }
+
+    fn set(&mut self, address: SocketAddr, answer: Answer) {
+        self.answers.entry(address).and_modify(|(_, known)| *known = answer);
+    }
+}
+
+/// The error for endpoints that lead to these clusters, each with its addresses.
+pub(super) fn describe_split(clusters: impl Iterator<Item = (ClusterId, Vec<String>)>) -> String {
+    let clusters: Vec<String> = clusters.map(|(id, at)| format!("{id} at {}", at.join(", "))).collect();
+    format!(
+        "the endpoints lead to {} clusters ({}): stop the one that is no longer in use, list only the other's nodes, or pin \
+         its id (--cluster-id)",
+        clusters.len(),
+        clusters.join("; ")
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PATIENCE: Duration = Duration::from_millis(250);
+
+    fn address(node: usize) -> SocketAddr {
+        SocketAddr::from(([127, 0, 0, 1], 1 + node as u16))
+    }
+
+    /// Runs a census in which answers arrive in a random order, one per millisecond. `nodes` has a letter for each address:
+    /// its cluster, `-` for a refused connection, `u` for an unfounded node, or `?` for silence. Returns the cluster or
+    /// another word for the result, and the milliseconds that it took.
+    fn run(nodes: &str, is_one_name: bool, rng: &mut fastrand::Rng) -> (String, u128) {
+        let mut nodes: Vec<(usize, char)> = nodes.chars().enumerate().collect();
+        rng.shuffle(&mut nodes);
+        let addresses: Vec<SocketAddr> = nodes.iter().map(|(node, _)| address(*node)).collect();
+        let endpoints: Vec<_> = addresses.chunks(if is_one_name { 99 } else { 1 }).collect();
+        let mut census = Census::new(Time::ZERO, endpoints.len(), PATIENCE, Time::from_millis(1_000));
+        for (endpoint, addresses) in endpoints.into_iter().enumerate() {
+            census.on_resolved(endpoint, addresses.to_vec());
+        }
+        rng.shuffle(&mut nodes);
+        let mut now = Time::ZERO;
+        loop {
+            let result = match census.verdict(now) {
+                Some(Verdict::Cluster(id, _)) => format!("{:x}", id.get()),
+                Some(Verdict::Split(_)) => "split".into(),
+                Some(other) => format!("{other:?}"),
+                None => {
+                    now = now + Duration::from_millis(1);
+                    match nodes.pop() {
+                        None | Some((_, '?')) => {}
+                        Some((node, '-')) => census.on_failed(address(node)),
+                        Some((node, id)) => {
+                            let id = id.to_digit(16).and_then(|id| ClusterId::new(id.into()));
+                            census.on_hello(now, address(node), id);
+                        }
+                    }
+                    continue;
+                }
+            };
+            return (result, now.since(Time::ZERO).as_millis());
+        }
+    }
+
+    #[test]
+    fn the_result_depends_on_who_answers_and_not_on_any_order() {
+        for (nodes, expected, ms) in [
+            ("aaa", "a", 2..=2),
+            ("aab", "a", 2..=3),
+            ("ab", "split", 2..=2),
+            ("aaabbb", "split", 6..=6),
+            ("aabc", "split", 4..=4),
+            ("ab-", "split", 3..=3),
+            ("auu", "a", 3..=3),
+            ("a--", "a", 3..=3),
+            ("aa?", "a", 2..=3),
+            ("aa?---", "a", 4..=6),
+            ("a?", "a", 251..=252),
+            ("ab?", "split", 251..=252),
+            ("u?", "Nobody", 251..=252),
+            ("--", "Nobody", 2..=2),
+            ("??", "Nobody", 1_000..=1_000),
+        ] {
+            for seed in 0..100 {
+                let (result, took) = run(nodes, seed % 2 == 0, &mut fastrand::Rng::with_seed(seed));
+                assert_eq!(result, expected, "{nodes}, seed {seed}");
+                assert!(ms.contains(&took), "{nodes}, seed {seed}: {took} ms");
+            }
+        }
+    }
+
+    #[test]
+    fn a_single_address_is_not_asked_and_a_repeated_one_counts_once() {
+        let new = |endpoints| Census::new(Time::ZERO, endpoints, PATIENCE, Time::from_millis(1_000));
+        let mut census = new(1);
+        assert_eq!(census.on_resolved(0, vec![address(0), address(0)]), []);
+        assert_eq!(census.verdict(Time::ZERO), Some(Verdict::OneAddress));
+
+        let mut census = new(2);
+        assert_eq!(census.on_resolved(0, vec![address(0)]), [address(0)]);
+        census.on_hello(Time::ZERO, address(0), ClusterId::new(0xa));
+        assert_eq!(census.verdict(Time::ZERO), None, "the name may lead anywhere");
+        assert_eq!(census.on_resolved(1, vec![address(0), address(1)]), [address(1)]);
+        census.on_hello(Time::ZERO, address(1), ClusterId::new(0xb));
+        let Some(Verdict::Split(words)) = census.verdict(Time::ZERO) else {
+            panic!("one node each");
+        };
+        assert!(words.contains("(000000000000000a at 127.0.0.1:1; 000000000000000b at 127.0.0.1:2)"));
+    }
+
+    #[test]
+    fn a_distant_cluster_gets_more_time() {
+        let mut census = Census::new(Time::ZERO, 2, PATIENCE, Time::from_millis(1_000));
+        census.on_hello(Time::from_millis(400), address(0), ClusterId::new(0xa));
+        assert_eq!(census.deadline(), Time::from_millis(800));
+    }
+}

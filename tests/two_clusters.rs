@@ -1,0 +1,119 @@
+//! Endpoints that lead to two clusters, as after a move, and the pin that tells them apart.
+
+use crate::support::{PATIENCE, TestCluster, client, prepare, start_cluster, wait_for};
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
+use std::process::{Command, Stdio};
+use synod::client::Options;
+use synod::client::blocking::Client;
+
+fn command(endpoints: &str, pin: &str, arguments: &str) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
+    let variables = [("ENDPOINTS", endpoints), ("CLUSTER_ID", pin), ("TIMEOUT", "40s")];
+    command.envs(variables.map(|(name, value)| (format!("SYNOD_{name}"), value)));
+    command.args(arguments.split(' '));
+    command
+}
+
+/// The exit code, and both outputs.
+fn synod(endpoints: &str, pin: &str, arguments: &str) -> (i32, String) {
+    let output = command(endpoints, pin, arguments).output().expect("synod runs");
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    (output.status.code().expect("it exits"), text)
+}
+
+/// A cluster of one node in which `side` has this value, with its address and the id that `status` prints.
+fn side(value: &'static str) -> (TestCluster, String, String) {
+    let cluster = start_cluster(1, &[]);
+    client(&cluster.addresses(), PATIENCE).put("side", value).expect("done");
+    let (address, mut id) = (cluster.endpoints(), None);
+    wait_for("status prints the id", || {
+        let (_, text) = synod(&address, "", "status");
+        id = text
+            .lines()
+            .find_map(|line| Some(line.strip_prefix("cluster id: ")?.to_owned()));
+        id.is_some()
+    });
+    (cluster, address, id.expect("waited for"))
+}
+
+#[test]
+fn no_command_reaches_another_cluster_than_the_pinned_one() {
+    let ((_old, old, old_id), (_new, new, new_id)) = (side("old"), side("new"));
+    let directory = tempfile::tempdir().expect("a directory");
+    let path = directory.path().to_str().expect("UTF-8");
+    std::fs::write(format!("{path}/lines"), "{\"key\":\"side\",\"value\":\"x\"}\n").expect("written");
+    let commands = format!(
+        "get side; get side --stale; put side x; list; watch side; lock job -- true; lease run 10s -- true; export; \
+         import {path}/lines; backup {path}/backup; members; finish-upgrade; status; top --once; doctor; verify; trace; \
+         explain; bundle {path}/bundle; ready --all; debug 1 put side x; debug leader status; bench put --duration 100ms"
+    );
+    for arguments in commands.split("; ") {
+        let (code, text) = synod(&old, &new_id, arguments);
+        let names_both = text.contains(&old_id) && text.contains(&new_id) && text.contains("restored");
+        assert!(code == 6 && names_both, "{arguments}: {code}: {text}");
+    }
+    assert_eq!(synod(&old, &old_id, "get side"), (0, "old\n".into()));
+
+    for both in [format!("{old},{new}"), format!("{new},{old}")] {
+        let get = format!("get side --cluster-id {new_id}");
+        assert_eq!(synod(&both, &old_id, &get), (0, "new\n".into()), "the flag wins");
+        let (_, text) = synod(&both, &new_id, "debug 1 get side");
+        assert!(text.contains("new"), "{text}");
+        let (code, text) = synod(&both, &new_id, &format!("backup {path}/backup --force"));
+        let backup = std::fs::read(format!("{path}/backup")).expect("it exists");
+        assert!(backup.windows(3).any(|bytes| bytes == b"new"), "{code}: {text}");
+    }
+    let child = format!("lock job --cluster-id {new_id} -- printenv SYNOD_CLUSTER_ID");
+    assert_eq!(synod(&new, "", &child), (0, format!("{new_id}\n")));
+    assert_eq!(synod(&new, "c1", "get side").0, 2);
+
+    let mut unfounded = prepare(3, &[]);
+    unfounded.start_node(1).expect("it starts");
+    let address = &unfounded.addresses()[0];
+    wait_for("it listens", || TcpStream::connect(address).is_ok());
+    for arguments in ["get side --stale --timeout 300ms", "status", "debug 1 status"] {
+        wait_for(arguments, || {
+            let (code, text) = synod(address, &new_id, arguments);
+            assert_ne!(code, 0, "{arguments}: {text}");
+            code == 5 && text.contains("belongs to no cluster yet")
+        });
+    }
+}
+
+#[test]
+fn without_a_pin_two_clusters_are_an_error_and_a_shell_stays_with_its_own() {
+    let ((mut old_cluster, old, old_id), (mut new_cluster, new, new_id)) = (side("old"), side("new"));
+    for both in [[&old, &new], [&new, &old]] {
+        let mut options = Options::random().expect("randomness");
+        (options.timeout, options.connect_timeout) = (2 * PATIENCE, 4 * PATIENCE);
+        let error = Client::connect(&both, options).expect("a client").get("side");
+        let error = error.expect_err("neither has a majority").to_string();
+        let places = [format!("{old_id} at {old}"), format!("{new_id} at {new}")];
+        assert!(places.iter().all(|place| error.contains(place)), "{error}");
+    }
+
+    assert!(new_cluster.kill_node(1));
+    let mut shell = command(&format!("{old},{new}"), "", "shell");
+    let piped = shell
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
+    let mut shell = piped.spawn().expect("synod runs");
+    let mut input = shell.stdin.take().expect("piped");
+    writeln!(input, "get side").expect("written");
+    let mut first = String::new();
+    let mut output = BufReader::new(shell.stdout.as_mut().expect("piped"));
+    output.read_line(&mut first).expect("read");
+    assert_eq!(first, "old\n");
+    assert!(old_cluster.kill_node(1));
+    new_cluster.start_node(1).expect("it starts");
+    new_cluster.wait_for_leader();
+    // One line gets a new client, and the other a new process.
+    writeln!(input, "get side --timeout 500ms\nexport --timeout 500ms").expect("written");
+    drop(input);
+    let rest = shell.wait_with_output().expect("it ends");
+    assert_eq!(String::from_utf8_lossy(&rest.stdout), "");
+    let errors = String::from_utf8_lossy(&rest.stderr);
+    assert_eq!(errors.matches("ended with exit code 5").count(), 2, "{errors}");
+}
