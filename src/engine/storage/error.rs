@@ -271,10 +271,6 @@ impl fmt::Display for OpenError {
             OpenError::Damage(_) | OpenError::NoSnapshot { .. } | OpenError::Missing { .. } => {
                 write!(f, "; {NEXT_STEP}")
             }
-            OpenError::CannotWrite { source, .. } if source.kind() == io::ErrorKind::PermissionDenied => write!(
-                f,
-                "; it must belong to the user who runs this command. If root has restored or copied it, use `chown -R`"
-            ),
             _ => Ok(()),
         }
     }

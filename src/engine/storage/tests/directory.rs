@@ -169,13 +169,6 @@ fn a_real_directory_keeps_what_was_synced_and_names_who_holds_it() {
 }
 
 #[test]
-fn a_directory_of_another_user_is_refused_with_the_next_step() {
-    let (directory, source) = ("data".into(), std::io::ErrorKind::PermissionDenied.into());
-    let message = OpenError::CannotWrite { directory, source }.to_string();
-    assert!(message.contains("chown -R"), "{message}");
-}
-
-#[test]
 fn a_directory_that_cannot_be_written_is_named() {
     let temp = tempfile::tempdir().unwrap();
     let file = temp.path().join("file");
