@@ -52,7 +52,7 @@ enum Action {
         /// Add read replicas, which serve clients but never vote or lead
         #[arg(long)]
         replica: bool,
-        /// The nodes, as in --cluster of synodd: 4=db4.example:7001
+        /// The nodes, each with the address that it advertises: 4=db4.example:7001
         #[arg(required = true, value_name = "ID=HOST:PORT")]
         nodes: Vec<ClusterList>,
     },
@@ -176,6 +176,7 @@ fn check_replacement(add: &[NewMember], remove: &[NodeId]) -> Result<(), String>
 ///
 /// # Errors
 /// An old node is not a member, and the replacement was not made before. A mistyped id would otherwise add a voter.
+/// Or a voter would replace a read replica, which leaves one voter fewer.
 fn fit_replacement(add: &mut [NewMember], remove: &[NodeId], view: &MembersView) -> Result<(), String> {
     let is_repeated = add.iter().all(|new| member(view, new.node).is_some());
     if let Some(unknown) = remove
@@ -190,7 +191,12 @@ fn fit_replacement(add: &mut [NewMember], remove: &[NodeId], view: &MembersView)
             true => member(view, new.node).is_some_and(show::is_replica),
             false => old.iter().all(|old| show::is_replica(old)),
         };
-        if are_replicas {
+        if are_replicas && member(view, new.node).is_some_and(show::is_voter) {
+            return Err(format!(
+                "{} is a voter: give the new read replica an unused id",
+                new.node
+            ));
+        } else if are_replicas {
             new.role = MemberRole::Learner;
         }
     }

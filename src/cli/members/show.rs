@@ -17,7 +17,7 @@ pub(super) fn is_replica(member: &MemberView) -> bool {
     member.role == MemberRole::Learner && member.target != Some(MemberRole::Voter)
 }
 
-fn is_voter(member: &MemberView) -> bool {
+pub(super) fn is_voter(member: &MemberView) -> bool {
     member.role == MemberRole::Voter
 }
 
@@ -43,7 +43,7 @@ pub(super) fn json(view: &MembersView) -> Value {
     let members = view.members.iter().map(|member| {
         json!({
             "id": member.node.0,
-            "address": member.address,
+            "address": text(&member.address),
             "role": role_name(member.role),
             "target": member.target.map_or("removed", role_name),
             "preferred": member.is_preferred,
@@ -100,7 +100,7 @@ fn row(member: &MemberView, leader: Option<NodeId>) -> Vec<String> {
     let notes: Vec<&str> = notes.into_iter().filter(|note| !note.is_empty()).collect();
     vec![
         member.node.0.to_string(),
-        member.address.clone(),
+        address_or(member, "unknown").into(),
         if leader == Some(member.node) {
             "leader"
         } else {
@@ -112,9 +112,16 @@ fn row(member: &MemberView, leader: Option<NodeId>) -> Vec<String> {
     ]
 }
 
+/// The address of a member. A node knows none for a founder that it has neither met nor been told about.
+fn address_or<'a>(member: &'a MemberView, unknown: &'a str) -> &'a str {
+    if member.address.is_empty() {
+        unknown
+    } else {
+        &member.address
+    }
+}
+
 /// How to start the added nodes that are not running yet.
-///
-/// The list includes the members that will be removed. New nodes that list only each other would found another cluster.
 pub(super) fn how_to_start(op: &MembersOp, view: &MembersView) -> Option<String> {
     let MembersOp::Change { add, .. } = op else {
         return None;
@@ -128,8 +135,14 @@ pub(super) fn how_to_start(op: &MembersOp, view: &MembersView) -> Option<String>
         1 => "is a learner. Unless it is running, start it",
         _ => "are learners. Unless they are running, start each",
     };
-    let (names, list) = (sentence(&absent), cluster_list(view));
-    Some(format!("{names} {what} with its --id and\n  --cluster {list}"))
+    let voters = view.members.iter().filter(|member| is_voter(member));
+    let addresses = voters
+        .map(|voter| &voter.address[..])
+        .filter(|address| !address.is_empty());
+    let (names, list) = (sentence(&absent), quoted(Vec::from_iter(addresses).join(",")));
+    Some(format!(
+        "{names} {what} with its --id and --advertise, the TLS and users flags of the other nodes, and\n  --join {list}"
+    ))
 }
 
 /// The line for a complete change.
@@ -163,14 +176,24 @@ pub(super) fn result(op: &MembersOp, before: &MembersView, after: &MembersView) 
 pub(super) fn warnings(op: &MembersOp, before: &MembersView, after: &MembersView) -> Vec<String> {
     let mut lines = Vec::new();
     match op {
-        MembersOp::Change { remove, .. } => {
+        MembersOp::Change { add, remove } => {
+            for new in add {
+                let found = member(after, new.node).filter(|found| !found.address.eq_ignore_ascii_case(&new.address));
+                lines.extend(found.map(|MemberView { node, address, .. }| {
+                    format!(
+                        "note: {node} advertises {address}, so the cluster uses that instead of {}. If it is wrong, restart \
+                         {node} with --advertise",
+                        new.address
+                    )
+                }));
+            }
             let unknown = remove.iter().filter(|node| member(before, **node).is_none());
             lines.extend(unknown.map(|node| format!("note: {node} was not a member")));
             let outdated = ids(after, |member| member.has_outdated_list);
             if !outdated.is_empty() {
                 let (names, list) = (sentence(&outdated), cluster_list(after));
                 lines.push(format!(
-                    "next: restart {names}, one node at a time, with\n  --cluster {list}"
+                    "next: restart {names}, one node at a time, with\n  --cluster {list}\nor with --join in its place, which never needs an update"
                 ));
             }
         }
@@ -180,10 +203,14 @@ pub(super) fn warnings(op: &MembersOp, before: &MembersView, after: &MembersView
     lines
 }
 
-/// The value of `--cluster` with all members, quoted for a shell.
+/// The value of `--cluster` with all members.
 fn cluster_list(view: &MembersView) -> String {
-    let members = view.members.iter();
-    let list = Vec::from_iter(members.map(|member| format!("{}={}", member.node.0, member.address))).join(",");
+    let entry = |member: &MemberView| format!("{}={}", member.node.0, address_or(member, "HOST:PORT"));
+    quoted(Vec::from_iter(view.members.iter().map(entry)).join(","))
+}
+
+/// A list of addresses as one word for a shell.
+fn quoted(list: String) -> String {
     match list
         .chars()
         .all(|letter| letter.is_ascii_alphanumeric() || "=,:.-_".contains(letter))

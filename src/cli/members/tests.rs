@@ -76,6 +76,7 @@ fn a_replacement_keeps_the_role_and_needs_a_member_unless_it_is_repeated() {
     assert_eq!(role("replace 7 8=db8:7001"), Ok(Learner));
     assert_eq!(role("replace 9 7=db7:7001"), Ok(Learner));
     assert_eq!(role("replace 9 3=db3:7001"), Ok(Voter));
+    assert!(role("replace 7 2=db2:7001").is_err_and(|refusal| refusal.starts_with("n2 is a voter")));
     let refusal = "n9 is not a member: check `synod members`";
     assert_eq!(role("replace 9 6=db6:7001"), Err(refusal.into()));
 }
@@ -100,9 +101,30 @@ a change is in progress: n7 is not connected
 ";
     assert_eq!(show::list(&view), expected);
     let start = show::how_to_start(&op("replace 3 7=[::1]:7007").expect("it is valid"), &view);
-    let list = "--cluster '1=db1:7001,2=db2:7001,3=db3:7001,7=[::1]:7007'";
+    let list = "--join db1:7001,db2:7001,db3:7001";
     assert!(start.as_ref().is_some_and(|text| text.ends_with(list)), "{start:?}");
     assert_eq!(show::json(&view)["members"][2]["target"], "removed");
+}
+
+#[test]
+fn advice_has_real_addresses_and_concerns_only_nodes_with_a_list() {
+    let (mut view, add) = (view(), op("add --replica 7=db7:7009").expect("it is valid"));
+    view.members[2].address.clear();
+    view.members[3].address = "[::1]:7007".into();
+    let [note] = &show::warnings(&add, &view, &view)[..] else {
+        panic!("no node needs a restart");
+    };
+    assert!(note.starts_with("note: n7 advertises [::1]:7007, "), "{note}");
+    view.members[0].has_outdated_list = true;
+    let next = show::warnings(&add, &view, &view).remove(1);
+    assert!(
+        next.contains("'1=db1:7001,2=db2:7001,3=HOST:PORT,7=[::1]:7007'"),
+        "{next}"
+    );
+    assert!(show::list(&view).contains("\n3   unknown "));
+    view.members[3].lag = None;
+    let start = show::how_to_start(&add, &view).expect("n7 is not connected");
+    assert!(start.ends_with("--join db1:7001,db2:7001"), "{start}");
 }
 
 #[test]

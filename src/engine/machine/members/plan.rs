@@ -21,6 +21,7 @@ pub(super) enum Refusal {
 
 /// Adds and removes members.
 pub(super) fn change(before: &[Member], add: &[NewMember], remove: &[NodeId]) -> Result<Vec<Member>, Refusal> {
+    check_replacement(before, add, remove).map_err(Refusal::Invalid)?;
     let mut members = before.to_vec();
     for member in members.iter_mut().filter(|member| remove.contains(&member.node)) {
         member.target = None;
@@ -47,6 +48,23 @@ pub(super) fn change(before: &[Member], add: &[NewMember], remove: &[NodeId]) ->
     })
 }
 
+/// A member that has its role already cannot take the place of another: the cluster would only shrink.
+fn check_replacement(before: &[Member], add: &[NewMember], remove: &[NodeId]) -> Result<(), String> {
+    let leaving = before.iter().filter(|member| member.target.is_some());
+    let leaving = Vec::from_iter(leaving.map(|member| member.node).filter(|node| remove.contains(node)));
+    let has_role = |new: &&NewMember| {
+        let mut members = before.iter();
+        members.any(|member| member.node == new.node && member.role == new.role && !member.is_changing())
+    };
+    match add.iter().find(has_role) {
+        Some(NewMember { node, .. }) if !leaving.is_empty() => Err(format!(
+            "{node} is a member already, so this would only remove {0}: check the ids, or run `synod members remove {0}`",
+            names(&leaving)
+        )),
+        _ => Ok(()),
+    }
+}
+
 fn check(members: &[Member], add: &[NewMember]) -> Result<(), String> {
     if members.len() > MEMBERS_MAX {
         return Err(format!("a cluster has at most {MEMBERS_MAX} members"));
@@ -54,7 +72,14 @@ fn check(members: &[Member], add: &[NewMember]) -> Result<(), String> {
     for NewMember { node, address, .. } in add {
         let mut others = members.iter().filter(|member| member.node != *node);
         if let Some(owner) = others.find(|member| member.address.eq_ignore_ascii_case(address)) {
-            return Err(format!("{address} is the address of {}", owner.node));
+            let NodeId(id) = owner.node;
+            return Err(match owner.target {
+                Some(_) => format!("{address} is the address of n{id}"),
+                None => format!(
+                    "{address} is the address of n{id}. A new machine there needs no change of members: start it with --id \
+                     {id} and an empty directory. Or run `synod members remove {id}` first, and then add {node}"
+                ),
+            });
         }
     }
     if members.iter().any(|member| member.target == Some(MemberRole::Voter)) {
@@ -177,6 +202,29 @@ mod tests {
         )
         .expect("a typo can be corrected");
         assert_eq!(cancel(&corrected), cluster());
+    }
+
+    #[test]
+    fn a_mistyped_id_does_not_turn_a_replacement_into_a_removal() {
+        for (add, remove) in [
+            (&[new(2, Voter)][..], &[NodeId(3)][..]),
+            (&[new(4, Voter), new(1, Voter)], &[NodeId(2), NodeId(3)]),
+            (&[new(7, Learner)], &[NodeId(3)]),
+        ] {
+            let refusal = format!("{:?}", change(&cluster(), add, remove).expect_err("it would shrink"));
+            assert!(refusal.contains("is a member already"), "{refusal}");
+        }
+    }
+
+    #[test]
+    fn a_replacement_at_the_same_address_is_refused_with_two_ways_forward() {
+        let node = NodeId(4);
+        let refusal = change(&cluster(), &[NewMember { node, ..new(3, Voter) }], &[NodeId(3)]);
+        let refusal = format!("{refusal:?}");
+        assert!(
+            refusal.contains("--id 3") && refusal.contains("members remove 3"),
+            "{refusal}"
+        );
     }
 
     #[test]
