@@ -185,6 +185,7 @@ impl Config {
                 DebugListen::At(address) => address.clone(),
             },
             redis: self.redis_advertise.clone(),
+            features: defaults.features | self.security().features(),
             heartbeat: self.heartbeat,
             election_timeout: self.election_timeout,
             read_lease: self.read_lease,

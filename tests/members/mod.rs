@@ -2,9 +2,10 @@
 //! `make test-members`.
 //!
 //! * `operator`: the commands and restarts. `clients`: the load, and what it must observe.
-//! * `procedures`: those of `docs/operations.md`.
+//! * `procedures`: those of `docs/operations.md`. `mistakes`: wrong flags, ids and ports.
 
 mod clients;
+mod mistakes;
 mod operator;
 mod procedures;
 

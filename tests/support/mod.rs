@@ -38,7 +38,7 @@ pub const SYNODD: &str = env!("CARGO_BIN_EXE_synodd");
 /// Number of port blocks to try.
 const TRIES: usize = 50;
 /// Tests write little data, and small segments are faster to preallocate.
-const SMALL: [&str; 2] = ["--segment-bytes", "8MiB"];
+pub const SMALL: [&str; 2] = ["--segment-bytes", "8MiB"];
 /// The flag of `synod cluster` that encrypts all connections. `synodd` does not know it.
 pub const TLS: &str = "--tls";
 /// Time limit for whatever must happen in the end. Only a test that fails waits for so long.

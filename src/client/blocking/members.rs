@@ -9,11 +9,13 @@ use std::time::Duration;
 use std::{io, thread};
 use synod_paxos::time::Time;
 use synod_paxos::{MemberRole, NodeId};
-use synod_proto::wire::members::{MemberView, PROBLEM_ELSEWHERE};
+use synod_proto::wire::members::{MemberView, NewMember, PROBLEM_ELSEWHERE, PROBLEM_LESS_SECURE};
 use synod_proto::wire::{Code, MembersOp, MembersRequest, MembersView, RequestOp, Served};
 
 /// How long [`Client::members`] looks for a leader before it returns the view of another node.
 const LEADER_WAIT: Duration = Duration::from_secs(1);
+/// How long a change waits for a new read replica to connect. One that is running shows its address and security by then.
+const REPLICA_WAIT: Duration = Duration::from_secs(3);
 /// Shortest and longest pause between two lists.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
@@ -56,7 +58,8 @@ impl Client {
     ///
     /// `seen` is the result of [`Client::members`]: the change is refused if the members have changed since. New voters
     /// must be started and catch up, so without a `limit` the wait may never end. Meanwhile, `on_wait` gets each view and
-    /// the reason for waiting.
+    /// the reason for waiting. New read replicas are awaited for 3 s. If the cluster refuses a new node as less secure
+    /// than itself, the change is taken back.
     ///
     /// # Errors
     /// [`Error::NotDone`] with [`Code::Refused`] says why the change is not possible, or that it was cancelled. After
@@ -93,7 +96,9 @@ impl Client {
             };
             match refusal {
                 // A repeated attempt is refused if the first one has changed the configuration.
-                Error::Unknown(_) if goal.stage(&view) != Stage::Absent => return Ok(view),
+                Error::Unknown(_) if goal.stage(&view) != Stage::Absent && goal.has_addresses(&view) => {
+                    return Ok(view);
+                }
                 // The leader has stored addresses in between. After more than one step, a change may have been undone.
                 Error::NotDone(_) if view.config == config + 1 && roles(&view).eq(roles(goal.before)) => config += 1,
                 _ => return Err(refusal),
@@ -111,9 +116,16 @@ impl Client {
         let (mut pause, mut problem) = (PAUSE_MIN, None);
         // The last configuration in which the change could still be cancelled.
         let mut staged_in = None;
+        let mut completed_at = None;
         loop {
-            match goal.stage(&view) {
-                Stage::Complete => return Ok(view),
+            let (stage, now) = (goal.stage(&view), self.pool.now());
+            if let Some(reason) = goal.refusal(&view).filter(|_| stage != Stage::Absent) {
+                return Err(self.take_back(goal, &view, reason));
+            }
+            match stage {
+                Stage::Complete if goal.absent_replica(&view).is_none() => return Ok(view),
+                Stage::Complete if now.since(*completed_at.get_or_insert(now)) >= REPLICA_WAIT => return Ok(view),
+                Stage::Complete => {}
                 Stage::Absent => return Err(overridden(staged_in.is_some_and(|config| config + 1 == view.config))),
                 Stage::Staged => staged_in = Some(view.config),
                 Stage::Switching => staged_in = None,
@@ -125,6 +137,8 @@ impl Client {
             let time_left = until.map_or(Duration::MAX, |until| until.since(self.pool.now()));
             if self.is_interrupted() {
                 return Err(Error::Io(io::ErrorKind::Interrupted.into()));
+            } else if time_left.is_zero() && stage == Stage::Complete {
+                return Ok(view);
             } else if time_left.is_zero() {
                 return Err(Error::Unknown(failure(Cause::Deadline, reason)));
             }
@@ -138,6 +152,18 @@ impl Client {
                 Err(Error::NotDone(lasting)) => return Err(Error::Unknown(lasting)),
                 Err(error) => return Err(error),
             }
+        }
+    }
+
+    /// Undoes a change whose new node is refused for `reason`.
+    fn take_back(&mut self, goal: Goal<'_>, view: &MembersView, reason: String) -> Error {
+        let undone = self.change_members(view, goal.inverse(view), Some(self.options.timeout), |_, _| {});
+        let refused = |rest| failure(Cause::Code(Code::Refused), format!("{reason}, {rest}"));
+        match undone {
+            Ok(after) if roles(&after).eq(roles(goal.before)) || goal.stage(view) == Stage::Staged => {
+                Error::NotDone(refused("and repeat the command"))
+            }
+            _ => Error::Unknown(refused("and check `synod members`")),
         }
     }
 
@@ -167,12 +193,10 @@ impl Goal<'_> {
             MembersOp::Leader(node) if view.leader == Some(*node) => return Stage::Complete,
             MembersOp::Leader(_) => return Stage::Switching,
             MembersOp::Change { add, remove } => {
-                // A connected member is shown at the address that it advertises.
-                let are_added = add.iter().all(|new| {
-                    member(new.node).is_some_and(|found| {
-                        found.target == Some(new.role) && (found.address == new.address || found.lag.is_some())
-                    })
-                });
+                // The address is not compared: the one that the node advertises replaces it.
+                let are_added = add
+                    .iter()
+                    .all(|new| member(new.node).is_some_and(|found| found.target == Some(new.role)));
                 let are_removed = remove
                     .iter()
                     .filter_map(|node| member(*node))
@@ -209,13 +233,59 @@ impl Goal<'_> {
         view.members.iter().filter(move |member| add.contains(&member.node))
     }
 
+    /// Whether `view` has all requested addresses.
+    fn has_addresses(self, view: &MembersView) -> bool {
+        let is_there = |new: &NewMember| self.added(view).any(|found| found.address == new.address);
+        !matches!(self.op, MembersOp::Change { add, .. } if !add.iter().all(is_there))
+    }
+
+    /// A new read replica that has not connected.
+    fn absent_replica(self, view: &MembersView) -> Option<&MemberView> {
+        let mut added = self.added(view);
+        added.find(|new| new.role == MemberRole::Learner && new.lag.is_none() && !lists(self.before, new.node))
+    }
+
+    /// Why the cluster refuses a node that the request adds or promotes.
+    fn refusal(self, view: &MembersView) -> Option<String> {
+        let is_new = |new: &&MemberView| new.target != Some(new.role) || !lists(self.before, new.node);
+        let mut added = self.added(view).filter(is_new);
+        let refused = added.find(|new| new.problem.starts_with(PROBLEM_LESS_SECURE))?;
+        Some(format!("{} {}", refused.node, refused.problem))
+    }
+
+    /// The request that undoes this one. Without new voters, it has added and removed read replicas at once.
+    fn inverse(self, view: &MembersView) -> MembersOp {
+        if self.stage(view) == Stage::Staged {
+            return MembersOp::Cancel;
+        }
+        let gone = self.before.members.iter();
+        let gone = gone.filter(|old| old.role == MemberRole::Learner && !lists(view, old.node));
+        let add = gone.map(|old| NewMember {
+            node: old.node,
+            address: old.address.clone(),
+            role: old.role,
+        });
+        let added = self.added(view).map(|new| new.node);
+        MembersOp::Change {
+            add: add.collect(),
+            remove: added.filter(|node| !lists(self.before, *node)).collect(),
+        }
+    }
+
     fn waits_for(self, view: &MembersView) -> String {
+        if let Some(absent) = self.absent_replica(view).filter(|_| view.is_complete) {
+            return format!("{} {}", absent.node, absent.problem);
+        }
         match (self.op, view.leader) {
             (MembersOp::Leader(to), Some(leader)) => format!("{leader} leads, and not {to}"),
             _ if view.waits_for.is_empty() => format!("configuration {} is taking effect", view.config),
             _ => view.waits_for.clone(),
         }
     }
+}
+
+fn lists(view: &MembersView, node: NodeId) -> bool {
+    view.members.iter().any(|member| member.node == node)
 }
 
 fn voters(view: &MembersView) -> impl Iterator<Item = NodeId> {
@@ -254,7 +324,6 @@ fn failure(cause: Cause, detail: String) -> Failure {
 mod tests {
     use super::*;
     use MemberRole::{Learner, Voter};
-    use synod_proto::wire::members::NewMember;
 
     /// `1` is a voter, `1-` is being removed, and `4+` is becoming a voter.
     fn view(members: &str, is_complete: bool) -> MembersView {

@@ -245,7 +245,7 @@ impl Connections {
                     if code == ErrorCode::WrongCluster {
                         let (from, dialled) = (peer, false);
                         actions.push(Action::Deliver(Input::Hello { from, hello, dialled }));
-                    } else if code == ErrorCode::UnknownNode && is_trusted {
+                    } else if matches!(code, ErrorCode::UnknownNode | ErrorCode::NotAllowed) && is_trusted {
                         actions.push(Action::Deliver(Input::Excluded { hello }));
                     }
                     return;

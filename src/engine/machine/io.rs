@@ -50,8 +50,11 @@ pub enum Input {
         /// `false`: this node did, and they arrive as [`Input::Answer`].
         dialled: bool,
     },
-    /// The HELLO of a dialled peer that `check_hello` refused, because one of the two nodes is no member.
+    /// The HELLO of a dialled peer that `check_hello` refused, because one of the two nodes is no member, or is new and
+    /// less secure.
     Excluded { hello: Hello },
+    /// This node requires TLS, and something without TLS has answered its dial to `peer`.
+    NoTls { peer: NodeId },
     /// A connection that this node dialled has completed its handshake: messages to `peer` may arrive from now on.
     LinkUp { peer: NodeId },
     /// That connection is closed. Messages that were sent and not acknowledged may be lost.

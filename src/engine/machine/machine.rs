@@ -10,7 +10,7 @@
 use super::agreement::Agreement;
 use super::batch_wait::{BatchWait, Disk};
 use super::clients::{Clients, NextEntry, Requester, check, delayed_forward, not_done, not_founded, not_member, reply};
-use super::identity::{Identity, Origin, Records};
+use super::identity::{Identity, Origin, Records, Weakness};
 use super::io::{Effect, Input, Note, RequestId, Settings};
 use super::lag::Lag;
 use super::log_time::{Demand, Stamps, Timekeeper};
@@ -200,7 +200,8 @@ impl Machine {
             Input::Paxos { from, message } => self.on_message(now, from, true, message, effects),
             Input::Answer { from, message } => self.on_message(now, from, false, message, effects),
             Input::Hello { from, hello, dialled } => self.on_hello(from, &hello, dialled, effects),
-            Input::Excluded { hello } => self.identity.on_excluded(&hello),
+            Input::Excluded { hello } => self.on_excluded(now, &hello),
+            Input::NoTls { peer } => self.note_weakness(now, peer, Weakness::NoTls),
             Input::Roster { from, founded, roster } => {
                 self.on_frame(from, true, effects);
                 let records = self.identity.on_roster(from, founded, &roster, self.out.written());

@@ -5,9 +5,11 @@
 //!
 //! Not here: what follows from the reports (`quota`, `views`, `members`).
 
+use super::identity::Weakness;
 use super::io::Effect;
 use super::machine::Machine;
 use super::memory::is_quota_lowered;
+use crate::limits::DIAL_BACKOFF_MAX;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 use synod_paxos::time::Time;
@@ -24,6 +26,8 @@ const LOWERED_QUOTA_LASTS: Duration = Duration::from_secs(10);
 pub(super) struct Reports {
     /// At most one for each member.
     last: BTreeMap<NodeId, Report>,
+    /// The members whose security a dial has found too weak, and when.
+    weaknesses: BTreeMap<NodeId, (Time, Weakness)>,
     /// The end of the chosen prefix at recent times, oldest first. One is kept that is older than an election timeout.
     chosen: VecDeque<(Time, Slot)>,
     /// When the next report is due; `None` while no connected peer reads reports.
@@ -58,6 +62,16 @@ impl Reports {
         self.last.get(&peer)?.keeps_up_since
     }
 
+    pub(super) fn on_weakness(&mut self, now: Time, peer: NodeId, weakness: Weakness) {
+        self.weaknesses.insert(peer, (now, weakness));
+    }
+
+    /// What a peer lacks, as long as each dial finds that again.
+    pub(super) fn weakness(&self, peer: NodeId, now: Time) -> Option<Weakness> {
+        let (at, weakness) = *self.weaknesses.get(&peer)?;
+        (now.since(at) < 2 * DIAL_BACKOFF_MAX).then_some(weakness)
+    }
+
     /// The next process there may have restarted, or lost its disk.
     pub(super) fn on_link_down(&mut self, peer: NodeId) {
         if let Some(report) = self.last.get_mut(&peer) {
@@ -77,6 +91,7 @@ impl Reports {
     /// Drops the reports of nodes that are no longer members.
     pub(super) fn keep_only(&mut self, is_member: impl Fn(NodeId) -> bool) {
         self.last.retain(|node, _| is_member(*node));
+        self.weaknesses.retain(|node, _| is_member(*node));
     }
 
     fn note_chosen(&mut self, now: Time, upto: Slot, kept_for: Duration) {
@@ -139,6 +154,7 @@ impl Machine {
             keeps_up_since: keeps_up.then_some(since),
         };
         self.reports.last.insert(from, report);
+        self.reports.weaknesses.remove(&from);
         self.note_reply_room();
     }
 

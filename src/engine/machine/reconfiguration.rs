@@ -3,10 +3,12 @@
 //!
 //! Not here: which changes a leader proposes (`members`).
 
+use super::identity::Weakness;
 use super::io::Effect;
 use super::machine::Machine;
 use synod_paxos::time::Time;
 use synod_paxos::{Announcement, NodeId};
+use synod_proto::wire::Hello;
 use synod_proto::wire::message::ErrorCode;
 
 impl Machine {
@@ -37,10 +39,27 @@ impl Machine {
     pub(super) fn update_peers(&mut self, now: Time, effects: &mut Vec<Effect>) {
         if let Some(founders) = self.identity.take_founders() {
             self.replica.set_founders(founders);
+            let (weaker, code) = (self.identity.weaker_peers(), ErrorCode::NotAllowed);
+            effects.extend(weaker.map(|(peer, detail)| Effect::Refuse { peer, code, detail }));
         }
         for (peer, detail) in self.identity.take_unwanted_peers(now) {
             let code = ErrorCode::UnknownNode;
             effects.push(Effect::Refuse { peer, code, detail });
+        }
+    }
+
+    /// This node has refused the HELLO of a peer that it dialled.
+    pub(super) fn on_excluded(&mut self, now: Time, hello: &Hello) {
+        self.identity.on_excluded(hello);
+        if let Some((peer, weakness)) = self.identity.weakness_of(hello) {
+            self.note_weakness(now, peer, weakness);
+        }
+    }
+
+    /// Keeps the reason why a member is not connected, for `synod members`.
+    pub(super) fn note_weakness(&mut self, now: Time, peer: NodeId, weakness: Weakness) {
+        if self.replica.membership().is_member(peer) {
+            self.reports.on_weakness(now, peer, weakness);
         }
     }
 

@@ -22,7 +22,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use synod_client::tls::{Failure, Session};
 use synod_engine::connections::Role;
 use synod_engine::connections::Security;
-use synod_engine::machine::Machine;
+use synod_engine::machine::{Input, Machine};
 use synod_gateway::first_line;
 use synod_gateway::limits::SMALL_READ_BYTES;
 use synod_paxos::NodeId;
@@ -249,10 +249,16 @@ impl Server {
             return self.close(number, &why, now);
         }
         self.gateway.monitor().metrics.tls_failures += 1;
-        match link.role() {
+        let role = link.role();
+        match role {
             // A peer that does not accept this node's certificate says so after its own part of the handshake.
             Some(Role::Securing(peer) | Role::Greeting(peer)) => self.note_tls_failure(peer, &why, is_refused, now),
             _ => self.log_tls_failure(link.connection.remote(), error, now),
+        }
+        if let (Some(Role::Securing(peer)), Some(Failure::Protocol(_))) = (role, Failure::of(error))
+            && self.tls.security != Security::Allow
+        {
+            self.deliver(Input::NoTls { peer }, &why, now);
         }
         if !is_refused {
             return self.close(number, &why, now);

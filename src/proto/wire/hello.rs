@@ -44,6 +44,12 @@ pub const FEATURE_CLOCKS: u64 = 128;
 pub const FEATURE_READ_CONFIRMATION: u64 = 256;
 /// Feature bit: the node reads PROGRESS.
 pub const FEATURE_PROGRESS: u64 = 1024;
+/// Feature bit: the next two bits describe the node. Without this one, its security is unknown.
+pub const FEATURE_SECURITY: u64 = 4096;
+/// Feature bit: the node accepts only TLS connections.
+pub const FEATURE_TLS_REQUIRED: u64 = 8192;
+/// Feature bit: the node has a users file.
+pub const FEATURE_USERS: u64 = 16384;
 /// Feature bits that every node of this build offers.
 pub const FEATURES: u64 = FEATURE_RECOVERY
     | FEATURE_SNAPSHOTS

@@ -15,6 +15,8 @@ const OP_LEADER: u8 = 5;
 
 /// The beginning of the [`MemberView::problem`] of a member that is about to be shown at the address that follows.
 pub const PROBLEM_ELSEWHERE: &str = "advertises";
+/// The beginning of the problem of a new member that its peers refuse. The cause and the next step follow.
+pub const PROBLEM_LESS_SECURE: &str = "is less secure than the cluster";
 
 /// Longest [`MemberView::problem`], bytes.
 const PROBLEM_BYTES_MAX: usize = 255;

@@ -1,4 +1,4 @@
-//! Whether a peer's HELLO may pass: its node id, its cluster, and the durable state that it shows.
+//! Whether a peer's HELLO may pass: its node id, its cluster, its security, and the durable state that it shows.
 //!
 //! Reads the identity, and changes nothing.
 
@@ -38,6 +38,8 @@ pub(super) fn check(identity: &Identity, hello: &Hello) -> Result<(), (ErrorCode
         }
         let admitted = identity.members.admit(node, &config_of(peer));
         admitted.map_err(|words| (ErrorCode::UnknownNode, words))?;
+        let protected = identity.check_protection(hello, peer);
+        protected.map_err(|words| (ErrorCode::NotAllowed, words))?;
     }
     let is_founded = identity.founding.has_founded();
     if let Err(words) = identity.info.lease.check(peer.lease_ms, peer.founded, is_founded) {

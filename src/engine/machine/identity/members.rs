@@ -38,6 +38,8 @@ pub(super) struct Members {
     configured: BTreeMap<NodeId, Arc<str>>,
     /// The addresses that peers advertise in HELLO.
     advertised: BTreeMap<NodeId, Arc<str>>,
+    /// For each member, a lower bound of the configuration that added it.
+    added_in: BTreeMap<NodeId, u64>,
     peers: BTreeMap<NodeId, Peer>,
     /// When the connections with these peers are closed.
     closing: BTreeMap<NodeId, Time>,
@@ -82,6 +84,7 @@ impl Members {
             listed: listed.iter().map(|node| (*node, address_of(node))).collect(),
             configured: BTreeMap::new(),
             advertised: BTreeMap::new(),
+            added_in: BTreeMap::new(),
             peers: BTreeMap::new(),
             closing: BTreeMap::new(),
             dial_list: Arc::default(),
@@ -145,7 +148,13 @@ impl Members {
         self.set_own(next.announcement());
     }
 
+    /// The earliest configuration that may have made `node` a member. It may have been one before a removal.
+    pub(super) fn added_in(&self, node: NodeId) -> u64 {
+        self.added_in.get(&node).copied().unwrap_or(self.own.number + 1)
+    }
+
     fn set_own(&mut self, own: Announcement) {
+        self.added_in = own.members().map(|node| (node, self.added_in(node))).collect();
         self.hear_of(&own);
         (self.own, self.has_changed) = (own, true);
     }

@@ -15,6 +15,7 @@ mod hello_check;
 mod members;
 mod origin;
 mod peer_identities;
+mod protection;
 mod read_lease_length;
 mod state_loss;
 #[cfg(test)]
@@ -22,6 +23,7 @@ mod tests;
 
 pub use members::DialList;
 pub use origin::Origin;
+pub(super) use protection::Weakness;
 pub use read_lease_length::ReadLeaseView;
 
 use super::io::Settings;
@@ -271,6 +273,14 @@ impl Identity {
     /// A connected peer is in `config`. Returns whether it was in an earlier one.
     pub(super) fn on_announcement(&mut self, from: NodeId, config: &Announcement) -> bool {
         self.members.on_announcement(from, config)
+    }
+
+    /// A peer that connected with an empty directory has taken the roster. Its advertised address may be dialled now.
+    fn note_founded(&mut self, from: NodeId, roster: &[RosterEntry]) {
+        if self.members.own().number > 1 && roster == self.founding.roster() {
+            let founders = roster.iter().map(|entry| entry.node).collect();
+            self.members.on_announcement(from, &Announcement::founding(founders));
+        }
     }
 
     /// The configuration that a peer announced last.
@@ -892,6 +902,9 @@ impl Identity {
 
     /// A peer confirms the roster on its disk. `founded`: the peer knows the cluster as founded.
     pub(super) fn on_roster(&mut self, from: NodeId, founded: bool, roster: &[RosterEntry], written: u64) -> Records {
+        if founded {
+            self.note_founded(from, roster);
+        }
         if self.founding.has_founded() || self.state_loss.lost().is_some() {
             return Records::new();
         }

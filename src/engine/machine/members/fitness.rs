@@ -53,7 +53,11 @@ impl Fitness<'_> {
             .is_some_and(|known| known < VERSION_WITH_CONFIG);
         let report = self
             .report(node)
-            .ok_or(if is_older { "runs an older build" } else { NOT_CONNECTED })?;
+            .ok_or_else(|| match self.machine.reports.weakness(node, self.now) {
+                Some(weakness) => weakness.problem(),
+                None if is_older => "runs an older build".into(),
+                None => NOT_CONNECTED.into(),
+            })?;
         let since = match node == self.machine.settings.node {
             true => Some(self.machine.started),
             false => self.machine.reports.keeps_up_since(node),
@@ -169,11 +173,12 @@ impl Fitness<'_> {
         if short.is_empty() {
             return Ok(());
         }
-        let list = next
-            .iter()
-            .map(|member| format!("{}={}", member.node.0, member.address));
+        let list = next.iter().map(|member| match &member.address[..] {
+            "" => format!("{}=HOST:PORT", member.node.0),
+            address => format!("{}={address}", member.node.0),
+        });
         Err(format!(
-            "{} could found a second cluster after a disk loss: restart {} with --cluster {}",
+            "{} could found a second cluster after a disk loss: restart {} with --join, or with --cluster {}",
             names(&short),
             if short.len() == 1 { "it" } else { "them, one at a time," },
             Vec::from_iter(list).join(",")
