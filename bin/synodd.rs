@@ -12,20 +12,17 @@ const EXIT_USAGE: u8 = 2;
 const EXIT_SYSTEM: u8 = 4;
 
 fn main() -> ExitCode {
-    let Arguments {
-        flags, redis_timeout, ..
-    } = match Arguments::try_parse() {
+    let arguments = match Arguments::try_parse() {
         Ok(arguments) => arguments,
         // `--help` and `--version` are not errors, and go to standard output.
         Err(asked) if !asked.use_stderr() => asked.exit(),
         Err(error) => return fail(EXIT_USAGE, &flags::one_line(&error)),
     };
-    let ignores_sighup = flags.ignore_sighup;
-    let config = match flags.check() {
+    let config = match arguments.check() {
         Ok(config) => config,
         Err(error) => return fail(EXIT_USAGE, &error),
     };
-    let reloads = ignores_sighup || config.has_files_to_reload();
+    let reloads = arguments.flags.ignore_sighup || config.has_files_to_reload();
     let signals = match Signals::install(reloads).and_then(|signals| logging::start().map(|()| signals)) {
         Ok(signals) => signals,
         Err(error) => {
@@ -39,7 +36,8 @@ fn main() -> ExitCode {
         Ok(node) => node,
         Err(error) => return fail(error.exit_code(), &error),
     };
-    node.set_redis_timeout(redis_timeout);
+    node.set_redis_timeout(arguments.redis_timeout);
+    node.set_join(arguments.join.map(|join| join.addresses).unwrap_or_default());
     if let Err(error) = node.take_signals(signals) {
         return fail(error.exit_code(), &error);
     }

@@ -15,6 +15,7 @@ mod documents;
 mod environment;
 mod examples;
 mod export;
+mod founding;
 mod fuzz;
 mod http;
 mod install;

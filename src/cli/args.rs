@@ -3,8 +3,8 @@
 
 use super::global::Global;
 use super::{
-    backup, bundle, certs, debug, doctor, exit, explain, export, import, inspect, lesson, load, lock, members, pages,
-    playground, ready, restore, salvage, sim, top, trace, user,
+    backup, bundle, certs, debug, doctor, exit, explain, export, import, init, inspect, lesson, load, lock, members,
+    pages, playground, ready, restore, salvage, sim, top, trace, user,
 };
 use crate::cluster::run::ClusterArgs;
 use crate::command::{DataCommand, Verb};
@@ -119,6 +119,7 @@ pub(super) enum Command {
     /// cluster with users, this requires the admin right.
     Verify,
     User(user::UserArgs),
+    Init(init::InitArgs),
     Members(members::MembersArgs),
     Inspect(inspect::InspectArgs),
     Backup(backup::BackupArgs),

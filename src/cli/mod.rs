@@ -39,6 +39,7 @@ pub mod explain;
 pub mod export;
 mod global;
 pub mod import;
+pub mod init;
 pub mod inspect;
 mod job;
 pub mod lesson;
@@ -121,6 +122,7 @@ fn run(cli: &Cli) -> io::Result<u8> {
         Command::Doctor(args) => doctor::run(&cli.global, args),
         Command::Bundle(args) => bundle::run(&cli.global, args),
         Command::User(args) => user::run(&cli.global, args),
+        Command::Init(args) => init::run(&cli.global, args),
         Command::Members(args) => members::run(&cli.global, args),
         Command::Check(args) => Ok(crate::workload::check::run(args, cli.global.output == Output::Json)),
         Command::Sim(args) => sim::run(args),

@@ -13,12 +13,12 @@ use std::net::SocketAddr;
 use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
-use synod_paxos::Slot;
 use synod_paxos::time::Time;
+use synod_paxos::{NodeId, Slot};
 use synod_proto::wire::frame::{self, FRAME_BYTES_MAX, HELLO_BYTES_MAX};
 use synod_proto::wire::hello::NodeHello;
 use synod_proto::wire::message::ErrorCode;
-use synod_proto::wire::{Frame, Hello, HelloKind, Transfer};
+use synod_proto::wire::{Frame, Hello, HelloKind, Outcome, Request, RequestOp, Transfer};
 
 /// Bytes that are read at once.
 const READ_BYTES: usize = 64 << 10;
@@ -35,6 +35,7 @@ pub struct Source {
     /// Name and id.
     pub(super) cluster: (String, u64),
     pub(super) version_max: u16,
+    features: u64,
     /// Set if the node is not of the cluster that the connection was meant for.
     wrong: Option<WrongCluster>,
 }
@@ -132,7 +133,7 @@ impl Source {
         let hello = security.identify(Frame::Hello(Hello::of_client(String::new(), 0)));
         stream.write_all(&frame::encode_to_bytes(&hello, 0))?;
         let (mut inbox, mut scratch) = (BytesMut::new(), vec![0; READ_BYTES]);
-        let (node, cluster, version_max) = loop {
+        let (node, cluster, version_max, features) = loop {
             if frame::looks_like_text(&inbox) {
                 let text = String::from_utf8_lossy(&inbox[..inbox.len().min(TEXT_BYTES_MAX)]);
                 return Err(garbled(&format!(
@@ -147,8 +148,9 @@ impl Source {
                         cluster_name,
                         cluster_id,
                         version_max,
+                        features,
                         ..
-                    }) => break (*node, (cluster_name, cluster_id), version_max),
+                    }) => break (*node, (cluster_name, cluster_id), version_max, features),
                     frame => return Err(unexpected(&frame)),
                 }
             }
@@ -164,6 +166,7 @@ impl Source {
             node,
             cluster,
             version_max,
+            features,
             wrong: None,
         };
         source.wrong = security.binding().check(source.cluster_id()).err();
@@ -178,6 +181,37 @@ impl Source {
     /// The HELLO of the node.
     pub fn into_node(self) -> NodeHello {
         self.node
+    }
+
+    /// The id of the node.
+    pub fn node_id(&self) -> NodeId {
+        self.node.node
+    }
+
+    /// Its whole HELLO, with the cluster and the features.
+    pub fn hello(&self) -> Hello {
+        Hello {
+            version_max: self.version_max,
+            features: self.features,
+            kind: HelloKind::Node(Box::new(self.node.clone())),
+            ..Hello::of_client(self.cluster.0.clone(), self.cluster.1)
+        }
+    }
+
+    /// Sends one request that needs no session, and returns its outcome.
+    ///
+    /// # Errors
+    /// The error of the socket, invalid bytes (`InvalidData`), or the node does not accept this client
+    /// (`PermissionDenied`). The connection must not be used after one.
+    pub fn request(&mut self, op: RequestOp) -> io::Result<Outcome> {
+        match self.call(&Frame::Request(Request::without_session(op)))? {
+            Frame::Reply(reply) => Ok(reply.outcome),
+            Frame::Error {
+                code: ErrorCode::NotAllowed,
+                detail,
+            } => Err(io::Error::new(ErrorKind::PermissionDenied, detail)),
+            frame => Err(unexpected(&frame)),
+        }
     }
 
     /// Requests a piece of a snapshot.

@@ -58,3 +58,7 @@ pub const OVERLAY_BYTES: usize = 128 << 20;
 pub const REPAIR_RETRY_AFTER: Duration = Duration::from_millis(20);
 /// Bytes of votes that a repair writes again in one turn.
 pub const REPAIR_TURN_BYTES: usize = 1 << 20;
+/// Time between the first two surveys of a node with `--join`. It doubles while the node needs more.
+pub const SURVEY_PAUSE_MIN: Duration = Duration::from_millis(50);
+/// Longest time between two surveys.
+pub const SURVEY_PAUSE_MAX: Duration = Duration::from_secs(2);

@@ -45,8 +45,9 @@ pub fn recover<F: Files>(
     settings: Settings,
     mut watch: impl FnMut(Progress<'_>),
 ) -> Result<(Turn<F>, Identity), RecoverError> {
-    // The list of a voter with peers has some of them (`list-has-majority`).
-    let has_peers = settings.nodes.len() > 1;
+    // The list of a voter with peers has some of them (`list-has-majority`). With `--join`, only the damaged log could
+    // tell. If the node was alone, it waits, and `synod salvage` reads the log that was set aside.
+    let has_peers = settings.nodes.len() != 1;
     let error = match recover_once(files.clone(), options, settings.clone(), &[], &mut watch) {
         Err(RecoverError::Directory(error)) if has_peers && error.is_loss_of_memory() => error,
         opened => return opened,

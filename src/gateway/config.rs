@@ -46,7 +46,7 @@ pub enum DebugListen {
 #[expect(missing_docs, reason = "the flags describe them")]
 pub struct Config {
     pub node: NodeId,
-    /// All founders, ascending, with the addresses of `--cluster`.
+    /// All founders, ascending, with the addresses of `--cluster`. Empty: the node has `--join`.
     pub members: Vec<Member>,
     pub cluster_name: String,
     pub data_dir: PathBuf,

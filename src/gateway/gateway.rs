@@ -80,6 +80,11 @@ impl Gateway {
         self.shared.redis.shared.timeout = Some(timeout);
     }
 
+    /// Sets the addresses of `--join`, for `config` and for the host names that HTTP requests may use.
+    pub fn set_join(&mut self, addresses: Vec<String>) {
+        self.shared.join = addresses;
+    }
+
     /// Reports the address that a port listens on.
     pub fn listening(&mut self, port: Port, address: SocketAddr) {
         protocols::listening(&mut self.shared, port, address);

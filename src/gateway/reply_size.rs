@@ -55,7 +55,7 @@ pub(crate) fn answer_size(op: &RequestOp) -> AnswerSize<'_> {
             Op::Settle => AnswerSize::Bytes(txn::ANSWER_BYTES_MAX),
         },
         RequestOp::Status | RequestOp::FinishUpgrade | RequestOp::Watch { .. } | RequestOp::Unwatch { .. } => SMALL,
-        RequestOp::Nodes => AnswerSize::Bytes(ANSWER_HEAD_BYTES + nodes::LIST_BYTES_MAX),
+        RequestOp::Nodes | RequestOp::Init(_) => AnswerSize::Bytes(ANSWER_HEAD_BYTES + nodes::LIST_BYTES_MAX),
         RequestOp::Members(_) => AnswerSize::Bytes(ANSWER_HEAD_BYTES + synod_proto::wire::members::VIEW_BYTES_MAX),
     }
 }

@@ -23,6 +23,8 @@ use synod_paxos::time::Time;
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) config: Config,
+    /// The addresses of `--join`.
+    pub(crate) join: Vec<String>,
     /// `None`: authorization is off.
     pub(crate) users: Option<Users>,
     pub(crate) budget: Budget,
@@ -76,6 +78,7 @@ impl Shared {
             seed,
             ids: 0,
             config,
+            join: Vec::new(),
         };
         shared.redis.shared.refuses_scripts = !shared.config.redis_scripts;
         shared.redis.shared.runner.unit_steps = shared.config.redis_steps;

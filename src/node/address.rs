@@ -62,13 +62,20 @@ impl Address {
     /// # Errors
     /// None is known yet.
     pub(crate) fn next(&self) -> io::Result<SocketAddr> {
-        self.known.get(self.current).copied().ok_or_else(|| {
-            let error = self.look_up.as_ref().and_then(|look_up| look_up.error.clone());
-            io::Error::new(
-                io::ErrorKind::NotFound,
-                error.unwrap_or_else(|| "its name is being looked up".to_owned()),
-            )
-        })
+        self.all().map(|known| known[self.current])
+    }
+
+    /// All that it resolves to.
+    ///
+    /// # Errors
+    /// None is known yet.
+    pub(crate) fn all(&self) -> io::Result<&[SocketAddr]> {
+        if !self.known.is_empty() {
+            return Ok(&self.known);
+        }
+        let error = self.look_up.as_ref().and_then(|look_up| look_up.error.clone());
+        let error = error.unwrap_or_else(|| "its name is being looked up".to_owned());
+        Err(io::Error::new(io::ErrorKind::NotFound, error))
     }
 
     /// A handshake succeeded at the current address.
@@ -85,9 +92,16 @@ impl Address {
         is_where_it_was
     }
 
+    /// Begins a look-up if one is due. `ask` returns whether [`Address::found`] will get a result.
+    pub(crate) fn look_up(&mut self, now: Time, has_failed: bool, ask: impl FnOnce(&str) -> bool) {
+        if self.must_look_up(now, has_failed) && !ask(&self.text) {
+            self.found(now, Err(io::Error::other("host names cannot be looked up")));
+        }
+    }
+
     /// Whether a look-up must begin now, before the next dial. If so, [`Address::found`] takes its result.
     /// `has_failed`: so did the last dial.
-    pub(crate) fn must_look_up(&mut self, now: Time, has_failed: bool) -> bool {
+    fn must_look_up(&mut self, now: Time, has_failed: bool) -> bool {
         let is_wanted = self.known.is_empty() || has_failed;
         let due = self
             .look_up

@@ -8,6 +8,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 use synod_client::tls::{ChainPosition, Credentials, Expected, Files, LoadError, Validity, date, is_key_of};
+use synod_engine::connections::ANYONE;
 use synod_gateway::config::{Config, TlsConfig};
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
@@ -63,7 +64,10 @@ impl Certificates {
     /// Who must answer a dial to `node`.
     pub(crate) fn expected(&self, node: NodeId) -> Expected {
         let cluster = self.own_name.cluster.clone();
-        Expected::Node { cluster, node }
+        match node {
+            ANYONE => Expected::AnyNode { cluster },
+            _ => Expected::Node { cluster, node },
+        }
     }
 
     /// What an operator must know: why changed files are not in use, or that the certificate ends soon.

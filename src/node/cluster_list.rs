@@ -1,15 +1,59 @@
-//! The value of `--cluster`: nodes and their addresses.
+//! The values of `--cluster` and `--join`: nodes and their addresses.
 
 use std::str::FromStr;
 pub use synod_gateway::config::{Member, split_port};
 use synod_paxos::NodeId;
 use synod_paxos::membership::MEMBERS_MAX;
+use synod_proto::wire::hello::ADDRESS_BYTES_MAX;
 
 /// A parsed list `ID=HOST:PORT,...`, in ascending order of id. Ids and addresses are distinct.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterList(Vec<Member>);
 
+/// A parsed list `HOST:PORT,...`. Entries may have ids, so that the value of `--cluster` is one too.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct JoinList {
+    /// All addresses, each once.
+    pub addresses: Vec<String>,
+    /// The entries with ids. They only tell a node its own id and address.
+    pub named: ClusterList,
+}
+
+impl FromStr for JoinList {
+    type Err = String;
+
+    fn from_str(list: &str) -> Result<JoinList, String> {
+        let (mut addresses, mut named) = (Vec::<String>::new(), Vec::new());
+        for item in list.split(',').map(str::trim) {
+            let address = item.split_once('=').map_or(item, |(_, address)| address);
+            if split_port(address).is_none() || address.len() > ADDRESS_BYTES_MAX {
+                return Err(format!("'{address}' is not HOST:PORT"));
+            }
+            named.extend((address != item).then_some(item));
+            if !addresses.iter().any(|known| known == address) {
+                addresses.push(address.into());
+            }
+        }
+        if addresses.len() > MEMBERS_MAX {
+            return Err(format!(
+                "{} addresses; at most {MEMBERS_MAX} are allowed",
+                addresses.len()
+            ));
+        }
+        let named = ClusterList::or_none(&named.join(","))?;
+        Ok(JoinList { addresses, named })
+    }
+}
+
 impl ClusterList {
+    /// Parses a list that may be empty.
+    pub(crate) fn or_none(list: &str) -> Result<ClusterList, String> {
+        match list {
+            "" => Ok(ClusterList::default()),
+            _ => list.parse(),
+        }
+    }
+
     /// The members, ascending by id.
     pub fn members(&self) -> &[Member] {
         &self.0

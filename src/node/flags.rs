@@ -4,7 +4,7 @@
 //! [`Arguments`] is parsed by clap. [`Flags::check`] converts it to a [`Config`], or returns an error of one line. The rest
 //! of the node sees only the checked [`Config`].
 
-use super::cluster_list::ClusterList;
+use super::cluster_list::{ClusterList, JoinList};
 use super::memory::{self, BUFFER_BYTES_MIN, QUEUE_BYTES_MIN};
 use super::own_id::{self, IdError, OwnId};
 use crate::environment;
@@ -19,8 +19,8 @@ use synod_engine::machine::io::CLOCK_RATE_BOUND_PPM;
 use synod_engine::program::UNIT_STEPS;
 use synod_engine::version::VERSION;
 use synod_gateway::command::AcceptorFailures;
-use synod_gateway::config::split_port;
 pub use synod_gateway::config::{Config, DebugListen, TlsConfig, TlsMode};
+use synod_gateway::config::{Member, split_port};
 use synod_gateway::redis::session::TIMEOUT_MAX;
 use synod_paxos::NodeId;
 use synod_platform as platform;
@@ -64,6 +64,11 @@ Every flag has an environment variable; the flag takes precedence. An empty vari
 #[command(name = "synodd")]
 #[non_exhaustive]
 pub struct Arguments {
+    /// Where to look for the cluster: HOST:PORT of any nodes, or one DNS name for all. The node never founds a cluster by
+    /// itself; `synod init` does. A list as for --cluster works too, and then gives --id auto and the node's own address
+    #[arg(long, env = "SYNOD_JOIN", value_name = "ADDRESSES", display_order = 1)]
+    pub join: Option<JoinList>,
+
     /// How long a Redis command waits for a majority and for its result, from 100ms to 59s. Use 10s for job queues such as
     /// Celery and RQ, and keep it below the time after which clients resend a command
     #[arg(long, env = "SYNOD_REDIS_TIMEOUT", value_name = "DURATION", default_value = "1500ms", value_parser = redis_timeout, display_order = 15)]
@@ -72,6 +77,29 @@ pub struct Arguments {
     /// All other flags. They come last, because their `mut_args` reaches only the flags before it.
     #[command(flatten)]
     pub flags: Flags,
+}
+
+impl Arguments {
+    /// As [`Flags::check`], with `--join`.
+    ///
+    /// # Errors
+    /// The first invalid flag or combination.
+    pub fn check(&self) -> Result<Config, UsageError> {
+        let flags = self.flags.clone();
+        let Some(join) = &self.join else { return flags.check() };
+        if !flags.cluster.members().is_empty() {
+            return Err(UsageError::JoinAndCluster);
+        }
+        let host_name = own_id::host_name();
+        let own = match flags.id.number(&host_name).map_err(UsageError::Id)? {
+            Some(node) if join.named.member(node).is_none() => Member {
+                node,
+                address: flags.own_address(&host_name)?,
+            },
+            _ => flags.id.find(&join.named, &host_name).map_err(UsageError::Id)?.clone(),
+        };
+        flags.check_for(&own)
+    }
 }
 
 fn redis_timeout(text: &str) -> Result<Duration, String> {
@@ -91,14 +119,14 @@ fn redis_timeout(text: &str) -> Result<Duration, String> {
 #[derive(Parser, Debug, Clone)]
 #[command(name = "synodd", version = VERSION.as_str(), after_help = EXIT_CODES, max_term_width = 120, mut_args(environment::clean))]
 pub struct Flags {
-    /// This node's id (1 to 65535); must be listed in --cluster. `auto` takes the entry whose host matches this machine's
-    /// host name, up to the first dot
-    #[arg(long, env = "SYNOD_ID", value_name = "ID|auto")]
+    /// This node's id (1 to 65535). `auto` takes the entry ID=HOST:PORT whose host matches this machine's host name, up to
+    /// the first dot. `ordinal` is the number at the end of that name plus one, for the pods of a StatefulSet
+    #[arg(long, env = "SYNOD_ID", value_name = "ID|auto|ordinal")]
     pub id: OwnId,
 
-    /// All nodes: ID=HOST:PORT,ID=HOST:PORT,... They found a new cluster; later, the list only supplies addresses, and
-    /// `synod members` changes the members. Host names are resolved for the first connection attempt and after failed ones
-    #[arg(long, env = "SYNOD_CLUSTER", value_name = "LIST")]
+    /// Instead of --join, all nodes: ID=HOST:PORT,ID=HOST:PORT,... Whenever all of them have empty directories, they found
+    /// a new cluster. Later, the list only supplies addresses, and `synod members` changes the members
+    #[arg(long, env = "SYNOD_CLUSTER", value_name = "LIST", default_value = "", hide_default_value = true, value_parser = ClusterList::or_none)]
     pub cluster: ClusterList,
 
     /// Directory for this node's log, snapshots and identity; created if it does not exist
@@ -109,15 +137,16 @@ pub struct Flags {
     #[arg(long, env = "SYNOD_CLUSTER_NAME", value_name = "NAME", default_value = "synod")]
     pub cluster_name: String,
 
-    /// Address to listen on for peers and clients [default: this node's address in --cluster]
+    /// Address to listen on for peers and clients [default: this node's entry in the list, or --advertise]
     #[arg(long, env = "SYNOD_LISTEN", value_name = "HOST:PORT")]
     pub listen: Option<String>,
 
-    /// Address that peers and clients use to reach this node [default: its address in --cluster]
+    /// Address that peers and clients use to reach this node [default: its entry in the list, or --listen, with 0.0.0.0
+    /// replaced by the host name]
     #[arg(long, env = "SYNOD_ADVERTISE", value_name = "HOST:PORT")]
     pub advertise: Option<String>,
 
-    /// Address of the debug port, or `off` [default: 127.0.0.1:(port in --cluster + 100)]
+    /// Address of the debug port, or `off` [default: 127.0.0.1:(this node's port + 100)]
     #[arg(long, env = "SYNOD_DEBUG_LISTEN", value_name = "HOST:PORT|off")]
     pub debug_listen: Option<String>,
 
@@ -158,8 +187,8 @@ pub struct Flags {
     #[arg(long, env = "SYNOD_REDIS_SCRIPTS", value_name = "on|off", default_value = "on", value_parser = ["on", "off"], hide_possible_values = true)]
     pub redis_scripts: String,
 
-    /// Extra host name to accept in HTTP requests; can be repeated. IP addresses, localhost and the hosts of --cluster
-    /// and --advertise are always accepted
+    /// Extra host name to accept in HTTP requests; can be repeated. IP addresses, localhost and the hosts of --join,
+    /// --cluster and --advertise are always accepted
     #[arg(long, env = "SYNOD_HTTP_HOST", value_name = "NAME", value_delimiter = ',')]
     pub http_host: Vec<String>,
 
@@ -307,6 +336,12 @@ pub enum UsageError {
     Users { has_tls: bool },
     /// A number or size is out of range.
     Range { flag: &'static str, must: &'static str },
+    /// Neither `--join` nor `--cluster`.
+    NoList,
+    /// Both of them.
+    JoinAndCluster,
+    /// `--join` does not say where this node is, and no other flag does.
+    NoOwnAddress,
 }
 
 /// Formats an error of clap as a single line, without usage and hints.
@@ -324,8 +359,28 @@ impl Flags {
     /// # Errors
     /// The first invalid flag or combination.
     pub fn check(self) -> Result<Config, UsageError> {
+        if self.cluster.members().is_empty() {
+            return Err(UsageError::NoList);
+        }
         let own = self.id.find(&self.cluster, &own_id::host_name());
-        let own = own.map_err(UsageError::Id)?;
+        let own = own.map_err(UsageError::Id)?.clone();
+        self.check_for(&own)
+    }
+
+    /// The address of a node that has no entry in a list.
+    fn own_address(&self, host_name: &str) -> Result<String, UsageError> {
+        match (&self.advertise, &self.listen) {
+            (Some(advertise), _) => address("--advertise", Some(advertise.clone()), ""),
+            (None, Some(listen)) => {
+                let listen = address("--listen", Some(listen.clone()), "")?;
+                Ok(reachable(&listen, &format!("{host_name}:1")))
+            }
+            (None, None) => Err(UsageError::NoOwnAddress),
+        }
+    }
+
+    /// `own`: this node, and the default of its addresses.
+    fn check_for(self, own: &Member) -> Result<Config, UsageError> {
         let (node, own_address) = (own.node, own.address.clone());
         if self.data_dir.to_string_lossy().contains(char::is_control) && !self.data_dir.exists() {
             return Err(UsageError::DataDirectory { given: self.data_dir });
@@ -569,6 +624,15 @@ impl fmt::Display for UsageError {
                 "--users needs --tls-cert, --tls-key and --tls-ca, or anybody can connect as a node and do everything; `synod \
                  certs init` makes the certificates"
             ),
+            UsageError::NoList => f.write_str(
+                "--join is missing: give the address of any node, such as --join 10.0.0.1:7001, or the list --cluster",
+            ),
+            UsageError::JoinAndCluster => f.write_str(
+                "--join and --cluster exclude each other: to switch to --join, remove --cluster and SYNOD_CLUSTER",
+            ),
+            UsageError::NoOwnAddress => {
+                f.write_str("--join needs this node's own address: give --advertise HOST:PORT, or --listen")
+            }
             UsageError::Range { flag, must } => write!(f, "{flag} must be {must}"),
         }
     }

@@ -97,3 +97,5 @@ pub(crate) const LOG_QUEUE_BYTES: usize = 1 << 20;
 pub(crate) const LAST_LINES_TIMEOUT: Duration = Duration::from_millis(300);
 /// Time limit of a clean shutdown.
 pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
+/// Most addresses that one survey of `--join` dials: one of each family for the largest cluster.
+pub(crate) const PROBES_MAX: usize = 2 * synod_paxos::membership::MEMBERS_MAX;

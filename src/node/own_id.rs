@@ -17,6 +17,8 @@ pub enum OwnId {
     Given(NodeId),
     /// By the first label of its host name. This needs no DNS, which may not know a new container yet.
     Auto,
+    /// The number at the end of that label, plus one: a StatefulSet counts its pods from 0.
+    Ordinal,
 }
 
 /// Why `--id` selects no entry of `--cluster`.
@@ -26,13 +28,30 @@ pub enum IdError {
     NotListed { id: NodeId, listed: Vec<NodeId> },
     NoMatch { host_name: String },
     SeveralMatches { host_name: String, matches: Vec<NodeId> },
+    NoOrdinal { host_name: String },
 }
 
 impl OwnId {
+    /// The id, unless it takes a list to tell.
+    pub(crate) fn number(self, host_name: &str) -> Result<Option<NodeId>, IdError> {
+        match self {
+            OwnId::Given(id) => Ok(Some(id)),
+            OwnId::Auto => Ok(None),
+            OwnId::Ordinal => {
+                let ordinal = first_label(host_name)
+                    .rsplit(|letter: char| !letter.is_ascii_digit())
+                    .next();
+                let id = ordinal.and_then(|digits| digits.parse::<u16>().ok()?.checked_add(1));
+                let host_name = host_name.to_owned();
+                id.map(|id| Some(NodeId(id))).ok_or(IdError::NoOrdinal { host_name })
+            }
+        }
+    }
+
     /// The entry of this node, on a machine with this name.
     pub(crate) fn find<'a>(self, cluster: &'a ClusterList, host_name: &str) -> Result<&'a Member, IdError> {
         let members = cluster.members().iter();
-        if let OwnId::Given(id) = self {
+        if let Some(id) = self.number(host_name)? {
             let listed = members.map(|member| member.node).collect();
             return cluster.member(id).ok_or(IdError::NotListed { id, listed });
         }
@@ -84,7 +103,8 @@ impl FromStr for OwnId {
         match word.parse() {
             Ok(id @ 1..) => Ok(OwnId::Given(NodeId(id))),
             _ if word == "auto" => Ok(OwnId::Auto),
-            _ => Err("expected a node id from 1 to 65535, or `auto`"),
+            _ if word == "ordinal" => Ok(OwnId::Ordinal),
+            _ => Err("expected a node id from 1 to 65535, `auto` or `ordinal`"),
         }
     }
 }
@@ -96,9 +116,13 @@ impl fmt::Display for IdError {
             IdError::NotListed { id, listed } => {
                 write!(f, "--id {} is not in --cluster, which lists{}", id.0, ids(listed))
             }
+            IdError::NoOrdinal { host_name } => write!(
+                f,
+                "--id ordinal: the host name {host_name:?} does not end in a number below 65535; give the id as a number"
+            ),
             IdError::NoMatch { host_name } => write!(
                 f,
-                "--id auto: the host name {host_name:?} matches no entry of --cluster; add an entry whose host is {:?} up \
+                "--id auto: the host name {host_name:?} matches no entry of --cluster or --join; add an entry ID=HOST:PORT whose host is {:?} up \
                  to its first dot, or give the id as a number",
                 first_label(host_name)
             ),

@@ -13,35 +13,37 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use synod_paxos::NodeId;
 use synod_paxos::membership::MEMBERS_MAX;
 
-/// The two queues between the event loop and the thread.
+/// The event loop's side of the thread.
 #[derive(Debug)]
 pub(crate) struct Resolver {
-    names: SyncSender<(NodeId, String)>,
-    found: Receiver<Found>,
+    /// Wakes the event loop for each result.
+    pub(crate) waker: Arc<Waker>,
+    /// To the thread and back. `None` until the first host name.
+    queues: Option<(SyncSender<Question>, Receiver<Found>)>,
 }
+
+/// A peer and one of its names.
+type Question = (NodeId, String);
 
 /// A peer, one of its names, and the result of the look-up.
 pub(crate) type Found = (NodeId, String, io::Result<Vec<SocketAddr>>);
 
 impl Resolver {
-    /// Starts the thread. `waker` wakes the event loop for each result.
+    pub(crate) fn new(waker: Arc<Waker>) -> Resolver {
+        Resolver { waker, queues: None }
+    }
+
+    /// Starts the thread, with the function that looks up names.
     ///
     /// # Errors
     /// The system cannot start a thread.
-    pub(crate) fn start(waker: Arc<Waker>) -> io::Result<Resolver> {
-        Resolver::with(waker, |name| Ok(name.to_socket_addrs()?.collect()))
-    }
-
-    /// The same with another function that looks up names.
-    ///
-    /// # Errors
-    /// As for [`Resolver::start`].
-    pub(crate) fn with(
-        waker: Arc<Waker>,
+    pub(crate) fn start(
+        &mut self,
         look_up: impl Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + 'static,
-    ) -> io::Result<Resolver> {
+    ) -> io::Result<()> {
+        let waker = Arc::clone(&self.waker);
         // Each address has at most one pending look-up. One that does not fit is repeated later.
-        let (names, questions) = sync_channel::<(NodeId, String)>(MEMBERS_MAX);
+        let (names, questions) = sync_channel::<Question>(2 * MEMBERS_MAX);
         let (answers, found) = sync_channel(MEMBERS_MAX);
         std::thread::Builder::new().name("resolver".into()).spawn(move || {
             for (node, name) in questions {
@@ -52,16 +54,21 @@ impl Resolver {
                 }
             }
         })?;
-        Ok(Resolver { names, found })
+        self.queues = Some((names, found));
+        Ok(())
     }
 
     /// Begins to look up the addresses of a node at `host:port`. Returns `false` if there will be no result.
-    pub(crate) fn ask(&self, node: NodeId, name: &str) -> bool {
-        self.names.try_send((node, name.to_owned())).is_ok()
+    pub(crate) fn ask(&mut self, node: NodeId, name: &str) -> bool {
+        if self.queues.is_none() && self.start(|name| Ok(name.to_socket_addrs()?.collect())).is_err() {
+            return false;
+        }
+        let queues = self.queues.as_ref();
+        queues.is_some_and(|(names, _)| names.try_send((node, name.to_owned())).is_ok())
     }
 
     /// The next result.
     pub(crate) fn take(&self) -> Option<Found> {
-        self.found.try_recv().ok()
+        self.queues.as_ref()?.1.try_recv().ok()
     }
 }

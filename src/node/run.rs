@@ -125,6 +125,11 @@ impl Node {
         self.server.set_redis_timeout(timeout);
     }
 
+    /// Sets the addresses of `--join`, before the first turn. [`Config::members`] is empty then.
+    pub fn set_join(&mut self, addresses: Vec<String>) {
+        self.server.set_join(addresses);
+    }
+
     /// The address for peers and clients.
     ///
     /// # Errors

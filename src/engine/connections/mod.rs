@@ -11,6 +11,8 @@
 //!                └──▶ Securing(peer) ──TLS──▶┘
 //! ```
 //!
+//! A node with `--join` also dials [`ANYONE`], to find out who is at an address (`survey`).
+//!
 //! After the handshake a frame costs no action: [`Role::next_frame`] checks its type, and [`Role::peer_input`] or the
 //! caller makes it an [`Input`]. Bytes reach this point through the transport of a connection and the frames of `wire`;
 //! another transport (TLS) or another protocol for clients has its place beside those two, and ends in the same inputs.
@@ -28,21 +30,25 @@
 mod peer;
 mod security;
 mod state;
+mod survey;
 
 pub use peer::{DialFailure, Peer};
 pub use security::{Channel, Security};
 pub use state::{Role, State};
+pub use survey::ANYONE;
 
-use crate::machine::{DialList, Identity, Input};
+use crate::machine::{Answer, DialList, Identity, Input, Probe};
 use bytes::Bytes;
 use state::Overdue;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use survey::Surveys;
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::wire::frame::FrameType;
+use synod_proto::wire::hello::FEATURE_PROBE;
 use synod_proto::wire::message::ErrorCode;
-use synod_proto::wire::{Frame, Hello, HelloKind, frame};
+use synod_proto::wire::{Frame, Hello, HelloKind, Reply, frame};
 
 /// Offset of the type in a frame.
 const TYPE_AT: usize = 8;
@@ -61,6 +67,8 @@ pub enum Action {
     Refuse(ConnectionId, Refusal),
     /// Close the connection now, for this reason.
     Close(ConnectionId, &'static str),
+    /// Send these bytes, then close the connection. Nothing went wrong.
+    Dismiss(ConnectionId, Bytes),
 }
 
 /// The last bytes of a connection.
@@ -87,6 +95,7 @@ pub struct Connections {
     peers: BTreeMap<NodeId, Peer>,
     /// The list that `peers` follows.
     dial_list: Arc<DialList>,
+    surveys: Surveys,
     /// The node is shutting down and takes no more clients.
     is_ending: bool,
     rng: fastrand::Rng,
@@ -102,6 +111,7 @@ impl Connections {
             fresh: BTreeSet::new(),
             peers: peers.into_iter().map(|peer| (peer, Peer::new(peer, now))).collect(),
             dial_list: Arc::default(),
+            surveys: Surveys::default(),
             is_ending: false,
             rng: fastrand::Rng::with_seed(seed),
         }
@@ -116,6 +126,7 @@ impl Connections {
     /// Returns whether the list has changed.
     pub fn follow(&mut self, identity: &Identity, now: Time) -> bool {
         let list = identity.dial_list();
+        self.surveys.follow(identity);
         let has_changed = !self.follows(identity);
         if has_changed {
             for (node, addresses) in list.iter() {
@@ -134,9 +145,9 @@ impl Connections {
         has_changed
     }
 
-    /// Whether the identity's list is the one of the last [`Connections::follow`].
+    /// Whether the identity wants the same dials as at the last [`Connections::follow`].
     pub fn follows(&self, identity: &Identity) -> bool {
-        Arc::ptr_eq(identity.dial_list(), &self.dial_list)
+        Arc::ptr_eq(identity.dial_list(), &self.dial_list) && self.surveys.follows(identity)
     }
 
     /// All peers.
@@ -166,9 +177,37 @@ impl Connections {
         State::new(Role::Fresh, now)
     }
 
-    /// When the next dial is due.
+    /// When the next dial or survey is due.
     pub fn dials_at(&self) -> Option<Time> {
-        self.peers.values().filter_map(Peer::dial_at).min()
+        let dials = self.peers.values().filter_map(Peer::dial_at);
+        dials.chain(self.surveys.due_at()).min()
+    }
+
+    /// Whether to dial all addresses of `--join` now, in the role `Dialling(ANYONE)`.
+    pub fn is_survey_due(&self, now: Time) -> bool {
+        self.surveys.due_at().is_some_and(|at| at <= now)
+    }
+
+    /// Takes those dials. A probe without a connection has failed already. If all have, the survey is returned at once.
+    pub fn begin_survey(&mut self, now: Time, probes: Vec<(Probe, Option<ConnectionId>)>) -> Option<Input> {
+        self.surveys.begin(now, probes)
+    }
+
+    /// Notes why a connection is about to close, if it is a probe without an answer. The first reason counts.
+    pub fn explain_probe(&mut self, id: ConnectionId, why: &str) {
+        if let Some(Err(reason)) = self.surveys.result(id)
+            && reason.is_empty()
+        {
+            reason.push_str(why);
+        }
+    }
+
+    /// The last frame of the answer to a probe.
+    pub fn on_probe_reply(&mut self, id: ConnectionId, reply: Reply) -> Action {
+        if let Some(Ok(answer)) = self.surveys.result(id) {
+            answer.addresses = survey::addresses_in(reply);
+        }
+        Action::Close(id, "answered")
     }
 
     /// The peers to dial now. Each dial is reported by [`Connections::dialled`] or [`Connections::dial_failed`].
@@ -211,7 +250,10 @@ impl Connections {
             return None;
         };
         state.become_role(Role::Greeting(peer), now);
-        Some(Frame::Hello(identity.hello_to(Some(peer))))
+        Some(Frame::Hello(match peer {
+            ANYONE => survey::question(),
+            _ => identity.hello_to(Some(peer)),
+        }))
     }
 
     /// A HELLO arrived; its version was checked when it was decoded. `is_refused`: an ERROR follows it
@@ -225,8 +267,21 @@ impl Connections {
         actions: &mut Vec<Action>,
     ) {
         match (state.role, &hello.kind) {
+            (Role::Fresh, HelloKind::Client { .. })
+                if hello.features & FEATURE_PROBE != 0 && self.security.may_be_node(&state.channel) =>
+            {
+                actions.push(Action::Dismiss(id, survey::answer(identity)));
+            }
+            (Role::Greeting(ANYONE), _) => actions.extend(self.on_probe_hello(now, (id, state), hello)),
             (Role::Fresh, HelloKind::Client { .. }) => {
                 actions.push(self.greet_client(now, (id, state), &hello, identity))
+            }
+            (Role::Fresh, _) if identity.is_early_for(&hello) => {
+                let own = Frame::Hello(identity.hello_to(None));
+                actions.push(Action::Dismiss(id, frame::encode_to_bytes(&own, 0)));
+            }
+            (Role::Greeting(_), _) if identity.is_early_for(&hello) => {
+                actions.push(Action::Close(id, "it has --join, and waits for `synod init`"));
             }
             (Role::Fresh, HelloKind::Node(node)) => {
                 let from = node.node;
@@ -264,6 +319,22 @@ impl Connections {
             // `Role::next_frame` permits HELLO in no other role.
             _ => {}
         }
+    }
+
+    fn on_probe_hello(&mut self, now: Time, (id, state): (ConnectionId, &mut State), hello: Hello) -> Option<Action> {
+        let has_addresses = hello.features & FEATURE_PROBE != 0;
+        let result = match (&hello.kind, self.security.check(&hello.kind, &state.channel)) {
+            (HelloKind::Client { .. }, _) => Err("a client answers as a node".into()),
+            (_, Err((_, detail))) => Err(detail),
+            (_, Ok(())) => Ok(Answer {
+                hello,
+                addresses: Vec::new(),
+            }),
+        };
+        let continues = has_addresses && result.is_ok();
+        *self.surveys.result(id)? = result;
+        state.become_role(Role::Probed, now);
+        (!continues).then_some(Action::Close(id, "answered"))
     }
 
     fn greet_client(
@@ -395,6 +466,9 @@ impl Connections {
                 None
             }
             Role::Client => None,
+            Role::Dialling(ANYONE) | Role::Securing(ANYONE) | Role::Greeting(ANYONE) | Role::Probed => {
+                self.surveys.closed(id)
+            }
             Role::From(peer) => {
                 let peer = self.peers.get_mut(&peer)?;
                 // Unless a newer connection has replaced it.

@@ -85,6 +85,12 @@ impl Security {
         }
     }
 
+    /// Whether the other side of `channel` may be some node.
+    pub(super) fn may_be_node(self, channel: &Channel) -> bool {
+        let is_node = channel.name().is_some_and(|name| matches!(name.who, Who::Node(_)));
+        is_node || !matches!(self, Security::Require { .. })
+    }
+
     /// Whether a client may come over `channel`.
     pub fn check_client(self, channel: &Channel) -> Result<(), String> {
         let Security::Require { takes_secrets } = self else {

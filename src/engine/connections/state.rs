@@ -30,6 +30,9 @@ pub enum Role {
     Greeting(NodeId),
     /// Dialled to a peer, after the handshake: this node sends its frames here and receives short answers to them.
     To(NodeId),
+    /// A probe whose HELLO was answered; the addresses follow. Until then it has the roles of a dial to
+    /// [`ANYONE`](super::ANYONE).
+    Probed,
 }
 
 /// The protocol's state of one connection. The owner of the socket keeps it beside the socket, and hands it to
@@ -65,7 +68,7 @@ impl Role {
             Role::From(peer) | Role::Dialling(peer) | Role::Securing(peer) | Role::Greeting(peer) | Role::To(peer) => {
                 Some(peer)
             }
-            Role::Fresh | Role::Client => None,
+            Role::Fresh | Role::Client | Role::Probed => None,
         }
     }
 
@@ -99,6 +102,7 @@ impl Role {
             Role::From(_) => frame.allowed_from_node() && !matches!(frame, FrameType::Hello | FrameType::DebugReply),
             Role::Greeting(_) => matches!(frame, FrameType::Hello | FrameType::Error),
             Role::To(_) => always || frame.is_short_answer() || frame == FrameType::DebugReply,
+            Role::Probed => frame == FrameType::Reply,
             Role::Dialling(_) | Role::Securing(_) => false,
         }
     }
@@ -174,7 +178,7 @@ impl State {
             Role::Fresh => Some(self.since + HELLO_TIMEOUT),
             Role::Dialling(_) => Some(self.since + DIAL_TIMEOUT),
             Role::Securing(_) => Some(self.since + TLS_TIMEOUT),
-            Role::Greeting(_) => Some(self.since + DIAL_HELLO_TIMEOUT),
+            Role::Greeting(_) | Role::Probed => Some(self.since + DIAL_HELLO_TIMEOUT),
             Role::From(_) | Role::To(_) => Some(self.next_ping),
             Role::Client => None,
         }
@@ -188,7 +192,7 @@ impl State {
         let is_silent = |since: Time| now.since(since.max(received_at)) >= PING_TIMEOUT;
         match self.role {
             Role::Fresh => Some(Overdue::Hello),
-            Role::Dialling(_) | Role::Securing(_) | Role::Greeting(_) => Some(Overdue::Dial),
+            Role::Dialling(_) | Role::Securing(_) | Role::Greeting(_) | Role::Probed => Some(Overdue::Dial),
             Role::From(_) | Role::To(_) if self.pinged.is_some_and(is_silent) => Some(Overdue::HalfOpen),
             Role::From(_) | Role::To(_) => Some(Overdue::Ping),
             Role::Client => None,

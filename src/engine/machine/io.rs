@@ -1,5 +1,6 @@
 //! The inputs, effects and settings of the machine.
 
+use super::identity::Survey;
 use super::memory::Memory;
 use super::quota::Quota;
 use crate::kv::query::PAGE_BYTES;
@@ -55,6 +56,8 @@ pub enum Input {
     Excluded { hello: Hello },
     /// This node requires TLS, and something without TLS has answered its dial to `peer`.
     NoTls { peer: NodeId },
+    /// Who is at the addresses of `--join`.
+    Survey(Survey),
     /// A connection that this node dialled has completed its handshake: messages to `peer` may arrive from now on.
     LinkUp { peer: NodeId },
     /// That connection is closed. Messages that were sent and not acknowledged may be lost.
@@ -228,6 +231,8 @@ pub enum Note {
     Founded { cluster_id: u64 },
     /// The node waits for these peers to found the cluster.
     WaitsFor { nodes: Vec<NodeId> },
+    /// A node with `--join` has no cluster yet, for this reason.
+    HasNoCluster { words: String },
     /// The newest configuration that this node has heard of does not list it.
     Removed { config: u64 },
     /// A sync of the log has not ended for a long time.
@@ -278,7 +283,8 @@ pub struct Settings {
     pub node: NodeId,
     /// The cluster's name.
     pub cluster_name: String,
-    /// The nodes of `--cluster`, this node included, ascending. They found the cluster if none of them has one.
+    /// The nodes of `--cluster`, this node included, ascending. They found the cluster if none of them has one. Empty:
+    /// the node has `--join`.
     pub nodes: Vec<NodeId>,
     /// Their addresses.
     pub addresses: BTreeMap<NodeId, String>,
@@ -464,6 +470,7 @@ impl Note {
             | Note::Removed { .. }
             | Note::MemoryAvailable
             | Note::WaitsFor { .. }
+            | Note::HasNoCluster { .. }
             | Note::CountedDowntime { .. }
             | Note::SnapshotTaken { .. }
             | Note::LogTruncated { .. }
@@ -480,6 +487,7 @@ impl fmt::Display for Note {
         match self {
             Note::Paxos(note) => note.fmt(f),
             Note::Founded { cluster_id } => write!(f, "cluster founded, id={cluster_id:016x}"),
+            Note::HasNoCluster { words } => write!(f, "does not serve: {words}"),
             Note::WaitsFor { nodes } => {
                 write!(f, "not founded yet, waiting for")?;
                 nodes.iter().try_for_each(|node| write!(f, " {node}"))

@@ -11,6 +11,7 @@ use super::agreement::Agreement;
 use super::batch_wait::{BatchWait, Disk};
 use super::clients::{Clients, NextEntry, Requester, check, delayed_forward, not_done, not_founded, not_member, reply};
 use super::identity::{Identity, Origin, Records, Weakness};
+use super::init::WaitingInit;
 use super::io::{Effect, Input, Note, RequestId, Settings};
 use super::lag::Lag;
 use super::log_time::{Demand, Stamps, Timekeeper};
@@ -56,6 +57,7 @@ pub struct Machine {
     pub(super) sync_times: SyncTimes,
     pub(super) watches: Watches,
     pub(super) shutdown: Option<Shutdown>,
+    pub(super) waiting_init: WaitingInit,
     notices: Notices,
     pub(super) out: Outbox,
     pub(super) started: Time,
@@ -81,7 +83,9 @@ pub struct Machine {
 impl Machine {
     /// A machine with an empty log. Hand it the records of its disk, then start it.
     pub fn new(settings: Settings) -> Machine {
-        let membership = Membership::founding(settings.nodes.iter().copied()).under(settings.rules);
+        // With `--join`, the node knows only itself until it has a roster.
+        let alone = settings.nodes.is_empty().then_some(settings.node);
+        let membership = Membership::founding(settings.nodes.iter().copied().chain(alone)).under(settings.rules);
         assert!(
             membership.contains(settings.node),
             "{} is not among its own cluster's nodes",
@@ -103,6 +107,7 @@ impl Machine {
             replica: Replica::new(settings.replica_config(membership)),
             settings,
             shutdown: None,
+            waiting_init: None,
             notices: Notices::default(),
             out: Outbox::default(),
             started: Time::ZERO,
@@ -202,6 +207,7 @@ impl Machine {
             Input::Hello { from, hello, dialled } => self.on_hello(from, &hello, dialled, effects),
             Input::Excluded { hello } => self.on_excluded(now, &hello),
             Input::NoTls { peer } => self.note_weakness(now, peer, Weakness::NoTls),
+            Input::Survey(survey) => self.on_survey(now, &survey, effects),
             Input::Roster { from, founded, roster } => {
                 self.on_frame(from, true, effects);
                 let records = self.identity.on_roster(from, founded, &roster, self.out.written());
@@ -436,6 +442,9 @@ impl Machine {
         if let RequestOp::Watch { .. } | RequestOp::Unwatch { .. } = request.op {
             return self.on_watch(now, requester, request, effects);
         }
+        if let RequestOp::Init(_) = request.op {
+            return self.on_init(now, requester, request, effects);
+        }
         if let Err(refusal) = self.check_request(&request) {
             return reply(requester, refusal, &agreement, effects);
         }
@@ -488,7 +497,7 @@ impl Machine {
         match refusal {
             None if request.version() > 1 => self.version_refusal(request).map_or(Ok(()), Err),
             None => Ok(()),
-            Some(Code::NotFounded) => Err(not_founded(&self.identity.waits_for())),
+            Some(Code::NotFounded) => Err(not_founded(&self.identity)),
             Some(Code::ShuttingDown) if !self.is_member() => Err(not_member()),
             Some(code) => Err(not_done(code)),
         }
@@ -548,7 +557,7 @@ impl Machine {
         match self.identity.check_belongs() {
             Ok(()) if self.state.timeline().is_restored => Err(not_done(Code::NoLeader)),
             Ok(()) => Ok(()),
-            Err(Code::NotFounded) => Err(not_founded(&self.identity.waits_for())),
+            Err(Code::NotFounded) => Err(not_founded(&self.identity)),
             Err(Code::ShuttingDown) => Err(not_member()),
             Err(code) => Err(not_done(code)),
         }

@@ -21,6 +21,8 @@ pub(super) struct Notices {
     disk_hangs: bool,
     /// Nodes that this one waited for to be founded.
     waits_for: Vec<NodeId>,
+    /// Why this node had no cluster, with `--join`.
+    no_cluster: Option<String>,
     recovery: Option<Progress>,
 }
 
@@ -55,6 +57,11 @@ impl Notices {
         }
         if self.is_founded && self.waits_for.is_empty() {
             return; // nothing changes any more
+        }
+        let no_cluster = identity.why_waiting();
+        let no_cluster = no_cluster.filter(|_| identity.has_surveyed() && identity.lost_state().is_none());
+        if no_cluster != std::mem::replace(&mut self.no_cluster, no_cluster.clone()) {
+            effects.extend(no_cluster.map(|words| Effect::Note(Note::HasNoCluster { words })));
         }
         let nodes = identity.waits_for();
         if nodes != self.waits_for {

@@ -104,6 +104,7 @@ impl RequestKind {
             | RequestOp::FinishUpgrade
             | RequestOp::Members(_)
             | RequestOp::Nodes
+            | RequestOp::Init(_)
             | RequestOp::ReplyPart { .. }
             | RequestOp::Watch { .. }
             | RequestOp::Unwatch { .. } => None,

@@ -13,7 +13,7 @@ use synod_paxos::{LogTime, Slot};
 use synod_proto::kv::{Action, Condition, LeaseQuery, Op, Query, Txn};
 use synod_proto::kv::{Expect, Range, Test, Ttl};
 use synod_proto::wire::{Frame, RequestOp};
-use synod_proto::wire::{MembersOp, MembersRequest};
+use synod_proto::wire::{InitRequest, MembersOp, MembersRequest};
 use synod_proto::wire::{Request, Secret, frame};
 
 /// All keys in the examples begin with this, and nothing else contains it.
@@ -160,8 +160,12 @@ fn next_request(last: Option<&RequestOp>) -> Option<RequestOp> {
             MembersOp::Change { .. } => members(MembersOp::Cancel),
             MembersOp::Cancel => members(MembersOp::Prefer(Vec::new())),
             MembersOp::Prefer(_) => members(MembersOp::Leader(NodeId(1))),
-            MembersOp::Leader(_) => return None,
+            MembersOp::Leader(_) => RequestOp::Init(Box::new(InitRequest {
+                is_trial: true,
+                founders: Vec::new(),
+            })),
         },
+        Some(RequestOp::Init(_)) => return None,
     })
 }
 
@@ -170,7 +174,8 @@ fn members(op: MembersOp) -> RequestOp {
 }
 
 fn is_for_admins(op: &RequestOp) -> bool {
-    *op == RequestOp::FinishUpgrade || matches!(op, RequestOp::Members(request) if request.op != MembersOp::List)
+    matches!(op, RequestOp::FinishUpgrade | RequestOp::Init(_))
+        || matches!(op, RequestOp::Members(request) if request.op != MembersOp::List)
 }
 
 /// Every request, with every write and every query in it.

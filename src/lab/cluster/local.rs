@@ -113,8 +113,9 @@ struct NodeProcess {
 /// All nodes of a cluster on this machine. Dropping it kills the running ones.
 pub struct LocalCluster {
     options: Options,
-    /// The nodes in `--cluster`.
+    /// The nodes in `--cluster` or `--join`.
     listed: Vec<u16>,
+    uses_join: bool,
     certificates: Option<Folder>,
     nodes: BTreeMap<u16, NodeProcess>,
     debug_timeout: Duration,
@@ -136,7 +137,20 @@ impl LocalCluster {
     /// # Errors
     /// As there.
     pub fn start_founders(options: Options, founders: u16) -> Result<LocalCluster, ClusterError> {
+        LocalCluster::launch(options, founders, false)
+    }
+
+    /// Like [`LocalCluster::start_founders`], but the nodes have `--join`, and wait for `synod init`.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn start_joining(options: Options, founders: u16) -> Result<LocalCluster, ClusterError> {
+        LocalCluster::launch(options, founders, true)
+    }
+
+    fn launch(options: Options, founders: u16, uses_join: bool) -> Result<LocalCluster, ClusterError> {
         let mut cluster = LocalCluster {
+            uses_join,
             listed: (1..=founders).collect(),
             nodes: BTreeMap::new(),
             certificates: None,
@@ -269,7 +283,12 @@ impl LocalCluster {
         self.options.flags = flags;
     }
 
-    /// Nodes that are started from now on have these nodes in `--cluster`.
+    /// Nodes that are started from now on have `--join` instead of `--cluster`, or the reverse.
+    pub fn set_uses_join(&mut self, uses_join: bool) {
+        self.uses_join = uses_join;
+    }
+
+    /// Nodes that are started from now on have these nodes in `--cluster` or `--join`.
     pub fn set_listed(&mut self, ids: Vec<u16>) {
         self.listed = ids;
     }
@@ -340,12 +359,16 @@ impl LocalCluster {
     }
 
     fn flags(&self, id: u16) -> Vec<String> {
-        let mut flags = vec![
-            "--id".into(),
-            id.to_string(),
-            "--cluster".into(),
-            self.members(&self.listed),
-        ];
+        let mut flags = vec!["--id".into(), id.to_string()];
+        match self.uses_join {
+            true => flags.extend([
+                "--join".into(),
+                self.endpoints(),
+                "--advertise".into(),
+                self.address(id).to_string(),
+            ]),
+            false => flags.extend(["--cluster".into(), self.members(&self.listed)]),
+        }
         flags.extend(["--data-dir".into(), self.data_dir(id).display().to_string()]);
         if let Some(folder) = &self.certificates {
             let Files { ca, own } = folder.files(&Holder::Node(NodeId(id)));

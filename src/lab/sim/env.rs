@@ -550,7 +550,7 @@ impl SimEnvironment {
         self.report(checked);
         self.shared.counts.borrow_mut().mark(match note {
             Note::Founded { .. } => "founded",
-            Note::WaitsFor { .. } => "waits to be founded",
+            Note::WaitsFor { .. } | Note::HasNoCluster { .. } => "waits to be founded",
             Note::Removed { .. } => "is no member",
             Note::DiskHangs => "waits for its disk",
             Note::MemoryShort { .. } => "is short of memory",

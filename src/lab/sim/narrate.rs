@@ -150,6 +150,7 @@ pub(super) fn operation(wanted: &RequestOp) -> String {
         RequestOp::Get { key } => format!("get {}", shown(key)),
         RequestOp::GetStale { key, .. } => format!("get {} (stale)", shown(key)),
         RequestOp::Status => "status".into(),
+        RequestOp::Init(request) => format!("init with {} founders", request.founders.len()),
         RequestOp::Nodes => "nodes".into(),
         RequestOp::Elements { key, .. } => format!("elements of {}", shown(key)),
         RequestOp::ReadProgram(_) => "a read-only program".into(),

@@ -251,6 +251,10 @@ impl Sockets {
                 Action::Deliver(input) => inputs.push(input.into()),
                 Action::Write(id, frame) => self.write(id, 0, &frame),
                 Action::Refuse(id, refusal) => inputs.extend(self.refuse(now, id, refusal).map(Into::into)),
+                Action::Dismiss(id, bytes) => {
+                    self.queued.push(Out::Frame(id, bytes));
+                    inputs.extend(self.close(now, id).map(Into::into));
+                }
                 Action::Close(id, _) => inputs.extend(self.close(now, id).map(Into::into)),
             }
         }

@@ -203,6 +203,7 @@ fn open_of(op: &RequestOp) -> Option<Open> {
         | RequestOp::FinishUpgrade
         | RequestOp::Members(_)
         | RequestOp::Nodes
+        | RequestOp::Init(_)
         | RequestOp::Elements { .. }
         | RequestOp::ReadProgram(_)
         | RequestOp::ReplyPart { .. }

@@ -54,12 +54,17 @@ impl Server {
         }
     }
 
-    fn carry_out(&mut self, action: Action, now: Time) {
+    pub(super) fn carry_out(&mut self, action: Action, now: Time) {
         match action {
             Action::Deliver(input) => self.deliver(input, "", now),
             Action::Write(number, frame) => self.push_frame(number, 0, &frame),
             Action::Refuse(number, refusal) => self.refuse_with(number, refusal, now),
             Action::Close(number, why) => self.close(number, why, now),
+            Action::Dismiss(number, bytes) => {
+                if let Some(connection) = self.detach(number, "", now) {
+                    self.gateway.dismiss(connection, bytes, now);
+                }
+            }
         }
     }
 
@@ -117,6 +122,7 @@ impl Server {
             ErrorCode::Replaced => self.gateway.monitor().metrics.error(*code),
             _ => self.count_error(number, refusal.peer, *code, detail, now),
         }
+        self.connections.explain_probe(number, detail);
         let may_speak = self
             .links
             .get(number)

@@ -5,13 +5,12 @@ use super::handshake::dial_failure;
 use crate::connection::Connection;
 use crate::link::Link;
 use crate::peer_addresses::PeerAddresses;
-use crate::resolver::Resolver;
 use crate::socket;
 use mio::net::TcpStream;
 use mio::{Interest, Token};
 use std::io;
 use std::net::SocketAddr;
-use synod_engine::connections::{DialFailure, Role};
+use synod_engine::connections::{ANYONE, DialFailure, Role};
 use synod_engine::machine::{Input, Machine};
 use synod_gateway::buffers::Output;
 use synod_gateway::{Handover, Held, Port};
@@ -81,8 +80,9 @@ impl Server {
         let link = self.links.get_mut(number)?;
         let (side, remote) = (link.peer_side.take()?, link.connection.remote());
         link.count(self.gateway.budget());
+        self.connections.explain_probe(number, why);
         match side.state.role() {
-            Role::Dialling(peer) | Role::Securing(peer) | Role::Greeting(peer) => {
+            Role::Dialling(peer) | Role::Securing(peer) | Role::Greeting(peer) if peer != ANYONE => {
                 let failure = self.failure_at_address(peer, failure);
                 let died = self.connections.closed(now, number, side.state, failure);
                 self.after_failed_dial(peer, died, why, now);
@@ -132,7 +132,8 @@ impl Server {
             Ok((stream, remote, number)) => {
                 let state = self.connections.dialled(now, number, peer);
                 let mut connection = Connection::new(stream, remote, now);
-                connection.decide(self.tls.dial(peer), now);
+                let uses_tls = self.tls.dials_with_tls(peer);
+                connection.decide(self.tls.session(peer).filter(|_| uses_tls), now);
                 self.links.insert(Link::new(connection, Port::Binary, Some(state)));
                 self.arm(number);
             }
@@ -150,15 +151,7 @@ impl Server {
         let has_failed = state.is_some_and(|peer| peer.failed_dials() > 0);
         let address = self.addresses.get_mut(&peer).and_then(PeerAddresses::current);
         let address = address.ok_or_else(|| io::Error::other("its address is not known"))?;
-        if address.must_look_up(now, has_failed) {
-            if self.resolver.is_none() {
-                self.resolver = Resolver::start(self.waker.clone()).ok();
-            }
-            let resolver = self.resolver.as_ref();
-            if !resolver.is_some_and(|resolver| resolver.ask(peer, &address.text)) {
-                address.found(now, Err(io::Error::other("host names cannot be looked up")));
-            }
-        }
+        address.look_up(now, has_failed, |name| self.resolver.ask(peer, name));
         address.next()
     }
 
@@ -191,7 +184,15 @@ impl Server {
 
     /// Takes the results of the resolver.
     pub(super) fn take_resolved(&mut self, now: Time) {
-        while let Some((peer, name, found)) = self.resolver.as_ref().and_then(Resolver::take) {
+        while let Some((peer, name, found)) = self.resolver.take() {
+            if let Some(address) = self
+                .join
+                .iter_mut()
+                .find(|address| peer == ANYONE && address.text == name)
+            {
+                address.found(now, found);
+                continue;
+            }
             let address = self.addresses.get_mut(&peer).and_then(|all| all.named(&name));
             if address.is_some_and(|address| address.found(now, found)) {
                 self.connections.hurry_dial(now, peer);
@@ -199,7 +200,7 @@ impl Server {
         }
     }
 
-    fn connect(&self, remote: SocketAddr, number: u64) -> io::Result<TcpStream> {
+    pub(super) fn connect(&self, remote: SocketAddr, number: u64) -> io::Result<TcpStream> {
         let mut stream = TcpStream::connect(remote)?;
         let interest = Interest::READABLE | Interest::WRITABLE;
         self.poll

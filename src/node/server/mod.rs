@@ -11,7 +11,8 @@
 //! The server speaks only to peers. It reads and writes the sockets of clients for the [`Gateway`], which has their bytes.
 //!
 //! * `accept`: listeners. `read`: bytes to frames, frames to inputs. `handshake`: carries out the actions of the
-//!   connection protocol. `links`: dialling and closing. `tls`: TLS handshakes. `clients`: whose input a turn reads.
+//!   connection protocol. `links`: dialling and closing. `probes`: dialling the addresses of `--join`. `tls`: TLS
+//!   handshakes. `clients`: whose input a turn reads.
 //! * `environment`: the [`Environment`](synod_engine::env::Environment) for the turn. `host`: the same for the gateway.
 
 mod accept;
@@ -20,11 +21,13 @@ mod environment;
 mod handshake;
 mod host;
 mod links;
+mod probes;
 mod read;
 #[cfg(test)]
 mod tests;
 mod tls;
 
+use super::address::Address;
 use super::certificates::Certificates;
 use super::election_log::ElectionLog;
 use super::limits::{BUSY_POLL_TIME, EVENTS_PER_POLL, POLLS_PER_GATHER, POSTPONED_CLIENTS_MIN, READ_CHUNK_BYTES};
@@ -47,7 +50,7 @@ use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use synod_engine::connections::Connections;
+use synod_engine::connections::{ANYONE, Connections};
 use synod_engine::input::TurnInput;
 use synod_engine::machine::{Input, Machine};
 use synod_gateway::config::Config;
@@ -80,7 +83,6 @@ pub struct Server {
     clock: Time,
     /// When the last poll ended, plus the time that the loop has waited for syncs since.
     awake_since: Option<Time>,
-    waker: Arc<Waker>,
     syncer: Syncer,
     /// `None`: the system does not report the memory of a process.
     memory: Option<MemoryMeter>,
@@ -111,8 +113,9 @@ pub struct Server {
     connections: Connections,
     /// Addresses of the peers.
     addresses: BTreeMap<NodeId, PeerAddresses>,
-    /// Started for the first host name.
-    resolver: Option<Resolver>,
+    /// The addresses of `--join`.
+    join: Vec<Address>,
+    resolver: Resolver,
     /// Inputs from peers, until the turn fetches them.
     inputs: Vec<TurnInput>,
     tls: Tls,
@@ -182,7 +185,6 @@ impl Server {
             elapsed: Instant::elapsed,
             clock: Time::ZERO,
             awake_since: None,
-            waker,
             syncer,
             memory: MemoryMeter::open(),
             config: config.clone(),
@@ -201,7 +203,8 @@ impl Server {
             timers: Timers::default(),
             connections,
             addresses: BTreeMap::new(),
-            resolver: None,
+            join: Vec::new(),
+            resolver: Resolver::new(waker),
             inputs: Vec::new(),
             tls: Tls::new(certificates, config.security()),
             delayed: Delayed::default(),
@@ -307,6 +310,7 @@ impl Server {
         self.with_node(machine, |gateway, node| gateway.on_turn(node, now));
         self.keep_certificates(now);
         self.dial_all(now);
+        self.survey(now);
         self.release_delayed(now);
         if let Some(summary) = self.election_log.summary(now) {
             log::info!("{summary}");
@@ -518,7 +522,7 @@ impl Server {
     fn name_for_log(&mut self, number: u64, peer: Option<NodeId>, code: ErrorCode, now: Time) -> Option<String> {
         let link = self.links.get(number)?;
         let remote = link.connection.remote();
-        let Some(peer) = link.peer().or(peer) else {
+        let Some(peer) = link.peer().or(peer).filter(|peer| *peer != ANYONE) else {
             return Some(remote.to_string());
         };
         let is_news = self.gateway.monitor().log_limiter.allow_repeat(code.name(), peer, now);

@@ -163,8 +163,12 @@ impl Server {
                     self.gateway.on_peer_answer(peer, header.request_id, text);
                 }
             }
-            // No role of a peer permits them.
-            Frame::Request(_) | Frame::Reply(_) => {}
+            Frame::Reply(reply) => {
+                let action = self.connections.on_probe_reply(number, reply);
+                self.carry_out(action, now);
+            }
+            // No role of a peer permits it.
+            Frame::Request(_) => {}
         }
     }
 

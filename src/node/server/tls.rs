@@ -20,6 +20,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use synod_client::tls::{Failure, Session};
+use synod_engine::connections::ANYONE;
 use synod_engine::connections::Role;
 use synod_engine::connections::Security;
 use synod_engine::machine::{Input, Machine};
@@ -65,12 +66,14 @@ impl Tls {
         }
     }
 
-    /// The session for a dial. `None`: it does without TLS.
-    pub(super) fn dial(&mut self, peer: NodeId) -> Option<Session> {
+    /// Whether the next dial, or the next survey, tries TLS. Called once for each.
+    pub(super) fn dials_with_tls(&mut self, peer: NodeId) -> bool {
+        !self.plain_next.remove(&peer)
+    }
+
+    /// The session for a dial. `None`: this node has no certificate.
+    pub(super) fn session(&self, peer: NodeId) -> Option<Session> {
         let certificates = self.certificates.as_ref()?;
-        if self.plain_next.remove(&peer) {
-            return None;
-        }
         Some(Session::dial(certificates.credentials(), certificates.expected(peer)))
     }
 
@@ -257,6 +260,7 @@ impl Server {
         }
         if let (Some(Role::Securing(peer)), Some(Failure::Protocol(_))) = (role, Failure::of(error))
             && self.tls.security != Security::Allow
+            && peer != ANYONE
         {
             self.deliver(Input::NoTls { peer }, &why, now);
         }
@@ -292,6 +296,13 @@ impl Server {
     /// TLS with a dialled peer failed. If the mode allows it, the next dial does without. `is_refused`: one of the two
     /// sides does not want this connection. Otherwise the peer may just be restarting, and TLS gets a second chance.
     pub(super) fn note_tls_failure(&mut self, peer: NodeId, why: &str, is_refused: bool, now: Time) {
+        if peer == ANYONE {
+            // The survey has the reason.
+            return self
+                .tls
+                .plain_next
+                .extend((self.tls.security == Security::Allow).then_some(peer));
+        }
         let is_first = self.tls.failures.insert(peer, why.to_string()).is_none();
         let falls_back = self.tls.security == Security::Allow && (is_refused || !is_first);
         if falls_back {

@@ -50,6 +50,13 @@ pub const FEATURE_SECURITY: u64 = 4096;
 pub const FEATURE_TLS_REQUIRED: u64 = 8192;
 /// Feature bit: the node has a users file.
 pub const FEATURE_USERS: u64 = 16384;
+/// Feature bit: the node was started with `--join`. It founds a cluster only on request, and knows that request.
+pub const FEATURE_JOIN: u64 = 2048;
+/// Feature bit of a client's HELLO: the sender is a node that only asks who is there. In the answer: the addresses of the
+/// node's peers follow.
+pub const FEATURE_PROBE: u64 = 1 << 20;
+/// Feature bit: the node has lost its durable state. Its HELLO may not be founded, but it was a member of a cluster.
+pub const FEATURE_LOST_STATE: u64 = 1 << 21;
 /// Feature bits that every node of this build offers.
 pub const FEATURES: u64 = FEATURE_RECOVERY
     | FEATURE_SNAPSHOTS
@@ -111,7 +118,8 @@ pub struct NodeHello {
     pub advertise: String,
     /// The address of its debug port; empty if off.
     pub debug: String,
-    /// The node ids of its `--cluster` list, ascending: the cluster that it would found with an empty directory.
+    /// The node ids of its `--cluster` list, ascending: the cluster that it would found with an empty directory. With
+    /// `--join`: the cluster that it is founding, if any.
     pub listed: Vec<NodeId>,
     /// The start of the sender's log; slot and digest are zero unless it was restored from a backup.
     pub base: Base,

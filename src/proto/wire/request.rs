@@ -1,6 +1,7 @@
 //! Requests of clients, their replies, and the classes of outcomes.
 
 use super::bytes::{COUNT_MAX, DecodeError};
+use super::init::InitRequest;
 use super::members::{MembersRequest, MembersView};
 use super::nodes::NodeList;
 use super::txn::txn_bytes;
@@ -124,6 +125,8 @@ pub enum RequestOp {
     /// Version 3: asks for the rest of a reply that began with [`Served::ReplyPart`], under the same relay number. Only
     /// nodes send one.
     ReplyPart { offset: u32 },
+    /// Founds a cluster, at a node with [`FEATURE_JOIN`](super::hello::FEATURE_JOIN). Never forwarded.
+    Init(Box<InitRequest>),
 }
 
 /// The outcome of a request, and the location of the leader.
@@ -270,6 +273,7 @@ impl RequestOp {
             RequestOp::Watch { .. } => "watch",
             RequestOp::Unwatch { .. } => "unwatch",
             RequestOp::Members(_) => "members",
+            RequestOp::Init(_) => "init",
             RequestOp::Elements { .. } => "elements",
             RequestOp::ReadProgram(_) => "read_program",
             RequestOp::ReplyPart { .. } => "reply_part",
@@ -327,6 +331,7 @@ impl RequestOp {
             | RequestOp::Watch { .. }
             | RequestOp::Unwatch { .. } => 2,
             RequestOp::Members(_)
+            | RequestOp::Init(_)
             | RequestOp::Elements { .. }
             | RequestOp::ReadProgram(_)
             | RequestOp::ReplyPart { .. } => 3,
@@ -337,6 +342,7 @@ impl RequestOp {
     pub fn has_effect(&self) -> bool {
         match self {
             RequestOp::Members(request) => request.op != super::MembersOp::List,
+            RequestOp::Init(request) => !request.is_trial,
             other => other.write().is_some() || *other == RequestOp::FinishUpgrade,
         }
     }
@@ -538,6 +544,7 @@ impl RequestOp {
             | RequestOp::ReplyPart { .. } => Ok(()),
             RequestOp::ReadProgram(program) => check_program(program),
             RequestOp::Members(request) => request.check().map_err(|detail| (Code::BadRequest, detail)),
+            RequestOp::Init(request) => request.check().map_err(|detail| (Code::BadRequest, detail)),
             RequestOp::Get { key } | RequestOp::Elements { key, .. } => check_key(key),
             RequestOp::GetStale { key, at_least } => check_key(key).and_then(|()| check_counter("slot", at_least.0)),
             RequestOp::Write(op) | RequestOp::WriteOnce { op, .. } => check_op(op),

@@ -311,6 +311,11 @@ pub(super) fn request(of: &Request) -> Value {
             fields
         }
         RequestOp::FinishUpgrade => as_object(json!({ "op": "finish_upgrade" })),
+        RequestOp::Init(request) => {
+            let founders = request.founders.iter();
+            let founders = Vec::from_iter(founders.map(|(entry, address)| format!("{}={address}", entry.node.0)));
+            as_object(json!({ "op": "init", "trial": request.is_trial, "founders": founders }))
+        }
         RequestOp::Nodes => as_object(json!({ "op": "nodes" })),
         RequestOp::Elements { key, version, rank } => {
             let mut fields = as_object(json!({ "op": "elements", "version": version, "rank": rank }));

@@ -283,6 +283,7 @@ impl Clients {
             | RequestOp::FinishUpgrade
             | RequestOp::Members(_)
             | RequestOp::Nodes
+            | RequestOp::Init(_)
             | RequestOp::ReplyPart { .. }
             | RequestOp::Watch { .. }
             | RequestOp::Unwatch { .. } => {}

@@ -8,6 +8,7 @@ use crate::kv::clients::{GRACE_MS, VALID_MS_REFUSED};
 use crate::kv::session::{IDLE_EXPIRY_MS, IN_FLIGHT_MAX, KEPT_BYTES_MAX, SessionView};
 use crate::kv::{Command, HoldsCollection, Op, Refusal, State, Writer};
 use crate::machine::agreement::Agreement;
+use crate::machine::identity::Identity;
 use crate::machine::io::{Effect, RequestId};
 use std::time::Duration;
 use synod_paxos::{LogTime, NodeId};
@@ -87,9 +88,12 @@ pub(super) fn no_place_for_session() -> Outcome {
 }
 
 /// Refuses because the cluster is not founded yet, and names the nodes that it waits for.
-pub(in crate::machine) fn not_founded(waits_for: &[NodeId]) -> Outcome {
-    let nodes: Vec<String> = waits_for.iter().map(NodeId::to_string).collect();
-    refuse(Code::NotFounded, format!("waiting for {}", nodes.join(" ")))
+pub(in crate::machine) fn not_founded(identity: &Identity) -> Outcome {
+    let detail = identity.why_waiting().unwrap_or_else(|| {
+        let nodes: Vec<String> = identity.waits_for().iter().map(NodeId::to_string).collect();
+        format!("waiting for {}", nodes.join(" "))
+    });
+    refuse(Code::NotFounded, detail)
 }
 
 /// Refuses at a node that was removed. Clients of every version then try another node.

@@ -138,6 +138,7 @@ pub(super) fn request_bytes(request: &Request) -> usize {
         RequestOp::Status
         | RequestOp::FinishUpgrade
         | RequestOp::Nodes
+        | RequestOp::Init(_)
         | RequestOp::ReplyPart { .. }
         | RequestOp::Watch { .. }
         | RequestOp::Unwatch { .. } => 0, // replied to at once

@@ -20,7 +20,7 @@ type Member = (Incarnation, Base);
 pub(super) struct Founding {
     own: NodeId,
     cluster_name: String,
-    /// The nodes in `--cluster`.
+    /// The nodes in `--cluster`. With `--join`: those of the roster that this node confirms.
     listed: BTreeSet<NodeId>,
     /// Peers that this process met.
     met: BTreeMap<NodeId, Member>,
@@ -54,6 +54,10 @@ impl Founding {
 
     pub(super) fn listed(&self) -> &BTreeSet<NodeId> {
         &self.listed
+    }
+
+    pub(super) fn set_listed(&mut self, listed: BTreeSet<NodeId>) {
+        self.listed = listed;
     }
 
     pub(super) fn roster(&self) -> &[RosterEntry] {

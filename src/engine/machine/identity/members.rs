@@ -10,15 +10,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use synod_paxos::membership::MEMBERS_MAX;
 use synod_paxos::time::Time;
 use synod_paxos::{Announcement, Configuration, Incarnation, NodeId};
+use synod_proto::wire::RosterEntry;
 use synod_proto::wire::hello::NodeHello;
+use synod_proto::wire::members::split_port;
 
 /// A connection that a switch has made unwanted stays open this long. Its requests finish meanwhile, and a removed node
 /// learns of its removal.
 const LINGER: Duration = Duration::from_secs(1);
 /// The number that stands for `--cluster`, before a node has a roster.
 const UNFOUNDED: u64 = 0;
+
+/// Most addresses of one peer that are kept from a survey.
+const DISCOVERED_MAX: usize = 4;
 
 /// The peers that a node dials, each with the addresses to try in turn.
 pub type DialList = BTreeMap<NodeId, Vec<Arc<str>>>;
@@ -32,8 +38,12 @@ pub(super) struct Members {
     named: Option<Incarnation>,
     /// The newest configuration that it has heard of, its own included.
     newest: Announcement,
-    /// The nodes in `--cluster`, with their addresses.
+    /// The nodes in `--cluster` or in `synod init`, with their addresses.
     listed: BTreeMap<NodeId, Arc<str>>,
+    /// The addresses that surveys of `--join` have found.
+    discovered: DialList,
+    /// Founded nodes that list this one, which has no roster yet.
+    inviting: BTreeSet<NodeId>,
     /// The addresses in its own configuration.
     configured: BTreeMap<NodeId, Arc<str>>,
     /// The addresses that peers advertise in HELLO.
@@ -52,7 +62,8 @@ pub(super) struct Members {
 #[derive(Debug)]
 struct Peer {
     config: Announcement,
-    listed: Vec<NodeId>,
+    /// `None`: it has `--join`.
+    listed: Option<Vec<NodeId>>,
 }
 
 /// The configuration of the sender of a HELLO.
@@ -69,7 +80,7 @@ impl Members {
     pub(super) fn new(node: NodeId, listed: &BTreeSet<NodeId>, addresses: &BTreeMap<NodeId, String>) -> Members {
         let own = Announcement {
             number: UNFOUNDED,
-            ..Announcement::founding(listed.iter().copied().collect())
+            ..Announcement::founding(BTreeSet::from([node]).union(listed).copied().collect())
         };
         let address_of = |node: &NodeId| {
             addresses
@@ -82,6 +93,8 @@ impl Members {
             own,
             named: None,
             listed: listed.iter().map(|node| (*node, address_of(node))).collect(),
+            discovered: DialList::new(),
+            inviting: BTreeSet::new(),
             configured: BTreeMap::new(),
             advertised: BTreeMap::new(),
             added_in: BTreeMap::new(),
@@ -133,8 +146,50 @@ impl Members {
         config.is_some_and(|config| config.voters.contains(&peer.node))
     }
 
+    /// A node with `--join` is about to found a cluster of these nodes.
+    pub(super) fn expect_founders(&mut self, founders: &BTreeSet<NodeId>) {
+        self.own.voters = founders.iter().copied().collect();
+        if self.newest.number == UNFOUNDED {
+            self.newest = self.own.clone();
+        }
+        self.has_changed = true;
+    }
+
+    /// Takes the addresses in a request to found a cluster.
+    pub(super) fn set_list(&mut self, founders: &[(RosterEntry, String)]) {
+        let founders = founders.iter();
+        self.listed = founders.map(|(entry, at)| (entry.node, at.as_str().into())).collect();
+        self.has_changed = true;
+    }
+
+    /// Takes the result of a survey. Earlier addresses of a peer stay until it is found again: the nodes that knew them
+    /// may be gone.
+    pub(super) fn discover(&mut self, found: BTreeMap<NodeId, Vec<&str>>, inviting: BTreeSet<NodeId>) {
+        self.discovered.retain(|node, _| self.dial_list.contains_key(node));
+        for (node, texts) in found {
+            let mut addresses: Vec<Arc<str>> = Vec::new();
+            for text in texts.into_iter().filter(|text| split_port(text).is_some()) {
+                if addresses.len() < DISCOVERED_MAX && !addresses.iter().any(|known| **known == *text) {
+                    addresses.push(text.into());
+                }
+            }
+            self.discovered.insert(node, addresses);
+        }
+        (self.inviting, self.has_changed) = (inviting, true);
+    }
+
+    /// The most likely address of each peer, in ascending order of id.
+    pub(super) fn peer_addresses(&self) -> impl Iterator<Item = (NodeId, String)> {
+        let best = |(node, dialled): (&NodeId, &Vec<Arc<str>>)| {
+            let advertised = self.advertised.get(node).filter(|address| dialled.contains(address));
+            Some((*node, advertised.or(dialled.first())?.to_string()))
+        };
+        self.dial_list.iter().filter_map(best).take(MEMBERS_MAX)
+    }
+
     /// This node has the roster of a founded cluster.
     pub(super) fn found(&mut self, founders: Vec<NodeId>) {
+        self.inviting.clear();
         self.set_own(Announcement::founding(founders));
     }
 
@@ -166,9 +221,9 @@ impl Members {
         }
     }
 
-    /// An accepted HELLO.
-    pub(super) fn on_hello(&mut self, hello: &NodeHello) {
-        let (config, listed) = (config_of(hello), hello.listed.clone());
+    /// An accepted HELLO. `joins`: its sender has `--join`.
+    pub(super) fn on_hello(&mut self, hello: &NodeHello, joins: bool) {
+        let (config, listed) = (config_of(hello), (!joins).then(|| hello.listed.clone()));
         self.hear_of(&config);
         self.peers.insert(hello.node, Peer { config, listed });
         self.advertised.insert(hello.node, hello.advertise.as_str().into());
@@ -194,12 +249,12 @@ impl Members {
 
     /// The ids in the `--cluster` of a peer, by its last HELLO.
     pub(super) fn listed_by(&self, peer: NodeId) -> Option<&[NodeId]> {
-        self.peers.get(&peer).map(|peer| &peer.listed[..])
+        self.peers.get(&peer)?.listed.as_deref()
     }
 
     /// Whether the last HELLO of any peer had no `--cluster`.
     pub(super) fn has_peer_without_list(&self) -> bool {
-        self.peers.values().any(|peer| peer.listed.is_empty())
+        self.peers.values().any(|peer| peer.listed.is_none())
     }
 
     /// `newer-configuration-decides-links`, for a peer in `config`.
@@ -220,10 +275,9 @@ impl Members {
     pub(super) fn address_of(&self, node: NodeId) -> Arc<str> {
         let known = [&self.advertised, &self.configured, &self.listed];
         let mut addresses = known.into_iter().filter_map(|known| known.get(&node));
-        addresses
-            .find(|address| !address.is_empty())
-            .cloned()
-            .unwrap_or_default()
+        let discovered = || self.discovered.get(&node)?.first();
+        let address = addresses.find(|address| !address.is_empty());
+        address.or_else(discovered).cloned().unwrap_or_default()
     }
 
     /// The same `Arc` is returned until the list changes.
@@ -266,7 +320,7 @@ impl Members {
         let listed = self.listed.keys().filter(|_| !self.is_member());
         let nodes = (self.own.members().chain(self.newest.members()))
             .chain(ahead.map(|(node, _)| *node))
-            .chain(listed.copied());
+            .chain(listed.chain(&self.inviting).copied());
         let others = nodes.filter(|node| *node != self.node);
         let list: DialList = others.map(|node| (node, self.addresses_of(node))).collect();
         if list != *self.dial_list {
@@ -286,6 +340,11 @@ impl Members {
                 .get(&node)
                 .filter(|new| !new.is_empty() && !addresses.contains(*new));
             addresses.extend(new.cloned());
+        }
+        for discovered in self.discovered.get(&node).into_iter().flatten() {
+            if !addresses.contains(discovered) {
+                addresses.push(Arc::clone(discovered));
+            }
         }
         addresses
     }

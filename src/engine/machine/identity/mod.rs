@@ -1,6 +1,7 @@
 //! The identity of this node, and what it knows of the identities of its peers.
 //!
-//! A cluster is founded once, while all listed nodes are up (`founding`). A founded node also founds each peer that the
+//! A cluster is founded once, while all founders are up (`founding`): those in `--cluster`, or those that `synod init`
+//! names (`join`). A founded node also founds each peer that the
 //! roster lists with the peer's present incarnation, and each later member (`members`). After the founding, a majority of
 //! the voters is enough to serve.
 //! HELLO carries the identity of its sender: its incarnation, its start, its roster, and the identity of the receiver
@@ -12,6 +13,7 @@
 
 mod founding;
 mod hello_check;
+mod join;
 mod members;
 mod origin;
 mod peer_identities;
@@ -21,6 +23,8 @@ mod state_loss;
 #[cfg(test)]
 mod tests;
 
+pub(super) use join::InitRefusal;
+pub use join::{Answer, Probe, Survey};
 pub use members::DialList;
 pub use origin::Origin;
 pub(super) use protection::Weakness;
@@ -28,6 +32,7 @@ pub use read_lease_length::ReadLeaseView;
 
 use super::io::Settings;
 use founding::Founding;
+use join::Join;
 use members::Members;
 use origin::base_of;
 use peer_identities::PeerIdentities;
@@ -73,6 +78,8 @@ struct NodeInfo {
 pub struct Identity {
     info: NodeInfo,
     founding: Founding,
+    /// `None`: the node has `--cluster`.
+    join: Option<Join>,
     members: Members,
     peers: PeerIdentities,
     state_loss: StateLoss,
@@ -136,6 +143,7 @@ impl Identity {
         Identity {
             info,
             founding,
+            join: settings.nodes.is_empty().then(Join::default),
             members,
             peers: PeerIdentities::default(),
             state_loss,
@@ -162,6 +170,7 @@ impl Identity {
             Record::Lease(ms) => self.info.lease.recover(ms),
             Record::Roster(roster) => {
                 self.info.lease.recover_roster();
+                self.list_founders(&roster);
                 self.founding.replace_roster(roster, 0);
             }
             Record::Founded => self.founding.found(0),
@@ -239,7 +248,19 @@ impl Identity {
 
     /// Returns the first records after recovery. A cluster of one founds itself.
     pub(super) fn start(&mut self, written: u64) -> Records {
-        self.propose_roster(written)
+        match self.join {
+            Some(_) => self.found_if_confirmed(written),
+            None => self.propose_roster(written),
+        }
+    }
+
+    /// With `--join`, the nodes of a roster take the place of `--cluster`.
+    fn list_founders(&mut self, roster: &[RosterEntry]) {
+        if self.join.is_some() {
+            let founders: BTreeSet<NodeId> = roster.iter().map(|entry| entry.node).collect();
+            self.members.expect_founders(&founders);
+            self.founding.set_listed(founders);
+        }
     }
 
     /// The voters of configuration 1, once: when this node first has the roster of a founded cluster.
@@ -303,17 +324,17 @@ impl Identity {
         self.members.is_member()
     }
 
-    /// The ids in the `--cluster` of this node, or of a peer that it has met.
+    /// The ids in the `--cluster` of this node, or of a peer that it has met. `None` for a node with `--join`.
     pub(super) fn listed_by(&self, node: NodeId) -> Option<Vec<NodeId>> {
         match node == self.info.node {
-            true => Some(self.founding.listed().iter().copied().collect()),
+            true => self.join.is_none().then(|| self.announced_list()),
             false => self.members.listed_by(node).map(<[NodeId]>::to_vec),
         }
     }
 
     /// Whether this node, or a peer that it has met, runs without `--cluster`.
     pub(super) fn has_member_without_list(&self) -> bool {
-        self.listed_by(self.info.node).is_none_or(|listed| listed.is_empty()) || self.members.has_peer_without_list()
+        self.join.is_some() || self.members.has_peer_without_list()
     }
 
     /// The newest incarnation of any node, as far as this one knows.
@@ -518,6 +539,15 @@ impl Identity {
         }
     }
 
+    /// The feature bits that describe a node with `--join`.
+    fn join_features(&self) -> u64 {
+        match (&self.join, self.lost_state()) {
+            (None, _) => 0,
+            (Some(_), None) => hello::FEATURE_JOIN,
+            (Some(_), Some(_)) => hello::FEATURE_JOIN | hello::FEATURE_LOST_STATE,
+        }
+    }
+
     /// A version that is in force, although this node may not have applied its entry yet.
     pub(super) fn reported_version(&self) -> u16 {
         self.reported_version
@@ -582,6 +612,9 @@ impl Identity {
 
     /// A message for the operator: why this node is not founded.
     pub(super) fn why_unfounded(&self) -> String {
+        if let Some(words) = self.why_waiting() {
+            return words;
+        }
         match self.origin {
             Origin::Backup(base) => format!(
                 "the cluster is not founded yet: this data directory holds a backup of slot {}, which begins a new cluster with \
@@ -643,7 +676,7 @@ impl Identity {
         Hello {
             version_min: hello::PROTOCOL_VERSION_MIN,
             version_max: self.info.version_max,
-            features: self.own_features(),
+            features: self.own_features() | self.join_features(),
             cluster_name: self.info.cluster_name.clone(),
             cluster_id: if roster.is_empty() { 0 } else { self.cluster_id() },
             kind: HelloKind::Node(Box::new(NodeHello {
@@ -654,7 +687,7 @@ impl Identity {
                 founded,
                 advertise: self.info.advertise.to_string(),
                 debug: self.info.debug.clone(),
-                listed: self.founding.listed().iter().copied().collect(),
+                listed: self.announced_list(),
                 base: self.info.base,
                 roster,
                 lease_ms,
@@ -701,7 +734,7 @@ impl Identity {
             self.strangers.insert(from);
             return Records::new();
         }
-        self.members.on_hello(peer);
+        self.members.on_hello(peer, hello.features & hello::FEATURE_JOIN != 0);
         self.debug_addresses.insert(from, peer.debug.clone());
         self.redis_addresses.insert(from, peer.redis.clone());
         self.strangers.remove(&from);
@@ -717,7 +750,7 @@ impl Identity {
             true => records.extend(self.info.lease.fix(peer.lease_ms)),
             false => self.founding.meet(from, (peer.incarnation, peer.base)),
         }
-        if !peer.founded && !self.founding.has_founded() {
+        if !peer.founded && !self.founding.has_founded() && self.join.is_none() {
             records.extend(self.propose_roster(written + records.len() as u64));
         }
         if !peer.roster.is_empty() {
@@ -964,6 +997,12 @@ impl Identity {
         if self.founding.has_founded() || roster == self.founding.roster() || self.state_loss.lost().is_some() {
             return Records::new();
         }
+        self.hold_roster(roster, written)
+    }
+
+    /// Writes the roster that this node will confirm.
+    fn hold_roster(&mut self, roster: Vec<RosterEntry>, written: u64) -> Records {
+        self.list_founders(&roster);
         let mut records: Records = self.fix_lease().into_iter().collect();
         let record = written + 1 + records.len() as u64;
         self.founding.replace_roster(roster.clone(), record);

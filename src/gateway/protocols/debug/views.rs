@@ -236,6 +236,7 @@ pub(super) fn config(context: &Context<'_>) -> Value {
         "disk_format": storage::DISK_FORMAT,
         "cluster_name": config.cluster_name,
         "cluster": members,
+        "join": context.shared.join,
         "data_dir": config.data_dir.to_string_lossy(),
         "listen": config.listen,
         "advertise": config.advertise,

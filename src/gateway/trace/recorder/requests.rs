@@ -253,6 +253,7 @@ fn keys_of(op: &RequestOp) -> Option<(&[u8], usize)> {
         | RequestOp::FinishUpgrade
         | RequestOp::Members(_)
         | RequestOp::Nodes
+        | RequestOp::Init(_)
         | RequestOp::ReplyPart { .. }
         | RequestOp::Watch { .. }
         | RequestOp::Unwatch { .. } => None,

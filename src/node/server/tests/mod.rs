@@ -96,7 +96,7 @@ impl OneNode {
             if is_alone {
                 clock::advance(2 * election_timeout);
             }
-            let waker = Arc::downgrade(&server.waker);
+            let waker = Arc::downgrade(&server.resolver.waker);
             std::thread::spawn(move || {
                 while waker.upgrade().is_some_and(|waker| waker.wake().is_ok()) {
                     std::thread::sleep(clock::STEP);

@@ -307,14 +307,13 @@ fn a_host_name_that_no_server_answers_for_hinders_nobody() {
     let (answers, answer) = mpsc::channel::<io::Result<Vec<SocketAddr>>>();
     node.ask(move |node| {
         let server = node.server_mut();
-        let waker = server.waker.clone();
         let look_up = move |name: &str| {
             questions.send(name.to_owned()).unwrap();
             answer
                 .recv()
                 .unwrap_or_else(|_| Err(io::Error::other("the test is over")))
         };
-        server.resolver = Some(Resolver::with(waker, look_up).unwrap());
+        server.resolver.start(look_up).unwrap();
         server
             .addresses
             .entry(NodeId(3))

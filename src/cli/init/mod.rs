@@ -1,0 +1,360 @@
+//! `synod init`: founds a cluster on nodes that were started with `--join`.
+//!
+//! It reads each node's HELLO, asks all whether they would accept the resulting roster, and then sends it to them in the
+//! order of their ids. So of two commands with common nodes, one stops at the first of those. One run authorises one
+//! roster: if a node is emptied meanwhile, the command ends.
+
+mod plan;
+
+use super::{Global, Output, exit};
+use crate::client::blocking::Client;
+use crate::console::{counted, print_error, print_note, report};
+use clap::Args;
+use plan::{Cluster, Named, Step, Terms};
+use serde_json::json;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+use synod_client::probe::Stream;
+use synod_client::source::Source;
+use synod_client::{ClusterId, Security};
+use synod_node::cluster_list::ClusterList;
+use synod_node::file_replace::Replacement;
+use synod_proto::kv::Range;
+use synod_proto::wire::hello::FEATURE_JOIN;
+use synod_proto::wire::{Code, InitRequest, MembersRequest, Outcome, RequestOp, Served};
+
+/// How long the command tries, unless `--timeout` is on the command line. Nodes may still be starting.
+const PATIENCE: Duration = Duration::from_secs(30);
+/// Time for one step of a connection. A node answers the request after a survey, whose probes may take 8 s with TLS.
+const STEP_TIMEOUT: Duration = Duration::from_secs(10);
+/// Pause between two attempts.
+const PAUSE: Duration = Duration::from_millis(25);
+/// The command says what it waits for after this time.
+const QUIET: Duration = Duration::from_secs(2);
+
+/// Found a cluster on nodes that were started with --join
+///
+/// Example: synod init 1=db1:7001 2=db2:7001 3=db3:7001
+///
+/// All named nodes must run, and be empty or restored from one backup. The command is safe to interrupt and to repeat: if
+/// the cluster exists, it changes nothing. It tries for 30 s unless --timeout is given. In a cluster with users, it
+/// requires the admin right.
+#[derive(Args, Clone, Debug)]
+pub struct InitArgs {
+    /// All nodes of the new cluster, as words or separated by commas
+    #[arg(required = true, value_name = "ID=HOST:PORT")]
+    nodes: Vec<String>,
+    /// Refuse to found an empty store
+    #[arg(long)]
+    restored: bool,
+    /// Found an empty store only once: write the cluster's id to this file, and found no other while the file exists. For
+    /// scripts that run at every deployment; keep the file outside the data directories
+    #[arg(long, value_name = "FILE")]
+    record: Option<PathBuf>,
+}
+
+/// Why an attempt has not succeeded.
+enum Setback {
+    /// The next attempt may succeed.
+    NotYet(String),
+    /// The exit code and the reason.
+    Final(u8, String),
+}
+
+/// One run of the command.
+struct Init<'a> {
+    global: &'a Global,
+    args: &'a InitArgs,
+    list: ClusterList,
+    deadline: Instant,
+    /// The cluster whose roster this run has sent.
+    authorised: Option<u64>,
+    has_reached_node: bool,
+}
+
+/// Runs the command and returns the exit code.
+///
+/// # Errors
+/// A flag cannot be used.
+#[expect(clippy::disallowed_methods, reason = "a tool's own deadline")]
+pub fn run(global: &Global, args: &InitArgs) -> io::Result<u8> {
+    let list = args.nodes.join(",").parse();
+    let list = list.map_err(|why: String| io::Error::new(ErrorKind::InvalidInput, why))?;
+    global.security()?;
+    let began = Instant::now();
+    let patience = match global.has_timeout_flag {
+        true => global.timeout,
+        false => global.timeout.max(PATIENCE),
+    };
+    let mut init = Init {
+        global,
+        args,
+        list,
+        deadline: began + patience,
+        authorised: None,
+        has_reached_node: false,
+    };
+    let mut noted = String::new();
+    let (code, reason) = loop {
+        match init.attempt() {
+            Ok((cluster, keys)) => return Ok(init.report(&cluster, keys)),
+            Err(Setback::Final(code, reason)) => break (code, reason),
+            Err(Setback::NotYet(reason)) if init.left().is_zero() => break init.timed_out(&reason),
+            Err(Setback::NotYet(reason)) if began.elapsed() >= QUIET && reason != noted => {
+                print_note(format_args!("waiting: {reason}"));
+                noted = reason;
+            }
+            Err(Setback::NotYet(_)) => {}
+        }
+        // Each attempt opens a connection to every node.
+        std::thread::sleep(PAUSE.max(began.elapsed().min(STEP_TIMEOUT) / 20));
+    };
+    print_error(&reason);
+    Ok(code)
+}
+
+impl Init<'_> {
+    #[expect(clippy::disallowed_methods, reason = "a tool's own deadline")]
+    fn left(&self) -> Duration {
+        self.deadline.saturating_duration_since(Instant::now())
+    }
+
+    /// The last attempt gets enough time to name a cause.
+    fn step_timeout(&self) -> Duration {
+        self.left().clamp(Duration::from_secs(1), STEP_TIMEOUT)
+    }
+
+    /// Returns the cluster and its number of keys, once it serves.
+    fn attempt(&mut self) -> Result<(Cluster, u64), Setback> {
+        let (nodes, mut sources) = self.connect()?;
+        let terms = Terms {
+            needs_backup: self.args.restored,
+            allows_other_members: self.args.record.is_some(),
+        };
+        match plan::next_step(&nodes, terms).map_err(refused)? {
+            Step::Wait(reason) => Err(Setback::NotYet(reason)),
+            Step::Found(request, id) => {
+                self.found(&mut sources, request, id)?;
+                let reason = "the nodes have the roster, but have not confirmed it to each other: check that they reach \
+                              each other, and their logs";
+                Err(Setback::NotYet(reason.into()))
+            }
+            Step::Exists(cluster) => self.await_service(&mut sources, cluster),
+        }
+    }
+
+    /// The named nodes, and the connections to those that answer.
+    fn connect(&mut self) -> Result<(Vec<Named>, Vec<Source>), Setback> {
+        let security = self.global.security().map_err(|error| refused(error.to_string()))?;
+        let (mut nodes, mut sources) = (Vec::new(), Vec::new());
+        for member in self.list.members() {
+            let hello = match Source::connect_with(&member.address, self.step_timeout(), security) {
+                Ok(source) => {
+                    let hello = source.hello();
+                    sources.push(source);
+                    Ok(hello)
+                }
+                Err(error) if Stream::is_refusal(&error) || error.kind() == ErrorKind::InvalidData => {
+                    return Err(Setback::Final(exit::PROTOCOL, format!("{}: {error}", member.address)));
+                }
+                Err(error) => Err(error.to_string()),
+            };
+            nodes.push(Named {
+                node: member.node,
+                address: member.address.clone(),
+                hello,
+            });
+        }
+        self.has_reached_node |= !sources.is_empty();
+        Ok((nodes, sources))
+    }
+
+    fn found(&mut self, sources: &mut [Source], mut request: InitRequest, id: u64) -> Result<(), Setback> {
+        match self.authorised {
+            Some(authorised) if authorised != id => {
+                let reason = "a data directory was replaced while this command ran: run `synod doctor`";
+                return Err(Setback::Final(exit::UNKNOWN, reason.into()));
+            }
+            Some(_) => {}
+            None => {
+                self.check_record(id)?;
+                self.check_pin(id)?;
+                request.is_trial = true;
+                sources.iter_mut().try_for_each(|source| send(source, &request))?;
+                self.write_record(id)?;
+                self.authorised = Some(id);
+            }
+        }
+        request.is_trial = false;
+        let sent = sources.iter_mut().try_for_each(|source| send(source, &request));
+        sent.map_err(|setback| match setback {
+            Setback::Final(_, reason) => Setback::Final(exit::UNKNOWN, reason),
+            not_yet => not_yet,
+        })
+    }
+
+    fn check_pin(&self, id: u64) -> Result<(), Setback> {
+        match self.global.security().ok().and_then(Security::cluster_id) {
+            Some(pinned) if Some(pinned) != ClusterId::new(id) => Err(refused(format!(
+                "no node knows the pinned cluster {pinned}, and a new or restored cluster gets a new id: leave out \
+                 --cluster-id and SYNOD_CLUSTER_ID to found one"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    fn check_record(&self, id: u64) -> Result<(), Setback> {
+        let Some(path) = self.args.record.as_ref().filter(|_| !self.args.restored) else {
+            return Ok(());
+        };
+        match recorded(path)? {
+            Some(recorded) if recorded != format!("{id:016x}") => Err(refused(format!(
+                "{} records that cluster {} was founded, but no node knows it, so no new one is founded: start the nodes \
+                 with their data, or restore a backup and run `synod init --restored`; to begin with an empty store, \
+                 remove that file",
+                path.display(),
+                recorded.escape_debug()
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    fn write_record(&self, id: u64) -> Result<(), Setback> {
+        let (Some(path), id) = (&self.args.record, format!("{id:016x}")) else {
+            return Ok(());
+        };
+        if recorded(path)?.as_ref() == Some(&id) {
+            return Ok(());
+        }
+        let written = Replacement::prepare(path, format!("{id}\n").as_bytes(), 0o644).and_then(Replacement::commit);
+        written.map_err(|error| refused(format!("cannot write {}: {error}", path.display())))
+    }
+
+    /// Waits until all founders that run know the cluster, it serves, and it has stored the addresses of its members.
+    fn await_service(&self, sources: &mut [Source], cluster: Cluster) -> Result<(Cluster, u64), Setback> {
+        self.write_record(cluster.id)?;
+        self.repeat_addresses(sources, &cluster);
+        let is_founded = format!("cluster {:016x} is founded", cluster.id);
+        if let Some(node) = cluster.unaware.first() {
+            let reason = format!("{is_founded}, but {node} has not heard of it: check its log");
+            return Err(Setback::NotYet(reason));
+        }
+        let keys = self.count_keys(&cluster.addresses).map_err(|error| {
+            let reason = format!("{is_founded}, but does not serve: {error}; run `synod doctor`");
+            Setback::Final(exit::UNKNOWN, reason)
+        })?;
+        // Until then, a change of members would find its configuration outdated.
+        while self.authorised == Some(cluster.id) && !sources.iter_mut().all(has_addresses) && !self.left().is_zero() {
+            std::thread::sleep(PAUSE);
+        }
+        Ok((cluster, keys))
+    }
+
+    /// A founder that has restarted before the first configuration was chosen may not know where the others are.
+    fn repeat_addresses(&self, sources: &mut [Source], cluster: &Cluster) {
+        let roster = cluster.roster.iter();
+        let founders = roster.map(|entry| Some((*entry, self.list.member(entry.node)?.address.clone())));
+        let Some(founders) = founders.collect() else { return };
+        let request = InitRequest {
+            is_trial: false,
+            founders,
+        };
+        for source in sources {
+            let hello = source.hello();
+            if hello.features & FEATURE_JOIN != 0 && hello.cluster_id == cluster.id {
+                drop(send(source, &request)); // the cluster may well work without
+            }
+        }
+    }
+
+    fn count_keys(&self, addresses: &[String]) -> Result<u64, String> {
+        let mut options = self.global.options().map_err(|error| error.to_string())?;
+        options.timeout = self.left().max(Duration::from_secs(1));
+        let security = self.global.security().map_err(|error| error.to_string())?;
+        let mut client =
+            Client::connect_with(addresses, options, security.clone()).map_err(|error| error.to_string())?;
+        client.count(Range::of_prefix("")).map_err(|error| error.to_string())
+    }
+
+    fn timed_out(&self, reason: &str) -> (u8, String) {
+        match (self.authorised, self.has_reached_node) {
+            (Some(_), _) => (exit::UNKNOWN, format!("{reason}; run this command again to finish")),
+            (None, true) => (exit::NOT_DONE, format!("nothing was changed: {reason}")),
+            (None, false) => (exit::UNREACHABLE, format!("nothing was changed: {reason}")),
+        }
+    }
+
+    fn report(&self, cluster: &Cluster, keys: u64) -> u8 {
+        let (id, is_new) = (format!("{:016x}", cluster.id), self.authorised == Some(cluster.id));
+        let slot = cluster.roster.first().map_or(0, |entry| entry.base.slot.0);
+        let nodes: Vec<u16> = cluster.members.iter().map(|node| node.0).collect();
+        let names = Vec::from_iter(nodes.iter().map(u16::to_string)).join(" ");
+        let count = counted(keys, "key");
+        let line = match (self.global.output, is_new, slot) {
+            (Output::Json, ..) => json!({
+                "cluster_id": id,
+                "nodes": nodes,
+                "already_founded": !is_new,
+                "restored_slot": (slot > 0).then_some(slot),
+                "keys": keys,
+            })
+            .to_string(),
+            (_, true, 0) => format!("cluster {id} is founded with nodes {names}: the store is empty"),
+            (_, true, _) => {
+                format!(
+                    "cluster {id} is founded with nodes {names}: the store is restored from slot {slot}, with {count}"
+                )
+            }
+            (_, false, 0) => {
+                format!("cluster {id} is founded already, with nodes {names}: it began empty, and has {count}")
+            }
+            (_, false, _) => format!(
+                "cluster {id} is founded already, with nodes {names}: it was restored from slot {slot}, and has {count}"
+            ),
+        };
+        report(format!("{line}\n").as_bytes());
+        exit::DONE
+    }
+}
+
+fn refused(reason: String) -> Setback {
+    Setback::Final(exit::NOT_DONE, reason)
+}
+
+/// The text of a record; `None`: there is none.
+fn recorded(path: &Path) -> Result<Option<String>, Setback> {
+    match std::fs::read(path) {
+        Ok(bytes) => {
+            let text = String::from_utf8_lossy(&bytes);
+            Ok(Some(
+                text.trim_start_matches('\u{feff}').trim().chars().take(32).collect(),
+            ))
+        }
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(refused(format!("cannot read {}: {error}", path.display()))),
+    }
+}
+
+fn send(source: &mut Source, request: &InitRequest) -> Result<(), Setback> {
+    let node = source.node_id();
+    match source.request(RequestOp::Init(Box::new(request.clone()))) {
+        Ok(Outcome::Done(_)) => Ok(()),
+        Ok(Outcome::NotDone { code, detail, .. }) => match code {
+            Code::Busy | Code::ShuttingDown => Err(Setback::NotYet(format!("{node} cannot accept yet: {detail}"))),
+            _ => Err(refused(format!("{node} refuses: {detail}"))),
+        },
+        Ok(Outcome::Unknown { code }) => Err(Setback::NotYet(format!("{node}: {}", code.name()))),
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => Err(refused(format!("{node} refuses: {error}"))),
+        Err(error) => Err(Setback::NotYet(format!("{node}: {error}"))),
+    }
+}
+
+/// Whether the cluster has completed the configuration with its addresses, or this node cannot tell.
+fn has_addresses(source: &mut Source) -> bool {
+    match source.request(RequestOp::Members(Box::new(MembersRequest::LIST))) {
+        Ok(Outcome::Done(Served::Members(view))) => view.config > 1 && view.is_complete,
+        Ok(Outcome::NotDone { code, .. }) => code == Code::NotSupported,
+        _ => true,
+    }
+}

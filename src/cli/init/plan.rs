@@ -1,0 +1,190 @@
+//! What `synod init` does next, as a function of what the nodes say.
+//!
+//! The nodes decide by themselves whether a founding is safe. These checks find a mistake before any node has a roster.
+
+use std::collections::BTreeSet;
+use synod_paxos::NodeId;
+use synod_proto::wire::hello::{
+    FEATURE_JOIN, FEATURE_TLS_REQUIRED, FEATURE_USERS, Hello, HelloKind, NodeHello, cluster_id,
+};
+use synod_proto::wire::{InitRequest, RosterEntry};
+
+/// A node on the command line.
+#[derive(Clone, Debug)]
+pub(super) struct Named {
+    pub(super) node: NodeId,
+    pub(super) address: String,
+    /// Its HELLO, or why there is none.
+    pub(super) hello: Result<Hello, String>,
+}
+
+/// What the operator has asked for.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Terms {
+    /// An empty store is refused.
+    pub(super) needs_backup: bool,
+    /// A cluster that exists may have other nodes than those named.
+    pub(super) allows_other_members: bool,
+}
+
+/// The next step.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    /// Ask again, because of this.
+    Wait(String),
+    /// All nodes wait. This request founds the cluster with this id.
+    Found(InitRequest, u64),
+    /// The cluster exists.
+    Exists(Cluster),
+}
+
+/// A founded cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Cluster {
+    pub(super) id: u64,
+    pub(super) roster: Vec<RosterEntry>,
+    pub(super) members: BTreeSet<NodeId>,
+    /// The addresses of the named nodes that know it.
+    pub(super) addresses: Vec<String>,
+    /// Founders that are up, and have not learned of the founding yet.
+    pub(super) unaware: Vec<NodeId>,
+}
+
+type Seen<'a> = (&'a Named, &'a Hello, &'a NodeHello);
+
+/// # Errors
+/// Why the command cannot succeed, and what to do.
+pub(super) fn next_step(nodes: &[Named], terms: Terms) -> Result<Step, String> {
+    let seen: Vec<Seen<'_>> = nodes.iter().filter_map(answered).collect();
+    if let Some((named, _, own)) = seen.iter().find(|(named, _, own)| own.node != named.node) {
+        let (address, meant, found) = (&named.address, named.node, own.node);
+        return Err(format!("{found} answers at {address}, not {meant}: correct the list"));
+    }
+    if let Some((named, ..)) = differing(&seen, |(_, hello, _)| hello.cluster_name.clone()) {
+        let first = seen[0].0.node;
+        return Err(format!(
+            "{first} and {} differ in --cluster-name: give all the same",
+            named.node
+        ));
+    }
+    if seen.iter().any(|(.., own)| own.founded) {
+        return existing(nodes, &seen, terms).map(Step::Exists);
+    }
+    if let Some(named) = nodes.iter().find(|named| named.hello.is_err()) {
+        let reason = named.hello.as_ref().err().cloned().unwrap_or_default();
+        return Ok(Step::Wait(format!(
+            "{} at {} does not answer: {reason}",
+            named.node, named.address
+        )));
+    }
+    if let Some((named, ..)) = seen.iter().find(|(_, hello, _)| hello.features & FEATURE_JOIN == 0) {
+        return Err(format!(
+            "{} runs with --cluster, and founds a cluster by itself: start all nodes with --join, or leave out `synod init`",
+            named.node
+        ));
+    }
+    check_new(&seen, terms)?;
+    let founder = |(named, _, own): &Seen<'_>| {
+        let entry = RosterEntry {
+            node: own.node,
+            incarnation: own.incarnation,
+            base: own.base,
+        };
+        (entry, named.address.clone())
+    };
+    let request = InitRequest {
+        is_trial: false,
+        founders: seen.iter().map(founder).collect(),
+    };
+    let id = cluster_id(&seen[0].1.cluster_name, &request.roster());
+    Ok(Step::Found(request, id))
+}
+
+fn answered(named: &Named) -> Option<Seen<'_>> {
+    let hello = named.hello.as_ref().ok()?;
+    match &hello.kind {
+        HelloKind::Node(own) => Some((named, hello, own)),
+        HelloKind::Client { .. } => None,
+    }
+}
+
+/// The first node that differs from the first of all.
+fn differing<'a, T: PartialEq>(seen: &[Seen<'a>], of: impl Fn(&Seen<'a>) -> T) -> Option<Seen<'a>> {
+    seen.iter().find(|other| of(other) != of(&seen[0])).copied()
+}
+
+fn check_new(seen: &[Seen<'_>], terms: Terms) -> Result<(), String> {
+    if let Some((named, ..)) = differing(seen, |(.., own)| own.lease_ms) {
+        let first = seen[0].0.node;
+        return Err(format!(
+            "{first} and {} differ in --read-lease: give all the same",
+            named.node
+        ));
+    }
+    if let Some((named, ..)) = differing(seen, |(_, hello, _)| {
+        hello.features & (FEATURE_TLS_REQUIRED | FEATURE_USERS)
+    }) {
+        let first = seen[0].0.node;
+        return Err(format!(
+            "{first} and {} differ in --tls-mode or --users: give all the same",
+            named.node
+        ));
+    }
+    if differing(seen, |(.., own)| own.base).is_some() {
+        let holds = |(named, _, own): &Seen<'_>| match own.base.slot.0 {
+            0 => format!("{} is empty", named.node),
+            slot => format!(
+                "{} holds a backup of slot {slot} (digest {:016x})",
+                named.node, own.base.digest
+            ),
+        };
+        let states = Vec::from_iter(seen.iter().map(holds)).join(", ");
+        return Err(format!("{states}: restore the same backup on all nodes"));
+    }
+    match terms.needs_backup && seen[0].2.base.slot.0 == 0 {
+        true => Err(
+            "the nodes are empty, so the restore has not reached their data directories: stop them, and repeat it"
+                .into(),
+        ),
+        false => Ok(()),
+    }
+}
+
+fn existing(nodes: &[Named], seen: &[Seen<'_>], terms: Terms) -> Result<Cluster, String> {
+    let (founded, others): (Vec<Seen<'_>>, Vec<Seen<'_>>) = seen.iter().partition(|(.., own)| own.founded);
+    let (first, Hello { cluster_id: id, .. }, own) = founded[0];
+    if let Some((named, hello, _)) = differing(&founded, |(_, hello, _)| hello.cluster_id) {
+        return Err(format!(
+            "{} belongs to cluster {id:016x}, and {} to cluster {:016x}: run `synod doctor`",
+            first.node, named.node, hello.cluster_id
+        ));
+    }
+    let exists = format!("{} belongs to cluster {id:016x} already", first.node);
+    let base = own.roster.first().map(|entry| entry.base).unwrap_or_default();
+    if let Some((named, ..)) = others.iter().find(|(.., own)| own.base.slot.0 > 0 && own.base != base) {
+        let restored = named.node;
+        return Err(format!("{restored} holds a backup, but {exists}: run `synod doctor`"));
+    }
+    if terms.needs_backup && base.slot.0 == 0 {
+        return Err(format!("{exists}, which began empty: stop all nodes, and restore them"));
+    }
+    let founders: BTreeSet<NodeId> = own.roster.iter().map(|entry| entry.node).collect();
+    let configs = founded.iter().filter_map(|(.., own)| own.config.as_ref());
+    let newest = configs.max_by_key(|config| config.number);
+    let members = newest.map_or_else(|| founders.clone(), |config| config.members().collect());
+    let named: BTreeSet<NodeId> = nodes.iter().map(|named| named.node).collect();
+    if !terms.allows_other_members && named != founders && named != members {
+        return Err(format!("{exists}, which has other nodes: `synod members` changes them"));
+    }
+    let is_founder = |other: &&Seen<'_>| {
+        let mut roster = own.roster.iter();
+        roster.any(|entry| (entry.node, entry.incarnation) == (other.2.node, other.2.incarnation))
+    };
+    Ok(Cluster {
+        id: *id,
+        roster: own.roster.clone(),
+        members,
+        addresses: founded.iter().map(|(named, ..)| named.address.clone()).collect(),
+        unaware: others.iter().filter(is_founder).map(|(named, ..)| named.node).collect(),
+    })
+}

@@ -1,0 +1,343 @@
+//! A node with `--join`: what it concludes from a survey of its addresses, and whether it accepts `synod init`.
+//!
+//! Such a node never makes up a roster. It takes one from a founded peer, or from an operator's request, and then
+//! confirms it like any founder (`founding`). Invariants:
+//! * `found-only-by-init`: A node with `--join` founds a cluster only with a roster that a request has named. The roster
+//!   names each founder's incarnation, so an old request founds nothing once a founder has been emptied.
+//! * `survey-before-init`: It accepts the request only if each of its addresses has answered since the request arrived,
+//!   and none belongs to another cluster or founding. Meanwhile its own answers show the request. So of two requests for
+//!   different nodes that know each other's addresses, at least one sees the other.
+//! * `later-roster-keeps-founders`: A roster replaces another only if it has all of its nodes. One of them may have
+//!   founded the first cluster, and then confirms no other.
+//!
+//! Not here: sending probes (`connections::survey`), and replying to the request (`machine::init`).
+
+use super::members::config_of;
+use super::{Identity, Origin, Records};
+use std::collections::{BTreeMap, BTreeSet};
+use synod_paxos::NodeId;
+use synod_proto::wire::hello::{FEATURE_JOIN, FEATURE_LOST_STATE, Hello, HelloKind, NodeHello};
+use synod_proto::wire::{InitRequest, RosterEntry};
+
+/// One probe of each address of `--join`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Survey {
+    /// The [`Identity::survey_demand`] when it began.
+    pub demand: u64,
+    /// At least one for each entry of `--join`.
+    pub probes: Vec<Probe>,
+}
+
+/// One question to whichever node is at an address.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Probe {
+    /// The entry of `--join`.
+    pub name: String,
+    /// One of the socket addresses that it resolves to; the name itself if there is none.
+    pub address: String,
+    /// The answer, or why there is none.
+    pub result: Result<Answer, String>,
+}
+
+/// What a probed node has said.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Answer {
+    /// Always of the node kind.
+    pub hello: Hello,
+    /// Where it reaches its peers. Empty from an older build.
+    pub addresses: Vec<(NodeId, String)>,
+}
+
+/// Why a node does not accept a request to found a cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::machine) enum InitRefusal {
+    /// The same request may succeed later.
+    NotYet(String),
+    /// An operator must act.
+    Final(String),
+}
+
+/// The state of a node with `--join`.
+#[derive(Debug, Default)]
+pub(super) struct Join {
+    /// The number of requests to found a cluster that have needed a survey.
+    demand: u64,
+    /// `survey-before-init`: the founders of the request that waits for one.
+    requested: Option<Vec<NodeId>>,
+    has_surveyed: bool,
+    /// An address that did not answer in the last survey, with the reason.
+    silent: Option<String>,
+    /// A founded node whose configuration lists this unfounded one, by the last survey.
+    invited_by: Option<NodeId>,
+}
+
+impl Survey {
+    /// The probes that were answered, with the answer and the node's part of it.
+    fn answers(&self) -> impl Iterator<Item = (&Probe, &Answer, &NodeHello)> {
+        self.probes.iter().filter_map(|probe| {
+            let answer = probe.result.as_ref().ok()?;
+            let HelloKind::Node(node) = &answer.hello.kind else {
+                return None;
+            };
+            Some((probe, answer, &**node))
+        })
+    }
+
+    /// An address that has not answered, with the reason. A node with both IPv4 and IPv6 addresses may listen on only one
+    /// of them, so it is enough that all addresses of one family answer for a name.
+    fn silent(&self) -> Option<String> {
+        let is_v6 = |probe: &Probe| probe.address.starts_with('[');
+        self.probes.iter().find_map(|probe| {
+            let reason = probe.result.as_ref().err()?;
+            let others = self.probes.iter();
+            let mut others = others
+                .filter(|other| other.name == probe.name && is_v6(other) != is_v6(probe))
+                .peekable();
+            if others.peek().is_some() && others.all(|other| other.result.is_ok()) {
+                return None;
+            }
+            Some(format!("{} does not answer: {reason}", probe.place()))
+        })
+    }
+}
+
+impl Probe {
+    fn place(&self) -> String {
+        match self.name == self.address {
+            true => self.name.clone(),
+            false => format!("{} ({})", self.name, self.address),
+        }
+    }
+}
+
+impl Identity {
+    /// `Some` while this node needs surveys: it has `--join`, and lacks a cluster or a peer. The number changes when it
+    /// needs one at once.
+    pub fn survey_demand(&self) -> Option<u64> {
+        let join = self.join.as_ref()?;
+        let has_peers = || self.dial_list().keys().all(|peer| self.connected.contains(peer));
+        let is_settled = self.founding.has_founded() && self.is_member() && has_peers();
+        (!is_settled || join.requested.is_some()).then_some(join.demand)
+    }
+
+    /// Whether it is too early for a link with the sender of a HELLO: neither node is founded, and one of them waits for
+    /// `synod init`. That happens in every founding, because the request reaches one node after the other.
+    pub(crate) fn is_early_for(&self, hello: &Hello) -> bool {
+        let HelloKind::Node(peer) = &hello.kind else {
+            return false;
+        };
+        let waits_here = self.join.is_some() && self.founding.roster().is_empty();
+        let waits_there = hello.features & FEATURE_JOIN != 0 && peer.roster.is_empty();
+        !peer.founded && !self.founding.has_founded() && (waits_here || waits_there)
+    }
+
+    /// The address at which this node expects each peer, for the answer to a probe.
+    pub fn peer_addresses(&self) -> impl Iterator<Item = (NodeId, String)> {
+        self.members.peer_addresses()
+    }
+
+    /// The ids that HELLO lists: the cluster that this node is about to found, or would found with an empty directory.
+    pub(super) fn announced_list(&self) -> Vec<NodeId> {
+        match &self.join {
+            Some(_) if self.founding.has_founded() => Vec::new(),
+            Some(Join {
+                requested: Some(founders),
+                ..
+            }) => founders.clone(),
+            _ => self.founding.listed().iter().copied().collect(),
+        }
+    }
+
+    /// Takes addresses, and news of the members, from the nodes that are or may become this node's peers.
+    pub(in crate::machine) fn on_survey(&mut self, survey: &Survey) {
+        let (own, is_founded) = (self.info.node, self.founding.has_founded());
+        let mut found: BTreeMap<NodeId, Vec<&str>> = BTreeMap::new();
+        let (mut invited, mut hints) = (BTreeSet::new(), Vec::new());
+        self.excluded_by = None;
+        for (probe, answer, peer) in survey.answers() {
+            if peer.node == own || self.is_stranger(&answer.hello, peer) {
+                continue;
+            }
+            let addresses = found.entry(peer.node).or_default();
+            addresses.extend([peer.advertise.as_str(), probe.address.as_str()]);
+            hints.extend(&answer.addresses);
+            match !is_founded && peer.founded && config_of(peer).lists(own) {
+                true => drop(invited.insert(peer.node)),
+                false => self.on_excluded(&answer.hello),
+            }
+        }
+        for (node, address) in hints {
+            found.entry(*node).or_default().push(address);
+        }
+        if let Some(join) = &mut self.join {
+            join.has_surveyed = true;
+            (join.silent, join.invited_by) = (survey.silent(), invited.first().copied());
+        }
+        self.members.discover(found, invited);
+    }
+
+    /// Checks a request to found a cluster against this node's own state. Returns whether it needs a survey, which
+    /// [`Identity::end_init`] takes. Otherwise this node has that roster already.
+    pub(in crate::machine) fn begin_init(&mut self, request: &InitRequest) -> Result<bool, InitRefusal> {
+        let roster = request.roster();
+        if self.join.is_some() && self.founding.roster() == roster {
+            if !request.is_trial && self.members.newest().number <= 1 {
+                self.members.set_list(&request.founders); // a restart may have lost the addresses
+            }
+            return Ok(false);
+        }
+        self.check_roster(&roster).map_err(InitRefusal::Final)?;
+        let join = self.join.as_mut().expect("the roster passes only with --join");
+        if join.requested.is_some() {
+            return Err(InitRefusal::NotYet("it is checking another `synod init`".into()));
+        }
+        join.requested = Some(roster.iter().map(|entry| entry.node).collect());
+        join.demand += 1;
+        Ok(true)
+    }
+
+    /// Whether this survey began after the request that waits for one.
+    pub(in crate::machine) fn is_survey_for_init(&self, survey: &Survey) -> bool {
+        let join = self.join.as_ref();
+        join.is_some_and(|join| join.requested.is_some() && join.demand == survey.demand)
+    }
+
+    /// Decides on the request. Returns the records that take its roster.
+    pub(in crate::machine) fn end_init(
+        &mut self,
+        request: &InitRequest,
+        survey: &Survey,
+        written: u64,
+    ) -> Result<Records, InitRefusal> {
+        self.join.iter_mut().for_each(|join| join.requested = None);
+        let roster = request.roster();
+        if self.founding.roster() == roster {
+            return Ok(Records::new()); // from a founded peer, meanwhile
+        }
+        self.check_roster(&roster).map_err(InitRefusal::Final)?;
+        for (probe, answer, peer) in survey.answers() {
+            let checked = self.check_neighbour(&roster, &answer.hello, peer);
+            checked.map_err(|why| InitRefusal::Final(format!("its --join address {} {why}", probe.place())))?;
+        }
+        if let Some(silent) = survey.silent() {
+            return Err(InitRefusal::NotYet(format!(
+                "its --join address {silent}; a cluster may live there, so start that node, or correct --join"
+            )));
+        }
+        if request.is_trial {
+            return Ok(Records::new());
+        }
+        self.members.set_list(&request.founders);
+        Ok(self.hold_roster(roster, written))
+    }
+
+    /// Whether this node's own state lets it take `roster` in place of the one that it has, if any.
+    fn check_roster(&self, roster: &[RosterEntry]) -> Result<(), String> {
+        let (node, own_id) = (self.info.node, self.cluster_id());
+        let is_own = |entry: &RosterEntry| {
+            (entry.node, entry.incarnation, entry.base) == (node, self.info.incarnation, self.info.base)
+        };
+        let is_kept = |founder: &NodeId| roster.iter().any(|entry| entry.node == *founder);
+        if self.founding.has_founded() {
+            Err(format!(
+                "it belongs to cluster {own_id:016x} already: check `synod status`"
+            ))
+        } else if self.join.is_none() {
+            Err("it runs with --cluster, and founds a cluster by itself: restart it with --join instead".into())
+        } else if self.lost_state().is_some() || matches!(self.origin, Origin::Cluster(_)) {
+            Err("it was a member of a cluster, and waits to recover: run `synod doctor`".into())
+        } else if !roster.iter().any(is_own) {
+            Err(format!(
+                "the request names another data directory than that of {node}: run `synod init` again"
+            ))
+        } else if !self.founding.listed().iter().all(is_kept) {
+            Err(format!(
+                "an earlier `synod init` has begun a cluster of {}: repeat that one, or move the data directories aside",
+                names(self.founding.listed())
+            ))
+        } else if self.founding.was_replaced(roster) {
+            Err("a later `synod init` has replaced this roster: keep one data directory running for each id".into())
+        } else {
+            Ok(())
+        }
+    }
+
+    /// `survey-before-init`. The error continues a sentence about the address of `peer`.
+    fn check_neighbour(&self, roster: &[RosterEntry], hello: &Hello, peer: &NodeHello) -> Result<(), String> {
+        let named = |node: NodeId| roster.iter().find(|entry| entry.node == node);
+        let node = peer.node;
+        if hello.cluster_name != self.info.cluster_name {
+            let name = &hello.cluster_name;
+            Err(format!("leads to a node with --cluster-name {name:?}: correct --join"))
+        } else if peer.founded {
+            Err(format!(
+                "leads to {node} of cluster {:016x}: add nodes to that cluster with `synod members add`, or stop it and \
+                 correct --join to found another",
+                hello.cluster_id
+            ))
+        } else if hello.features & FEATURE_LOST_STATE != 0 {
+            Err(format!(
+                "leads to {node}, which was a member of a cluster and waits to recover: run `synod doctor`"
+            ))
+        } else if named(node).is_some_and(|entry| entry.incarnation != peer.incarnation) {
+            Err(format!(
+                "leads to another data directory of {node} than the request names: keep one running, and run `synod init` again"
+            ))
+        } else if peer.listed.iter().any(|founder| named(*founder).is_none()) {
+            Err(format!(
+                "leads to {node}, which is founding a cluster of {}: found only one, by repeating one `synod init`",
+                names(&peer.listed)
+            ))
+        } else if peer.base.slot.0 > 0 && peer.base != self.info.base {
+            Err(format!(
+                "leads to {node}, which holds a backup of slot {}: restore all founders from one backup",
+                peer.base.slot
+            ))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Whether a survey has ended since the start.
+    pub(in crate::machine) fn has_surveyed(&self) -> bool {
+        self.join.as_ref().is_some_and(|join| join.has_surveyed)
+    }
+
+    /// What a node with `--join` waits for until it has a cluster.
+    pub(in crate::machine) fn why_waiting(&self) -> Option<String> {
+        let join = self.join.as_ref().filter(|_| !self.founding.has_founded())?;
+        let silent = join.silent.as_ref();
+        let silent = silent.map_or(String::new(), |silent| format!("; {silent}"));
+        Some(match (self.origin, join.invited_by, self.excluded_by) {
+            _ if self.lost_state().is_some() => {
+                "it has lost its data, and waits for its peers: run `synod doctor`".into()
+            }
+            (Origin::Backup(base), Some(peer), _) | (Origin::Backup(base), _, Some(peer))
+                if self.founding.roster().is_empty() =>
+            {
+                format!(
+                    "it holds a backup of slot {}, but {peer} at its --join addresses has a cluster: run `synod doctor`",
+                    base.slot
+                )
+            }
+            (_, Some(peer), _) => format!("it is a member of the cluster of {peer}, and is connecting to it"),
+            (_, _, Some(peer)) => format!("it is not a member of the cluster of {peer}: `synod members add` adds it"),
+            _ if !self.founding.roster().is_empty() => format!(
+                "`synod init` has begun a cluster of {}: if it has ended, run it again",
+                names(self.founding.listed())
+            ),
+            (Origin::Backup(base), ..) => format!(
+                "it holds a backup of slot {}, and waits for `synod init --restored`{silent}",
+                base.slot
+            ),
+            _ => format!(
+                "it waits for a cluster: start the nodes that have the data, restore a backup, or found an empty store with \
+                 `synod init`{silent}"
+            ),
+        })
+    }
+}
+
+fn names<'a>(nodes: impl IntoIterator<Item = &'a NodeId>) -> String {
+    Vec::from_iter(nodes.into_iter().map(NodeId::to_string)).join(" ")
+}

@@ -1,0 +1,71 @@
+//! Begins the surveys of a node with `--join`: resolves its addresses, and dials each result.
+
+use super::Server;
+use crate::address::Address;
+use crate::connection::Connection;
+use crate::limits::PROBES_MAX;
+use crate::link::Link;
+use std::io;
+use std::net::SocketAddr;
+use synod_client::tls::Session;
+use synod_engine::connections::{ANYONE, Role, State};
+use synod_engine::machine::Probe;
+use synod_gateway::Port;
+use synod_paxos::time::Time;
+
+impl Server {
+    /// Sets the addresses of `--join`.
+    pub(crate) fn set_join(&mut self, addresses: Vec<String>) {
+        self.join = addresses.iter().map(|text| Address::new(text)).collect();
+        self.gateway.set_join(addresses);
+    }
+
+    /// Begins a survey, if one is due. It uses the results of earlier look-ups, so a slow name server delays no other
+    /// address.
+    pub(super) fn survey(&mut self, now: Time) {
+        if !self.connections.is_survey_due(now) {
+            return;
+        }
+        let (uses_tls, mut probes) = (self.tls.dials_with_tls(ANYONE), Vec::new());
+        for index in 0..self.join.len() {
+            let name = self.join[index].text.clone();
+            self.join[index].look_up(now, true, |name| self.resolver.ask(ANYONE, name));
+            let probe = |address: String, reason: String| Probe {
+                name: name.clone(),
+                address,
+                result: Err(reason),
+            };
+            let remotes = match self.join[index].all() {
+                Ok(remotes) if probes.len() + remotes.len() <= PROBES_MAX => remotes.to_vec(),
+                Ok(_) => {
+                    let reason = format!("--join stands for more than {PROBES_MAX} addresses");
+                    probes.push((probe(name.clone(), reason), None));
+                    continue;
+                }
+                Err(error) => {
+                    probes.push((probe(name.clone(), error.to_string()), None));
+                    continue;
+                }
+            };
+            for remote in remotes {
+                let session = self.tls.session(ANYONE).filter(|_| uses_tls);
+                probes.push(match self.dial_probe(remote, session, now) {
+                    Ok(number) => (probe(remote.to_string(), String::new()), Some(number)),
+                    Err(error) => (probe(remote.to_string(), error.to_string()), None),
+                });
+            }
+        }
+        let ended = self.connections.begin_survey(now, probes);
+        self.inputs.extend(ended.map(Into::into));
+    }
+
+    fn dial_probe(&mut self, remote: SocketAddr, session: Option<Session>, now: Time) -> io::Result<u64> {
+        let number = self.links.next_number();
+        let mut connection = Connection::new(self.connect(remote, number)?, remote, now);
+        connection.decide(session, now);
+        let state = State::new(Role::Dialling(ANYONE), now);
+        self.links.insert(Link::new(connection, Port::Binary, Some(state)));
+        self.arm(number);
+        Ok(number)
+    }
+}

@@ -1,0 +1,175 @@
+//! `synodd --join` and `synod init`, with real processes.
+
+use crate::support::{self, TLS, TestCluster};
+use std::fs;
+use std::process::Command;
+
+/// The exit code of `synod`, and all that it printed.
+fn synod(cluster: &TestCluster, words: &str) -> (i32, String) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
+    command.args(words.split(' ')).envs(cluster.variables());
+    let output = command.env("SYNOD_TIMEOUT", "40s").output().expect("synod runs");
+    let text = [output.stdout, output.stderr].concat();
+    let code = output.status.code().expect("no signal ends it");
+    (code, String::from_utf8_lossy(&text).into_owned())
+}
+
+#[track_caller]
+fn expect(cluster: &TestCluster, words: &str, code: i32, part: &str) {
+    let (found, text) = synod(cluster, words);
+    assert!(found == code && text.contains(part), "synod {words}: {found}: {text}");
+}
+
+fn init(cluster: &TestCluster, ids: &[u16]) -> String {
+    format!("init {}", cluster.members(ids))
+}
+
+/// Nodes 1 to `running` wait, with `join` as their addresses.
+fn waiting(all: u16, running: u16, join: &[u16], flags: &[&str]) -> TestCluster {
+    let mut cluster = support::prepare(all, flags);
+    cluster.set_uses_join(true);
+    cluster.set_listed(join.to_vec());
+    (1..=running).for_each(|id| start(&mut cluster, id));
+    cluster
+}
+
+fn start(cluster: &mut TestCluster, id: u16) {
+    cluster.start_node(id).expect("the node starts");
+    cluster.wait_for("the node answers", |cluster| cluster.status(id).is_some());
+}
+
+fn empty(cluster: &mut TestCluster, id: u16) {
+    cluster.kill_node(id);
+    fs::remove_dir_all(cluster.data_dir(id)).expect("it has a directory");
+}
+
+fn wait_for_reason(cluster: &mut TestCluster, id: u16, part: &str) {
+    let says = |status: serde_json::Value| status["voter_reason"].as_str().is_some_and(|text| text.contains(part));
+    cluster.wait_for(part, |cluster| cluster.status(id).is_some_and(says));
+}
+
+fn wait_for_voter(cluster: &mut TestCluster, id: u16) {
+    let votes = |cluster: &TestCluster| cluster.status(id).is_some_and(|status| status["voter"] == true);
+    cluster.wait_for("the node votes", votes);
+}
+
+#[test]
+fn a_cluster_is_founded_once_and_waits_for_a_restore_when_all_data_is_lost() {
+    let mut cluster = waiting(4, 3, &[1], &[TLS]);
+    let directory = tempfile::tempdir().expect("a directory");
+    let [record, backup] = ["founded", "backup.snap"].map(|name| directory.path().join(name).display().to_string());
+    let all = init(&cluster, &[1, 2, 3]);
+    let recorded = format!("{all} --record {record}");
+    wait_for_reason(&mut cluster, 2, "waits for a cluster");
+    expect(&cluster, &format!("{recorded} --restored"), 3, "the nodes are empty");
+    expect(
+        &cluster,
+        &recorded,
+        0,
+        "is founded with nodes 1 2 3: the store is empty",
+    );
+    expect(&cluster, "put color blue", 0, "OK");
+    expect(
+        &cluster,
+        &all,
+        0,
+        "founded already, with nodes 1 2 3: it began empty, and has 1 key",
+    );
+    expect(&cluster, &format!("backup {backup}"), 0, "");
+
+    // A node that was not added waits, and is no founder of another cluster.
+    start(&mut cluster, 4);
+    wait_for_reason(&mut cluster, 4, "not a member of the cluster of n1");
+    expect(&cluster, &init(&cluster, &[4]), 3, "leads to n1 of cluster");
+    expect(&cluster, &init(&cluster, &[1, 4]), 3, "which has other nodes");
+    cluster.kill_node(4);
+
+    // The others find each other without their only --join address, and an emptied member recovers.
+    empty(&mut cluster, 1);
+    for id in [2, 3] {
+        cluster.kill_node(id);
+        start(&mut cluster, id);
+    }
+    expect(
+        &cluster,
+        &format!("--endpoints {} get color", cluster.address(2)),
+        0,
+        "blue",
+    );
+    start(&mut cluster, 1);
+    wait_for_voter(&mut cluster, 1);
+
+    (1..=3).for_each(|id| empty(&mut cluster, id));
+    (1..=3).for_each(|id| start(&mut cluster, id));
+    expect(
+        &cluster,
+        &recorded,
+        3,
+        "restore a backup and run `synod init --restored`",
+    );
+    wait_for_reason(&mut cluster, 1, "waits for a cluster");
+
+    for id in 1..=3 {
+        empty(&mut cluster, id);
+        let data = cluster.data_dir(id);
+        expect(
+            &cluster,
+            &format!("restore {backup} --data-dir {}", data.display()),
+            0,
+            "",
+        );
+        start(&mut cluster, id);
+        if id < 3 {
+            expect(&cluster, &all, 3, "n3 is empty: restore the same backup on all nodes");
+        }
+    }
+    wait_for_reason(&mut cluster, 3, "waits for `synod init --restored`");
+    expect(&cluster, &format!("{recorded} --restored"), 0, "with 1 key");
+    expect(&cluster, "get color", 0, "blue");
+    expect(&cluster, &recorded, 0, "founded already");
+}
+
+#[test]
+fn init_changes_nothing_until_the_list_is_right_and_every_join_address_answers() {
+    let mut cluster = waiting(4, 2, &[1, 2, 3], &[]);
+    let both = init(&cluster, &[1, 2]);
+    let swapped = format!("init 1={} 2={}", cluster.address(2), cluster.address(1));
+    expect(&cluster, &swapped, 3, "not n1: correct the list");
+    expect(&cluster, "init 1=nowhere", 2, "not HOST:PORT");
+    let silent = format!("its --join address {} does not answer", cluster.address(3));
+    expect(&cluster, &format!("{both} --timeout 300ms"), 3, &silent);
+    let absent = format!("{} --timeout 300ms", init(&cluster, &[1, 2, 3]));
+    expect(&cluster, &absent, 3, "nothing was changed: n3 at");
+
+    cluster.set_uses_join(false);
+    cluster.set_listed(vec![3, 4]);
+    start(&mut cluster, 3);
+    expect(&cluster, &init(&cluster, &[1, 2, 3]), 3, "n3 runs with --cluster");
+    expect(&cluster, &both, 3, "leads to n3, which is founding a cluster of n3 n4");
+
+    cluster.kill_node(3);
+    cluster.set_uses_join(true);
+    start(&mut cluster, 3);
+    expect(&cluster, &both, 0, "is founded with nodes 1 2");
+}
+
+#[test]
+fn nodes_switch_from_cluster_to_join_with_one_address_for_all() {
+    let mut cluster = support::start_default_cluster(3, &[]);
+    expect(&cluster, "put color blue", 0, "OK");
+    (1..=3).for_each(|id| wait_for_voter(&mut cluster, id));
+    (1..=3).for_each(|id| _ = cluster.kill_node(id));
+    cluster.set_uses_join(true);
+    cluster.set_listed(vec![1]);
+    (1..=3).for_each(|id| start(&mut cluster, id));
+    // No directory has an address yet: nodes 2 and 3 learn each other's from node 1.
+    let is_linked = |status: serde_json::Value| status["peers_up"].as_array().is_some_and(|peers| peers.len() == 2);
+    cluster.wait_for("all links", |cluster| cluster.status(2).is_some_and(is_linked));
+    cluster.kill_node(1);
+    expect(
+        &cluster,
+        &format!("--endpoints {} get color", cluster.address(3)),
+        0,
+        "blue",
+    );
+}
