@@ -248,7 +248,10 @@ impl Server {
         let Some(link) = self.links.get(number) else { return };
         let is_refused = Failure::of(error).is_some();
         let is_of_tls = is_refused || link.connection.is_handshaking();
-        if !is_of_tls || self.gateway.is_lingering(number) {
+        // A client greets all its endpoints, and calls off the handshakes that it no longer needs.
+        let is_dialled = matches!(link.role(), Some(Role::Securing(_) | Role::Greeting(_)));
+        let is_called_off = error.kind() == io::ErrorKind::ConnectionAborted && !is_dialled;
+        if !is_of_tls || is_called_off || self.gateway.is_lingering(number) {
             return self.close(number, &why, now);
         }
         self.gateway.monitor().metrics.tls_failures += 1;

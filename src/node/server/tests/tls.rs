@@ -308,3 +308,24 @@ fn members_shake_hands_while_strangers_wait() {
     silent.pop();
     session.complete_handshake(&mut waiting).unwrap();
 }
+
+#[test]
+fn a_handshake_that_a_client_calls_off_is_no_failure_but_one_that_is_cut_is() {
+    let played = Played::start(TlsMode::Require);
+    for (is_called_off, failures) in [(true, 0), (false, 1)] {
+        let mut stream = played.node.connect().stream;
+        let cluster = String::new();
+        let mut session = Session::dial(&played.nobody(), Expected::AnyNode { cluster });
+        session.flush(&mut stream).unwrap();
+        if is_called_off {
+            session.end();
+            session.flush(&mut stream).unwrap();
+        }
+        stream.shutdown(Shutdown::Write).unwrap();
+        let _ = stream.read_to_end(&mut Vec::new()); // the node may reset the connection
+        let counted = played
+            .node
+            .ask(|node| node.server_mut().gateway.monitor().metrics.tls_failures);
+        assert_eq!(counted, failures);
+    }
+}
