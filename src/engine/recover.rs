@@ -6,6 +6,7 @@
 use super::turn::Turn;
 use crate::machine::{DamageFinding, Machine, Origin, Settings};
 use crate::storage::snapshot::{Header, snapshot_name};
+use crate::storage::unreadable;
 use crate::storage::{self, DAMAGED_SUFFIX, Damage, Files, Identity, OpenError, Options, Storage};
 use std::fmt;
 use synod_proto::wire::Record;
@@ -49,9 +50,15 @@ pub fn recover<F: Files>(
     // tell. If the node was alone, it waits, and `synod salvage` reads the log that was set aside.
     let has_peers = settings.nodes.len() != 1;
     let error = match recover_once(files.clone(), options, settings.clone(), &[], &mut watch) {
-        Err(RecoverError::Directory(error)) if has_peers && error.is_loss_of_memory() => error,
+        Err(RecoverError::Directory(error)) => error,
         opened => return opened,
     };
+    if let OpenError::Damage(damage) = &error {
+        unreadable::confirm(&files, damage).map_err(RecoverError::Directory)?;
+    }
+    if !has_peers || !error.is_loss_of_memory() {
+        return Err(RecoverError::Directory(error));
+    }
     match storage::set_log_aside(&files, options) {
         Ok(()) => {}
         Err(OpenError::Missing { .. }) => return Err(RecoverError::Directory(error)), // its owner is unknown
@@ -97,6 +104,9 @@ fn recover_once<F: Files>(
         }
     });
     let survived = recovered.map_err(RecoverError::Directory)?;
+    for damage in &survived {
+        unreadable::confirm(storage.files(), damage).map_err(RecoverError::Directory)?;
+    }
     applied.map_err(RecoverError::CannotApply)?;
     machine
         .identity()

@@ -1,10 +1,14 @@
 //! The pace of the scrub: small parts of a pass between turns, within a limit of bytes per second.
 //!
+//! `passing-error-costs-no-file`: An unreadable block, whoever met it, is only a suspect at first. The pass rests, and
+//! the block is read again until the error has passed or has lasted long enough.
+//!
 //! Not here: reading and checking files ([`crate::storage::scrub`]), the repair of damage (`snapshots`).
 
 use super::fatal::Fatal;
-use crate::storage::scrub::{Finding, Pace, SLICE_BYTES, Scrub};
-use crate::storage::{Files, Storage};
+use crate::storage::scrub::{Finding, Pace, Place, SLICE_BYTES, Scrub};
+use crate::storage::unreadable::{self, Probe, RETRIES, RETRY_AFTER};
+use crate::storage::{Damage, DamageKind, Files, Storage};
 use std::time::Duration;
 use synod_paxos::Slot;
 use synod_paxos::time::Time;
@@ -29,7 +33,19 @@ pub(super) struct Scrubber<Fs: Files> {
     pass: Option<Pass<Fs>>,
     /// When the next part of a pass is due. `None`: the scrub is off, or the node has not started.
     next_at: Option<Time>,
+    suspect: Option<Suspect>,
     view: ScrubView,
+}
+
+/// An unreadable block whose error may still pass.
+#[derive(Debug)]
+struct Suspect {
+    finding: Finding,
+    /// Whether the pass has skipped the rest of the file for it.
+    is_from_pass: bool,
+    /// Probes in a row at which it failed while the disk returned other blocks.
+    failures: u32,
+    probe_at: Time,
 }
 
 #[derive(Debug)]
@@ -51,6 +67,7 @@ impl<Fs: Files> Scrubber<Fs> {
             pass: None,
             // The first pass comes after a rest: the start has just read almost everything.
             next_at: None,
+            suspect: None,
             view,
         }
     }
@@ -69,7 +86,20 @@ impl<Fs: Files> Scrubber<Fs> {
 
     /// When the next part is due.
     pub(super) fn next_at(&self) -> Option<Time> {
-        self.next_at
+        self.suspect.as_ref().map(|suspect| suspect.probe_at).or(self.next_at)
+    }
+
+    /// Examines a block that a read for a peer or a client could not return. While another one is examined, it is
+    /// ignored: they repeat their requests.
+    pub(super) fn examine(&mut self, now: Time, damage: Damage) {
+        if self.suspect.is_none() {
+            self.suspect = Finding::of(damage).map(|finding| Suspect::new(now, finding, false));
+        }
+    }
+
+    /// Whether an unreadable block is being examined.
+    pub(super) fn has_suspect(&self) -> bool {
+        self.suspect.is_some()
     }
 
     /// The progress of the scrub.
@@ -79,7 +109,7 @@ impl<Fs: Files> Scrubber<Fs> {
 
     /// Whether the next part is due.
     pub(super) fn is_due(&self, now: Time) -> bool {
-        self.next_at.is_some_and(|at| at <= now)
+        self.next_at().is_some_and(|at| at <= now)
     }
 
     /// Does the next part, if it is due. Returns damage that it found.
@@ -94,6 +124,9 @@ impl<Fs: Files> Scrubber<Fs> {
     ) -> Result<Option<Finding>, Fatal> {
         if !self.is_due(now) {
             return Ok(None);
+        }
+        if let Some(suspect) = self.suspect.take() {
+            return Ok(self.probe(now, suspect, storage, snapshots));
         }
         let pass = self.pass.get_or_insert_with(|| Pass {
             scrub: Scrub::begin(),
@@ -112,7 +145,54 @@ impl<Fs: Files> Scrubber<Fs> {
             self.pass = None;
             self.next_at = Some(now + self.pace.rest);
         }
-        Ok(step.found)
+        match step.found {
+            Some(finding) if finding.damage.kind == DamageKind::Unreadable => {
+                self.suspect = Some(Suspect::new(now, finding, true));
+                Ok(None)
+            }
+            found => Ok(found),
+        }
+    }
+
+    /// Reads a suspect again. Returns it once it counts as damage.
+    fn probe(&mut self, now: Time, mut suspect: Suspect, storage: &Storage<Fs>, snapshots: &[Slot]) -> Option<Finding> {
+        let Finding { place, damage } = &suspect.finding;
+        let is_in_use = match place {
+            Place::Segment(segment) => *segment >= storage.wal().first_segment(),
+            Place::Snapshot(slot) => snapshots.contains(slot),
+            Place::Identity => true,
+        };
+        if !is_in_use {
+            return None;
+        }
+        match unreadable::probe(storage.files(), damage) {
+            Probe::Readable => {
+                let Damage { file, offset, .. } = damage;
+                log::warn!("a read of {file} at offset {offset} failed, and the error has passed: check the disk");
+                if let Some(pass) = self.pass.as_mut().filter(|_| suspect.is_from_pass) {
+                    pass.scrub.return_to(*place);
+                }
+                return None;
+            }
+            Probe::Broken => return Some(suspect.finding),
+            Probe::Unreadable if suspect.failures + 1 == RETRIES => return Some(suspect.finding),
+            Probe::Unreadable => suspect.failures += 1,
+            Probe::DiskDown => suspect.failures = 0,
+        }
+        suspect.probe_at = now + RETRY_AFTER;
+        self.suspect = Some(suspect);
+        None
+    }
+}
+
+impl Suspect {
+    fn new(now: Time, finding: Finding, is_from_pass: bool) -> Suspect {
+        Suspect {
+            finding,
+            is_from_pass,
+            failures: 0,
+            probe_at: now + RETRY_AFTER,
+        }
     }
 }
 

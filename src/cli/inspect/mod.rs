@@ -86,7 +86,16 @@ fn show_path(path: &Path, printer: &mut Printer) -> Result<(), InspectError> {
     if !data_file::is_stdin(path) && path.is_dir() {
         return show_directory(path, printer);
     }
-    let input = DataFile::open(path).map_err(InspectError::Unknown)?;
+    let input = match DataFile::open(path) {
+        Ok(input) => input,
+        // Its first block may be unreadable, while its name still gives its kind.
+        Err(words) => {
+            return match path.is_file().then(|| open(path)) {
+                Some(Ok((file, Some(kind), name))) => show_file(&file, &name, kind, printer),
+                _ => Err(InspectError::Unknown(words)),
+            };
+        }
+    };
     let name = input.name.clone();
     if let Some(message) = input.foreign_format("synod inspect -") {
         return Err(InspectError::Unknown(message));

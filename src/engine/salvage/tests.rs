@@ -356,3 +356,27 @@ fn the_result_is_a_backup_of_the_cluster() {
         (cluster_id("test", &roster()), 1)
     );
 }
+
+#[test]
+fn an_unreadable_block_is_damage_like_any_other_unless_the_error_passes() {
+    let disk = directory(1, &[vote(1, 1, "first"), vote(2, 1, "last")]);
+    let (snapshot, segment) = (add_snapshot(&disk, &disk), segment_name(1));
+    let with = |name: &str, offset: u32, reads| {
+        let copy = disk.fork();
+        copy.make_unreadable(name, offset.into(), reads);
+        copy
+    };
+    let result = |disk: SimDisk| {
+        let salvaged = run(&[&disk]);
+        (values(&salvaged), salvaged.harmless_damage.len())
+    };
+    assert_eq!(result(with(&snapshot, 0, u64::MAX)), ("first last".into(), 1));
+    assert_eq!(result(with(&snapshot, 0, 10)), ("first last".into(), 0));
+    assert_eq!(result(with(&segment, UNITS_BEGIN, 10)), ("first last".into(), 0));
+    assert_eq!(
+        result(with(&segment, 2 * UNITS_BEGIN, u64::MAX)),
+        ("first last".into(), 0)
+    );
+    let refused = refusal(&[&with(&segment, UNITS_BEGIN, u64::MAX)]);
+    assert!(refused.contains("damaged at offset 4096 (unreadable)"), "{refused}");
+}

@@ -11,7 +11,7 @@ use super::{Snapshots, TurnContext, failed};
 use crate::fatal::Fatal;
 use crate::limits::SNAPSHOT_FREE_ITEMS;
 use crate::storage::snapshot::{publish, temporary_name};
-use crate::storage::{Failure, Files};
+use crate::storage::{Damage, Failure, Files};
 use std::io::ErrorKind;
 use synod_paxos::time::Time;
 use synod_paxos::{NodeId, Slot};
@@ -102,6 +102,11 @@ impl<Fs: Files> Snapshots<Fs> {
             }
         }
         Ok(())
+    }
+
+    /// Takes the block of a snapshot that could not be read for a peer or a client, if there was one.
+    pub(crate) fn take_unreadable(&mut self) -> Option<Damage> {
+        self.transfer.take_unreadable()
     }
 
     /// Makes the file for an accepted snapshot. A snapshot that is being written is abandoned, since it would be older,

@@ -6,6 +6,7 @@ use crate::kv::snapshot::Checker;
 use crate::limits::{SNAPSHOT_LOAD_BLOCKS, SNAPSHOT_SYNC_BYTES};
 use crate::machine::Machine;
 use crate::storage::snapshot::{BLOCK_BYTES_MAX, Header, Loading, SnapshotReader, temporary_name};
+use crate::storage::unreadable::Retry;
 use crate::storage::{Failure, File, Files, OpenError};
 use std::io::IoSlice;
 
@@ -97,14 +98,14 @@ impl<F: File> FetchedFile<F> {
         self.sync(files)?;
         match std::mem::replace(&mut self.stage, Stage::Receiving) {
             Stage::Receiving => {}
-            Stage::Syncing if !self.may_load => {
-                let reader = SnapshotReader::open(files, &temporary_name(self.offer.slot))?;
-                let checker = Checker::new(reader.header().summary);
-                self.stage = Stage::Checking(Box::new((reader, checker)));
-            }
             Stage::Syncing => {
-                let loading = Loading::begin(files, &temporary_name(self.offer.slot), machine.empty_state())?;
-                self.stage = Stage::Loading(Box::new(loading));
+                let reader = SnapshotReader::open_with(files, &temporary_name(self.offer.slot), Retry::NoWait)?;
+                self.stage = if self.may_load {
+                    Stage::Loading(Box::new(Loading::of(reader, machine.empty_state())))
+                } else {
+                    let checker = Checker::new(reader.header().summary);
+                    Stage::Checking(Box::new((reader, checker)))
+                };
             }
             Stage::Loading(loading) => self.stage = self.load(loading, machine)?,
             Stage::Checking(checking) => self.stage = self.check_block(checking, machine)?,

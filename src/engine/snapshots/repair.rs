@@ -22,7 +22,8 @@ use crate::machine::{DamageFinding, Note};
 use crate::storage::scrub::{Finding, Place};
 use crate::storage::segment::segment_of;
 use crate::storage::snapshot::{SnapshotReader, snapshot_name, snapshot_of};
-use crate::storage::{DAMAGED_SUFFIX, Files};
+use crate::storage::unreadable::Retry;
+use crate::storage::{DAMAGED_SUFFIX, Files, StorageError};
 use std::collections::BTreeSet;
 use synod_paxos::Slot;
 use synod_paxos::time::Time;
@@ -70,10 +71,14 @@ impl<Fs: Files> Snapshots<Fs> {
         match place {
             Place::Segment(segment) => self.on_damaged_segment(segment),
             Place::Snapshot(slot) => self.on_damaged_snapshot(slot, context),
-            Place::Identity => {
-                context.storage.write_identity_again().map_err(Fatal::Storage)?;
-                self.clear_damage(|found| found.file == file, context);
-            }
+            Place::Identity => match context.storage.write_identity_again() {
+                Ok(()) => self.clear_damage(|found| found.file == file, context),
+                // `full-disk-never-ends-node`: the next pass of the scrub finds the damage again.
+                Err(StorageError::Failed(failure)) if failure.is_no_space() => {
+                    log::warn!("{failure}; the repair waits for free space");
+                }
+                Err(error) => return Err(Fatal::Storage(error)),
+            },
         }
         Ok(())
     }
@@ -123,7 +128,7 @@ impl<Fs: Files> Snapshots<Fs> {
         self.request();
         // It is offered from now on. The digest of a snapshot from before this start was not read yet.
         if let Some(newest) = self.kept.first_mut()
-            && let Ok(reader) = SnapshotReader::open(files, &snapshot_name(newest.slot))
+            && let Ok(reader) = SnapshotReader::open_with(files, &snapshot_name(newest.slot), Retry::NoWait)
         {
             newest.content = reader.header().summary.content;
         }

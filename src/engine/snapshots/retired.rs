@@ -147,9 +147,13 @@ impl<F: File> RetiredFile<F> {
             && *length > FILE_CUT_BYTES
         {
             *length -= FILE_CUT_BYTES;
-            let cut = file.truncate(*length);
-            cut.map_err(|source| Failure::new("cut", path, source))?;
-            return Ok(false);
+            match file
+                .truncate(*length)
+                .map_err(|source| Failure::new("cut", &path, source))
+            {
+                Err(failure) if failure.is_no_space() => {} // a copy-on-write disk can still remove the whole file
+                cut => return cut.map(|()| false),
+            }
         }
         let removed = files.remove(&name);
         removed.map_err(|source| Failure::new("remove", path, source))?;

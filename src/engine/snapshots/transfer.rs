@@ -24,7 +24,8 @@ use crate::kv::State;
 use crate::limits::{CHUNKS_WAITING_MAX, SERVE_TURN_BYTES};
 use crate::machine::{Effect, Machine, Note};
 use crate::storage::snapshot::{publish, snapshot_name};
-use crate::storage::{Failure, File, Files, StorageError};
+use crate::storage::unreadable::{self, Retry};
+use crate::storage::{Damage, Failure, File, Files, StorageError};
 use bytes::Bytes;
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -85,6 +86,8 @@ pub struct SnapshotTransfer<F> {
     /// After a failed fetch: the node from which nothing is fetched (`None`: all nodes), and until when.
     declined: Option<(Option<NodeId>, Time)>,
     discarded: Vec<Slot>,
+    /// The last block of a served snapshot that could not be read.
+    unreadable: Option<Damage>,
 }
 
 /// A request for a piece of a snapshot.
@@ -128,6 +131,7 @@ impl<F> Default for SnapshotTransfer<F> {
             fetch: None,
             declined: None,
             discarded: Vec::new(),
+            unreadable: None,
         }
     }
 }
@@ -174,7 +178,7 @@ impl<F: File> SnapshotTransfer<F> {
     /// wants a snapshot and none exists.
     ///
     /// # Errors
-    /// [`Fatal`]: a file cannot be read.
+    /// [`Fatal`]: a file cannot be opened or read, except for an unreadable block.
     pub fn serve<Fs: Files<File = F>>(
         &mut self,
         kept: &[SnapshotInfo],
@@ -192,7 +196,14 @@ impl<F: File> SnapshotTransfer<F> {
             let mut piece = None;
             if kept.iter().any(|kept| kept.slot == slot) {
                 self.sent_at = Some(context.now);
-                piece = read(context.files, request)?;
+                match read(context.files, request)? {
+                    Ok(read) => piece = read,
+                    // The other side repeats its request. By then the error has passed, or the snapshot is replaced.
+                    Err(damage) => {
+                        self.unreadable = Some(damage);
+                        continue;
+                    }
+                }
             }
             let newest = kept.first().filter(|newest| newest.slot >= slot.max(Slot(1)));
             match (piece, from, newest) {
@@ -205,6 +216,11 @@ impl<F: File> SnapshotTransfer<F> {
             }
         }
         Ok(wanted)
+    }
+
+    /// Takes the block that could not be read for a request, if there was one.
+    pub(super) fn take_unreadable(&mut self) -> Option<Damage> {
+        self.unreadable.take()
     }
 
     /// When a piece was last sent.
@@ -509,17 +525,17 @@ fn offer_of(kept: &SnapshotInfo) -> Transfer {
 }
 
 /// Reads a piece of a snapshot. `None` if the file ends before it.
-fn read<Fs: Files>(files: &Fs, request: Request) -> Result<Option<Bytes>, Fatal> {
+fn read<Fs: Files>(files: &Fs, request: Request) -> Result<Result<Option<Bytes>, Damage>, Fatal> {
     let name = snapshot_name(request.slot);
     let op = |source| failed(Failure::new("read", files.path(&name), source));
     let file = files.open(&name).map_err(op)?;
     let end = request.offset.saturating_add(request.length.into());
     if file.length().map_err(op)? < end {
-        return Ok(None);
+        return Ok(Ok(None));
     }
     let mut bytes = vec![0; request.length as usize];
-    file.read_exact_at(&mut bytes, request.offset).map_err(op)?;
-    Ok(Some(bytes.into()))
+    let read = unreadable::read(&file, &files.path(&name), &mut bytes, request.offset, Retry::NoWait);
+    Ok(read.map_err(failed)?.map(|()| Some(bytes.into())))
 }
 
 fn failed(failure: Failure) -> Fatal {

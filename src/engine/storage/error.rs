@@ -1,5 +1,6 @@
 //! The errors of a data directory: one variant for each cause, with the file, the offset, and the safe next step.
 
+use super::identity::IDENTITY_NAME;
 use std::{fmt, io};
 use synod_paxos::{NodeId, Slot};
 
@@ -173,18 +174,32 @@ pub enum StorageError {
     },
 }
 
+/// Whether the disk or the user's quota is full.
+pub(super) fn is_no_space(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
+/// Whether the error is EIO.
+pub(super) fn is_unreadable(error: &io::Error) -> bool {
+    error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error())
+}
+
+impl Damage {
+    /// The name of the file in its directory.
+    pub(crate) fn file_name(&self) -> &str {
+        self.file.rsplit('/').next().unwrap_or(&self.file)
+    }
+}
+
 impl Failure {
     /// Whether the only cause is a full disk.
     pub(crate) fn is_no_space(&self) -> bool {
-        matches!(
-            self.source.kind(),
-            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
-        )
+        is_no_space(&self.source)
     }
 
     /// Whether the disk cannot read these bytes (EIO).
     pub(crate) fn is_unreadable(&self) -> bool {
-        self.source.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error())
+        is_unreadable(&self.source)
     }
 
     /// The failure of `op` on `file`.
@@ -240,7 +255,7 @@ impl OpenError {
     /// known.
     pub(crate) fn is_loss_of_memory(&self) -> bool {
         match self {
-            OpenError::Damage(damage) => damage.kind != DamageKind::Identity,
+            OpenError::Damage(damage) => damage.file_name() != IDENTITY_NAME,
             OpenError::NoSnapshot { .. } | OpenError::Missing { .. } => true,
             OpenError::Failed(_)
             | OpenError::CannotWrite { .. }
@@ -253,6 +268,19 @@ impl OpenError {
             | OpenError::DamagedRestore(_)
             | OpenError::OtherCluster { .. } => false,
         }
+    }
+
+    /// Whether the only cause is a full disk, so that a start succeeds once there is space.
+    pub fn is_no_space(&self) -> bool {
+        match self {
+            OpenError::Failed(Failure { source, .. }) | OpenError::CannotWrite { source, .. } => is_no_space(source),
+            _ => false,
+        }
+    }
+
+    /// Whether a read failed without proof that the file is damaged, so that a later start may succeed.
+    pub fn is_read_outage(&self) -> bool {
+        matches!(self, OpenError::Failed(failure) if failure.op == "read" && failure.is_unreadable())
     }
 
     /// The description without the next step.
@@ -271,6 +299,9 @@ impl fmt::Display for OpenError {
             OpenError::Damage(_) | OpenError::NoSnapshot { .. } | OpenError::Missing { .. } => {
                 write!(f, "; {NEXT_STEP}")
             }
+            _ if self.is_read_outage() => f.write_str(
+                "; the error may pass, so the file is kept: check the disk and the system log, then try again",
+            ),
             _ => Ok(()),
         }
     }

@@ -12,14 +12,19 @@
 //!
 //! Not here: the meaning of the bytes (unit.rs, identity.rs), and the reaction to a failure (wal.rs).
 
+use super::error::{is_no_space, is_unreadable};
 use std::io::{self, IoSlice, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 use std::{fmt, fs};
 
 /// The name of the lock file in a data directory.
 pub(crate) const LOCK_NAME: &str = "LOCK";
+/// The unit in which a file system allocates space and loses data. It reads a block before it writes a part of it, so
+/// only a write of the whole block replaces an unreadable one.
+pub(super) const BLOCK_BYTES: u64 = 4096;
 /// Zeros are written in pieces of at most this size.
 pub(super) static ZEROS: [u8; 64 * 1024] = [0; 64 * 1024];
 /// Most buffers that one vectored write accepts (IOV_MAX of Linux).
@@ -91,6 +96,11 @@ pub trait File: fmt::Debug {
     /// caches pieces larger than pages.
     fn forget_cached(&self, offset: u64, length: u64);
 
+    /// Blocks the thread before a failed read is repeated. A simulated disk returns at once.
+    fn pause(&self, duration: Duration) {
+        std::thread::sleep(duration);
+    }
+
     /// Writes all of the buffers. After a short write or an interruption it continues where that write ended, so that
     /// nothing else can follow half a record.
     fn write_all_at(&mut self, mut buffers: &mut [IoSlice<'_>], mut offset: u64) -> io::Result<()> {
@@ -127,11 +137,11 @@ pub trait File: fmt::Debug {
     }
 
     /// Preallocates `length` bytes by writing zeros. A hole would not do, as a later sync would have to record its
-    /// allocation.
+    /// allocation. No block is split between two writes.
     fn write_zeros(&mut self, offset: u64, length: u64) -> io::Result<()> {
         let mut done = 0;
         while done < length {
-            let count = (length - done).min(ZEROS.len() as u64);
+            let count = (length - done).min(ZEROS.len() as u64 - (offset + done) % BLOCK_BYTES);
             self.write_all_at(&mut [IoSlice::new(&ZEROS[..count as usize])], offset + done)?;
             done += count;
         }
@@ -299,7 +309,7 @@ impl Files for Disk {
         // might not give the block back.
         let pid = format!("{:<10}\n", std::process::id());
         match file.write_all(pid.as_bytes()) {
-            Err(error) if !is_no_space(&error) => Err(LockError::Io(error)),
+            Err(error) if !is_no_space(&error) && !is_unreadable(&error) => Err(LockError::Io(error)),
             _ => Ok(file),
         }
     }
@@ -385,11 +395,6 @@ impl File for fs::File {
 
 fn sync_path(path: &Path) -> io::Result<()> {
     fs::File::open(path)?.sync_all()
-}
-
-/// Whether the disk or the user's quota is full.
-fn is_no_space(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 fn parent_of(path: &Path) -> &Path {

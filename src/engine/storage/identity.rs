@@ -10,6 +10,7 @@
 
 use super::error::{Damage, DamageKind, Failure, OpenError};
 use super::files::{File, Files};
+use super::unreadable::{self, Retry};
 use super::{DISK_FORMAT, replacement};
 use std::io::{self, IoSlice};
 use synod_paxos::{Incarnation, NodeId, Start};
@@ -95,6 +96,11 @@ impl Identity {
 
     /// Reads the file; `None` if there is none.
     pub(super) fn read<Fs: Files>(files: &Fs) -> Result<Option<Identity>, OpenError> {
+        Identity::read_with(files, Retry::Wait)
+    }
+
+    /// Like [`Identity::read`], with a choice about unreadable blocks.
+    pub(super) fn read_with<Fs: Files>(files: &Fs, retry: Retry) -> Result<Option<Identity>, OpenError> {
         let path = files.path(IDENTITY_NAME);
         let failed = |source| Failure::new("read", path.clone(), source);
         let file = match files.open(IDENTITY_NAME) {
@@ -113,7 +119,7 @@ impl Identity {
             return Err(damage(format!("{length} bytes long, at most {FILE_BYTES_MAX} are possible")).into());
         }
         let mut bytes = vec![0; length as usize];
-        file.read_exact_at(&mut bytes, 0).map_err(failed)?;
+        unreadable::read(&file, &path, &mut bytes, 0, retry)??;
         match Identity::parse(&bytes) {
             Ok(identity) => Ok(Some(identity)),
             Err(IdentityFault::Newer(found)) => Err(OpenError::NewerFormat {

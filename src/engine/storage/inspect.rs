@@ -1,7 +1,8 @@
 //! Reads the files of a data directory part by part, damaged or not, in bounded memory and without changing them.
 //!
 //! A start stops at the first damage. This reader reports the damage and continues where the next part is well defined.
-//! Both agree on what damage is: a torn tail is none (`super::recovery`), since the next start removes it.
+//! Both agree on what damage is: a torn tail is none (`super::recovery`), since the next start removes it. An
+//! unreadable block is read as zeros, and reported at the end of its file, even if it is unused.
 //!
 //! [`log`]: segments in order. `snapshot`: snapshots. Not here: text and JSON (`cli::inspect`).
 
@@ -11,12 +12,14 @@ mod snapshot;
 mod tests;
 
 use super::error::{DamageKind, Failure};
-use super::files::File;
+use super::files::{BLOCK_BYTES, File};
 use super::identity::{FILE_BYTES_MAX, IDENTITY_MAGIC, IDENTITY_NAME, Identity, IdentityFault};
 use super::segment::{SEGMENT_MAGIC, SegmentHeader, segment_of};
 use super::snapshot::{Header, SNAPSHOT_MAGIC, snapshot_of};
 use super::unit::{UNIT_MAGIC, UnitHeader};
+use super::unreadable::{self, Retry};
 use crate::kv::item::Item;
+use std::collections::BTreeSet;
 use std::io;
 use synod_proto::wire::Record;
 
@@ -96,6 +99,8 @@ pub(super) struct Window<'a, F> {
     length: u64,
     at: u64,
     slice: Vec<u8>,
+    /// Offsets of the blocks that the disk did not return.
+    unreadable: BTreeSet<u64>,
 }
 
 impl Kind {
@@ -114,8 +119,9 @@ impl Kind {
     /// # Errors
     /// [`Failure`].
     pub fn of<F: File>(file: &F, path: &str) -> Result<Option<Kind>, Failure> {
-        let mut window = Window::new(file, path)?;
-        let first = window.read(0, IDENTITY_MAGIC.len())?;
+        let failed = |source| Failure::new("read", path, source);
+        let mut first = vec![0; file.length().map_err(failed)?.min(IDENTITY_MAGIC.len() as u64) as usize];
+        unreadable::read_around(file, &mut first, 0, Retry::Wait).map_err(failed)?;
         let magics: [(&[u8], Kind); 4] = [
             (IDENTITY_MAGIC, Kind::Identity),
             (SEGMENT_MAGIC, Kind::Segment),
@@ -150,7 +156,8 @@ pub fn identity<F: File>(file: &F, path: &str, give: Give<'_>) -> Result<(), End
         Err(IdentityFault::Newer(found)) => Part::Damage(DamageKind::Identity, newer(found, super::DISK_FORMAT)),
         Err(IdentityFault::Bad(what)) => Part::Damage(DamageKind::Identity, what),
     };
-    Ok(give(path, 0, part)?)
+    give(path, 0, part)?;
+    window.report_unreadable(give)
 }
 
 /// Reads a whole snapshot.
@@ -174,6 +181,7 @@ impl<'a, F: File> Window<'a, F> {
             length,
             at: 0,
             slice: Vec::new(),
+            unreadable: BTreeSet::new(),
         })
     }
 
@@ -191,10 +199,28 @@ impl<'a, F: File> Window<'a, F> {
         }
         let left = self.length.saturating_sub(at) as usize;
         super::resize(&mut self.slice, count.max(SLICE_BYTES).min(left));
-        let read = self.file.read_exact_at(&mut self.slice, at);
-        read.map_err(|source| Failure::new("read", self.path, source))?;
+        let range = at - at % BLOCK_BYTES..at + self.slice.len() as u64;
+        let is_known = self.unreadable.range(range).next().is_some();
+        let retry = if is_known { Retry::NoWait } else { Retry::Wait };
+        let skipped = unreadable::read_around(self.file, &mut self.slice, at, retry);
+        self.unreadable
+            .extend(skipped.map_err(|source| Failure::new("read", self.path, source))?);
         self.at = at;
         Ok(&self.slice[..count])
+    }
+
+    /// Whether a block could not be read.
+    pub(super) fn has_unreadable(&self) -> bool {
+        !self.unreadable.is_empty()
+    }
+
+    /// Reports the blocks that could not be read.
+    pub(super) fn report_unreadable(&self, give: Give<'_>) -> Result<(), Ended> {
+        for &offset in &self.unreadable {
+            let damage = unreadable::damage(self.path, offset);
+            give(self.path, offset, Part::Damage(damage.kind, damage.what))?;
+        }
+        Ok(())
     }
 
     /// The first place from `from` on where `magic` is found and `holds` accepts the `bytes` that begin there.

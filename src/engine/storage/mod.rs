@@ -15,6 +15,7 @@
 //! [`Wal::prepare_ahead`] and `Wal::remove_next`.
 //!
 //! * [`files`]: the interface, and the real disk. [`sim`]: a simulated disk that loses, tears and fails.
+//! * `unreadable`: tells a block that the disk has lost from a read error that passes.
 //! * [`identity`]: the owner of a directory. `replacement`: how its file is replaced on a full disk.
 //! * [`mod@unit`]: the records of one turn, as bytes. [`segment`]: the files of the log.
 //! * `wal`: the log in use, and its truncation. `recovery`: reading the log back. `reader`, `index`: helpers of both.
@@ -45,6 +46,7 @@ mod testing;
 mod tests;
 pub mod unit;
 mod unit_reader;
+pub(crate) mod unreadable;
 mod wal;
 
 pub use error::{Damage, DamageKind, Failure, OpenError, StorageError};
@@ -57,6 +59,7 @@ use fastrand::Rng;
 use files::LockError;
 use synod_paxos::{Incarnation, NodeId, Slot, Start};
 use synod_proto::wire::Record;
+use unreadable::Retry;
 
 /// The newest format of a data directory that this build knows. A newer one is refused by name; see the versioning rules
 /// of `protocol.md`. 1: a log from its first segment on. 2: snapshots, and the records that truncation needs. 3: the
@@ -350,7 +353,7 @@ fn found_directory<Fs: Files>(files: &Fs, options: &Options, rng: &mut Rng) -> R
 }
 
 /// Whether a segment contains only zeros after its header.
-fn is_unused<Fs: Files>(files: &Fs, name: &str) -> Result<bool, Failure> {
+fn is_unused<Fs: Files>(files: &Fs, name: &str) -> Result<bool, OpenError> {
     let failed = |source| Failure::new("read", files.path(name), source);
     let file = files.open(name).map_err(failed)?;
     let length = file.length().map_err(failed)?;
@@ -358,7 +361,7 @@ fn is_unused<Fs: Files>(files: &Fs, name: &str) -> Result<bool, Failure> {
     let mut at = u64::from(segment::UNITS_BEGIN);
     while at < length {
         let count = (length - at).min(slice.len() as u64) as usize;
-        file.read_exact_at(&mut slice[..count], at).map_err(failed)?;
+        unreadable::read(&file, &files.path(name), &mut slice[..count], at, Retry::Wait)??;
         if slice[..count].iter().any(|&byte| byte != 0) {
             return Ok(false);
         }

@@ -8,6 +8,7 @@ use super::files::{File, Files};
 use super::identity::{IDENTITY_NAME, Identity};
 use super::reader::SLICE_BYTES;
 use super::segment::segment_of;
+use super::unreadable::{Retry, read_around};
 use super::wal::{SEGMENT_BYTES, Scan, Wal};
 use super::{names, resize};
 use synod_paxos::{Entry, Slot};
@@ -39,7 +40,7 @@ impl<Fs: Files> ReadOnlyLog<Fs> {
 
     /// The entry in the last record of a slot.
     pub(crate) fn entry(&mut self, slot: Slot) -> Result<Option<Entry>, OpenError> {
-        Ok(self.wal.read_chosen(slot, slot, 0)?.pop())
+        Ok(self.wal.read_chosen_with(slot, slot, 0, Retry::Wait)?.pop())
     }
 }
 
@@ -51,7 +52,7 @@ pub(crate) fn identity<Fs: Files>(files: &Fs) -> Result<Identity, OpenError> {
     })
 }
 
-/// A checksum over the names and bytes of all segments.
+/// A checksum over the names and readable bytes of all segments.
 pub(crate) fn fingerprint<Fs: Files>(files: &Fs) -> Result<u32, Failure> {
     let (mut crc, mut slice) = (crc32fast::Hasher::new(), Vec::new());
     for name in names(files)?.iter().filter(|name| segment_of(name).is_some()) {
@@ -61,7 +62,7 @@ pub(crate) fn fingerprint<Fs: Files>(files: &Fs) -> Result<u32, Failure> {
         crc.update(name.as_bytes());
         for at in (0..length).step_by(SLICE_BYTES) {
             resize(&mut slice, (length - at).min(SLICE_BYTES as u64) as usize);
-            file.read_exact_at(&mut slice, at).map_err(failed)?;
+            read_around(&file, &mut slice, at, Retry::Wait).map_err(failed)?;
             crc.update(&slice);
         }
     }

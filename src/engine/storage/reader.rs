@@ -9,6 +9,7 @@ use super::files::{File, Files};
 use super::segment::{beginning_of, segment_name};
 use super::unit::{self, Fault, Position, UnitHeader};
 use super::unit_reader::{self, BadPart, LogBytes, RecordPlace, UnitReader};
+use super::unreadable::{self, Retry};
 use std::collections::BTreeMap;
 use synod_paxos::{Ballot, Slot};
 use synod_proto::wire::Record;
@@ -43,6 +44,8 @@ pub(super) enum ReadError {
 pub(super) struct LogReader<Fs: Files> {
     files: Fs,
     slice_bytes: usize,
+    /// Applies to the bytes that a caller needs. Reading ahead just ends at an unreadable block.
+    pub(super) retry: Retry,
     open: Option<(u32, Fs::File)>,
     /// The position of `slice`.
     slice_at: Position,
@@ -95,6 +98,7 @@ impl<Fs: Files> LogReader<Fs> {
         LogReader {
             files,
             slice_bytes,
+            retry: Retry::Wait,
             open: None,
             slice_at: beginning_of(0),
             slice: Vec::new(),
@@ -118,7 +122,7 @@ impl<Fs: Files> LogReader<Fs> {
     }
 
     /// `count` bytes at `at`, or fewer at the end of the segment. Reads up to `ahead` bytes beyond them.
-    pub(super) fn read(&mut self, at: Position, count: usize, ahead: usize) -> Result<&[u8], Failure> {
+    pub(super) fn read(&mut self, at: Position, count: usize, ahead: usize) -> Result<&[u8], ReadError> {
         let begin = at.offset.wrapping_sub(self.slice_at.offset) as usize;
         let is_there = at.segment == self.slice_at.segment
             && at.offset >= self.slice_at.offset
@@ -126,23 +130,29 @@ impl<Fs: Files> LogReader<Fs> {
         if is_there {
             return Ok(&self.slice[begin..begin + count]);
         }
-        self.fill(at, count.max(ahead.min(self.slice_bytes)))?;
+        self.fill(at, count, count.max(ahead.min(self.slice_bytes)))?;
         Ok(&self.slice[..count.min(self.slice.len())])
     }
 
-    fn fill(&mut self, at: Position, count: usize) -> Result<(), Failure> {
-        self.slice.clear(); // also if the read below fails
+    /// Reads `needed` bytes, and up to `wanted` if the disk returns them.
+    fn fill(&mut self, at: Position, needed: usize, wanted: usize) -> Result<(), ReadError> {
+        let mut slice = std::mem::take(&mut self.slice); // nothing stays if a read fails
         let name = segment_name(at.segment);
-        let files = &self.files;
-        let failed = |source| Failure::new("read", files.path(&name), source);
+        let path = self.files.path(&name);
+        let failed = |source| Failure::new("read", &path, source);
         let file = match self.open.take() {
             Some((segment, file)) if segment == at.segment => file,
-            _ => files.open(&name).map_err(failed)?,
+            _ => self.files.open(&name).map_err(failed)?,
         };
-        let left = file.length().map_err(failed)?.saturating_sub(at.offset.into());
-        super::resize(&mut self.slice, count.min(left as usize));
-        file.read_exact_at(&mut self.slice, at.offset.into()).map_err(failed)?;
-        self.slice_at = at;
+        let offset = u64::from(at.offset);
+        let left = file.length().map_err(failed)?.saturating_sub(offset) as usize;
+        super::resize(&mut slice, wanted.min(left));
+        let count = unreadable::read_prefix(&file, &mut slice, offset, Retry::NoWait).map_err(failed)?;
+        slice.truncate(count.max(needed));
+        if count < slice.len() {
+            unreadable::read(&file, &path, &mut slice[count..], offset + count as u64, self.retry)??;
+        }
+        (self.slice, self.slice_at) = (slice, at);
         self.open = Some((at.segment, file));
         Ok(())
     }
@@ -153,7 +163,7 @@ impl<Fs: Files> LogReader<Fs> {
         at: Position,
         size: u32,
         log_id: u64,
-    ) -> Result<Result<UnitHeader, Fault>, Failure> {
+    ) -> Result<Result<UnitHeader, Fault>, ReadError> {
         unit_reader::header_at(self, at, size, Some(log_id))
     }
 
@@ -164,7 +174,7 @@ impl<Fs: Files> LogReader<Fs> {
         end: Position,
         segments: &Segments,
         log_id: u64,
-    ) -> Result<Option<UnitHeader>, Failure> {
+    ) -> Result<Option<UnitHeader>, ReadError> {
         for at in [end, beginning_of(end.segment + 1)] {
             let Some(&size) = segments.get(&at.segment) else {
                 continue;
@@ -210,9 +220,14 @@ impl<Fs: Files> LogReader<Fs> {
             Ok(None) => return Ok(None),
             Err(BadPart { at, kind, fault }) => return Err(self.refusal(at, kind, fault)),
         };
-        let content = match place.read(self)? {
-            Ok(record) => Content::Record(record),
-            Err(fault) => self.head_alone(&place, fault, covered)?,
+        let content = match place.read(self) {
+            Ok(Ok(record)) => Content::Record(record),
+            Ok(Err(fault)) => {
+                let damage = self.damage(place.at, DamageKind::RecordBody, fault.to_string());
+                self.head_alone(&place, damage, covered)?
+            }
+            Err(ReadError::Damage(unreadable)) => self.head_alone(&place, unreadable, covered)?,
+            Err(error) => return Err(error),
         };
         let RecordPlace { at, bytes, .. } = place;
         let bytes = bytes as u32;
@@ -220,10 +235,9 @@ impl<Fs: Files> LogReader<Fs> {
     }
 
     /// The readable part of a record with a damaged body, if its slot is not above `covered`.
-    fn head_alone(&mut self, place: &RecordPlace, fault: Fault, covered: Slot) -> Result<Content, ReadError> {
+    fn head_alone(&mut self, place: &RecordPlace, damage: Damage, covered: Slot) -> Result<Content, ReadError> {
         let head = self.bytes_at(place.at, place.head_bytes)?;
         let known = unit::entry_of(place.head, head);
-        let damage = self.damage(place.at, DamageKind::RecordBody, fault.to_string());
         match known.filter(|(slot, _)| *slot <= covered) {
             Some((slot, promised)) => Ok(Content::Head { slot, promised, damage }),
             None => Err(damage.into()),
@@ -263,10 +277,58 @@ impl<Fs: Files> LogReader<Fs> {
 }
 
 impl<Fs: Files> LogBytes for LogReader<Fs> {
+    type Error = ReadError;
+
+    fn bytes_at(&mut self, at: Position, count: usize) -> Result<&[u8], ReadError> {
+        self.read(at, count, SLICE_BYTES)
+    }
+}
+
+/// The bytes of one segment, with zeros in place of unreadable blocks: for the search after the end of the log.
+pub(super) struct ReadAround<F> {
+    file: F,
+    path: String,
+    size: u32,
+    slice: Vec<u8>,
+    /// The first block that was skipped.
+    pub(super) skipped: Option<Damage>,
+}
+
+impl<F: File> ReadAround<F> {
+    pub(super) fn open<Fs: Files<File = F>>(files: &Fs, segment: u32, size: u32) -> Result<ReadAround<F>, Failure> {
+        let name = segment_name(segment);
+        let path = files.path(&name);
+        Ok(ReadAround {
+            file: files
+                .open(&name)
+                .map_err(|source| Failure::new("read", &path, source))?,
+            path,
+            size,
+            slice: Vec::new(),
+            skipped: None,
+        })
+    }
+}
+
+impl<F: File> LogBytes for ReadAround<F> {
     type Error = Failure;
 
     fn bytes_at(&mut self, at: Position, count: usize) -> Result<&[u8], Failure> {
-        self.read(at, count, SLICE_BYTES)
+        super::resize(&mut self.slice, count.min(self.size.saturating_sub(at.offset) as usize));
+        let retry = if self.skipped.is_none() {
+            Retry::Wait
+        } else {
+            Retry::NoWait
+        };
+        let skipped = unreadable::read_around(&self.file, &mut self.slice, at.offset.into(), retry);
+        if let Some(&block) = skipped
+            .map_err(|source| Failure::new("read", &self.path, source))?
+            .first()
+        {
+            self.skipped
+                .get_or_insert_with(|| unreadable::damage(&self.path, block));
+        }
+        Ok(&self.slice)
     }
 }
 

@@ -19,15 +19,30 @@
 //! unit from a torn write of it, and a lost header from a missing unit. The records of a lost unit also name their
 //! positions. So each start writes zeros after the end of the log, and no unit of this process contains records of an
 //! earlier one.
+//!
+//! `unreadable-is-never-torn`: A crash leaves no unreadable block, so such a block is no evidence that a write was not
+//! synced. It is damage in the last unit, and in both places where the next unit could begin. Further on it is unused
+//! space, but only if the log ends cleanly: the last unit is whole, and neither place holds what could be a damaged
+//! header.
 
 use super::error::{Damage, DamageKind, Failure, OpenError};
 use super::files::{File, Files};
-use super::reader::{Found, LogReader, ReadError, Segments};
+use super::reader::{Found, LogReader, ReadAround, ReadError, Segments};
 use super::segment::{beginning_of, segment_name};
-use super::unit::{Position, UnitHeader};
+use super::unit::{Position, UNIT_HEADER_BYTES, UnitHeader};
 use super::unit_reader::{UnitReader, find_unit};
+use super::unreadable;
 use std::io::IoSlice;
 use synod_paxos::Slot;
+
+/// What follows the end of the chain of units.
+enum Rest {
+    /// The good header of a unit of this log at its own position.
+    Unit(UnitHeader),
+    /// No such header, but this block is unreadable.
+    Unreadable(Damage),
+    Unused,
+}
 
 /// One run of the recovery.
 pub(super) struct Recovery<'a, Fs: Files> {
@@ -78,6 +93,7 @@ impl<Fs: Files> Recovery<'_, Fs> {
                 self.walk(last, Slot::ZERO, give)?;
                 Ok(last.end())
             }
+            Err(ReadError::Damage(damage)) if damage.kind == DamageKind::Unreadable => Err(damage.into()),
             // The first unit of a truncated log contains the proof that the log may begin there, and it was synced.
             Err(ReadError::Damage(damage)) if !self.segments.contains_key(&before.segment) => Err(damage.into()),
             Err(ReadError::Damage(damage)) => self.cut_off(last, damage),
@@ -85,7 +101,7 @@ impl<Fs: Files> Recovery<'_, Fs> {
         }
     }
 
-    fn unit_after(&mut self, end: Position) -> Result<Option<UnitHeader>, Failure> {
+    fn unit_after(&mut self, end: Position) -> Result<Option<UnitHeader>, ReadError> {
         self.reader.unit_after(end, self.segments, self.log_id)
     }
 
@@ -137,8 +153,10 @@ impl<Fs: Files> Recovery<'_, Fs> {
 
     /// Refuses the log if any unit follows `end`, where the chain of units stops.
     fn refuse_if_lost(&mut self, end: Position) -> Result<(), OpenError> {
-        let Some(stray) = self.find_unit(end)? else {
-            return Ok(());
+        let stray = match self.search(end)? {
+            Rest::Unit(stray) => stray,
+            Rest::Unreadable(damage) => return self.refuse_unless_clean(end, damage),
+            Rest::Unused => return Ok(()),
         };
         // The missing unit began at `end` or at the beginning of the next segment. The header of the unit after it
         // shows which.
@@ -156,12 +174,36 @@ impl<Fs: Files> Recovery<'_, Fs> {
             .into())
     }
 
+    /// `unreadable-is-never-torn`: refuses the log unless the places where a unit could continue it show that none did.
+    /// They hold zeros then, or an undamaged header from an earlier use of the segment.
+    fn refuse_unless_clean(&mut self, end: Position, block: Damage) -> Result<(), OpenError> {
+        for at in [end, beginning_of(end.segment + 1)] {
+            if !self.segments.contains_key(&at.segment) {
+                continue;
+            }
+            let bytes = self.reader.read(at, UNIT_HEADER_BYTES, 0)?;
+            let is_old = UnitHeader::parse(bytes).is_ok_and(|unit| unit.at.segment < at.segment);
+            if !is_old && bytes.iter().any(|&byte| byte != 0) {
+                return Err(block.into());
+            }
+        }
+        if !self.is_read_only {
+            unreadable::confirm(self.files, &block)?;
+            log::warn!("{block}; it is unused space after the end of the log, and is written again: check the disk");
+        }
+        Ok(())
+    }
+
     /// Removes the last unit, which has a good header but is not whole, unless a later unit proves that it was synced.
     /// Returns the end of the log.
     fn cut_off(&mut self, torn: UnitHeader, mut damage: Damage) -> Result<Position, OpenError> {
-        if let Some(stray) = self.find_unit(torn.end())? {
-            damage.what = proven_by(stray, &damage.what);
-            return Err(damage.into());
+        match self.search(torn.end())? {
+            Rest::Unit(stray) => {
+                damage.what = proven_by(stray, &damage.what);
+                return Err(damage.into());
+            }
+            Rest::Unreadable(block) => return Err(block.into()), // it may hide that later unit
+            Rest::Unused => {}
         }
         if self.is_read_only {
             self.torn_tail = Some(damage);
@@ -187,16 +229,18 @@ impl<Fs: Files> Recovery<'_, Fs> {
         Ok(empty.end())
     }
 
-    /// The first good header, from `from` on, of a unit of this log at its own position.
-    fn find_unit(&mut self, from: Position) -> Result<Option<UnitHeader>, Failure> {
+    /// Searches the segments from `from` on for a unit.
+    fn search(&self, from: Position) -> Result<Rest, Failure> {
+        let mut skipped = None;
         for (&segment, &size) in self.segments.range(from.segment..) {
             let at = from.max(beginning_of(segment));
-            let slice_bytes = self.reader.slice_bytes();
-            if let Some(unit) = find_unit(self.reader, at, size, Some(self.log_id), slice_bytes)? {
-                return Ok(Some(unit));
+            let mut bytes = ReadAround::open(self.files, segment, size)?;
+            if let Some(unit) = find_unit(&mut bytes, at, size, Some(self.log_id), self.reader.slice_bytes())? {
+                return Ok(Rest::Unit(unit));
             }
+            skipped = skipped.or(bytes.skipped);
         }
-        Ok(None)
+        Ok(skipped.map_or(Rest::Unused, Rest::Unreadable))
     }
 }
 

@@ -6,11 +6,9 @@
 //! The spare file is overwritten, synced and renamed. After a crash, the next start overwrites it again.
 
 use super::error::Failure;
-use super::files::{File, Files};
+use super::files::{BLOCK_BYTES, File, Files, ZEROS};
 use std::io::{self, IoSlice};
 
-/// The smallest allocation of a file system.
-const BLOCK_BYTES: u64 = 4096;
 /// Most bytes by which the next version is longer.
 const GROWTH_BYTES: u64 = 64;
 
@@ -31,7 +29,10 @@ pub(super) fn replace<Fs: Files>(files: &Fs, name: &str, bytes: &[u8]) -> Result
         opened => opened,
     }
     .map_err(failed)?;
-    file.write_all_at(&mut [IoSlice::new(bytes)], 0).map_err(failed)?;
+    // Whole blocks are written, since the spare file may have become unreadable.
+    let padding = &ZEROS[..bytes.len().next_multiple_of(BLOCK_BYTES as usize) - bytes.len()];
+    let written = file.write_all_at(&mut [IoSlice::new(bytes), IoSlice::new(padding)], 0);
+    written.map_err(failed)?;
     file.truncate(bytes.len() as u64).map_err(failed)?;
     file.sync().map_err(failed)?;
     files.rename(&spare, name).map_err(failed)?;

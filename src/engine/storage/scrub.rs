@@ -20,6 +20,7 @@ use super::segment::{beginning_of, check_header, segment_name, segment_of};
 use super::snapshot::{SnapshotReader, snapshot_name, snapshot_of};
 use super::unit::{Fault, Position, RECORD_PREFIX_BYTES, UNIT_HEADER_BYTES};
 use super::unit_reader::{BadPart, LogBytes, UnitReader, header_at};
+use super::unreadable::{self, Retry};
 use super::wal::Extent;
 use super::{OpenError, Storage, replacement};
 use crc32fast::Hasher;
@@ -75,16 +76,21 @@ pub struct Finding {
     pub damage: Damage,
 }
 
+impl Place {
+    /// The file with this name; `None` if the scrub does not read it.
+    pub(super) fn of(name: &str) -> Option<Place> {
+        match (segment_of(name), snapshot_of(name)) {
+            (Some(segment), _) => Some(Place::Segment(segment)),
+            (_, Some(slot)) => Some(Place::Snapshot(slot)),
+            _ => (name == IDENTITY_NAME).then_some(Place::Identity),
+        }
+    }
+}
+
 impl Finding {
     /// Damage that was not found by the scrub; `None` if the scrub does not read that file.
     pub fn of(damage: Damage) -> Option<Finding> {
-        let name = damage.file.rsplit('/').next()?;
-        let place = match (segment_of(name), snapshot_of(name)) {
-            (Some(segment), _) => Place::Segment(segment),
-            (_, Some(slot)) => Place::Snapshot(slot),
-            _ if name == IDENTITY_NAME => Place::Identity,
-            _ => return None,
-        };
+        let place = Place::of(damage.file_name())?;
         Some(Finding { place, damage })
     }
 }
@@ -190,6 +196,15 @@ impl<Fs: Files> Scrub<Fs> {
             slice: Vec::new(),
         }
     }
+
+    /// Goes back to the beginning of a file, whose rest was skipped for a read error that has passed.
+    pub(crate) fn return_to(&mut self, place: Place) {
+        self.stage = match place {
+            Place::Segment(segment) => Stage::Log(LogScrub::at(segment)),
+            Place::Snapshot(slot) => Stage::Snapshots(None, Some(slot.next())),
+            Place::Identity => Stage::Identity,
+        };
+    }
 }
 
 impl<Fs: Files> Storage<Fs> {
@@ -197,7 +212,8 @@ impl<Fs: Files> Storage<Fs> {
     /// first.
     ///
     /// # Errors
-    /// [`StorageError::Failed`]. Bytes that the disk cannot read are damage, not an error.
+    /// [`StorageError::Failed`]. A block that the disk cannot read is a finding, not an error. It is reported at once,
+    /// so the error may still pass.
     pub fn scrub(&self, scrub: &mut Scrub<Fs>, snapshots: &[Slot], bytes_max: usize) -> Result<Step, StorageError> {
         match &mut scrub.stage {
             Stage::Log(walk) => match self.wal.extent() {
@@ -226,20 +242,21 @@ impl<Fs: Files> Storage<Fs> {
 
     fn scrub_identity(&self) -> Result<Step, StorageError> {
         forget_cached(&self.files, IDENTITY_NAME);
-        let what = match Identity::read(&self.files) {
-            Ok(Some(found)) if found == self.identity => None,
-            Ok(Some(_)) => Some("it is not what was written".to_string()),
-            Ok(None) => Some("it is missing".to_string()),
-            Err(OpenError::Damage(damage)) => Some(damage.what),
-            Err(OpenError::Failed(failure)) if !failure.is_unreadable() => return Err(failure.into()),
-            Err(other) => Some(other.to_string()),
-        };
-        let damage = what.map(|what| Damage {
+        let damage = |what| Damage {
             file: self.files.path(IDENTITY_NAME),
             offset: 0,
             kind: DamageKind::Identity,
             what,
-        });
+        };
+        let damage = match Identity::read_with(&self.files, Retry::NoWait) {
+            Ok(Some(found)) if found == self.identity => None,
+            Ok(Some(_)) => Some(damage("it is not what was written".into())),
+            Ok(None) => Some(damage("it is missing".into())),
+            Err(OpenError::Damage(damage)) => Some(damage),
+            Err(OpenError::Failed(failure)) if !failure.is_unreadable() => return Err(failure.into()),
+            Err(OpenError::Failed(_)) => Some(unreadable::damage(&self.files.path(IDENTITY_NAME), 0)),
+            Err(other) => Some(damage(other.to_string())),
+        };
         let place = Place::Identity;
         Ok(Step {
             bytes: self.identity.encode().len() as u64,
@@ -287,12 +304,16 @@ impl<Fs: Files> LogScrub<Fs> {
         let is_last = self.at.segment == extent.synced.segment;
         let limit = if is_last { extent.synced.offset } else { size };
         let count = slice.len().min((limit - self.at.offset) as usize);
-        let slice = &mut slice[..count];
         let bad = match self.open_segment(files, extent.log_id)? {
-            None => self.read(files, slice)?,
+            None => {
+                let (readable, unreadable) = self.read(files, &mut slice[..count])?;
+                let segment = self.at.segment;
+                let bad = self.check_slice(&slice[..readable], limit, is_last, extent.log_id);
+                // `scrub-ignores-old-units`: the units of the segment may end before the block.
+                bad.or(unreadable.filter(|_| self.at.segment == segment))
+            }
             bad => bad,
         };
-        let bad = bad.or_else(|| self.check_slice(slice, limit, is_last, extent.log_id));
         let mut step = bad.map(|bad| self.continue_after(bad, files)).unwrap_or_default();
         step.bytes = count as u64;
         Ok(step)
@@ -305,32 +326,43 @@ impl<Fs: Files> LogScrub<Fs> {
         }
         let name = segment_name(self.at.segment);
         forget_cached(files, &name);
-        let what = match check_header(files, self.at.segment, log_id) {
+        let (kind, what) = match check_header(files, self.at.segment, log_id, Retry::NoWait) {
             Ok(_) => {
                 let file = files.open(&name);
                 self.file = Some(file.map_err(|source| Failure::new("open", files.path(&name), source))?);
                 return Ok(None);
             }
             Err(OpenError::Failed(failure)) if !failure.is_unreadable() => return Err(failure.into()),
-            Err(OpenError::Damage(damage)) => damage.what,
-            Err(other) => other.to_string(),
+            Err(OpenError::Failed(failure)) => (DamageKind::Unreadable, failure.to_string()),
+            Err(OpenError::Damage(damage)) => (damage.kind, damage.what),
+            Err(other) => (DamageKind::SegmentHeader, other.to_string()),
         };
         let at = Position { offset: 0, ..self.at };
-        Ok(Some(Bad::new(at, DamageKind::SegmentHeader, what)))
+        Ok(Some(Bad::new(at, kind, what)))
     }
 
-    /// Reads the slice at the current position.
-    fn read(&self, files: &Fs, slice: &mut [u8]) -> Result<Option<Bad>, StorageError> {
+    /// Reads the slice at the current position. Returns the number of readable bytes, and what follows them if that is
+    /// less than the slice.
+    fn read(&self, files: &Fs, slice: &mut [u8]) -> Result<(usize, Option<Bad>), StorageError> {
         let file = self.file.as_ref().expect("entered");
-        let Err(source) = file.read_exact_at(slice, self.at.offset.into()) else {
-            return Ok(None);
-        };
-        let failure = Failure::new("read", files.path(&segment_name(self.at.segment)), source);
-        let is_short = failure.source.kind() == io::ErrorKind::UnexpectedEof;
-        if !is_short && !failure.is_unreadable() {
-            return Err(failure.into());
+        let path = files.path(&segment_name(self.at.segment));
+        match unreadable::read(file, &path, slice, self.at.offset.into(), Retry::NoWait) {
+            Ok(Ok(())) => Ok((slice.len(), None)),
+            Ok(Err(Damage { offset, kind, what, .. })) => {
+                let at = Position {
+                    offset: offset as u32,
+                    ..self.at
+                };
+                Ok((
+                    at.offset.saturating_sub(self.at.offset) as usize,
+                    Some(Bad::new(at, kind, what)),
+                ))
+            }
+            Err(failure) if failure.source.kind() == io::ErrorKind::UnexpectedEof => {
+                Ok((0, Some(Bad::new(self.at, DamageKind::Unreadable, failure.to_string()))))
+            }
+            Err(failure) => Err(failure.into()),
         }
-        Ok(Some(Bad::new(self.at, DamageKind::Unreadable, failure.to_string())))
     }
 
     /// Checks a slice up to its end, the end of the segment, or damage.
@@ -525,7 +557,7 @@ fn scrub_snapshot<Fs: Files>(
     *last = Some(slot);
     let name = snapshot_name(slot);
     forget_cached(files, &name);
-    match SnapshotReader::open(files, &name) {
+    match SnapshotReader::open_with(files, &name, Retry::NoWait) {
         Ok(reader) if reader.header().summary.slot == slot => {
             let bytes = reader.at();
             *under_way = Some((slot, reader));

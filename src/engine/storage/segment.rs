@@ -15,6 +15,7 @@ use super::DISK_FORMAT;
 use super::error::{Damage, DamageKind, Failure, OpenError};
 use super::files::{File, Files};
 use super::unit::{Position, UnitBuffer};
+use super::unreadable::{self, Retry};
 use std::io::IoSlice;
 use synod_proto::wire::bytes::{Reader, Writer};
 
@@ -47,7 +48,7 @@ pub fn segment_of(name: &str) -> Option<u32> {
 }
 
 /// Reads and checks the header of a segment, and returns the size of the segment.
-pub(super) fn check_header<Fs: Files>(files: &Fs, segment: u32, log_id: u64) -> Result<u32, OpenError> {
+pub(super) fn check_header<Fs: Files>(files: &Fs, segment: u32, log_id: u64, retry: Retry) -> Result<u32, OpenError> {
     let name = segment_name(segment);
     let path = files.path(&name);
     let failed = |source| Failure::new("read", path.clone(), source);
@@ -66,7 +67,7 @@ pub(super) fn check_header<Fs: Files>(files: &Fs, segment: u32, log_id: u64) -> 
         .into());
     }
     let mut header = [0; SEGMENT_HEADER_BYTES];
-    file.read_exact_at(&mut header, 0).map_err(failed)?;
+    unreadable::read(&file, &path, &mut header, 0, retry)??;
     let stated = decode_header(&header, segment, log_id).map_err(|fault| match fault {
         HeaderFault::Newer(found) => OpenError::NewerFormat {
             file: path.clone(),
@@ -193,7 +194,14 @@ impl<F: File> NewSegment<F> {
         };
         let mut file = made.map_err(failed)?;
         let header = header.encode();
-        file.write_all_at(&mut [IoSlice::new(&header)], 0).map_err(failed)?;
+        if let Err(source) = file.write_all_at(&mut [IoSlice::new(&header)], 0) {
+            let failure = failed(source);
+            // On a copy-on-write disk even a spare needs space, and its own is the most that this node can free.
+            if failure.is_no_space() {
+                Self::abandon(files, segment);
+            }
+            return Err(failure);
+        }
         let written = if spare.is_some() { size } else { header.len() as u32 };
         Ok(NewSegment {
             segment,
@@ -299,7 +307,7 @@ mod tests {
         assert_eq!(disk.list().unwrap(), ["wal-0000000001.log.tmp"]);
         assert!(segment.advance(&disk, 5_000).unwrap());
         disk.crash();
-        assert_eq!(check_header(&disk, 1, 7).unwrap(), 10_000);
+        assert_eq!(check_header(&disk, 1, 7, Retry::Wait).unwrap(), 10_000);
         assert_eq!(disk.contents("wal-0000000001.log").unwrap().len(), 10_000);
     }
 
@@ -310,19 +318,24 @@ mod tests {
         segment.advance(&disk, u32::MAX).unwrap();
         let name = segment_name(1);
         assert!(
-            check_header(&disk, 1, 8)
+            check_header(&disk, 1, 8, Retry::Wait)
                 .unwrap_err()
                 .to_string()
                 .contains("another data directory")
         );
         disk.flip_bit(&name, 9, 3);
-        let error = check_header(&disk, 1, 7).unwrap_err().to_string();
+        let error = check_header(&disk, 1, 7, Retry::Wait).unwrap_err().to_string();
         assert!(error.contains("wal-0000000001.log is damaged at offset 0"), "{error}");
         disk.overwrite(&name, 0, &header(2, 10_000).encode());
-        assert!(check_header(&disk, 1, 7).unwrap_err().to_string().contains("segment 2"));
+        assert!(
+            check_header(&disk, 1, 7, Retry::Wait)
+                .unwrap_err()
+                .to_string()
+                .contains("segment 2")
+        );
         disk.overwrite(&name, 0, &header(1, 9_999).encode());
         assert!(
-            check_header(&disk, 1, 7)
+            check_header(&disk, 1, 7, Retry::Wait)
                 .unwrap_err()
                 .to_string()
                 .contains("10000 bytes long")

@@ -31,6 +31,7 @@ use super::index::{Place, SlotIndex};
 use super::reader::{LogReader, Segments, slice_bytes};
 use super::segment::{self, NewSegment, SegmentHeader, beginning_of, segment_name};
 use super::unit::{Position, UNIT_HEADER_BYTES, UnitBuffer};
+use super::unreadable::Retry;
 use ahead::Ahead;
 use read::Reread;
 pub(super) use read::Scan;
@@ -175,7 +176,7 @@ impl<Fs: Files> Wal<Fs> {
                 let file = files.path(&segment_name(expected));
                 return Err(OpenError::Missing { file, reason });
             }
-            segments.insert(number, segment::check_header(&files, number, log_id)?);
+            segments.insert(number, segment::check_header(&files, number, log_id, Retry::Wait)?);
         }
         if segments.is_empty() {
             let file = files.path(&segment_name(1));

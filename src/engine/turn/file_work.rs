@@ -13,7 +13,7 @@ use crate::input::TurnInput;
 use crate::machine::Input;
 use crate::snapshots::transfer::Remote;
 use crate::storage::scrub::Finding;
-use crate::storage::{Files, StorageError};
+use crate::storage::{DamageKind, Files, StorageError};
 use synod_paxos::time::{Time, earliest};
 use synod_paxos::{NodeId, Slot};
 use synod_proto::wire::Transfer;
@@ -129,7 +129,10 @@ impl<F: Files> Turn<F> {
             Ok(entries) => entries,
             // Other nodes have them too, and soon a snapshot here contains them.
             Err(StorageError::Damage(damage)) => {
-                self.damage.push(damage);
+                match damage.kind {
+                    DamageKind::Unreadable => self.scrub.examine(now, damage),
+                    _ => self.damage.push(damage),
+                }
                 Vec::new()
             }
             Err(error) => return Err(Fatal::Storage(error)),
@@ -148,6 +151,9 @@ impl<F: Files> Turn<F> {
         let (appended, has_room) = (self.records.take_appended_bytes(), self.records.retry_at().is_none());
         let (snapshots, mut context) = self.snapshots_at(now);
         snapshots.step(appended, has_room, &mut context)?;
+        if let Some(damage) = self.snapshots.take_unreadable() {
+            self.scrub.examine(now, damage);
+        }
         let mut ended = now;
         if was_busy || self.snapshots.is_busy() {
             ended = env.now();

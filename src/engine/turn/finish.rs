@@ -36,21 +36,29 @@ impl<F: Files> Turn<F> {
         Ok(())
     }
 
+    fn needs_repair(&self) -> bool {
+        self.snapshots.is_repairing() || self.scrub.has_suspect()
+    }
+
     /// Runs turns until no file that a start needs is damaged, the repair cannot continue, or it takes too long.
     fn finish_repair(&mut self, env: &mut impl Environment<F::File>) -> Result<(), Fatal> {
-        if !self.snapshots.is_repairing() {
+        if !self.needs_repair() {
             return Ok(());
         }
         log::info!("delaying shutdown until the repair finishes");
         let until = env.now() + REPAIR_BEFORE_END;
         for _ in 0..REPAIR_TURNS_MAX {
             self.run(env)?;
-            if !self.snapshots.is_repairing() {
+            if !self.needs_repair() {
                 return Ok(());
             }
             if self.snapshots.repair_waits_for().is_some() || env.now() >= until {
                 break;
             }
+        }
+        if !self.snapshots.is_repairing() {
+            log::error!("the disk still fails to read: check it before this node is started again");
+            return Ok(());
         }
         let why = self.snapshots.repair_waits_for().unwrap_or("it takes too long");
         let files: Vec<&str> = self

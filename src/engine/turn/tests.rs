@@ -1,6 +1,7 @@
 //! The turn over a simulated disk and an environment that only records what it receives.
 
 mod snapshots;
+mod unreadable;
 
 use super::*;
 use crate::env::Synced;

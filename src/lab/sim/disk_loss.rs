@@ -23,6 +23,8 @@ use synod_paxos::{NodeId, Start};
 
 /// Offset of the first unit in a segment.
 const UNITS_BEGIN: usize = 4096;
+/// Most reads that fail before an error passes.
+const PASSING_READS_MAX: u64 = 10;
 
 /// Longest time that only one node hears the leader before that node loses its directory, microseconds.
 const BESIDE_US: u64 = 50_000;
@@ -89,6 +91,8 @@ impl World {
 
     /// Flips a bit at rest, in the log or in the newest snapshot. If the node runs, its scrub must find it; if the node
     /// is down, its next start must. The last unit is spared: a start cannot tell damage there from a torn write.
+    ///
+    /// Half of the time the block becomes unreadable instead: for good, or for a few reads, which is no damage.
     pub(super) fn flip_bit_at_rest(&mut self, node: usize, rng: &mut Rng) {
         if !self.may_lose_disk(node) {
             return;
@@ -116,11 +120,28 @@ impl World {
             return;
         }
         let (offset, bit) = (rng.usize(begin..end), rng.u8(0..8));
-        sim_node.disk.flip_bit(name, offset as u64, bit);
+        let byte = match rng.u8(0..4) {
+            0 => {
+                sim_node
+                    .disk
+                    .make_unreadable(name, offset as u64, rng.u64(1..=PASSING_READS_MAX));
+                return self.shared.counts.borrow_mut().mark("passing read error");
+            }
+            1 => {
+                sim_node.disk.make_unreadable(name, offset as u64, u64::MAX);
+                sim_node.has_lost_block = true;
+                self.shared.counts.borrow_mut().mark("unreadable block");
+                None
+            }
+            _ => {
+                sim_node.disk.flip_bit(name, offset as u64, bit);
+                Some(contents[offset] ^ (1 << bit))
+            }
+        };
         sim_node.flipped_bit = Some(FlippedBit {
             name: name.clone(),
             offset,
-            byte: contents[offset] ^ (1 << bit),
+            byte,
             passes: sim_node.scrub_passes(),
         });
         self.fault(Fault::BitRot);
@@ -246,7 +267,7 @@ mod tests {
         let flipped_bit = |name: &str| FlippedBit {
             name: name.into(),
             offset: 0,
-            byte: 1,
+            byte: Some(1),
             passes: 0,
         };
         let name_of = |node: &SimNode| node.flipped_bit.as_ref().map(|flipped_bit| flipped_bit.name.clone());

@@ -297,9 +297,13 @@ impl World {
                 self.fault(kind);
                 let sim_node = &mut self.nodes[node];
                 sim_node.is_full = true;
-                sim_node
-                    .disk
-                    .set_capacity(sim_node.disk.used_bytes() + rng.u64(0..1 << 18));
+                let mut free = rng.u64(0..1 << 18);
+                if rng.u8(0..3) == 0 {
+                    sim_node.disk.set_copy_on_write(true);
+                    free >>= rng.u32(0..18); // often less than one unit needs
+                    self.shared.counts.borrow_mut().mark("full copy-on-write disk");
+                }
+                sim_node.disk.set_capacity(sim_node.disk.used_bytes() + free);
                 self.queue.push(until, Event::FaultEnds(FaultEnd::FullDisk(node)));
             }
             Fault::BitRot => self.flip_bit_at_rest(node, rng),
@@ -355,6 +359,7 @@ impl World {
 
     pub(super) fn free_disk(&mut self, node: usize) {
         self.nodes[node].is_full = false;
+        self.nodes[node].disk.set_copy_on_write(false);
         self.nodes[node].disk.set_capacity(u64::MAX);
     }
 

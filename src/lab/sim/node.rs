@@ -21,7 +21,7 @@ use synod_engine::machine::{Machine, Quota, Settings};
 use synod_engine::recover::{self, Progress, RecoverError};
 use synod_engine::storage::scrub::Pace;
 use synod_engine::storage::sim::{Fault as DiskFault, Op as DiskOp, SimDisk};
-use synod_engine::storage::{OpenError, Options, StorageError};
+use synod_engine::storage::{DamageKind, OpenError, Options, StorageError};
 use synod_engine::turn::{Flow, Turn};
 use synod_paxos::time::Time;
 use synod_paxos::{NodeId, Start};
@@ -105,6 +105,8 @@ pub(super) struct SimNode {
     pub copy: Option<DirectoryCopy>,
     /// A flipped bit in one of its files.
     pub flipped_bit: Option<FlippedBit>,
+    /// Whether a block of its disk has ever become unreadable for good.
+    pub has_lost_block: bool,
     /// Its directory holds the data of another cluster.
     pub has_foreign_data: bool,
     /// The process is to be killed during a file operation. `false`: the power is to fail during it.
@@ -134,8 +136,8 @@ pub(super) struct FlippedBit {
     pub name: String,
     /// Offset in the file.
     pub offset: usize,
-    /// The byte with the flipped bit.
-    pub byte: u8,
+    /// The byte with the flipped bit. `None`: the file system has checksums, so the block is unreadable.
+    pub byte: Option<u8>,
     /// Scrub passes of this process before the bit flipped, or before the node last reported it. A reported file is
     /// repaired, and gone, within as many passes as it took to find the damage.
     pub passes: u64,
@@ -208,6 +210,7 @@ impl SimNode {
             started_with: 0,
             copy: None,
             flipped_bit: None,
+            has_lost_block: false,
             has_foreign_data: false,
             is_killed_in_operation: false,
             ends_in_install: None,
@@ -405,6 +408,19 @@ impl SimNode {
         let ran = process.turn.run(&mut process.env);
         process.env.syncs.check_untouched(self.id)?;
         let told = std::mem::take(&mut process.env.told_of);
+        if !told.is_empty() && !self.has_lost_block {
+            let damage = process.turn.storage_status().damage;
+            if let Some(found) = damage
+                .findings()
+                .iter()
+                .find(|found| found.kind == DamageKind::Unreadable.name())
+            {
+                return Err(Violation {
+                    rule: "passing-error-costs-no-file",
+                    text: format!("{} gives up {} for a read error that passes", self.id, found.file),
+                });
+            }
+        }
         if let Some(flipped_bit) = &mut self.flipped_bit
             && told.iter().any(|file| file.ends_with(&flipped_bit.name))
         {
@@ -499,8 +515,9 @@ impl SimNode {
 
     /// Clears the flipped bit if its file is gone or was replaced.
     pub(crate) fn forget_repaired_bit(&mut self) {
-        let is_there = |flipped_bit: &FlippedBit| {
-            self.disk.byte(&flipped_bit.name, flipped_bit.offset as u64) == Some(flipped_bit.byte)
+        let is_there = |FlippedBit { name, offset, byte, .. }: &FlippedBit| match byte {
+            Some(_) => self.disk.byte(name, *offset as u64) == *byte,
+            None => self.disk.is_unreadable(name, *offset as u64),
         };
         if !self.flipped_bit.as_ref().is_some_and(is_there) {
             self.flipped_bit = None;

@@ -63,10 +63,23 @@ impl LogWalk {
     /// # Errors
     /// [`Ended`].
     pub fn segment<F: File>(&mut self, file: &F, path: &str, give: Give<'_>) -> Result<(), Ended> {
-        let mut window = Window::new(file, path)?;
-        let length = window.length();
-        let bytes = window.read(0, SEGMENT_HEADER_BYTES)?;
-        let parsed = SegmentHeader::parse(bytes);
+        let window = Window::new(file, path)?;
+        let mut bytes = FileBytes { window, shift: 0 };
+        self.header_and_units(&mut bytes, path, give)?;
+        if bytes.window.has_unreadable() {
+            self.flush(give)?; // `unreadable-is-never-torn`
+        }
+        bytes.window.report_unreadable(give)
+    }
+
+    fn header_and_units<F: File>(
+        &mut self,
+        bytes: &mut FileBytes<'_, F>,
+        path: &str,
+        give: Give<'_>,
+    ) -> Result<(), Ended> {
+        let length = bytes.window.length();
+        let parsed = SegmentHeader::parse(bytes.window.read(0, SEGMENT_HEADER_BYTES)?);
         let number = path.rsplit('/').next().and_then(segment_of);
         let segment = match parsed {
             Ok(header) => {
@@ -92,7 +105,7 @@ impl LogWalk {
                 }
             }
         };
-        self.units(&mut FileBytes { window, shift: 0 }, segment, path, give)
+        self.units(bytes, segment, path, give)
     }
 
     /// Reads units without a segment, at the position that the first of them states.

@@ -42,6 +42,11 @@ impl<'a, F: File> Walk<'a, F> {
     }
 
     pub(super) fn run(mut self, give: Give<'_>) -> Result<(), Ended> {
+        self.parts(give)?;
+        self.window.report_unreadable(give)
+    }
+
+    fn parts(&mut self, give: Give<'_>) -> Result<(), Ended> {
         let Some(mut at) = self.header(give)? else {
             return Ok(());
         };

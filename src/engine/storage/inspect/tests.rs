@@ -267,3 +267,34 @@ fn a_unit_alone_that_no_segment_could_hold_is_damage() {
     LogWalk::default().bare_units(&file, "unit", give).unwrap();
     assert_eq!(damage(&parts), [0]);
 }
+
+#[test]
+fn an_unreadable_block_is_damage_and_never_a_torn_tail_and_the_rest_is_still_given() {
+    let unreadable = |parts: &Parts| {
+        let is_one = |part: &Part| matches!(part, Part::Damage(DamageKind::Unreadable, _));
+        let found = parts.iter().filter(|(_, part)| is_one(part));
+        found.map(|(at, _)| *at).collect::<Vec<u64>>()
+    };
+    let first = u64::from(UNITS_BEGIN);
+    for (segment, rest) in [(1, units()[2..].concat()), (2, units()[..2].concat())] {
+        let disk = disk_with(&units());
+        disk.make_unreadable(&segment_name(segment), first, 5);
+        assert_eq!(damage(&log_parts(&disk)), [], "an error that passes");
+        disk.make_unreadable(&segment_name(segment), first, u64::MAX);
+        let parts = log_parts(&disk);
+        assert_eq!(
+            (unreadable(&parts), torn(&parts), records(&parts)),
+            (vec![first], vec![], rest)
+        );
+    }
+    let disk = SimDisk::new(1);
+    let name = snapshot_name(snapshot::tests::write(&disk, &mut snapshot::tests::state(3000, 300)));
+    disk.make_unreadable(&name, 0, u64::MAX);
+    assert_eq!(
+        Kind::of(&disk.open(&name).unwrap(), &name).unwrap(),
+        Some(Kind::Snapshot)
+    );
+    let parts = snapshot_parts(&disk, &name);
+    assert_eq!(unreadable(&parts), [0]);
+    assert!(parts.iter().any(|(_, part)| matches!(part, Part::Trailer { .. })));
+}

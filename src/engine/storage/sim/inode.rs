@@ -2,9 +2,11 @@
 //!
 //! Not here: names, faults, power ([`super`]).
 
+use crate::storage::files::BLOCK_BYTES;
 use crate::storage::resize;
 use fastrand::Rng;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 /// What the disk writes whole or not at all.
 pub const SECTOR_BYTES: usize = 512;
@@ -18,6 +20,16 @@ pub(super) struct Inode {
     /// Sectors that were written and not synced. Sectors that a failed sync marked as clean are not among them: they
     /// are in the cache alone, readable and never written again.
     unsynced: BTreeSet<usize>,
+    /// Blocks that cannot be read, each with the number of reads that still fail.
+    unreadable: BTreeMap<u64, u64>,
+}
+
+/// The blocks that contain any of these bytes.
+fn blocks(bytes: Range<u64>) -> Range<u64> {
+    match bytes.is_empty() {
+        true => 0..0,
+        false => bytes.start / BLOCK_BYTES..bytes.end.div_ceil(BLOCK_BYTES),
+    }
 }
 
 impl Inode {
@@ -30,6 +42,47 @@ impl Inode {
         self.unsynced.is_empty() && self.cache.len() == self.durable.len()
     }
 
+    pub(super) fn make_unreadable(&mut self, offset: u64, reads: u64) {
+        self.unreadable.insert(offset / BLOCK_BYTES, reads);
+    }
+
+    pub(super) fn is_unreadable(&self, offset: u64) -> bool {
+        self.unreadable.contains_key(&(offset / BLOCK_BYTES))
+    }
+
+    /// Counts a read of these bytes, and returns whether it fails.
+    pub(super) fn fails_read(&mut self, bytes: Range<u64>) -> bool {
+        let Some((&block, reads)) = self.unreadable.range_mut(blocks(bytes)).next() else {
+            return false;
+        };
+        *reads -= 1;
+        if *reads == 0 {
+            self.unreadable.remove(&block);
+        }
+        true
+    }
+
+    /// Whether a write of these bytes fails, because it covers only a part of an unreadable block.
+    pub(super) fn fails_write(&self, bytes: Range<u64>) -> bool {
+        let mut touched = self.unreadable.range(blocks(bytes.clone()));
+        touched.any(|(&block, _)| !self.covers(&bytes, block))
+    }
+
+    fn covers(&self, bytes: &Range<u64>, block: u64) -> bool {
+        bytes.start <= block * BLOCK_BYTES && bytes.end >= ((block + 1) * BLOCK_BYTES).min(self.cache.len() as u64)
+    }
+
+    /// How many of these bytes would be overwritten in sectors that have no unsynced copy yet.
+    pub(super) fn bytes_to_copy(&self, bytes: Range<usize>) -> usize {
+        let sectors = bytes.start / SECTOR_BYTES..bytes.end.min(self.cache.len()).div_ceil(SECTOR_BYTES);
+        sectors.filter(|sector| !self.unsynced.contains(sector)).count() * SECTOR_BYTES
+    }
+
+    /// Bytes of the sectors that were written and not synced.
+    pub(super) fn unsynced_bytes(&self) -> usize {
+        self.unsynced.len() * SECTOR_BYTES
+    }
+
     pub(super) fn write(&mut self, bytes: &[u8], offset: usize) {
         let end = offset + bytes.len();
         if bytes.is_empty() {
@@ -39,6 +92,9 @@ impl Inode {
             resize(&mut self.cache, end);
         }
         self.cache[offset..end].copy_from_slice(bytes);
+        let mut unreadable = std::mem::take(&mut self.unreadable);
+        unreadable.retain(|&block, _| !self.covers(&(offset as u64..end as u64), block));
+        self.unreadable = unreadable;
         self.unsynced.extend(offset / SECTOR_BYTES..end.div_ceil(SECTOR_BYTES));
     }
 
@@ -61,6 +117,7 @@ impl Inode {
         self.unsynced
             .extend(length / SECTOR_BYTES..before.div_ceil(SECTOR_BYTES));
         resize(&mut self.cache, length);
+        self.unreadable.retain(|block, _| block * BLOCK_BYTES < length as u64);
     }
 
     /// A successful sync.

@@ -7,6 +7,9 @@
 //! * A failed sync marks the sectors that it did not write as clean. They can still be read, but no later sync writes
 //!   them.
 //! * Sectors of [`SECTOR_BYTES`] are written whole or not at all. A write never harms its neighbours.
+//! * An unreadable block ([`SimDisk::make_unreadable`]) fails every read that touches it, and every write of a part of
+//!   it. A write of the whole block replaces it.
+//! * With [`SimDisk::set_copy_on_write`], overwriting needs free space until the next sync.
 //! * Faults on demand: [`SimDisk::fail`], [`SimDisk::cut_power_after`], [`SimDisk::set_capacity`],
 //!   [`SimDisk::flip_bit`], [`SimDisk::wipe`]. Each fault that occurs is counted, since a test whose fault never occurs
 //!   tests nothing.
@@ -26,6 +29,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
 use std::rc::Rc;
+use std::time::Duration;
 
 /// A kind of operation, for faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -94,6 +98,11 @@ struct Inner {
     /// Changes of names since the last sync of the directory, in order.
     renames: Vec<NameChange>,
     capacity: u64,
+    copies_on_write: bool,
+    /// Number of further reads that fail, in any file.
+    failing_reads: u64,
+    /// The sum of all pauses between reads.
+    paused: Duration,
     locked: bool,
     /// Counts processes. Handles and locks of a dead process are invalid.
     life: u64,
@@ -124,6 +133,9 @@ impl SimDisk {
             names_durable: BTreeMap::new(),
             renames: Vec::new(),
             capacity: u64::MAX,
+            copies_on_write: false,
+            failing_reads: 0,
+            paused: Duration::ZERO,
             locked: false,
             life: 0,
             faults: Vec::new(),
@@ -255,6 +267,39 @@ impl SimDisk {
     /// Sets the size of the disk in bytes.
     pub fn set_capacity(&self, bytes: u64) {
         self.inner.borrow_mut().capacity = bytes;
+    }
+
+    /// Sets whether overwriting needs free space, as on btrfs.
+    pub fn set_copy_on_write(&self, copies: bool) {
+        self.inner.borrow_mut().copies_on_write = copies;
+    }
+
+    /// Makes the next `reads` reads of the block that contains `offset` fail, across crashes. `u64::MAX`: all of them.
+    ///
+    /// # Panics
+    /// If there is no such file.
+    pub fn make_unreadable(&self, name: &str, offset: u64, reads: u64) {
+        assert!(reads >= 1, "an unreadable block fails at least once");
+        let mut inner = self.inner.borrow_mut();
+        let inode = *inner.names.get(name).expect("make_unreadable names an existing file");
+        inner.inodes[inode].make_unreadable(offset, reads);
+    }
+
+    /// Whether the file exists, and the block that contains `offset` is unreadable.
+    pub fn is_unreadable(&self, name: &str, offset: u64) -> bool {
+        let inner = self.inner.borrow();
+        let inode = inner.names.get(name);
+        inode.is_some_and(|inode| inner.inodes[*inode].is_unreadable(offset))
+    }
+
+    /// Makes the next `reads` reads of all files fail, across crashes: an outage that harms no data.
+    pub fn fail_all_reads(&self, reads: u64) {
+        self.inner.borrow_mut().failing_reads = reads;
+    }
+
+    /// How long a real disk would have blocked the thread between repeated reads.
+    pub fn paused(&self) -> Duration {
+        self.inner.borrow().paused
     }
 
     /// Flips one bit on disk and in the cache. Returns false if the file is missing or too short.
@@ -415,6 +460,9 @@ impl File for SimFile {
             .collect::<Vec<&[u8]>>()
             .concat();
         let fault = inner.begin(Op::Write);
+        if fault.is_ok() && inner.inodes[self.inode].fails_write(offset..offset + bytes.len() as u64) {
+            return Err(inner.fire(Op::Write));
+        }
         let mut count = bytes.len();
         if fault.is_err() || matches!(fault, Ok(Some(Fault::Short))) {
             count = inner.rng.usize(0..=count.saturating_sub(1));
@@ -423,9 +471,14 @@ impl File for SimFile {
             count = 0;
         }
         let end = (offset as usize) + count;
-        let missing = match end.saturating_sub(inner.inodes[self.inode].length()) as u64 {
+        let inode = &inner.inodes[self.inode];
+        let copied = match inner.copies_on_write {
+            true => inode.bytes_to_copy(offset as usize..end),
+            false => 0,
+        };
+        let missing = match (end.saturating_sub(inode.length()) + copied) as u64 {
             0 => 0, // most writes: the log is preallocated
-            grown => grown.saturating_sub(inner.free_bytes()),
+            needed => needed.saturating_sub(inner.free_bytes()),
         };
         count = count.saturating_sub(missing as usize);
         inner.inodes[self.inode].write(&bytes[..count], offset as usize);
@@ -446,10 +499,14 @@ impl File for SimFile {
         self.check_life()?;
         let mut inner = self.inner.borrow_mut();
         let short = inner.begin(Op::Read)? == Some(Fault::Short);
-        let inode = &inner.inodes[self.inode];
-        let count = buffer.len().min(inode.length().saturating_sub(offset as usize));
-        let count = if short { count.min(1) } else { count };
-        inode.read(&mut buffer[..count], offset as usize);
+        let left = inner.inodes[self.inode].length().saturating_sub(offset as usize);
+        let count = buffer.len().min(if short { left.min(1) } else { left });
+        let is_down = inner.failing_reads > 0;
+        inner.failing_reads = inner.failing_reads.saturating_sub(1);
+        if is_down || inner.inodes[self.inode].fails_read(offset..offset + count as u64) {
+            return Err(inner.fire(Op::Read));
+        }
+        inner.inodes[self.inode].read(&mut buffer[..count], offset as usize);
         Ok(count)
     }
 
@@ -484,6 +541,10 @@ impl File for SimFile {
 
     fn forget_cached(&self, _: u64, _: u64) {
         // Rot is put into both (`SimDisk::overwrite`).
+    }
+
+    fn pause(&self, duration: Duration) {
+        self.inner.borrow_mut().paused += duration;
     }
 }
 
@@ -525,6 +586,12 @@ impl Inner {
         }
     }
 
+    /// Counts and returns an I/O error that no planned fault has caused.
+    fn fire(&mut self, op: Op) -> io::Error {
+        *self.fired.entry((op, Fault::Io)).or_default() += 1;
+        rustix::io::Errno::IO.into()
+    }
+
     fn check_power(&self) -> io::Result<()> {
         self.calls.set(self.calls.get() + 1);
         match self.cut_at {
@@ -558,7 +625,11 @@ impl Inner {
     }
 
     fn free_bytes(&self) -> u64 {
-        self.capacity.saturating_sub(self.used_bytes())
+        let copies: usize = match self.copies_on_write {
+            true => self.inodes.iter().map(Inode::unsynced_bytes).sum(),
+            false => 0,
+        };
+        self.capacity.saturating_sub(self.used_bytes() + copies as u64)
     }
 }
 

@@ -20,12 +20,16 @@ impl<F: File> Loading<F> {
     /// # Errors
     /// As [`SnapshotReader::open`].
     pub fn begin<Fs: Files<File = F>>(files: &Fs, name: &str, empty: State) -> Result<Loading<F>, OpenError> {
-        let reader = SnapshotReader::open(files, name)?;
+        Ok(Loading::of(SnapshotReader::open(files, name)?, empty))
+    }
+
+    /// Like [`Loading::begin`], for a reader that has read only the header.
+    pub(crate) fn of(reader: SnapshotReader<F>, empty: State) -> Loading<F> {
         let summary = reader.header().summary;
         // The header may be wrong, but the file cannot contain more keys than this.
         let keys = summary.keys.min(reader.length() / KEY_ITEM_BYTES_MIN as u64);
         let loader = Loader::new(summary, empty).expecting(keys as usize);
-        Ok(Loading { reader, loader })
+        Loading { reader, loader }
     }
 
     /// The reader of the file.

@@ -5,7 +5,7 @@
 
 use super::super::error::{Damage, DamageKind, Failure, OpenError, StorageError};
 use super::super::files::{File, Files};
-use super::super::{DAMAGED_SUFFIX, Storage};
+use super::super::{DAMAGED_SUFFIX, Storage, unreadable};
 use super::{Header, Loading, list, snapshot_name, snapshot_of};
 use crate::kv::State;
 use synod_paxos::Slot;
@@ -58,6 +58,7 @@ impl<Fs: Files> Storage<Fs> {
                     return Ok(restart);
                 }
                 Err(OpenError::Damage(damage)) => {
+                    unreadable::confirm(&self.files, &damage)?;
                     log::warn!("{damage}; an older snapshot is looked for");
                     restart.damaged.push((slot, damage));
                 }

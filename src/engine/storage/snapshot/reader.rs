@@ -9,6 +9,7 @@ use super::layout::{
 use crate::kv::item::Item;
 use crate::storage::resize;
 use crate::storage::state_codec::take_item;
+use crate::storage::unreadable::{self, Retry};
 use crc32fast::Hasher;
 use synod_proto::wire::bytes::Reader;
 
@@ -18,6 +19,7 @@ use synod_proto::wire::bytes::Reader;
 pub struct SnapshotReader<F> {
     file: F,
     path: String,
+    retry: Retry,
     header: Header,
     length: u64,
     at: u64,
@@ -61,12 +63,18 @@ impl<F: File> SnapshotReader<F> {
     /// # Errors
     /// [`OpenError::Damage`], [`OpenError::NewerFormat`], [`OpenError::Failed`].
     pub fn open<Fs: Files<File = F>>(files: &Fs, name: &str) -> Result<SnapshotReader<F>, OpenError> {
+        SnapshotReader::open_with(files, name, Retry::Wait)
+    }
+
+    /// Like [`SnapshotReader::open`], with a choice about unreadable blocks.
+    pub(crate) fn open_with<Fs: Files<File = F>>(
+        files: &Fs,
+        name: &str,
+        retry: Retry,
+    ) -> Result<SnapshotReader<F>, OpenError> {
         let path = files.path(name);
-        let file = files.open(name);
-        SnapshotReader::over(
-            file.map_err(|source| Failure::new("read", path.clone(), source))?,
-            &path,
-        )
+        let file = files.open(name).map_err(|source| Failure::new("read", &path, source))?;
+        SnapshotReader::begin(file, path, retry)
     }
 
     /// Reads a file that is already open. Errors refer to it as `path`.
@@ -74,12 +82,15 @@ impl<F: File> SnapshotReader<F> {
     /// # Errors
     /// As [`SnapshotReader::open`].
     pub fn over(file: F, path: &str) -> Result<SnapshotReader<F>, OpenError> {
-        let path = path.to_owned();
+        SnapshotReader::begin(file, path.to_owned(), Retry::Wait)
+    }
+
+    fn begin(file: F, path: String, retry: Retry) -> Result<SnapshotReader<F>, OpenError> {
         let failed = |source| Failure::new("read", path.clone(), source);
         let length = file.length().map_err(failed)?;
         let damage = |what: String| damage_of(&path, 0, DamageKind::SnapshotHeader, what);
         let mut bytes = vec![0; HEADER_BYTES_MAX.min(length as usize)];
-        file.read_exact_at(&mut bytes, 0).map_err(failed)?;
+        unreadable::read(&file, &path, &mut bytes, 0, retry)??;
         let header_bytes = check_prefix(&bytes, &path)?;
         bytes.truncate(header_bytes);
         let header = check_header(&bytes).map_err(damage)?;
@@ -88,6 +99,7 @@ impl<F: File> SnapshotReader<F> {
         Ok(SnapshotReader {
             file,
             path,
+            retry,
             header,
             length,
             at: header_bytes as u64,
@@ -219,9 +231,8 @@ impl<F: File> SnapshotReader<F> {
         Ok(())
     }
 
-    fn read(&self, bytes: &mut [u8], offset: u64) -> Result<(), Failure> {
-        let read = self.file.read_exact_at(bytes, offset);
-        read.map_err(|source| Failure::new("read", self.path.clone(), source))
+    fn read(&self, bytes: &mut [u8], offset: u64) -> Result<(), OpenError> {
+        Ok(unreadable::read(&self.file, &self.path, bytes, offset, self.retry)??)
     }
 
     /// Reports damage of a block at an offset of this file.

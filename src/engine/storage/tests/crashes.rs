@@ -254,7 +254,7 @@ fn short_and_interrupted_writes_leave_whole_units() {
 }
 
 #[test]
-fn a_failure_while_reading_back_is_told_and_changes_nothing() {
+fn a_read_that_fails_once_at_a_start_is_repeated() {
     let disk = SimDisk::new(9);
     let (mut storage, ..) = open(&disk).unwrap();
     storage.wal_mut().append(&[accepted(1, 300)]).unwrap();
@@ -263,7 +263,7 @@ fn a_failure_while_reading_back_is_told_and_changes_nothing() {
     for nth in 1..6 {
         let copy = disk.fork();
         copy.fail(Op::Read, nth, Fault::Io);
-        let error = open(&copy).unwrap_err().to_string();
-        assert!(error.contains("cannot read sim/"), "read {nth}: {error}");
+        assert_eq!(open(&copy).unwrap().2, [accepted(1, 300)], "read {nth}");
+        assert_eq!(copy.fired()[&(Op::Read, Fault::Io)], 1);
     }
 }

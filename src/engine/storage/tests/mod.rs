@@ -8,3 +8,4 @@ mod log;
 mod restore;
 mod reuse;
 mod scrub;
+mod unreadable;

@@ -2,7 +2,7 @@
 
 use super::super::scrub::{Finding, Place, SLICE_BYTES, Scrub};
 use super::super::segment::{UNITS_BEGIN, segment_name};
-use super::super::sim::{Fault, Op, SimDisk};
+use super::super::sim::SimDisk;
 use super::super::testing::{SEGMENT_BYTES, accepted, ballot, disk_with, open, options};
 use super::super::unit::UNIT_HEADER_BYTES;
 use super::super::{DamageKind, Disk, File, Files, Options, Storage};
@@ -110,7 +110,7 @@ fn a_proven_unit_that_is_zeros_is_damage_and_rot_behind_the_last_of_a_full_segme
 fn what_the_disk_does_not_give_is_damage_and_no_reason_to_end() {
     let disk = disk_with(&log());
     let (storage, ..) = open(&disk).unwrap();
-    disk.fail(Op::Read, 2, Fault::Io); // after the segment's header
+    disk.make_unreadable(&segment_name(1), UNITS_BEGIN.into(), u64::MAX);
     let (findings, _) = pass(&storage, SLICE_BYTES);
     assert_eq!(findings.len(), 1, "{findings:?}");
     assert_eq!(

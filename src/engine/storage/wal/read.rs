@@ -10,6 +10,7 @@ use super::super::recovery::Recovery;
 use super::super::segment::segment_name;
 use super::super::unit::Position;
 use super::super::unit_reader::UnitReader;
+use super::super::unreadable::Retry;
 use super::{State, Tip, Wal};
 use synod_paxos::{Entry, Slot};
 use synod_proto::wire::Record;
@@ -115,14 +116,26 @@ impl<Fs: Files> Wal<Fs> {
     /// log has it. The caller must know that they are chosen.
     ///
     /// # Errors
-    /// [`StorageError::Damage`] if the disk does not return the synced bytes.
+    /// [`StorageError::Damage`] if the disk does not return the synced bytes. An unreadable block is reported at once.
     pub(crate) fn read_chosen(
         &mut self,
         first: Slot,
         last: Slot,
         bytes_max: usize,
     ) -> Result<Vec<Entry>, StorageError> {
+        self.read_chosen_with(first, last, bytes_max, Retry::NoWait)
+    }
+
+    /// Like [`Wal::read_chosen`], with a choice about unreadable blocks.
+    pub(in crate::storage) fn read_chosen_with(
+        &mut self,
+        first: Slot,
+        last: Slot,
+        bytes_max: usize,
+        retry: Retry,
+    ) -> Result<Vec<Entry>, StorageError> {
         self.reader.forget();
+        self.reader.retry = retry;
         let mut entries = Vec::new();
         let mut bytes = 0;
         let mut slot = first;
@@ -157,6 +170,7 @@ impl<Fs: Files> Wal<Fs> {
     /// [`StorageError::Damage`] if the disk does not return the synced bytes.
     pub(crate) fn reread(&mut self, restart: bool) -> Result<(Vec<Record>, bool), StorageError> {
         self.reader.forget();
+        self.reader.retry = Retry::Wait; // as at a start: the acceptor cannot do without any record
         let resumed = self.reread.take().filter(|_| !restart);
         let mut at = match resumed {
             Some(at) => at,

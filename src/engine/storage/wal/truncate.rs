@@ -227,7 +227,10 @@ impl<Fs: Files> Wal<Fs> {
         if *length > bytes_max {
             *length -= bytes_max;
             let cut = self.files.open(&name).and_then(|mut file| file.truncate(*length));
-            return Ok(cut.map_err(|source| Failure::new("cut", self.files.path(&name), source))?);
+            match cut.map_err(|source| Failure::new("cut", self.files.path(&name), source)) {
+                Err(failure) if failure.is_no_space() => {} // a copy-on-write disk can still remove the whole file
+                cut => return Ok(cut?),
+            }
         }
         self.spares.to_delete.pop();
         let removed = self.files.remove(&name);

@@ -9,6 +9,18 @@ const SEGMENT_BYTES: u32 = 4 << 20;
 
 /// A leader whose log contains some values, and whose scrub has just found damage.
 fn with_rot(disk: &SimDisk, flip: impl Fn(&SimDisk)) -> (Turn<SimDisk>, RecordingEnvironment) {
+    let (mut turn, mut env) = with_values(disk);
+    flip(disk);
+    env.requests.push(TurnInput::Scrub);
+    while turn.snapshots.damage().findings().is_empty() {
+        turn.run(&mut env).unwrap();
+        assert!(env.now < Time::from_millis(60_000), "it is not found");
+    }
+    (turn, env)
+}
+
+/// A leader whose log contains some values.
+pub(super) fn with_values(disk: &SimDisk) -> (Turn<SimDisk>, RecordingEnvironment) {
     let (mut turn, mut env) = lead(disk);
     env.arrivals.push_back(vec![open(1)]);
     turn.run(&mut env).unwrap();
@@ -16,12 +28,6 @@ fn with_rot(disk: &SimDisk, flip: impl Fn(&SimDisk)) -> (Turn<SimDisk>, Recordin
     for key in 1..=5 {
         let told = ask(&mut turn, &mut env, before + key, put(key.to_string(), "value"));
         assert_eq!(told, "done");
-    }
-    flip(disk);
-    env.requests.push(TurnInput::Scrub);
-    while turn.snapshots.damage().findings().is_empty() {
-        turn.run(&mut env).unwrap();
-        assert!(env.now < Time::from_millis(60_000), "it is not found");
     }
     (turn, env)
 }
@@ -51,7 +57,7 @@ fn open_again(disk: &SimDisk) -> Turn<SimDisk> {
     open_directory(disk.clone(), &options, settings, |_| {}).unwrap().0
 }
 
-fn assert_all_there(disk: &SimDisk) {
+pub(super) fn assert_all_there(disk: &SimDisk) {
     let (turn, _) = lead(disk);
     for number in 1..=5 {
         let found = turn.machine().state().get(number.to_string().as_bytes());

@@ -48,7 +48,7 @@ fn rot_in(name: &str, node: &SimNode) -> FlippedBit {
     FlippedBit {
         name: name.into(),
         offset: 7,
-        byte: 1,
+        byte: Some(1),
         passes: passes(node),
     }
 }
