@@ -32,8 +32,12 @@ fn main() -> ExitCode {
             );
         }
     };
-    let mut node = match Node::start(config) {
-        Ok(node) => node,
+    let mut node = match Node::start_when_there_is_space(&config) {
+        Ok(Some(node)) => node,
+        Ok(None) => {
+            log::logger().flush();
+            return ExitCode::SUCCESS;
+        }
         Err(error) => return fail(error.exit_code(), &error),
     };
     node.set_redis_timeout(arguments.redis_timeout);

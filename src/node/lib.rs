@@ -55,6 +55,7 @@ pub mod environment;
 pub mod file_replace;
 mod file_watch;
 pub mod flags;
+mod full_disk;
 mod limits;
 mod link;
 mod log_queue;

@@ -247,3 +247,24 @@ fn a_wiped_node_recovers_from_a_snapshot() {
         put_large(&mut client, 100, 2);
     }
 }
+
+/// Every write to `/dev/full` fails as on a full disk.
+#[cfg(target_os = "linux")]
+#[test]
+fn a_node_that_cannot_record_its_start_waits_for_space_and_then_starts_by_itself() {
+    let mut cluster = start_cluster(1, &[]);
+    client(&cluster.addresses(), PATIENCE)
+        .put("color", "blue")
+        .expect("it serves");
+    cluster.kill_node(1);
+    let spare = cluster.data_dir(1).join("IDENTITY.spare");
+    std::fs::remove_file(&spare).expect("a start leaves one");
+    std::os::unix::fs::symlink("/dev/full", &spare).expect("a link");
+    cluster.start_node(1).expect("it starts");
+    cluster.wait_for_line(&["No space left on device", "waiting for disk space"]);
+    std::fs::remove_file(&spare).expect("the link");
+    let found = client(&cluster.addresses(), PATIENCE)
+        .get("color")
+        .expect("it serves again");
+    assert_eq!(found.expect("it is kept").value, "blue");
+}
