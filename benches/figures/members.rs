@@ -30,8 +30,8 @@ pub(crate) struct Args {
 
 /// Time after a change in which the last clients find the leader.
 const WINDOW: Duration = Duration::from_millis(500);
-/// After a longer stall, the log of the nodes is printed.
-const TARGET_MS: f64 = 100.0;
+/// After a longer stall, the log of the nodes is printed. A change should take about five syncs or round trips.
+const LOGGED_MS: f64 = 100.0;
 /// Time limit of one change.
 const CHANGE_MAX: Duration = Duration::from_secs(60);
 
@@ -126,7 +126,7 @@ fn measure((name, op): Kind, args: &Args) -> (String, Value) {
         let (from, logged) = (now(), cluster.log().len());
         change(&mut cluster, &mut client, op);
         let silence = load.silence(from, now());
-        if silence > TARGET_MS {
+        if silence > LOGGED_MS {
             eprintln!("{name}: {silence:.0} ms\n{}", cluster.log()[logged..].join("\n"));
         }
         silences.push(silence);
