@@ -76,6 +76,39 @@ fn an_interrupted_command_loses_nothing_and_refusals_say_why() {
 }
 
 #[test]
+fn every_node_is_replaced_twice_under_load_without_a_restart() {
+    let mut operator = Operator::init(9, &[]);
+    let clients = Clients::start(&operator.cluster, false);
+    // One at a time with the first addresses, although ever fewer of them answer. Then all at once.
+    for (command, listed, voters) in [
+        ("replace 1 4=db4:7001", [1, 2, 3], [2, 3, 4]),
+        ("replace 2 5=db5:7001", [1, 2, 3], [3, 4, 5]),
+        ("replace 3 6=db6:7001", [1, 2, 3], [4, 5, 6]),
+        ("replace 4 5 6 7=db7:7001 8=db8:7001 9=db9:7001", [4, 5, 6], [7, 8, 9]),
+    ] {
+        operator.launch(&voters, &listed);
+        let shown = operator.run(&format!("synod members {command}"));
+        assert!(!shown.contains("restart") && !shown.contains("--cluster"), "{shown}");
+        if !voters.iter().any(|voter| listed.contains(voter)) {
+            clients.wait_for_progress(&mut operator.cluster);
+        }
+        operator.stop_all_but(&voters);
+    }
+    clients.finish(&mut operator.cluster);
+    operator.check_voters(&[7, 8, 9]);
+    let get = "synod --endpoints db7:7001 get members/counter";
+    let counter = operator.run(get);
+
+    // No address in `--join` answers any more.
+    operator.cluster.kill_all();
+    operator.launch(&[7, 8, 9], &[4, 5, 6]);
+    operator.check_voters(&[7, 8, 9]);
+    assert_eq!(operator.run(get), counter);
+    let (_, shown) = operator.try_run("export SYNOD_ENDPOINTS=db7:7001; synod members; synod status; synod doctor");
+    assert!(!shown.contains("--cluster"), "{shown}");
+}
+
+#[test]
 fn a_removed_node_says_that_it_is_not_a_member() {
     let mut operator = Operator::start(2, 2, &[]);
     operator.run("synod put k v");

@@ -22,10 +22,27 @@ impl Operator {
     pub(super) fn start(founders: u16, all: u16, flags: &[&str]) -> Operator {
         let cluster = start_cluster_within(founders, all, flags);
         let mut operator = Operator { cluster };
-        // A change is refused until the founders have reported to the leader.
-        let is_current = |view: &Value| (0..founders.into()).all(|at: usize| view["members"][at]["problem"].is_null());
-        operator.wait_for_members(|view| view["complete"] == true && is_current(view));
+        operator.wait_for_founders(founders, 1);
         operator
+    }
+
+    /// Three founders with `--join`, which all later nodes get too.
+    pub(super) fn init(all: u16, flags: &[&str]) -> Operator {
+        let cluster = start_cluster_within(0, all, &[flags, &support::LONG_ELECTION_TIMEOUT].concat());
+        let mut operator = Operator { cluster };
+        operator.cluster.set_uses_join(true);
+        operator.launch(&[1, 2, 3], &[1, 2, 3]);
+        operator.run("synod init 1=db1:7001 2=db2:7001 3=db3:7001");
+        operator.wait_for_founders(3, 2);
+        operator
+    }
+
+    /// A change is refused until the founders have reported to the leader.
+    fn wait_for_founders(&mut self, founders: u16, config: u64) {
+        let is_current = |view: &Value| (0..founders.into()).all(|at: usize| view["members"][at]["problem"].is_null());
+        self.wait_for_members(|view| {
+            view["config"].as_u64() >= Some(config) && view["complete"] == true && is_current(view)
+        });
     }
 
     /// Starts shell commands, in which `db4:7001` stands for the address of node 4. Both outputs go to one pipe.
@@ -87,7 +104,7 @@ impl Operator {
         }
     }
 
-    /// Starts those of `ids` that are not running, with `listed` in `--cluster`.
+    /// Starts those of `ids` that are not running, with `listed` in `--cluster` or `--join`.
     pub(super) fn launch(&mut self, ids: &[u16], listed: &[u16]) {
         self.cluster.set_listed(listed.to_vec());
         for id in ids {

@@ -5,61 +5,42 @@ use super::operator::Operator;
 use crate::support::pages::blocks;
 use crate::support::redis::REDIS_FLAGS;
 
-/// The ids of the `synodd` commands in a block, and those in their `--cluster`.
-fn nodes_of(block: &str) -> (Vec<u16>, Vec<u16>) {
-    let values = |flag: &'static str| {
-        let lines = block
-            .trim_end()
-            .lines()
-            .map(move |line| line.trim_start().strip_prefix("synodd ")?.split_once(flag));
-        lines.map(|parts| {
-            parts
-                .expect("synodd has the flag")
-                .1
-                .split(' ')
-                .next()
-                .unwrap_or_default()
-        })
-    };
-    let list = values("--cluster ").next().expect("a command");
-    assert!(values("--cluster ").all(|other| other == list), "{block}");
-    let id = |text: &str| text.parse().expect("an id");
-    let listed = list.split(',').map(|entry| {
-        let (node, address) = entry.split_once('=').expect("ID=HOST:PORT");
-        assert_eq!(address, format!("db{node}:7001"));
-        id(node)
-    });
-    (values("--id ").map(id).collect(), listed.collect())
-}
-
+/// Starts the nodes of the `synodd` commands in a block. Each command shows the flags of a secured cluster.
 fn launch(operator: &mut Operator, block: &str) {
-    let (ids, listed) = nodes_of(block);
-    operator.launch(&ids, &listed);
+    operator.cluster.set_uses_join(true);
+    for command in block.replace("\\\n", " ").trim_end().lines() {
+        let words: Vec<&str> = command.split_whitespace().collect();
+        let value = |flag| {
+            let pair = words.windows(2).find(|pair| pair[0] == flag);
+            pair.unwrap_or_else(|| panic!("no {flag} in {command}"))[1]
+        };
+        let id_at = |address: &str| address.strip_prefix("db")?.strip_suffix(":7001")?.parse::<u16>().ok();
+        let id = value("--id").parse().expect("an id");
+        assert_eq!((words[0], id_at(value("--advertise"))), ("synodd", Some(id)));
+        assert_eq!((value("--tls-ca"), value("--users")), ("tls/ca.crt", "users"));
+        let listed: Option<Vec<u16>> = value("--join").split(',').map(id_at).collect();
+        operator.launch(&[id], &listed.expect("the addresses of nodes"));
+    }
 }
 
-/// Restarts `voters` with the list of the block, which ends the warning of `doctor`.
-fn update_lists(operator: &mut Operator, block: &str, voters: &[u16]) {
-    let (_, listed) = nodes_of(block);
-    assert_eq!(listed, voters);
-    operator.restart(voters, &listed);
-    operator.check_voters(voters);
-    assert!(!operator.try_run("synod doctor").1.contains("--cluster"));
-}
-
+/// The founders have `--cluster`, so they need one last restart.
 #[test]
 fn a_dead_machine_is_replaced() {
-    let [start, replace, restart] = blocks("Replacing a machine");
+    let [start, replace] = blocks("Replacing a machine");
     let mut operator = Operator::start(3, 4, &[]);
     operator.run("synod put precious value");
     operator.cluster.kill_node(3);
     launch(&mut operator, &start);
+    let shown = operator.run(&replace);
     assert!(
-        operator
-            .run(&replace)
-            .contains("voters n1 n2 n4; 1 may fail. You can stop n3")
+        shown.contains("voters n1 n2 n4; 1 may fail. You can stop n3"),
+        "{shown}"
     );
+    assert!(shown.contains("next: restart n1 and n2,"), "{shown}");
     assert!(operator.try_run("synod doctor").1.contains("its --cluster lacks"));
-    update_lists(&mut operator, &restart, &[1, 2, 4]);
+    operator.restart(&[1, 2], &[1, 2, 3]);
+    operator.check_voters(&[1, 2, 4]);
+    assert!(!operator.try_run("synod doctor").1.contains("--cluster"));
     assert_eq!(
         operator.run("synod --endpoints db4:7001 get --stale precious 2>/dev/null"),
         "value\n"
@@ -69,12 +50,12 @@ fn a_dead_machine_is_replaced() {
 #[test]
 #[ignore = "takes long: make test-members"]
 fn a_cluster_grows_and_shrinks() {
-    let [start, add, restart] = blocks("Growing");
-    let mut operator = Operator::start(3, 5, &REDIS_FLAGS);
+    let [start, add] = blocks("Growing");
+    let mut operator = Operator::init(5, &REDIS_FLAGS);
     let clients = Clients::start(&operator.cluster, true);
     launch(&mut operator, &start);
     assert!(operator.run(&add).contains("voters n1 n2 n3 n4 n5; 2 may fail"));
-    update_lists(&mut operator, &restart, &[1, 2, 3, 4, 5]);
+    operator.check_voters(&[1, 2, 3, 4, 5]);
 
     let [remove] = blocks("Shrinking");
     assert!(
@@ -89,8 +70,8 @@ fn a_cluster_grows_and_shrinks() {
 
 #[test]
 fn all_nodes_move_to_another_site_under_running_clients() {
-    let [start, copy, switch, restart] = blocks("Moving to another site");
-    let mut operator = Operator::start(3, 6, &REDIS_FLAGS);
+    let [start, copy, switch] = blocks("Moving to another site");
+    let mut operator = Operator::init(6, &REDIS_FLAGS);
     let clients = Clients::start(&operator.cluster, true);
     launch(&mut operator, &start);
     operator.run(&copy);
@@ -101,6 +82,6 @@ fn all_nodes_move_to_another_site_under_running_clients() {
     );
     clients.wait_for_progress(&mut operator.cluster);
     operator.stop_all_but(&[4, 5, 6]);
-    update_lists(&mut operator, &restart, &[4, 5, 6]);
+    operator.check_voters(&[4, 5, 6]);
     clients.finish(&mut operator.cluster);
 }

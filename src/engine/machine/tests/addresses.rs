@@ -6,7 +6,7 @@ use crate::machine::Settings;
 use std::time::Duration;
 use synod_paxos::{MemberRole, NodeId};
 use synod_proto::wire::members::NewMember;
-use synod_proto::wire::{HelloKind, MembersOp, MembersRequest, MembersView, Outcome, RequestOp, Served};
+use synod_proto::wire::{MembersOp, MembersRequest, MembersView, Outcome, RequestOp, Served};
 
 const ALL: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const FIRST: [&str; 3] = ["node-1:7001", "node-2:7001", "node-3:7001"];
@@ -79,12 +79,7 @@ fn configuration_1_stays_until_a_member_has_no_list_and_a_minority_may_be_down_t
     assert_eq!(stored(&mut cluster).0, 1);
     let [one, other] = others(cluster.leader());
     cluster.stop_node(other);
-    cluster.edit_hello = |hello| {
-        if let HelloKind::Node(node) = &mut hello.kind {
-            node.listed.clear();
-        }
-    };
-    restart(&mut cluster, &[one], |_| {});
+    restart(&mut cluster, &[one], |settings| settings.nodes.clear());
     assert_eq!(stored(&mut cluster), (2, FIRST.map(String::from).to_vec()));
 }
 

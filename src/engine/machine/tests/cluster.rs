@@ -8,7 +8,7 @@ use std::time::Duration;
 use synod_paxos::time::{Boottime, Time};
 use synod_paxos::{Entry, LogTime, NodeId, Slot, Start};
 use synod_proto::wire::message::ErrorCode;
-use synod_proto::wire::{Code, Hello, Record, Reply, Request, RequestOp};
+use synod_proto::wire::{Code, Record, Reply, Request, RequestOp};
 
 /// The true Unix time when a test begins, in milliseconds.
 pub(super) const FIRST_UNIX_MS: u64 = 1_800_000_000_000;
@@ -39,8 +39,6 @@ pub(super) struct Cluster {
     pub(super) connection: u64,
     /// Changes the settings of the nodes that start from now on.
     pub(super) adjust: fn(&mut Settings),
-    /// Changes each HELLO from now on.
-    pub(super) edit_hello: fn(&mut Hello),
     /// Connections that were refused after their handshake: by whom, to whom, and why.
     pub(super) refusals: Vec<(NodeId, NodeId, ErrorCode)>,
     /// Nodes that stopped at an entry, with the reason.
@@ -78,7 +76,6 @@ impl Cluster {
             deadline_ms: 1_000,
             connection: 1,
             adjust: |_| {},
-            edit_hello: |_| {},
             refusals: Vec::new(),
             halted: BTreeMap::new(),
             quotas: BTreeMap::new(),
@@ -160,8 +157,7 @@ impl Cluster {
     /// The handshakes of two nodes, if both accept the other's HELLO.
     fn connect(&mut self, one: NodeId, other: NodeId) {
         let hello = |from, to| self.nodes[&from].machine.hello_to(Some(to));
-        let (mut of_one, mut of_other) = (hello(one, other), hello(other, one));
-        [&mut of_one, &mut of_other].into_iter().for_each(self.edit_hello);
+        let (of_one, of_other) = (hello(one, other), hello(other, one));
         let refused = |at: &NodeId, hello| self.nodes[at].machine.identity().check_hello(hello).err();
         if let Some((code, _)) = refused(&other, &of_one).or(refused(&one, &of_other)) {
             self.refusals.push((other, one, code));
