@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a failed step panics with its location")]
 
 use crate::http::{OPERATIONS, block};
+use crate::support::{http_get, prepare};
 use serde_json::{Value, json};
 use std::fs;
 use std::process::Command;
@@ -90,4 +91,20 @@ fn the_backups_of_one_cluster_do_not_hide_that_another_has_none() {
     ];
     let input = nodes.map(|(job, node, times)| series("synod_backup_timestamp_seconds", job, node, times));
     assert_firing(&input, "30h", &[("SynodBackupMissing", "synod-eu")]);
+}
+
+#[test]
+#[ignore = "needs promtool: make test-promtool"]
+fn a_node_that_waits_for_a_cluster_is_reported() {
+    let mut cluster = prepare(1, &[]);
+    cluster.set_uses_join(true);
+    cluster.start_node(1).unwrap();
+    cluster.wait_for_line(&["it waits for a cluster"]);
+    let (_, metrics) = http_get(cluster.debug_address(1), "/metrics", "localhost");
+    let ready = metrics
+        .lines()
+        .find_map(|line| line.strip_prefix("synod_ready "))
+        .unwrap();
+    let input = [series("synod_ready", "synod", 1, &format!("{ready}x9"))];
+    assert_firing(&input, "30m", &[("SynodNotReady", "synod")]);
 }
