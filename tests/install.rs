@@ -49,7 +49,7 @@ fn programs_pages_completions_and_the_unit_are_installed_below_the_prefix() {
         ("share/doc/synod/THIRD-PARTY-NOTICES", "Roblox Corporation"),
         ("../etc/needrestart/conf.d/synod.conf", "override_rc"),
         ("share/synod/synodd-tls.conf", "\nLoadCredential="),
-        ("../etc/synod/synodd.env", "SYNOD_CLUSTER="),
+        ("../etc/synod/synodd.env", "SYNOD_JOIN="),
         ("../etc/synod/backup.env", "KEEP=3"),
         ("share/synod/grafana-dashboard.json", "\"title\": \"Synod\""),
     ] {

@@ -27,7 +27,7 @@ fn the_package_installs_runs_upgrades_and_leaves_the_data() {
 
     let mut unconfigured = machine.start(NODE);
     assert_eq!(unconfigured.wait(), 2);
-    assert!(unconfigured.log().contains("--cluster"));
+    assert!(unconfigured.log().contains("--join"));
     let settings = "SYNOD_CLUSTER=1=127.0.0.1:7001\n";
     write(&root.join("etc/synod/synodd.env"), settings);
     let mut node = machine.start_node();

@@ -21,12 +21,13 @@ pub(crate) struct Machine {
 
 impl Machine {
     pub(crate) fn new(root: PathBuf, host: Host) -> Machine {
-        make_root(&root, "sh cat chown cp date grep install mv rm rmdir sed sleep");
+        make_root(&root, "sh cat cp date grep install mv rm rmdir sed sleep");
         let libraries = "${Status}\nArchitecture: ${Architecture}\nVersion: ${Version}\nMaintainer: -\nDescription: -";
         let mut query = Command::new("dpkg-query");
         query.arg(format!("--showformat=Package: ${{Package}}\nStatus: {libraries}\n\n"));
         let installed = run(query.args(["--show", "libc6", "libgcc-s1", "libstdc++6"]));
         write(&root.join("var/lib/dpkg/status"), installed + "\n");
+        write(&root.join("dev/null"), "");
         Machine { root, host }
     }
 
@@ -38,6 +39,15 @@ impl Machine {
             .arg(self.root.join("dpkg.log"));
         // The configuration of this machine's dpkg may exclude manual pages.
         run(dpkg.args(["--path-include=*", action]).arg(package))
+    }
+
+    /// root's shell, which takes a script as its last argument.
+    pub(crate) fn shell(&self) -> Command {
+        let setup = r#"mkdir -p "$0/proc"; mount -t proc proc "$0/proc"; exec chroot "$0" sh -c "$1""#;
+        let mut shell = self.host.command("unshare");
+        shell.args(["--mount", "--pid", "--kill-child", "sh", "-ec", setup]);
+        shell.arg(&self.root).env_clear().env("PATH", PATH);
+        shell
     }
 
     /// Installs a file of the package as a drop-in of a unit file.

@@ -11,6 +11,7 @@ mod compose;
 mod container;
 mod control_plane;
 mod deb;
+mod engine;
 #[allow(dead_code, unreachable_pub, reason = "other tests use the rest")]
 #[path = "../support/hosts.rs"]
 mod hosts;
@@ -18,4 +19,6 @@ mod image;
 mod kubelet;
 mod machine;
 mod notices;
+mod procedure;
+mod systemd;
 mod tools;

@@ -19,6 +19,21 @@ pub(crate) fn programs() -> PathBuf {
     }
 }
 
+/// The files with which 0.3.0 was packaged. `None`, after a message: the history is missing, and the test must be skipped.
+pub(crate) fn released_files() -> Option<tempfile::TempDir> {
+    let directory = tempfile::tempdir().unwrap();
+    let archive = directory.path().join("released.tar");
+    let mut git = Command::new("git");
+    git.current_dir(REPOSITORY).args(["archive", "-o"]).arg(&archive);
+    let (code, output) = attempt(git.args(["0aa015b", "CHANGELOG.md", "LICENSE", "Makefile", "dist"]));
+    if code != 0 {
+        eprintln!("skipped: this test needs the history of the repository: {output}");
+        return None;
+    }
+    run(Command::new("tar").current_dir(&directory).arg("-xf").arg(archive));
+    Some(directory)
+}
+
 /// The exit code, and standard output followed by standard error.
 pub(crate) fn attempt(command: &mut Command) -> (i32, String) {
     let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
