@@ -372,7 +372,7 @@ pub(super) fn note(note: &Note) -> (String, bool) {
 
 /// The invariants that the checker knows (`docs/invariants.md`), and the reason for each. The last two are no
 /// invariants of the store.
-pub const RULES: [(&str, &str); 69] = [
+pub const RULES: [(&str, &str); 70] = [
     (
         "never-accept-below-promise",
         "a new leader relies on the promise: whatever is accepted below it, the leader does not see",
@@ -581,6 +581,10 @@ pub const RULES: [(&str, &str); 69] = [
     (
         "directory-is-bounded",
         "the disk space of a node must stay proportional to its data",
+    ),
+    (
+        "passing-error-costs-no-file",
+        "a node gives up no file for a read error that passes",
     ),
     (
         "scrub-finds-damage",
