@@ -1,33 +1,85 @@
 //! Runs the commands of the backup and recovery procedures in `docs/operations.md`.
 
 use crate::support::pages::blocks;
+use crate::support::ports::Ports;
 use crate::support::redis::REDIS_FLAGS;
 use crate::support::{self, TLS, TestCluster, client, start_cluster};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 /// Timeout of every wait, which is sufficient on a busy machine, too.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Runs commands as an administrator of the cluster, with `place` instead of `/backup`. Returns both outputs.
-fn run(cluster: &TestCluster, place: &Path, script: &str) -> String {
+/// A shell for commands, with `place` instead of `/backup`.
+fn shell(options: &[&str], place: &Path, script: &str) -> Command {
     let programs = Path::new(env!("CARGO_BIN_EXE_synod")).parent().expect("a directory");
     let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap_or_default());
     let script = script.replace(" /backup", &format!(" {}", place.display()));
-    let output = Command::new("bash")
-        .args(["-euo", "pipefail", "-c", &script])
-        .current_dir(place)
-        .env("PATH", path)
-        .env("SYNOD_TIMEOUT", "20s")
-        .envs(cluster.variables())
-        .output()
-        .expect("bash runs");
+    let mut shell = Command::new("bash");
+    shell.args(options).args(["-c", &script]).current_dir(place);
+    shell.env("PATH", path).env("SYNOD_TIMEOUT", "20s");
+    shell
+}
+
+/// Whether the commands succeed, and both outputs.
+fn outcome(shell: &mut Command) -> (bool, String) {
+    let output = shell.output().expect("bash runs");
     let shown = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    assert!(output.status.success(), "{script}\n{shown}");
+    (output.status.success(), shown)
+}
+
+/// Runs commands as an administrator of the cluster. Returns both outputs.
+fn run(cluster: &TestCluster, place: &Path, script: &str) -> String {
+    let (is_done, shown) = outcome(shell(&["-euo", "pipefail"], place, script).envs(cluster.variables()));
+    assert!(is_done, "{script}\n{shown}");
     shown
+}
+
+/// The machines db1 to db3 of "Restoring". Their shells go on after an error, as an operator's does.
+struct Machines<'a> {
+    place: &'a Path,
+    ports: Ports,
+    nodes: Vec<Child>,
+}
+
+impl Machines<'_> {
+    fn new(place: &Path) -> Machines<'_> {
+        let (ports, nodes) = (Ports::reserve(), Vec::new());
+        Machines { place, ports, nodes }
+    }
+
+    /// Commands of the page as machine `id` runs them, with the backup in `file`.
+    fn shell(&self, id: u16, script: &str, file: &str) -> Command {
+        let mut script = script
+            .replace("monday.snap", file)
+            .replace("synodd --id 1", &format!("exec synodd --id {id}"))
+            .replace("/data/new", &format!("new-{id}"));
+        for id in 1..=3 {
+            script = script.replace(&format!("db{id}:7001"), &self.ports.address(id));
+        }
+        let mut shell = shell(&[], self.place, &script);
+        shell.env("SYNOD_CLUSTER_ID", "0123456789abcdef"); // that of the old cluster
+        shell
+    }
+
+    fn start(&mut self, script: &str, file: &str) {
+        for id in 1..=3 {
+            let mut shell = self.shell(id, script, file);
+            let node = shell.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
+            self.nodes.push(node.expect("bash runs"));
+        }
+    }
+}
+
+impl Drop for Machines<'_> {
+    fn drop(&mut self) {
+        for node in &mut self.nodes {
+            let _ = node.kill().and_then(|()| node.wait()); // it may have ended
+        }
+    }
 }
 
 fn directory() -> tempfile::TempDir {
@@ -36,8 +88,8 @@ fn directory() -> tempfile::TempDir {
 
 #[test]
 fn a_lost_majority_is_replaced_by_a_new_cluster_with_the_data_of_the_last_node() {
-    let [salvage, restore, check] = blocks("A lost majority");
-    let (mut old, place, new_disks) = (start_cluster(3, &[]), directory(), directory());
+    let ([salvage, check], [start, found]) = (blocks("A lost majority"), blocks("Restoring"));
+    let (mut old, place) = (start_cluster(3, &[]), directory());
     // With node 1 down, node 2 must vote for the write.
     assert!(old.kill_node(1));
     let written = client(&old.addresses(), PATIENCE).put("precious", "value");
@@ -53,15 +105,48 @@ fn a_lost_majority_is_replaced_by_a_new_cluster_with_the_data_of_the_last_node()
     let report = run(&old, place.path(), &format!("{0} || {0} || {0}", salvage.trim_end()));
     assert!(report.contains("read 1 of 3 voters"), "{report}");
     old.kill_all();
-    for id in ["1", "2", "3"] {
-        let directory = new_disks.path().join(id).display().to_string();
-        run(&old, place.path(), &restore.replace("/data/new", &directory));
-    }
-    let mut new = support::launch_in(new_disks, 3, &[]);
-    new.wait_until_settled();
-    assert_eq!(run(&new, place.path(), "synod get precious").trim_end(), "value");
+    let mut new = Machines::new(place.path());
+    new.start(&start, "saved.snap");
+    let script = format!(
+        "{} && synod get precious && synod ready --all && {check}",
+        found.trim_end()
+    );
+    let (is_done, shown) = outcome(&mut new.shell(1, &script, "saved.snap"));
+    assert!(is_done && shown.contains("1 of 1 keys\nvalue\n"), "{shown}");
+}
 
-    run(&new, place.path(), &check);
+#[test]
+fn a_restore_stops_at_a_mistyped_file_name_and_ends_by_comparing_the_keys() {
+    let [start, found] = blocks("Restoring");
+    let (old, place) = (start_cluster(1, &[]), directory());
+    let backups = "synod put a 1; synod backup sunday.snap; synod put b 1; synod backup monday.snap";
+    run(&old, place.path(), backups);
+    let mut new = Machines::new(place.path());
+    for (id, script) in [(1, &start), (2, &start), (3, &start), (1, &found)] {
+        let (is_done, shown) = outcome(&mut new.shell(id, script, "mondy.snap"));
+        assert!(!is_done && shown.contains("cannot read"), "{shown}");
+        assert!(!shown.contains("synodd") && !shown.contains("keys"), "{shown}");
+    }
+
+    new.start(&start, "monday.snap");
+    let (is_done, shown) = outcome(&mut new.shell(1, &found, "monday.snap"));
+    assert!(is_done && shown.contains("2 of 2 keys"), "{shown}");
+    let (is_done, shown) = outcome(&mut new.shell(1, &found, "sunday.snap"));
+    assert!(!is_done && shown.contains("2 of 1 keys"), "{shown}");
+}
+
+#[test]
+fn a_restore_founds_nothing_on_nodes_that_were_started_without_the_backup() {
+    let [start, found] = blocks("Restoring");
+    let (old, place) = (start_cluster(1, &[]), directory());
+    run(&old, place.path(), "synod put a 1; synod backup monday.snap");
+    let mut new = Machines::new(place.path());
+    new.start(start.split_once("&&").expect("two commands").1, "");
+    let (is_done, shown) = outcome(&mut new.shell(1, &found, "monday.snap"));
+    assert!(
+        !is_done && shown.contains("empty") && !shown.contains("of 1 keys"),
+        "{shown}"
+    );
 }
 
 #[test]

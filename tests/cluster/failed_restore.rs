@@ -45,8 +45,10 @@ fn start(mut synodd: Command, flag: &str, directory: &Path) -> (Option<i32>, Str
 }
 
 fn assert_refused(directory: &Path) {
-    let (code, log) = start(Command::new(SYNODD), "--cluster", directory);
-    assert!(code == Some(3) && log.contains("did not finish"), "{log}");
+    for flag in ["--cluster", "--join"] {
+        let (code, log) = start(Command::new(SYNODD), flag, directory);
+        assert!(code == Some(3) && log.contains("did not finish"), "{flag}: {log}");
+    }
 }
 
 #[test]
