@@ -233,10 +233,7 @@ fn a_refused_node_recovers_with_an_empty_directory() {
     let mut cluster = start(&all, LongForeignBackup, ONE, true);
     let refused = NodeId(1);
     let (is_voter, reason) = cluster.voter(refused);
-    assert!(
-        !is_voter && reason.contains("start with an empty directory"),
-        "{reason}"
-    );
+    assert!(!is_voter && reason.contains("holds a backup"), "{reason}");
     cluster.stop(refused);
     cluster.put_directory(refused, SimDisk::new(1));
     cluster.start(refused).expect("it starts");

@@ -11,6 +11,7 @@ mod cluster;
 mod collector;
 mod debug_port;
 mod directories;
+mod disasters;
 mod documents;
 mod environment;
 mod examples;

@@ -3,7 +3,7 @@
 use crate::support::pages::blocks;
 use crate::support::ports::Ports;
 use crate::support::redis::REDIS_FLAGS;
-use crate::support::{self, TLS, TestCluster, client, start_cluster};
+use crate::support::{self, TLS, TestCluster, start_cluster};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
@@ -84,35 +84,6 @@ impl Drop for Machines<'_> {
 
 fn directory() -> tempfile::TempDir {
     tempfile::tempdir().expect("a temporary directory can be created")
-}
-
-#[test]
-fn a_lost_majority_is_replaced_by_a_new_cluster_with_the_data_of_the_last_node() {
-    let ([salvage, check], [start, found]) = (blocks("A lost majority"), blocks("Restoring"));
-    let (mut old, place) = (start_cluster(3, &[]), directory());
-    // With node 1 down, node 2 must vote for the write.
-    assert!(old.kill_node(1));
-    let written = client(&old.addresses(), PATIENCE).put("precious", "value");
-    written.expect("writes are served");
-    assert!(old.kill_node(3));
-    let has_noticed = old.wait_until(PATIENCE, |nodes| {
-        nodes.status(2).is_some_and(|status| status["has_quorum"] == false)
-    });
-    assert!(has_noticed, "node 2 still has a quorum");
-
-    // Node 2 keeps running. If it writes meanwhile, the message says to try again.
-    let salvage = salvage.replace("/data/2", &old.data_dir(2).display().to_string());
-    let report = run(&old, place.path(), &format!("{0} || {0} || {0}", salvage.trim_end()));
-    assert!(report.contains("read 1 of 3 voters"), "{report}");
-    old.kill_all();
-    let mut new = Machines::new(place.path());
-    new.start(&start, "saved.snap");
-    let script = format!(
-        "{} && synod get precious && synod ready --all && {check}",
-        found.trim_end()
-    );
-    let (is_done, shown) = outcome(&mut new.shell(1, &script, "saved.snap"));
-    assert!(is_done && shown.contains("1 of 1 keys\nvalue\n"), "{shown}");
 }
 
 #[test]

@@ -52,7 +52,8 @@ const HELP: &str = "\
 The directories are only read, and no cluster is contacted. No acknowledged write is lost if the directories of
 2 of 3 voters, or 3 of 5, are given; with fewer, the latest writes may be missing. Then found a new cluster:
   synod salvage saved.snap --data-dir /data/2
-  synod restore saved.snap --data-dir /data/new    # on each new node
+  synod restore saved.snap --data-dir /data/new    # on each new node; start it with --join
+  synod init --restored 1=db1:7001 2=db2:7001 3=db3:7001
 Keep the old nodes off. See docs/operations.md, \"A lost majority\".";
 
 /// Runs the command and returns the exit code.

@@ -156,7 +156,7 @@ pub(super) fn notes(status: &Value) -> Vec<String> {
 
 /// A line about the newest version of the protocol, if a node knows it and none uses it yet.
 pub(super) fn upgrade(answers: &[Answer]) -> Option<String> {
-    let nodes = || answers.iter().flatten();
+    let nodes = || answers.iter().flatten().filter(|status| status["founded"] != false);
     let newest = nodes()
         .filter_map(|status| status["protocol_version_max"].as_u64())
         .max()?;

@@ -167,7 +167,7 @@ fn code_words(code: Code) -> &'static str {
         Code::NotLeader => "the node is not the leader",
         Code::NoLeader => "the cluster has no leader",
         Code::NoQuorum => "the node cannot reach a majority",
-        Code::NotFounded => "the cluster has not been founded yet",
+        Code::NotFounded => "the node has no cluster yet",
         Code::Busy => "the cluster is busy",
         Code::TooLarge => "the key or the value is over its limit",
         Code::BadRequest => "the request is invalid",

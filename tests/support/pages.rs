@@ -1,6 +1,7 @@
 //! The commands in `docs/operations.md`, for tests that run them.
 
-const PAGE: &str = include_str!("../../docs/operations.md");
+/// The whole page.
+pub const PAGE: &str = include_str!("../../docs/operations.md");
 
 /// The blocks of commands in the section with this heading.
 pub fn blocks<const COUNT: usize>(heading: &str) -> [String; COUNT] {

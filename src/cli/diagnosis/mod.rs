@@ -19,11 +19,13 @@ pub(super) use node::disk_reserve;
 
 use super::Global;
 use crate::client::Options;
-use crate::client::probe::{NoStatus, NodeStatus};
+use crate::client::probe::{NoStatus, NodeStatus, Survey};
 use crate::console::print_note;
 use crate::paxos::NodeId;
-use node::Node;
+use crate::paxos::membership::MEMBERS_MAX;
+use node::{Node, State};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::io;
 use std::time::Duration;
 
@@ -120,23 +122,47 @@ pub(super) fn ask(global: &Global) -> io::Result<Option<Diagnosis>> {
     of(global, &global.survey(STATUS_TIMEOUT)?.statuses()?)
 }
 
-/// Like [`ask`], with the result of a survey.
-///
-/// A survey does not ask a node of another cluster, or of none, that answers at the address of a member. What that node
-/// holds decides the next step, so it is asked here.
+/// Like [`ask`], with the result of a survey of the endpoints.
 pub(super) fn of(global: &Global, rows: &[NodeStatus]) -> io::Result<Option<Diagnosis>> {
+    let timeout = STATUS_TIMEOUT.min(global.timeout);
+    let further = further_endpoints(rows);
+    let rows = match further.is_empty() {
+        true => rows.to_vec(),
+        false => Survey::begin(&[&global.endpoints[..], &further].concat(), timeout, global.security()?)?.statuses()?,
+    };
     let mut nodes: Vec<Node> = rows.iter().map(Node::of).collect();
+    // A survey does not ask a node of another cluster, or of none, that answers at the address of a member. But what that
+    // node holds decides the next step.
     let is_taken = |row: &NodeStatus| matches!(&row.answer, Err(NoStatus::NoAnswer(why)) if why.contains(" leads to "));
     let taken = Vec::from_iter(rows.iter().zip(&mut nodes).filter(|(row, _)| is_taken(row)));
     let addresses = Vec::from_iter(taken.iter().map(|(row, _)| row.address.clone()));
-    let (options, timeout) = (Options::random()?, STATUS_TIMEOUT.min(global.timeout));
-    let answers = global.security()?.node_statuses(&addresses, &options, timeout)?;
+    let answers = global
+        .security()?
+        .node_statuses(&addresses, &Options::random()?, timeout)?;
     for ((_, node), answer) in taken.into_iter().zip(answers) {
         if let Ok(status) = answer {
             node.set_occupant(&status);
         }
     }
     Ok(rules::diagnose(&nodes))
+}
+
+/// A node with `--join` and without a cluster names no members. If the survey has found no other kind, these are the
+/// addresses of their `--join` that it has not seen.
+fn further_endpoints(rows: &[NodeStatus]) -> Vec<String> {
+    let states = Vec::from_iter(rows.iter().flat_map(|row| &row.answer).map(State::of));
+    if states.iter().any(|state| state.cluster.is_some()) {
+        return Vec::new();
+    }
+    let is_seen = |(id, address): &&(Option<NodeId>, String)| {
+        states.iter().any(|state| Some(state.id) == *id) || rows.iter().any(|row| row.address == *address)
+    };
+    let unseen = states
+        .iter()
+        .flat_map(|state| &state.join_addresses)
+        .filter(|place| !is_seen(place));
+    let addresses = BTreeSet::from_iter(unseen.map(|(_, address)| address.clone()));
+    addresses.into_iter().take(MEMBERS_MAX).collect()
 }
 
 /// The lines for a terminal; none if nothing is wrong.
@@ -146,11 +172,11 @@ pub(super) fn text(diagnosis: Option<&Diagnosis>) -> String {
 }
 
 /// Asks all nodes, and prints the diagnosis to standard error: for a command that the cluster cannot serve.
-pub(super) fn note(global: &Global) -> io::Result<()> {
-    if let Some(found) = ask(global)? {
+pub(super) fn note(global: &Global) {
+    // The command has its own error to report.
+    if let Ok(Some(found)) = ask(global) {
         print_note(text(Some(&found)).trim_end());
     }
-    Ok(())
 }
 
 /// A command's JSON object with the field `diagnosis`, which is null if nothing is wrong.

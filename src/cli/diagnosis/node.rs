@@ -42,6 +42,8 @@ pub(super) struct State {
     pub(super) cluster_name: Option<String>,
     /// Whether it uses `--join`.
     pub(super) joins: bool,
+    /// Who it has found at those addresses, and where; no id if nobody answered. Empty until it has probed them.
+    pub(super) join_addresses: Vec<(Option<NodeId>, String)>,
     pub(super) config: u64,
     /// Empty before 0.3.0.
     pub(super) voters: Vec<NodeId>,
@@ -96,6 +98,7 @@ impl State {
         let reason = status["voter_reason"].as_str().unwrap_or_default();
         let (is_founded, applied) = (status["founded"] == true, number("applied").unwrap_or(0));
         let failure = |failure: &Value| Some((id_of(&failure["id"])?, failure["reason"].as_str()?.to_owned()));
+        let place = |place: &Value| Some((id_of(&place["id"]), place["address"].as_str()?.to_owned()));
         State {
             id: id_of(&status["id"]).unwrap_or(NodeId(0)),
             holds: match (is_founded, applied) {
@@ -109,7 +112,8 @@ impl State {
             },
             cluster: text("cluster_id").filter(|_| is_founded),
             cluster_name: text("cluster_name"),
-            joins: list("join").next().is_some(),
+            joins: status["joins"] == true,
+            join_addresses: list("join_addresses").filter_map(place).collect(),
             config: number("config").unwrap_or(0),
             voters: ids("voters"),
             learners: ids("learners"),

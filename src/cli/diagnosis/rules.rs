@@ -70,6 +70,8 @@ fn before_founding(nodes: &[Node]) -> Option<Diagnosis> {
     let silent = Vec::from_iter(nodes.iter().filter(|node| node.answer.is_err()));
     let unseen = states(nodes).flat_map(|state| &state.waits_for);
     let unseen = unseen.filter(|id| !all.contains(id)).map(NodeId::to_string);
+    let unasked = states(nodes).filter(|state| state.joins && state.join_addresses.is_empty());
+    let unseen = unseen.chain(unasked.map(|_| "the nodes in --join".into()));
     // An awaited node without a known address is probably one of the silent endpoints.
     let missing = match silent.is_empty() {
         true => Vec::from_iter(BTreeSet::from_iter(unseen)),
@@ -252,12 +254,17 @@ impl<'a> Founded<'a> {
         (!nodes.is_empty()).then_some(Diagnosis::FullDisk { nodes, refuses_writes })
     }
 
-    /// A node that has set its log aside also reports damage, until it has recovered.
+    /// A node that has set its log aside also reports damage, until it has recovered. A diverged one cannot repair it, and
+    /// is restarted if it can recover.
     fn damage(&self) -> Option<Diagnosis> {
-        let is_damaged = |state: &&&State| state.is_damaged && state.holds == Holds::Data;
-        let node = self.members.iter().find(is_damaged)?.id;
-        let has_peers = self.can_recover(node);
-        Some(Diagnosis::Damage { node, has_peers })
+        let mut damaged = self
+            .members
+            .iter()
+            .filter(|state| state.is_damaged && state.holds == Holds::Data);
+        damaged.find_map(|state| {
+            let (node, has_peers) = (state.id, self.can_recover(state.id));
+            (!(state.differs && has_peers)).then_some(Diagnosis::Damage { node, has_peers })
+        })
     }
 
     fn diverged(&self) -> Option<Diagnosis> {

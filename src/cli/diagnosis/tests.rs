@@ -120,7 +120,8 @@ fn rows(kinds: &[Kind], joins: bool) -> Vec<NodeStatus> {
     let row = |(id, kind): (u16, &Kind)| {
         let mut status = status(id, kinds);
         if joins {
-            status["join"] = json!(["db:1"]);
+            status["joins"] = true.into();
+            status["join_addresses"] = json!([{ "id": id, "address": "db:1" }]);
         }
         let answer = match kind {
             Down => Err(NoStatus::Down("connection refused".into())),
@@ -153,7 +154,11 @@ fn the_diagnosis_follows_from_the_states_of_all_nodes() {
         (&[Intact, Intact, Intact], "", ""),
         (&[Down], "no_answer", "keep its directory, which `synod salvage`"),
         (&[Closed, Down], "no_answer", "clients need TLS"),
-        (&[Empty, Empty, Down], "nodes_missing", "start n3, with the old data"),
+        (
+            &[Empty, Empty, Down],
+            "nodes_missing",
+            "start n3, or repair the network. Use the old data",
+        ),
         (&[Restored, Restored, Down], "nodes_missing", "Found no cluster"),
         (&[Emptied, Emptied, Down], "nodes_missing", "the only copy"),
         (&[Empty, Empty, Closed], "unreachable", "n3"),
@@ -237,6 +242,9 @@ fn the_diagnosis_follows_from_the_states_of_all_nodes() {
         "waits_for_init_restored",
         "`synod init --restored 1=db1:1`",
     );
+    let mut early = rows(&[Empty], true);
+    early[0].answer.as_mut().unwrap()["join_addresses"] = json!([]);
+    expect(&early, "nodes_missing", "the nodes in --join");
     expect(&rows(&[Empty, Empty], false), "no_leader", "wait");
 }
 
@@ -245,6 +253,11 @@ fn one_changed_field_is_diagnosed_at_its_node() {
     let tls_failure = json!([{ "id": 3, "reason": "its certificate has expired" }]);
     for (changes, name, words) in [
         (json!({ "disk_stalled": true }), "stalled", "disk of n2"),
+        (
+            json!({ "diverged": 5, "voter": false, "damage": [{}] }),
+            "diverged",
+            "restart n2",
+        ),
         (json!({ "lagging": true }), "stalled", "disk of n2"),
         (json!({ "lagging": true, "installing_slot": 99 }), "", ""),
         (json!({ "disk_reserve_bytes": 1_u64 << 41 }), "full_disk", "n2"),

@@ -145,7 +145,7 @@ impl Diagnosis {
             ),
             Diagnosis::NoAnswer { .. } => "check --endpoints, and this command's flags for TLS and users".into(),
             Diagnosis::NodesMissing { missing } => format!(
-                "start {}, with the old data if there is any: it may be the only copy. Found no cluster before all nodes answer",
+                "start {}, or repair the network. Use the old data if there is any: it may be the only copy. Found no cluster before all nodes answer",
                 and(missing)
             ),
             Diagnosis::WaitsForInit { list } => format!(

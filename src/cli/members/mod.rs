@@ -226,14 +226,15 @@ pub fn run(global: &Global, args: &MembersArgs) -> io::Result<u8> {
         Err(Error::Io(error)) => return Err(error),
         Err(Error::NotDone(failure) | Error::Unknown(failure)) => {
             let code = fail(global, End::NotDone(failure));
-            return diagnosis::note(global).map(|()| code);
+            diagnosis::note(global);
+            return Ok(code);
         }
     };
     if op == MembersOp::List {
         return list(global, &before);
     }
     if before.leader.is_none() {
-        diagnosis::note(global)?;
+        diagnosis::note(global);
     }
     if let (Action::Replace { .. }, MembersOp::Change { add, remove }) = (action, &mut op)
         && let Err(detail) = fit_replacement(add, remove, &before)

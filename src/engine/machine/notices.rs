@@ -63,7 +63,11 @@ impl Notices {
         if no_cluster != std::mem::replace(&mut self.no_cluster, no_cluster.clone()) {
             effects.extend(no_cluster.map(|words| Effect::Note(Note::HasNoCluster { words })));
         }
-        let nodes = identity.waits_for();
+        // A node that has lost its state waits for no founding.
+        let nodes = match identity.lost_state() {
+            Some(_) => Vec::new(),
+            None => identity.waits_for(),
+        };
         if nodes != self.waits_for {
             self.waits_for.clone_from(&nodes);
             if !nodes.is_empty() {

@@ -90,7 +90,7 @@ fn quorum_reason(status: &Status, quorum: usize) -> String {
         ("leader", false) => format!("it leads, but has not heard {quorum} nodes within the election timeout"),
         ("removed", false) => status.voter_reason.clone(),
         (_, true) => format!("it is in contact with the leader, {leader}"),
-        (_, false) if !status.founded => "the cluster is not founded yet".into(),
+        (_, false) if !status.founded => status.voter_reason.clone(),
         (role, false) => format!("it is not in contact with a leader (role: {role})"),
     }
 }
@@ -103,7 +103,7 @@ fn write_reason(status: &Status, obstacle: Option<Code>) -> String {
         };
     };
     let words = match code {
-        Code::NotFounded => "the cluster is not founded yet",
+        Code::NotFounded => &status.voter_reason,
         Code::ShuttingDown if status.role == "removed" => "it is not a member",
         Code::ShuttingDown => "it is shutting down",
         Code::Busy => "its queues are full",

@@ -137,12 +137,17 @@ fn ids(nodes: &[NodeId]) -> Vec<u16> {
 
 fn members(machine: &Machine, status: &Status, now: Time) -> Value {
     let mut members = machine.members_view(now).members.into_iter();
+    let join = machine.identity().join_addresses();
+    let addresses = join.unwrap_or_default().iter();
+    let addresses = addresses.map(|(node, address)| json!({ "id": node.map(|node| node.0), "address": address }));
     json!({
         "config": status.config,
         "voters": ids(&status.voters),
         "learners": ids(&status.learners),
         "outdated_list": members.any(|member| member.node == status.id && member.has_outdated_list),
         "cluster_name": machine.cluster_name(),
+        "joins": join.is_some(),
+        "join_addresses": addresses.collect::<Vec<Value>>(),
     })
 }
 

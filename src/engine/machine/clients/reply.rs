@@ -87,8 +87,13 @@ pub(super) fn no_place_for_session() -> Outcome {
     refuse(Code::Busy, words)
 }
 
-/// Refuses because the cluster is not founded yet, and names the nodes that it waits for.
+/// Refuses because this node has no cluster, and says what it waits for. If it knows that it had one, it avoids
+/// `not_founded`, which older clients explain as a new cluster.
 pub(in crate::machine) fn not_founded(identity: &Identity) -> Outcome {
+    if identity.lost_state().is_some() {
+        let detail = "it has lost its data, and waits for its peers: run `synod status`";
+        return refuse(Code::NoQuorum, detail.into());
+    }
     let detail = identity.why_waiting().unwrap_or_else(|| {
         let nodes: Vec<String> = identity.waits_for().iter().map(NodeId::to_string).collect();
         format!("waiting for {}", nodes.join(" "))

@@ -69,6 +69,8 @@ pub(super) struct Join {
     silent: Option<String>,
     /// A founded node whose configuration lists this unfounded one, by the last survey.
     invited_by: Option<NodeId>,
+    /// See [`Identity::join_addresses`].
+    addresses: Vec<(Option<NodeId>, String)>,
 }
 
 impl Survey {
@@ -81,6 +83,17 @@ impl Survey {
             };
             Some((probe, answer, &**node))
         })
+    }
+
+    /// The nodes that have answered, each with the address that it advertises, and the addresses that are missed.
+    fn addresses(&self) -> Vec<(Option<NodeId>, String)> {
+        let found = self
+            .answers()
+            .map(|(_, _, peer)| (Some(peer.node), peer.advertise.clone()));
+        let is_complete = self.silent().is_none();
+        let missed = self.probes.iter().filter(|probe| !is_complete && probe.result.is_err());
+        let missed = missed.map(|probe| (None, probe.address.clone()));
+        Vec::from_iter(BTreeSet::from_iter(found.chain(missed)))
     }
 
     /// An address that has not answered, with the reason. A node with both IPv4 and IPv6 addresses may listen on only one
@@ -172,6 +185,7 @@ impl Identity {
         if let Some(join) = &mut self.join {
             join.has_surveyed = true;
             (join.silent, join.invited_by) = (survey.silent(), invited.first().copied());
+            join.addresses = survey.addresses();
         }
         self.members.discover(found, invited);
     }
@@ -298,6 +312,11 @@ impl Identity {
         }
     }
 
+    /// Who was at the addresses of `--join` in the last survey; no id if nobody answered. `None` without `--join`.
+    pub fn join_addresses(&self) -> Option<&[(Option<NodeId>, String)]> {
+        self.join.as_ref().map(|join| &join.addresses[..])
+    }
+
     /// Whether a survey has ended since the start.
     pub(in crate::machine) fn has_surveyed(&self) -> bool {
         self.join.as_ref().is_some_and(|join| join.has_surveyed)
@@ -309,9 +328,6 @@ impl Identity {
         let silent = join.silent.as_ref();
         let silent = silent.map_or(String::new(), |silent| format!("; {silent}"));
         Some(match (self.origin, join.invited_by, self.excluded_by) {
-            _ if self.lost_state().is_some() => {
-                "it has lost its data, and waits for its peers: run `synod doctor`".into()
-            }
             (Origin::Backup(base), Some(peer), _) | (Origin::Backup(base), _, Some(peer))
                 if self.founding.roster().is_empty() =>
             {

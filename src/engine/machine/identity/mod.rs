@@ -604,7 +604,7 @@ impl Identity {
         let names = |nodes: &[u16]| nodes.iter().map(u16::to_string).collect::<Vec<_>>().join(", ");
         Err(format!(
             "this data directory has begun to found a cluster of nodes {}, and --cluster lists {}: start the node with the \
-             first list, or with an empty data directory",
+             first list, or move the directory aside",
             names(&ids(&founders)),
             names(&ids(self.founding.listed()))
         ))
@@ -617,13 +617,12 @@ impl Identity {
         }
         match self.origin {
             Origin::Backup(base) => format!(
-                "the cluster is not founded yet: this data directory holds a backup of slot {}, which begins a new cluster with \
-                 nodes that were restored from the same one; to join a living cluster, start with an empty directory",
+                "it holds a backup of slot {}, which begins a new cluster once all listed nodes are restored from it",
                 base.slot
             ),
             Origin::Empty | Origin::Cluster(_) => match self.excluded_by {
                 Some(peer) => format!("it is not a member of the cluster of {peer}: `synod members add` adds it"),
-                None => "the cluster is not founded yet".into(),
+                None => "it has no cluster yet, and waits for the other listed nodes".into(),
             },
         }
     }
