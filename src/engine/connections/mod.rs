@@ -276,10 +276,6 @@ impl Connections {
             (Role::Fresh, HelloKind::Client { .. }) => {
                 actions.push(self.greet_client(now, (id, state), &hello, identity))
             }
-            (Role::Fresh, _) if identity.is_early_for(&hello) => {
-                let own = Frame::Hello(identity.hello_to(None));
-                actions.push(Action::Dismiss(id, frame::encode_to_bytes(&own, 0)));
-            }
             (Role::Greeting(_), _) if identity.is_early_for(&hello) => {
                 actions.push(Action::Close(id, "it has --join, and waits for `synod init`"));
             }
@@ -394,6 +390,10 @@ impl Connections {
                 ..Refusal::of(Some(from), code, detail)
             };
             return actions.push(Action::Refuse(id, refusal));
+        }
+        if identity.is_early_for(&hello) {
+            let own = Frame::Hello(identity.hello_to(None));
+            return actions.push(Action::Dismiss(id, frame::encode_to_bytes(&own, 0)));
         }
         // Made before the machine takes the peer's HELLO: it reports what was remembered of the peer until now. A node
         // that lost its durable state learns it from this, also when it is refused.

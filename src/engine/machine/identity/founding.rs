@@ -6,7 +6,8 @@
 //! * `confirm-one-roster`: Only confirmations of the one roster on this node's disk count. A node confirms a roster
 //!   once it is durable.
 //! * `founded-is-final`: A founded node stays founded.
-//! * `replaced-roster-stays-replaced`: A roster that was replaced is taken again only from a founded node.
+//! * `replaced-roster-stays-replaced`: A roster that was replaced is taken again only from a founded node, or from
+//!   `synod init`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use synod_paxos::{Incarnation, NodeId};

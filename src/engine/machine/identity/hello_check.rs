@@ -145,7 +145,8 @@ fn check_unfounded(identity: &Identity, peer: &NodeHello) -> Result<(), (ErrorCo
     let with_it = identity
         .founding
         .roster_with(own, (peer.node, (peer.incarnation, peer.base)));
-    if with_it.is_some_and(|roster| identity.founding.was_replaced(&roster)) {
+    // With `--join`, the operator chooses the roster.
+    if identity.join.is_none() && with_it.is_some_and(|roster| identity.founding.was_replaced(&roster)) {
         let words = format!(
             "n{}: two data directories go by this id; keep one of them running",
             peer.node.0

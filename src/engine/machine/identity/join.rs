@@ -141,7 +141,8 @@ impl Identity {
         };
         let waits_here = self.join.is_some() && self.founding.roster().is_empty();
         let waits_there = hello.features & FEATURE_JOIN != 0 && peer.roster.is_empty();
-        !peer.founded && !self.founding.has_founded() && (waits_here || waits_there)
+        let may_be_peer = hello.cluster_name == self.info.cluster_name && peer.node != self.info.node;
+        may_be_peer && !peer.founded && !self.founding.has_founded() && (waits_here || waits_there)
     }
 
     /// The address at which this node expects each peer, for the answer to a probe.
@@ -152,7 +153,7 @@ impl Identity {
     /// The ids that HELLO lists: the cluster that this node is about to found, or would found with an empty directory.
     pub(super) fn announced_list(&self) -> Vec<NodeId> {
         match &self.join {
-            Some(_) if self.founding.has_founded() => Vec::new(),
+            Some(_) if self.is_founded() => Vec::new(), // only then does HELLO say so
             Some(Join {
                 requested: Some(founders),
                 ..
@@ -269,8 +270,6 @@ impl Identity {
                 "an earlier `synod init` has begun a cluster of {}: repeat that one, or move the data directories aside",
                 names(self.founding.listed())
             ))
-        } else if self.founding.was_replaced(roster) {
-            Err("a later `synod init` has replaced this roster: keep one data directory running for each id".into())
         } else {
             Ok(())
         }

@@ -974,10 +974,7 @@ impl Identity {
     fn adopt_roster(&mut self, roster: Vec<RosterEntry>, written: u64) -> Records {
         let mut records = Records::new();
         if self.founding.roster() != roster {
-            records.extend(self.fix_lease());
-            self.founding
-                .replace_roster(roster.clone(), written + 1 + records.len() as u64);
-            records.push(Record::Roster(roster));
+            records = self.write_roster(roster, written);
         }
         self.info.base = base_of(self.founding.roster()).unwrap_or_default();
         records.push(Record::Founded);
@@ -1002,17 +999,27 @@ impl Identity {
     /// Writes the roster that this node will confirm.
     fn hold_roster(&mut self, roster: Vec<RosterEntry>, written: u64) -> Records {
         self.list_founders(&roster);
-        let mut records: Records = self.fix_lease().into_iter().collect();
-        let record = written + 1 + records.len() as u64;
-        self.founding.replace_roster(roster.clone(), record);
-        records.push(Record::Roster(roster));
-        records.extend(self.found_if_confirmed(record)); // a cluster of one
+        let mut records = self.write_roster(roster, written);
+        records.extend(self.found_if_confirmed(written + records.len() as u64)); // a cluster of one
         records
     }
 
-    /// Fixes the length of leases before the first roster. All peers that this node met have the same length.
-    fn fix_lease(&mut self) -> Option<Record> {
-        self.info.lease.fix(self.info.lease.ms())
+    fn write_roster(&mut self, roster: Vec<RosterEntry>, written: u64) -> Records {
+        // The length of leases is fixed before the first roster. All peers that this node met have the same length.
+        let mut records: Records = self.info.lease.fix(self.info.lease.ms()).into_iter().collect();
+        // A founder may have met another directory of a peer, in a founding that failed. That one has never voted here. If
+        // it stayed in memory, the peer would later be told that it has lost its state.
+        let is_own = |entry: &RosterEntry| (entry.node, entry.incarnation) == (self.info.node, self.info.incarnation);
+        if roster.iter().any(is_own) {
+            for entry in &roster {
+                let written = written + records.len() as u64;
+                records.extend(self.peers.correct(entry.node, entry.incarnation, written));
+            }
+        }
+        let record = written + 1 + records.len() as u64;
+        self.founding.replace_roster(roster.clone(), record);
+        records.push(Record::Roster(roster));
+        records
     }
 
     /// Founds the cluster, once all peers have confirmed the roster.

@@ -63,13 +63,25 @@ impl PeerIdentities {
         if !self.is_news(node, life) {
             return None;
         }
+        Some(self.write(node, life, written))
+    }
+
+    /// Replaces another directory of `node` by the one that a new roster names.
+    pub(super) fn correct(&mut self, node: NodeId, incarnation: Incarnation, written: u64) -> Option<Record> {
+        let known = self.of(node)?.incarnation;
+        let start = Start::default();
+        (known != incarnation && known.generation == incarnation.generation)
+            .then(|| self.write(node, PeerIdentity { incarnation, start }, written))
+    }
+
+    fn write(&mut self, node: NodeId, life: PeerIdentity, written: u64) -> Record {
         let record = written + 1;
         self.peers.insert(node, Known { life, record });
-        Some(Record::Peer {
+        Record::Peer {
             node,
             incarnation: life.incarnation,
             start: life.start,
-        })
+        }
     }
 
     /// `named-incarnation-is-known`. Returns whether `named` replaces what was known.
