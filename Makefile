@@ -285,7 +285,7 @@ fuzz:
 	FUZZ=$(or $(DURATION),60s) TARGET=$(TARGET) INPUT=$(INPUT) $(TEST) --test all fuzz:: -- --nocapture --test-threads=1
 
 soak:
-	SEEDS=$(SEEDS) $(TEST) --test all sim::under_all_faults
+	SEEDS=$(SEEDS) $(TEST) --test all -- sim::under_all_faults sim::no_store
 
 lint:
 	$(CARGO) fmt --all --check

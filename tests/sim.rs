@@ -49,6 +49,7 @@ const EVENTS: &[&str] = &[
     "HTTP outcomes unknown",
     "HTTP writes settled by a retry",
     "configurations",
+    "init requests",
     "is no member",
     "dials the wrong node",
     "syncs in the background",
@@ -82,6 +83,26 @@ fn under_all_faults_no_rule_is_broken_and_every_request_is_served_in_the_end() {
         "these never happened: {:?}",
         missing(&total)
     );
+}
+
+/// `make soak` runs ten times its seeds.
+#[test]
+fn no_store_is_founded_without_an_init_of_its_own() {
+    let seeds = std::env::var("SEEDS").map_or(150, |seeds| 10 * seeds.parse::<u64>().expect("SEEDS is a number"));
+    let fresh = u64::from(fresh_seed());
+    let mut total = Counts::default();
+    for seed in (1..=seeds.max(150)).chain(fresh..fresh + 10) {
+        total += &sim::founding::run(seed, &Transcript::default()).unwrap_or_else(|violation| {
+            let transcript = Transcript::whole();
+            drop(sim::founding::run(seed, &transcript));
+            transcript.lines().iter().for_each(|line| eprintln!("{line}"));
+            panic!("seed {seed}: {violation}")
+        });
+    }
+    for event in ["stores founded", "stores lost", "stores that cannot see each other"] {
+        eprintln!("{event}: {}", total.marked(event));
+        assert!(total.marked(event) > 0, "this never happened: {event}");
+    }
 }
 
 /// An entry is void if it is chosen after the barrier of a newer leader. About one such run in 200 gets there, so the search

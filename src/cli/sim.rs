@@ -95,6 +95,9 @@ pub struct SimArgs {
     /// Whether an operator changes the members [default: random]
     #[arg(long)]
     pub members: Option<bool>,
+    /// Whether nodes have --join, and `synod init` founds the cluster [default: random]
+    #[arg(long)]
+    pub join: Option<bool>,
     /// Whether long-lived connections meet every kind of refusal after the faults [default: random]
     #[arg(long)]
     pub service: Option<bool>,
@@ -340,6 +343,7 @@ impl SimArgs {
             users: self.users,
             leases: self.leases,
             members: self.members,
+            join: self.join,
             service: self.service,
             mute: self.mute.iter().fold(FaultSet::NONE, |set, fault| set.with(*fault)),
             keep_faults: self.keep_faults.clone(),
@@ -512,6 +516,7 @@ mod tests {
                 users: Some(true),
                 leases: Some(true),
                 members: Some(true),
+                join: Some(true),
                 service: Some(true),
                 luck: 3,
                 mute: FaultSet::NONE.with(Fault::Loss),

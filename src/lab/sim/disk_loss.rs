@@ -189,7 +189,7 @@ impl World {
         self.cut(node, leader, until);
     }
 
-    fn lose(&mut self, node: usize) {
+    pub(super) fn lose(&mut self, node: usize) {
         self.log_at(Host::Node(node), || "has lost its directory".into());
         self.nodes[node].disk.wipe();
         self.shared.checks.borrow_mut().on_disk_loss(self.nodes[node].id);

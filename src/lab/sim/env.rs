@@ -192,6 +192,11 @@ impl SimEnvironment {
         self.gateway.gateway.set_redis_timeout(timeout);
     }
 
+    /// Sets the nodes that a survey probes.
+    pub(super) fn set_join(&mut self, nodes: Vec<NodeId>) {
+        self.sockets.join = nodes;
+    }
+
     /// Sets the build of the node.
     pub(crate) fn set_build(&mut self, build: Build) {
         self.build = build;
@@ -317,7 +322,7 @@ impl SimEnvironment {
         if self.inbox.is_empty() {
             self.sockets.on_deadlines(self.local(), machine.identity(), inputs);
         }
-        self.sockets.dial(self.local(), machine.identity());
+        self.sockets.dial(self.local(), machine.identity(), inputs);
         let now = self.now;
         self.slow.retain(|_, until| *until > now);
         let host = &self.sockets;

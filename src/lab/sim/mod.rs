@@ -24,6 +24,7 @@
 //! | `gap` | a fault that loses the entry before the effects of a program |
 //! | `users` | clients as users whose rights change |
 //! | `operator` | changes of members and leaders |
+//! | `joining` | nodes with `--join`, and one `synod init` |
 //! | `network` | loss, delay and cuts |
 //! | `queue` | future events |
 //! | `faults`, `plan`, `nemesis`, `disk_loss` | the kinds of faults, their schedule and their effects |
@@ -33,6 +34,7 @@
 //! | [`report`], `transcript`, [`narrate`], `mermaid` | the result of a run, and its story |
 //! | [`scenario`] | a cluster whose faults a test chooses |
 //! | [`salvage`] | runs whose disks are salvaged at random moments |
+//! | [`founding`] | runs with several `synod init` commands, in which any disks are lost |
 //! | [`shrink`], [`lessons`] | small failing runs, and rules that are broken on purpose |
 //!
 //! `docs/testing.md` explains how to replay a seed and how to add a fault or a check.
@@ -48,10 +50,12 @@ mod connections;
 mod disk_loss;
 mod env;
 mod faults;
+pub mod founding;
 mod gap;
 mod gateway;
 mod heap;
 mod http_clients;
+mod joining;
 mod leases;
 pub mod lessons;
 mod liveness;

@@ -8,6 +8,7 @@ use super::clock::Clock;
 use super::disk_loss::DirectoryCopy;
 use super::env::{Shared, SimEnvironment};
 use super::heap::Heap;
+use super::joining::address_of;
 use super::narrate;
 use super::network::Host;
 use super::report::Violation;
@@ -99,8 +100,11 @@ pub(super) struct SimNode {
     pub is_full: bool,
     /// Its present or last start.
     pub start: Start,
-    /// The number of nodes in the `--cluster` of that start.
+    /// The number of nodes in the `--cluster` of that start; [`usize::MAX`]: it has `--join`.
     pub started_with: usize,
+    /// The nodes in its `--join`, which it has instead of `--cluster` if it `may_join` and its build knows the flag.
+    join: Vec<NodeId>,
+    pub may_join: bool,
     /// An old copy of its directory.
     pub copy: Option<DirectoryCopy>,
     /// A flipped bit in one of its files.
@@ -208,6 +212,8 @@ impl SimNode {
             is_full: false,
             start: Start::default(),
             started_with: 0,
+            join: Vec::new(),
+            may_join: false,
             copy: None,
             flipped_bit: None,
             has_lost_block: false,
@@ -274,6 +280,17 @@ impl SimNode {
         self.settings.addresses = self.settings.nodes.iter().map(|id| (*id, id.to_string())).collect();
     }
 
+    /// Sets `--join`.
+    pub(super) fn set_join(&mut self, nodes: Vec<NodeId>) {
+        self.join = nodes;
+        self.settings.advertise = address_of(self.id);
+    }
+
+    /// Whether it runs with `--join`.
+    pub(super) fn has_join(&self) -> bool {
+        self.is_up() && self.started_with == usize::MAX
+    }
+
     /// Sets the memory quota for the next starts.
     pub(crate) fn set_quota(&mut self, quota: Quota) {
         self.settings.quota = quota;
@@ -321,11 +338,15 @@ impl SimNode {
             scrub: self.pace,
             ..Options::new(self.id, self.settings.cluster_name.clone(), seed)
         };
-        let settings = Settings {
+        let mut settings = Settings {
             seed,
             read_lease: self.read_lease(seed),
             ..self.settings.clone()
         };
+        let joins = self.may_join && self.build() == BUILDS[0];
+        if joins {
+            (settings.nodes, settings.addresses) = Default::default();
+        }
         self.failed_before = (self.failures(DiskOp::Sync), self.failures(DiskOp::Write));
         let mut records = Vec::new();
         let opened = recover::recover(self.disk.clone(), &options, settings, |reading| match reading {
@@ -335,7 +356,7 @@ impl SimNode {
         let turn = match opened {
             Ok((turn, identity)) => {
                 self.start = identity.start();
-                self.started_with = self.settings.nodes.len();
+                self.started_with = if joins { usize::MAX } else { self.settings.nodes.len() };
                 shared.checks.borrow_mut().on_directory(self.id, identity.incarnation);
                 self.check_new_log(&records, shared)?;
                 self.forget_repaired_bit();
@@ -370,6 +391,7 @@ impl SimNode {
         process.env.boottime = self.boottime;
         process.env.quotas = KnownQuotas::new(self.settings.quota);
         process.env.set_build(self.build());
+        process.env.set_join(self.join.clone());
         process.env.set_redis_timeout(self.redis_timeout);
         shared.checks.borrow_mut().on_start(self.id, self.settings.version, now);
         // In one turn a node reads much less than a segment from a connection.

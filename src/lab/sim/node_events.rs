@@ -26,6 +26,7 @@ impl World {
         }
         let seed = self.prng.stream(Stream::Start, node as u64, self.now.0).u64(..);
         self.nodes[node].has_power = true;
+        self.choose_join(node);
         let now = self.now;
         let ending = self.nodes[node].start(now, seed, &self.shared)?;
         self.after_turn(node, ending)?;

@@ -141,7 +141,8 @@ impl World {
         let is_lost = |(voters, intact): &(Vec<NodeId>, Vec<NodeId>)| {
             self.without_flipped_bits(intact) < voters.len().div_ceil(2)
         };
-        self.operator.is_some() && self.shared.checks.borrow().intact_voters().iter().any(is_lost)
+        (self.operator.is_some() || self.options.uses_join())
+            && self.shared.checks.borrow().intact_voters().iter().any(is_lost)
     }
 }
 

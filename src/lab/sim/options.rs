@@ -41,6 +41,8 @@ pub struct Options {
     pub leases: Option<bool>,
     /// Whether an operator changes the members; `None`: drawn. Some nodes are spare machines then.
     pub members: Option<bool>,
+    /// Whether nodes have `--join`, and `synod init` founds the cluster; `None`: drawn.
+    pub join: Option<bool>,
     /// Whether the run ends with the service phase; `None`: drawn.
     pub service: Option<bool>,
     /// Kinds that stay in the plan but are not injected. Unlike kinds that are missing from `faults`, they do not
@@ -88,6 +90,7 @@ impl Options {
             users: None,
             leases: None,
             members: None,
+            join: None,
             service: None,
             mute: FaultSet::NONE,
             keep_faults: None,
@@ -110,6 +113,12 @@ impl Options {
     pub fn changes_members(&self) -> bool {
         let drawn = Prng::new(self.seed).stream(Stream::Operator, 0, 0).u8(0..4) == 0;
         self.members.unwrap_or(drawn && self.faults == FaultSet::ALL) && self.size() > 1
+    }
+
+    /// Whether nodes have `--join`. By default, they do in a third of the runs with all kinds of faults.
+    pub fn uses_join(&self) -> bool {
+        let drawn = Prng::new(self.seed).stream(Stream::Joining, 0, 1).u8(0..3) == 0;
+        self.join.unwrap_or(drawn && self.faults == FaultSet::ALL)
     }
 
     /// Whether clients use leases. By default, half of the runs with all kinds of faults do.
@@ -167,6 +176,7 @@ impl Options {
         flags.extend(self.users.map(|users| format!("--users {users}")));
         flags.extend(self.leases.map(|leases| format!("--leases {leases}")));
         flags.extend(self.members.map(|members| format!("--members {members}")));
+        flags.extend(self.join.map(|join| format!("--join {join}")));
         flags.extend(self.service.map(|service| format!("--service {service}")));
         flags.extend(
             self.read_lease

@@ -39,6 +39,8 @@ pub enum Stream {
     LivenessPhase,
     /// The changes of members.
     Operator,
+    /// The lists of `--join`, and `synod init`.
+    Joining,
 }
 
 impl Prng {

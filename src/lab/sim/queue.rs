@@ -47,6 +47,8 @@ pub enum Event {
         /// Direction: to the acceptor or to the dialler.
         to_acceptor: bool,
     },
+    /// `synod init` sends its next request.
+    Init,
     /// A node's process starts.
     Start(usize),
     /// A step of the plan, by index.

@@ -212,6 +212,9 @@ impl Search<'_, '_> {
         if self.best.changes_members() {
             self.lowest([false], |options, is_on| options.members = Some(is_on));
         }
+        if self.best.uses_join() {
+            self.lowest([false], |options, is_on| options.join = Some(is_on));
+        }
         if self.best.has_service_phase() {
             self.lowest([false], |options, is_on| options.service = Some(is_on));
         }

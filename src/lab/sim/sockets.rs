@@ -8,23 +8,24 @@
 //! Connections need certificates, as with `--tls-mode require`, but there is no cryptography: whoever opens a connection
 //! shows a [`Channel`].
 
+use super::joining::address_of;
 use bytes::{Bytes, BytesMut};
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use synod_engine::connections::Peer;
 use synod_engine::connections::{
-    Action, Channel, ConnectionId, Connections, DialFailure, Refusal, Role, Security, State, error_follows,
+    ANYONE, Action, Channel, ConnectionId, Connections, DialFailure, Refusal, Role, Security, State, error_follows,
 };
 use synod_engine::input::TurnInput;
-use synod_engine::machine::{Identity, Input};
+use synod_engine::machine::{Answer, Identity, Input, Probe};
 use synod_gateway::monitor::status::SecurityStatus;
 use synod_gateway::{Host, SocketCounts};
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::name::{Name, Who};
 use synod_proto::wire::message::ErrorCode;
-use synod_proto::wire::{Frame, Hello, frame};
+use synod_proto::wire::{Frame, Hello, HelloKind, frame};
 
 /// Output of a node.
 #[derive(Clone, Debug)]
@@ -44,6 +45,8 @@ pub(super) struct Sockets {
     /// The last connection of the whole world.
     last: Rc<Cell<u64>>,
     queued: Vec<Out>,
+    /// The nodes in `--join`.
+    pub(super) join: Vec<NodeId>,
 }
 
 /// An open connection.
@@ -53,6 +56,8 @@ struct Socket {
     input: BytesMut,
     /// When bytes last arrived.
     received_at: Time,
+    /// The node that it dials.
+    dialled: Option<NodeId>,
 }
 
 /// What the certificate of `who` says.
@@ -71,6 +76,7 @@ impl Sockets {
             open: BTreeMap::new(),
             last,
             queued: Vec::new(),
+            join: Vec::new(),
         }
     }
 
@@ -101,14 +107,15 @@ impl Sockets {
         if let Channel::Tls(name) = channel {
             state.secured(name);
         }
-        self.add(now, id, state);
+        self.add(now, id, state, None);
     }
 
-    fn add(&mut self, now: Time, id: ConnectionId, state: State) {
+    fn add(&mut self, now: Time, id: ConnectionId, state: State, dialled: Option<NodeId>) {
         let socket = Socket {
             state,
             input: BytesMut::new(),
             received_at: now,
+            dialled,
         };
         self.open.insert(id, socket);
     }
@@ -116,8 +123,9 @@ impl Sockets {
     /// A dial succeeded.
     pub(super) fn connected(&mut self, now: Time, id: ConnectionId, identity: &Identity) {
         let Some(socket) = self.open.get_mut(&id) else { return };
-        let peer = socket.state.role().peer();
-        socket.state.secured(peer.map(|peer| certificate(Who::Node(peer))));
+        socket
+            .state
+            .secured(socket.dialled.map(|peer| certificate(Who::Node(peer))));
         if let Some(hello) = self.connections.connected(now, &mut socket.state, identity) {
             self.write(id, 0, &hello);
         }
@@ -134,20 +142,46 @@ impl Sockets {
         !self.connections.follows(identity)
     }
 
-    /// Dials every peer that is due.
-    pub(super) fn dial(&mut self, now: Time, identity: &Identity) {
+    /// Dials every peer that is due, and begins a survey.
+    pub(super) fn dial(&mut self, now: Time, identity: &Identity, inputs: &mut Vec<TurnInput>) {
         self.connections.follow(identity, now);
         for peer in self.connections.due_dials(now) {
             if identity.dial_list().get(&peer).is_none_or(Vec::is_empty) {
                 self.connections.dial_failed(now, peer, DialFailure::Other);
                 continue;
             }
-            let id = self.last.get() + 1;
-            self.last.set(id);
-            let state = self.connections.dialled(now, id, peer);
-            self.add(now, id, state);
-            self.queued.push(Out::Dial(id, peer));
+            let state = self.connections.dialled(now, self.last.get() + 1, peer);
+            self.begin_dial(now, peer, state);
         }
+        if self.connections.is_survey_due(now) {
+            let (join, own) = (self.join.clone(), identity.hello_to(None));
+            let probes = join.into_iter().map(|node| self.probe(now, node, &own)).collect();
+            inputs.extend(self.connections.begin_survey(now, probes).map(Into::into));
+        }
+    }
+
+    /// The simulated network has no connection from a node to itself, so that answer is there at once.
+    fn probe(&mut self, now: Time, node: NodeId, own: &Hello) -> (Probe, Option<ConnectionId>) {
+        let (name, address) = (address_of(node), address_of(node));
+        let (result, id) = match matches!(&own.kind, HelloKind::Node(own) if own.node == node) {
+            true => {
+                let (hello, addresses) = (own.clone(), Vec::new());
+                (Ok(Answer { hello, addresses }), None)
+            }
+            false => {
+                let state = State::new(Role::Dialling(ANYONE), now);
+                (Err("no answer".into()), Some(self.begin_dial(now, node, state)))
+            }
+        };
+        (Probe { name, address, result }, id)
+    }
+
+    fn begin_dial(&mut self, now: Time, node: NodeId, state: State) -> ConnectionId {
+        let id = self.last.get() + 1;
+        self.last.set(id);
+        self.add(now, id, state, Some(node));
+        self.queued.push(Out::Dial(id, node));
+        id
     }
 
     /// Handles all deadlines of connections that have passed.
@@ -211,6 +245,10 @@ impl Sockets {
                     if self.role(id) == Some(Role::Client) {
                         return Some((Role::Client, request_id, Frame::Hello(hello)));
                     }
+                }
+                Frame::Reply(reply) => {
+                    let action = self.connections.on_probe_reply(id, reply);
+                    self.carry_out(now, [action], inputs);
                 }
                 Frame::Ping { nonce } => self.write(id, 0, &Frame::Pong { nonce }),
                 Frame::Pong { .. } => socket.state.on_pong(),

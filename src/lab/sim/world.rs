@@ -12,6 +12,7 @@ use super::connections::Connection;
 use super::env::Shared;
 use super::faults::Fault;
 use super::http_clients::{self, HttpClients};
+use super::joining::InitCommand;
 use super::liveness::LivenessPhase;
 use super::lockers::{self, Lockers};
 use super::nemesis::Nemesis;
@@ -83,6 +84,8 @@ pub struct World {
     pub(super) users: Option<ChangingUsers>,
     /// `None`: the members never change.
     pub(super) operator: Option<Operator>,
+    /// `None`: `--cluster` founds the cluster.
+    pub(super) init: Option<InitCommand>,
     /// The unread output of the connections that a [`Scenario`](super::Scenario) has opened beside the network.
     pub(super) taps: BTreeMap<u64, Vec<u8>>,
     digest: Digest,
@@ -108,6 +111,7 @@ impl World {
         world.begin_http_clients(first_http_client..world.clients.len());
         world.begin_users();
         world.begin_operator();
+        world.begin_joining();
         world
     }
 
@@ -149,6 +153,7 @@ impl World {
             sockets: BTreeMap::new(),
             users: None,
             operator: None,
+            init: None,
             taps: BTreeMap::new(),
             digest: Digest::default(),
             options: options.clone(),
@@ -353,6 +358,7 @@ impl World {
             }
             Event::FaultEnds(ended) => self.end_fault(ended),
             Event::Operator => self.operate(),
+            Event::Init => self.continue_init(),
             Event::FaultInChange(number) => self.inject_any(number),
             Event::UsersChange => {
                 self.change_users();
@@ -511,6 +517,7 @@ fn text_of(event: &Event) -> (u64, u64) {
         Event::LosesDirectory { node, .. } => (18, *node as u64),
         Event::FaultEnds(_) => (15, 0),
         Event::Operator => (22, 0),
+        Event::Init => (24, 0),
         Event::FaultInChange(number) => (23, (*number).into()),
         Event::UsersChange => (19, 0),
         Event::TakeUsers(node) => (20, *node as u64),

@@ -1,0 +1,250 @@
+//! Foundings under faults: several `synod init` commands at once, for any nodes, while processes crash, links fail and any
+//! disks are lost. Requests arrive in any order, twice, and long after their command has ended, so only the nodes' own
+//! rules protect the cluster. No leader is ever elected, because the main checker knows only one store.
+//!
+//! A *store* is a founded cluster id. It lives as long as a directory records it.
+
+use super::faults::FaultSet;
+use super::joining::{entry_of, request};
+use super::network::Conditions;
+use super::node::StopCause;
+use super::options::Options;
+use super::report::{Counts, Violation};
+use super::syncs::DiskSpeed;
+use super::transcript::Transcript;
+use super::world::World;
+use fastrand::Rng;
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+use synod_paxos::NodeId;
+use synod_proto::wire::RosterEntry;
+use synod_proto::wire::hello::cluster_id;
+
+/// The number of things that operators and faults do in a run.
+const MOVES: usize = 60;
+/// Longer than any run.
+const NEVER: Duration = Duration::from_secs(86_400);
+/// After the faults, a repeated command must succeed within this time.
+const PATIENCE: Duration = Duration::from_secs(20);
+
+struct Run {
+    world: World,
+    rng: Rng,
+    /// Whether every node has the addresses of all in `--join`.
+    has_full_lists: bool,
+    /// How many of four further nodes a command names. Small clusters can exist side by side.
+    shares: RangeInclusive<u8>,
+    /// The roster of each command, by the id of its store.
+    commands: BTreeMap<u64, Vec<RosterEntry>>,
+    /// The store that each directory records.
+    stores: Vec<Option<u64>>,
+    counts: Counts,
+}
+
+/// Runs one seed, and returns counts of what happened.
+///
+/// # Errors
+/// The first violation.
+pub fn run(seed: u64, transcript: &Transcript) -> Result<Counts, Violation> {
+    let mut run = Run::new(seed, transcript.clone());
+    for _ in 0..MOVES {
+        // Both races of microseconds and timeouts of seconds matter.
+        let most_us = 1 << run.rng.u32(4..20);
+        let pause = Duration::from_micros(run.rng.u64(..most_us));
+        run.pass(pause)?;
+        run.make_move()?;
+    }
+    run.finish()?;
+    Ok(run.counts)
+}
+
+impl Run {
+    fn new(seed: u64, transcript: Transcript) -> Run {
+        let mut rng = Rng::with_seed(seed);
+        let size = rng.usize(2..=5);
+        let options = Options {
+            nodes: Some(size),
+            faults: FaultSet::NONE,
+            fault_duration: NEVER,
+            ..Options::new(seed)
+        };
+        let mut world = World::with_clients(&options, transcript, Vec::new());
+        world.network.conditions = Conditions::healthy(&mut rng);
+        let has_full_lists = rng.bool();
+        for node in &mut world.nodes {
+            let all = (1..=size as u16).map(NodeId);
+            let mut join = Vec::from_iter(all.filter(|_| has_full_lists || rng.bool()));
+            join.extend(join.is_empty().then_some(node.id));
+            node.set_join(join);
+            (node.may_join, node.settings.election_timeout) = (true, NEVER);
+            node.settings.heartbeat = NEVER;
+            if rng.bool() {
+                (node.never_blocks, node.speed) = (true, DiskSpeed::between(100, 50_000));
+            }
+        }
+        Run {
+            world,
+            shares: [0..=0, 0..=2, 0..=4, 4..=4][rng.usize(..4)].clone(),
+            rng,
+            has_full_lists,
+            commands: BTreeMap::new(),
+            stores: vec![None; size],
+            counts: Counts::default(),
+        }
+    }
+
+    fn make_move(&mut self) -> Result<(), Violation> {
+        let (size, now) = (self.stores.len(), self.world.now);
+        let (node, other) = (self.rng.usize(..size), self.rng.usize(..size));
+        match self.rng.u8(0..20) {
+            0..=2 => {
+                // Often two operators begin at once.
+                for _ in 0..self.rng.u8(1..=2) {
+                    let (first, share) = (self.rng.usize(..size), self.rng.u8(self.shares.clone()));
+                    let nodes = Vec::from_iter((0..size).filter(|at| *at == first || self.rng.u8(..4) < share));
+                    if let Some(roster) = self.begin_command(&nodes) {
+                        self.send_to_some(&roster)?;
+                    }
+                }
+            }
+            3..=11 => {
+                let chosen = self.rng.choice(self.commands.values()).cloned();
+                chosen.map_or(Ok(()), |roster| self.send_to_some(&roster))?;
+            }
+            12 => self.world.stop_process_for(node, StopCause::Killed, 100_000),
+            13 => self.world.stop_process_for(node, StopCause::PowerLost, 100_000),
+            14 => self.world.nodes[node].disk.cut_power_after(self.rng.u64(1..=4)),
+            15 if node != other => {
+                let until = now + Duration::from_millis(self.rng.u64(..1_500));
+                self.world.cut(node, other, until);
+            }
+            16 => self.lose_disk(node),
+            17 => {
+                // All that know a store, which leaves the nodes that have missed the end of its founding.
+                let lost = Vec::from_iter((0..size).filter(|node| self.stores[*node].is_some()));
+                lost.into_iter().for_each(|node| self.lose_disk(node));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// A command sees these nodes, if all of them run.
+    fn begin_command(&mut self, nodes: &[usize]) -> Option<Vec<RosterEntry>> {
+        let entries = nodes.iter().map(|node| entry_of(&self.world.nodes[*node]));
+        let roster: Vec<RosterEntry> = entries.collect::<Option<_>>()?;
+        let id = cluster_id(&self.world.nodes[0].settings.cluster_name, &roster);
+        self.commands.insert(id, roster.clone());
+        Some(roster)
+    }
+
+    fn send_to_some(&mut self, roster: &[RosterEntry]) -> Result<(), Violation> {
+        for entry in roster {
+            if self.rng.u8(0..4) > 0 {
+                let is_trial = self.rng.u8(0..8) == 0;
+                self.send(entry.node, roster, is_trial)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn send(&mut self, to: NodeId, roster: &[RosterEntry], is_trial: bool) -> Result<(), Violation> {
+        let bytes = request(roster, is_trial);
+        self.world
+            .send_as_operator(usize::from(to.0) - 1, "`synod init`", bytes)?;
+        self.check()
+    }
+
+    fn lose_disk(&mut self, node: usize) {
+        self.world.stop_process_for(node, StopCause::PowerLost, 100_000);
+        self.world.lose(node);
+        self.world.nodes[node].was_founded = false; // or it might start without `--read-lease`
+        let had_store = self.stores[node].take().is_some();
+        let is_last = had_store && self.stores.iter().all(Option::is_none);
+        self.counts.marks("stores lost", is_last.into());
+    }
+
+    fn pass(&mut self, span: Duration) -> Result<(), Violation> {
+        let until = self.world.now + span;
+        while self.world.queue.next_at().is_some_and(|at| at <= until) {
+            self.world.step()?;
+            self.check()?;
+        }
+        self.world.now = until;
+        Ok(())
+    }
+
+    /// Checks the stores that nodes have joined since the last call.
+    fn check(&mut self) -> Result<(), Violation> {
+        for node in 0..self.stores.len() {
+            let machine = self.world.nodes[node].machine().filter(|machine| machine.is_founded());
+            let Some(id) = machine.map(|machine| machine.cluster_id()) else {
+                continue;
+            };
+            if self.stores[node] != Some(id) {
+                self.check_store(node, id)?;
+                self.counts
+                    .marks("stores founded", (!self.stores.contains(&Some(id))).into());
+                self.stores[node] = Some(id);
+            }
+        }
+        Ok(())
+    }
+
+    fn check_store(&mut self, node: usize, id: u64) -> Result<(), Violation> {
+        let fail = |rule, what: String| {
+            let text = format!("n{} is founded with cluster {id:016x}, {what}", node + 1);
+            Err(Violation { rule, text })
+        };
+        let Some(roster) = self.commands.get(&id) else {
+            return fail("found-only-by-init", "whose roster no command has named".into());
+        };
+        if let Some(before) = self.stores[node] {
+            return fail("founded-is-final", format!("after {before:016x}"));
+        }
+        for other in self.stores.iter().flatten().filter(|other| **other != id) {
+            if let Some(shared) = self.commands[other].iter().find(|entry| roster.contains(entry)) {
+                let what = format!("and {other:016x} lives with the same directory of {}", shared.node);
+                return fail("later-roster-keeps-founders", what);
+            }
+            if self.has_full_lists {
+                let what = format!("and {other:016x} lives at one of its --join addresses");
+                return fail("survey-before-init", what);
+            }
+            self.counts.mark("stores that cannot see each other");
+        }
+        Ok(())
+    }
+
+    /// Without faults, a repeated command reaches each founder that still has its directory. If no store lives, a new
+    /// command for all nodes founds one.
+    fn finish(&mut self) -> Result<(), Violation> {
+        for node in 0..self.stores.len() {
+            self.world.nodes[node].disk.spare();
+            self.world.stop_process_for(node, StopCause::Killed, 100_000);
+        }
+        self.pass(Duration::from_secs(5))?;
+        let all = Vec::from_iter(0..self.stores.len());
+        let living = self.stores.iter().flatten().next().map(|id| self.commands[id].clone());
+        let roster = living.or_else(|| self.begin_command(&all)).expect("all nodes run");
+        let until = self.world.now + PATIENCE;
+        loop {
+            let is_waiting = |entry: &&RosterEntry| {
+                let node = usize::from(entry.node.0) - 1;
+                self.stores[node].is_none() && entry_of(&self.world.nodes[node]) == Some(**entry)
+            };
+            let Some(waiting) = roster.iter().find(is_waiting).map(|entry| entry.node) else {
+                return Ok(());
+            };
+            if self.world.now >= until {
+                let text = format!("{waiting} is not founded {PATIENCE:?} after the faults");
+                return Err(Violation { rule: "liveness", text });
+            }
+            for entry in &roster {
+                self.send(entry.node, &roster, false)?;
+            }
+            self.pass(Duration::from_millis(200))?;
+        }
+    }
+}
