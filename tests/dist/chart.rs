@@ -1,325 +1,291 @@
-//! The Helm chart, installed by `helm` into a real control plane, whose controllers create and replace the pods.
+//! The Helm chart, installed by `helm` into a real control plane, whose controllers create and replace the pods. The
+//! procedures are those of `docs/deployment.md`.
 
-use crate::container::Container;
+mod release;
+mod values;
+mod writer;
+
 use crate::control_plane::{ControlPlane, NAMESPACE};
-use crate::hosts::{Network, Process};
+use crate::hosts::Network;
 use crate::image::Image;
-use crate::kubelet::Kubelet;
-use crate::tools::{REPOSITORY, attempt, now, run, wait_until, write};
-use serde_json::{Value, json};
-use std::io::{BufRead, BufReader, Write};
-use std::process::{Command, Stdio};
-use std::sync::mpsc::{self, RecvTimeoutError};
-use std::thread::{self, JoinHandle};
-use std::time::Duration;
+use crate::kubelet::{IMAGE, Kubelet};
+use crate::tools::{items, run, wait_until};
+use release::{NODES, Release, UPGRADE, documented};
+use serde_json::json;
+use writer::Writer;
 
-const DOCUMENT: &str = include_str!("../../docs/deployment.md");
-const WRITE_INTERVAL: Duration = Duration::from_millis(20);
-
-/// The block of commands in `docs/deployment.md` that begins with this comment.
-fn documented(comment: &str) -> &'static str {
-    let (_, rest) = DOCUMENT.split_once(&format!("```sh\n# {comment}\n")).unwrap();
-    rest.split_once("```").unwrap().0
-}
-
-/// `4=HOST:PORT 5=HOST:PORT`
-fn new_members() -> String {
-    let member = |id: u8| format!("{id}=synod-{}.synod.{NAMESPACE}.svc.cluster.local:7001", id - 1);
-    [4, 5].map(member).join(" ")
-}
-
-fn template(arguments: &[&str]) -> (i32, String) {
-    let mut helm = Command::new("helm");
-    helm.current_dir(REPOSITORY)
-        .args(["template", "synod", "dist/helm/synod"]);
-    attempt(helm.args(arguments))
-}
-
-#[test]
-fn mistakes_in_the_values_are_named() {
-    for (values, named) in [
-        ("replicas=3", "set image"),
-        ("image=i,replica=5", "replica"),
-        ("image=i,replicas=0", "replicas"),
-        ("image=i,memory=1GB", "memory"),
-        ("image=i,backup.keep=0", "keep"),
-        ("image=i,tls.secret=s,users=", "users file is empty"),
-        ("image=i,users=ops", "users needs tls.secret"),
-        (
-            "image=i,users=ops,tls.secret=s,tls.mode=allow",
-            "users needs tls.secret",
-        ),
-    ] {
-        let (code, output) = template(&["--set", values]);
-        assert!(code != 0 && output.contains(named), "{values}: {output}");
-    }
-    let file = tempfile::NamedTempFile::new().unwrap();
-    write(file.path(), b"shop no-secret write=caf\xe9/\n");
-    let users = format!("users={}", file.path().display());
-    let (code, output) = template(&["--set", "image=i,tls.secret=s", "--set-file", &users]);
-    assert!(code != 0 && output.contains("not UTF-8"), "{output}");
-}
-
-/// One client that increments a counter throughout, as a user with a secret. Each write must succeed, exactly once.
-struct Writer {
-    /// Dropping it stops the thread.
-    running: mpsc::Sender<()>,
-    thread: JoinHandle<u64>,
-    _container: Container,
-}
-
-impl Writer {
-    fn start(kubelet: &Kubelet<'_>, network: &Network, secret: &str) -> Writer {
-        let mut spec = kubelet.pods["synod-0"].container.spec().clone();
-        spec.host_name = "writer".into();
-        spec.command = vec!["cat".into()];
-        spec.env
-            .retain(|name, _| ["PATH", "SYNOD_ENDPOINTS", "SYNOD_TLS_CA"].contains(&name.as_str()));
-        spec.env.insert("SYNOD_SECRET".into(), secret.into());
-        // `synod` must not mind the variables of a node, which it sees in a container that has them.
-        spec.env
-            .insert("SYNOD_TLS_CERT".into(), "/etc/synod/tls/node-{id}.crt".into());
-        spec.env
-            .insert("SYNOD_TLS_KEY".into(), "/etc/synod/tls/node-{id}.key".into());
-        let container = Container::start(&network.add_host(2), spec);
-        assert_eq!(attempt(&mut container.synod("put other 1")).0, 3, "users are enforced");
-        let mut shell = container.synod("--timeout 30s shell");
-        let mut shell = Process::spawn(shell.stdin(Stdio::piped()).stdout(Stdio::piped()));
-        let (running, stop) = mpsc::channel();
-        let thread = thread::spawn(move || {
-            let mut replies = BufReader::new(shell.0.stdout.take().unwrap()).lines();
-            let (mut count, mut longest) = (0, Duration::ZERO);
-            while stop.recv_timeout(WRITE_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-                count += 1;
-                let start = now();
-                // A failed `incr` prints nothing here. The `get` then keeps the test from waiting forever.
-                writeln!(shell.0.stdin.as_mut().unwrap(), "incr cart/count\nget cart/end").unwrap();
-                let mut reply = || replies.next().unwrap().unwrap();
-                assert_eq!(reply(), count.to_string());
-                assert_eq!(reply(), "end");
-                longest = longest.max(now() - start);
-            }
-            println!("{count} writes; the longest took {longest:.1?}");
-            count
-        });
-        Writer {
-            running,
-            thread,
-            _container: container,
-        }
-    }
-
-    /// Returns the number of writes.
-    fn finish(self) -> u64 {
-        drop(self.running);
-        self.thread.join().expect("every write succeeds")
-    }
-}
-
-/// A release of the chart, and the steps of `docs/deployment.md`.
-struct Release<'a> {
-    plane: &'a ControlPlane,
-    kubelet: Kubelet<'a>,
-}
-
-impl Release<'_> {
-    fn shell(&self, script: &str) -> String {
-        run(&mut self.plane.shell(script))
-    }
-
-    /// `kubectl exec POD -- synod ARGUMENTS`
-    fn synod(&self, pod: &str, arguments: &str) -> String {
-        run(&mut self.kubelet.pods[pod].container.synod(arguments))
-    }
-
-    fn upgrade(&self, values: &str) {
-        self.shell(&format!(
-            "helm upgrade synod dist/helm/synod --reuse-values --set {values}"
-        ));
-    }
-
-    /// `kubectl rollout status`
-    fn roll_out(&mut self, replicas: usize) {
-        let plane = self.plane;
-        self.kubelet.run_until(&format!("{replicas} pods are up to date"), |_| {
-            let set = plane.get("apis/apps/v1", "statefulsets/synod");
-            let counts = ["replicas", "updatedReplicas", "availableReplicas"];
-            set["status"]["observedGeneration"] == set["metadata"]["generation"]
-                && counts.iter().all(|count| set["status"][count] == replicas)
-        });
-    }
-
-    /// Returns the secret of the user `shop`.
-    fn install(&mut self) -> String {
-        self.shell(&documented("certificates and users").replace("NAMESPACE", NAMESPACE));
-        let secret = self.shell("synod user add shop write=cart/ --users users");
-        self.shell(documented("create or update the Secret"));
-        let values =
-            "image=localhost/synod,tls.secret=synod-tls,redis.enabled=true,backup.schedule=@daily,minReadySeconds=1";
-        self.shell(&format!(
-            "helm install synod dist/helm/synod --set {values} --set-file users=users"
-        ));
-        self.roll_out(3);
-        let log = self.kubelet.pods["synod-2"].container.log();
-        for part in [
-            " node 3 ",
-            "127.0.0.1:7101 (debug)",
-            ":7201 (Redis)",
-            ":7301 (Sentinel)",
-            "TLS required; users from",
-        ] {
-            assert!(log.contains(part), "{part}");
-        }
-        secret
-    }
-
-    fn evict(&self, pod: &str) -> u16 {
-        let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/{pod}/eviction");
-        let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}});
-        self.plane.request("POST", &(path + "?dryRun=All"), &eviction).0
-    }
-
-    fn restart(&mut self) {
-        let (plane, before) = (self.plane, self.kubelet.starts);
-        let may_disrupt = |count: u8| {
-            plane.get("apis/policy/v1", "poddisruptionbudgets/synod")["status"]["disruptionsAllowed"] == count
-        };
-        self.kubelet.run_until("one pod may be evicted", |_| may_disrupt(1));
-        assert_eq!(self.evict("synod-0"), 201);
-        self.shell("kubectl rollout restart statefulset/synod");
-        wait_until("no further pod may be evicted", || may_disrupt(0));
-        assert_eq!(self.evict("synod-0"), 429);
-        self.roll_out(3);
-        assert_eq!(self.kubelet.starts, before + 3);
-    }
-
-    /// Runs `synod members` in a pod. The rollout may replace that pod, and the command is then repeated.
-    fn members(&mut self, arguments: &str) {
-        let mut command: Option<(Process, u8)> = None;
-        self.kubelet
-            .run_until(&format!("members {arguments} is done"), |kubelet| {
-                let Some((process, starts)) = &mut command else {
-                    let pod = kubelet.pods.get("synod-0");
-                    let process =
-                        pod.map(|pod| Process::spawn(&mut pod.container.synod(&format!("members {arguments}"))));
-                    command = process.map(|process| (process, kubelet.starts));
-                    return false;
-                };
-                let Some(status) = process.0.try_wait().unwrap() else {
-                    return false;
-                };
-                let was_replaced = kubelet.starts != *starts || !kubelet.pods.contains_key("synod-0");
-                assert!(status.success() || status.code().is_none() && was_replaced, "{status}");
-                command = None;
-                status.success()
-            });
-    }
-
-    fn assert_voters(&self, count: usize) {
-        let members = self.synod("synod-0", "members");
-        assert!(members.contains(&format!(" {count} voters")), "{members}");
-    }
-
-    fn grow(&mut self) {
-        self.shell(&format!("synod certs node {}", new_members()));
-        self.shell(documented("create or update the Secret"));
-        self.upgrade("replicas=5");
-        self.members(&format!("add {}", new_members()));
-        self.roll_out(5);
-        self.assert_voters(5);
-    }
-
-    fn shrink(&mut self) {
-        self.members("remove 4 5");
-        self.upgrade("replicas=3");
-        self.roll_out(3);
-        self.assert_voters(3);
-    }
-
-    fn back_up(&mut self) {
-        self.shell("kubectl create job backup-now --from=cronjob/synod-backup");
-        self.kubelet.run_until("the backup job is done", |kubelet| {
-            let pod = kubelet.pods.iter_mut().find(|(name, _)| name.starts_with("backup-now"));
-            let code = pod.and_then(|(_, pod)| pod.container.exit_code());
-            code.inspect(|code| assert_eq!(*code, 0)).is_some()
-        });
-    }
-
-    fn set_maintenance(&mut self, is_on: bool) {
-        self.upgrade(&format!("maintenance={is_on}"));
-        self.shell(
-            "kubectl delete pods --wait=false -l app.kubernetes.io/instance=synod,app.kubernetes.io/component=node",
-        );
-        self.roll_out(3);
-    }
-
-    fn restore(&mut self) {
-        self.set_maintenance(true);
-        let reader = &self.kubelet.pods["synod-backup"].container;
-        let file = format!("/backups/{}", run(&mut reader.exec(&["ls", "/backups"])));
-        for pod in ["synod-0", "synod-1", "synod-2"] {
-            let node = &self.kubelet.pods[pod].container;
-            run(&mut node.exec(&["mv", "/var/lib/synod/data", "/var/lib/synod/old"]));
-            let mut cat = Process::spawn(reader.exec(&["cat", &file]).stdout(Stdio::piped()));
-            let backup = cat.0.stdout.take().unwrap();
-            run(node.synod("restore - --data-dir /var/lib/synod/data").stdin(backup));
-        }
-        self.set_maintenance(false);
-    }
-
-    /// The API server accepts other values too, and text in them stays text.
-    fn check_other_values(&self) {
-        let awkward = "a: \"b\" # $(HOME) {{ c }}\\";
-        let values = json!({
-            "image": "i", "replicas": 1, "clusterName": awkward, "antiAffinity": "preferred", "listenHost": "[::]", "cpu": 2,
-            "storage": {"className": "fast"}, "backup": {"schedule": "*/5 * * * *", "existingClaim": "nfs"},
-            "nodeSelector": {"disk": "ssd"}, "tolerations": [{"operator": "Exists"}], "priorityClassName": "high",
-            "imagePullSecrets": [{"name": "pull"}], "podAnnotations": {"note": awkward},
-            "env": {"SYNOD_QUOTA": 500_000_000, "SYNOD_COUNT_DOWNTIME": false},
-        });
-        write(&self.plane.directory().join("values.json"), values.to_string());
-        let accept = "kubectl create --dry-run=server --validate=strict --warnings-as-errors -o json -f -";
-        self.shell(&format!("helm template plain dist/helm/synod --set image=i | {accept}"));
-        let objects = self.shell(&format!("helm template 7 dist/helm/synod -f values.json | {accept}"));
-        let mut objects = serde_json::Deserializer::from_str(&objects)
-            .into_iter::<Value>()
-            .flatten();
-        let set = objects.find(|object| object["kind"] == "StatefulSet").unwrap();
-        let container = &set["spec"]["template"]["spec"]["containers"][0];
-        assert_eq!(container["resources"]["limits"]["memory"], "1Gi");
-        for (name, value) in [
-            ("SYNOD_CLUSTER_NAME", awkward.replace('$', "$$").as_str()),
-            ("SYNOD_QUOTA", "500000000"),
-            ("SYNOD_COUNT_DOWNTIME", "false"),
-        ] {
-            let variable = json!({"name": name, "value": value});
-            assert!(container["env"].as_array().unwrap().contains(&variable), "{variable}");
-        }
-    }
-}
-
-#[test]
-fn a_release_with_tls_and_users_restarts_grows_shrinks_and_is_restored() {
+/// Runs a scenario on a control plane of its own.
+fn with_release(scenario: impl FnOnce(&mut Release<'_>, &Network)) {
     let Some(network) = Network::create() else { return };
     let (image, plane) = (Image::get(), ControlPlane::start(network.add_host(1)));
     let mut release = Release {
         plane: &plane,
         kubelet: Kubelet::new(&plane, &network, &image),
     };
-    release.check_other_values();
-    let secret = release.install();
+    scenario(&mut release, &network);
+}
+
+/// Installs with TLS and users, and returns the secret of the user `shop`.
+fn install_secured(release: &mut Release<'_>, chart: &str, values: &str) -> String {
+    release.shell(&documented("certificates and users"));
+    let secret = run(&mut release.plane.shell("synod user add shop write=cart/ --users users"));
+    release.shell(&documented("create or update the Secret"));
+    release.shell(&format!(
+        "helm install synod {chart} --wait --set image={IMAGE},tls.secret=synod-tls,{values} --set-file users=users"
+    ));
     release.synod("synod-1", "put cart/end end");
+    secret
+}
 
-    let writer = Writer::start(&release.kubelet, &network, &secret);
-    release.restart();
-    release.grow();
-    release.shrink();
-    let writes = writer.finish();
-    assert!(writes > 0);
-    release.synod("synod-0", "verify");
+fn check_ports(release: &Release<'_>) {
+    let log = release.kubelet.pods["synod-2"].container.log();
+    for part in [
+        " node 3 ",
+        "127.0.0.1:7101 (debug)",
+        ":7201 (Redis)",
+        ":7301 (Sentinel)",
+        "TLS required; users from",
+    ] {
+        assert!(log.contains(part), "{part}");
+    }
+    let service = release.plane.get("api/v1", "services/synod-client");
+    let api = items(&service["spec"]["ports"]).find(|port| port["name"] == "api");
+    let (port, ip) = (&api.unwrap()["targetPort"], release.kubelet.pods["synod-2"].host.ip());
+    let (name, admin) = (format!("synod-client.{NAMESPACE}.svc:{port}"), "certs/user-admin");
+    let reply = run(&mut release.plane.shell(&format!(
+        "curl -sSf --noproxy '*' --cacert {admin}/ca.crt --cert {admin}/tls.crt --key {admin}/tls.key \
+         --resolve {name}:{ip} https://{name}/v1/keys/cart/end"
+    )));
+    assert!(reply.contains(r#""value":"end""#), "{reply}");
+}
 
-    release.back_up();
-    release.synod("synod-1", "del cart/count");
-    release.restore();
-    assert_eq!(release.synod("synod-2", "get cart/count"), writes.to_string());
+fn restart(release: &mut Release<'_>) {
+    let (plane, before) = (release.plane, release.ids(&[0, 1, 2]));
+    let may_disrupt =
+        |count: u8| plane.get("apis/policy/v1", "poddisruptionbudgets/synod")["status"]["disruptionsAllowed"] == count;
+    let evict = || {
+        let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/synod-0/eviction?dryRun=All");
+        let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "synod-0"}});
+        plane.request("POST", &path, &eviction).0
+    };
+    release.kubelet.run_until("one pod may be evicted", |_| may_disrupt(1));
+    assert_eq!(evict(), 201);
+    // The kubelet pauses, so the first pod stays down.
+    run(&mut plane.shell("kubectl rollout restart statefulset/synod"));
+    wait_until("no further pod may be evicted", || may_disrupt(0));
+    assert_eq!(evict(), 429);
+    release.roll_out(3);
+    assert!(release.ids(&[0, 1, 2]).iter().all(|id| !before.contains(id)));
+}
+
+fn grow_and_shrink(release: &mut Release<'_>) {
+    let before = release.ids(&[0, 1, 2]);
+    let member = |id: u8| format!("{id}=synod-{}.synod.{NAMESPACE}.svc.cluster.local:7001", id - 1);
+    release.shell(&format!("synod certs node {} {}", member(4), member(5)));
+    release.shell(&documented("create or update the Secret"));
+    for (procedure, replicas) in [("grow", 5), ("shrink", 3)] {
+        release.shell(&documented(procedure));
+        release.roll_out(replicas);
+        let members = release.synod("synod-0", "members");
+        assert!(members.contains(&format!(" {replicas} voters")), "{members}");
+    }
+    release.refused(
+        &format!("{UPGRADE} --set replicas=1"),
+        "Run `synod members remove` first",
+    );
+    assert_eq!(release.ids(&[0, 1, 2]), before, "scaling restarts no pod");
+}
+
+/// A mistyped file name stops the procedure before it changes anything.
+fn restore_scheduled_backup(release: &mut Release<'_>) {
+    release.shell(&documented("stop the nodes"));
+    release.refused(&documented("fetch a backup").replace("FILE", "typo"), "No such file");
+    release.refused(&documented("restore"), "backup.snap");
+    assert_eq!(release.shell("kubectl exec synod-0 -- ls /var/lib/synod"), "data");
+    let file = release.shell("kubectl exec synod-backup -- ls /backups");
+    release.shell(&documented("fetch a backup").replace("FILE", &file));
+    restore(release, 2);
+}
+
+fn restore(release: &mut Release<'_>, keys: u8) {
+    let output = release.shell(&documented("restore"));
+    assert!(output.ends_with(&format!("the backup has {keys} keys, and the cluster has {keys}")));
+    release.roll_out(3);
+}
+
+/// The advice for an empty users file works.
+fn turn_users_off(release: &mut Release<'_>) {
+    let refusal = release.refused(&format!("{UPGRADE} --set users="), "the users file is empty");
+    release.upgrade(refusal.rsplit_once("--set ").unwrap().1);
+    let set = release.plane.get("apis/apps/v1", "statefulsets/synod");
+    assert!(!set["spec"].to_string().contains("SYNOD_USERS"));
+}
+
+#[test]
+fn a_release_with_tls_and_users_restarts_scales_and_is_restored_and_salvaged() {
+    with_release(|release, network| {
+        values::check_other_values(release.plane);
+        let values = "redis.enabled=true,api.enabled=true,backup.schedule=@daily,minReadySeconds=1";
+        let secret = install_secured(release, "dist/helm/synod", values);
+        check_ports(release);
+
+        let writer = Writer::start(&release.kubelet, network, &secret);
+        restart(release);
+        grow_and_shrink(release);
+        let writes = writer.finish();
+        assert!(writes > 0);
+        release.synod("synod-0", "verify");
+
+        release.shell("kubectl create job backup-now --from=cronjob/synod-backup");
+        release.wait_for_jobs();
+        release.synod("synod-1", "del cart/count");
+        restore_scheduled_backup(release);
+        assert_eq!(release.synod("synod-2", "get cart/count"), writes.to_string());
+        release.refused(&documented("restore"), "stop the nodes first");
+
+        release.synod("synod-1", "put cart/later 1");
+        release.synod("synod-1", "verify");
+        release.lose_volumes(&[0, 2]);
+        release.shell("rm backup.snap");
+        release.shell(&documented("stop the nodes"));
+        release.shell(&documented("salvage"));
+        restore(release, 3);
+        turn_users_off(release);
+    });
+}
+
+fn pass_a_bad_image(release: &mut Release<'_>) {
+    let before = release.ids(&[0, 1]);
+    for repair in [&format!("{UPGRADE} --set image={IMAGE}:2"), "helm rollback synod"] {
+        release.upgrade("image=localhost/typo");
+        release.wait_for_pods(3, 1, 2);
+        release.shell(repair);
+        release.roll_out(3);
+    }
+    assert_eq!(release.ids(&[0, 1]), before);
+}
+
+fn upgrade_while_a_pod_is_down(release: &mut Release<'_>) {
+    release.take_pod_down();
+    let before = release.ids(&[1, 2]);
+    let reason = "another node is not ready (synod-0)";
+    release.refused(&format!("{UPGRADE} --set memory=2Gi"), reason);
+    release.upgrade("backup.keep=3");
+    release.upgrade("updateStrategy=OnDelete,memory=2Gi");
+    release.refused(&format!("{UPGRADE} --set updateStrategy=RollingUpdate"), reason);
+    assert_eq!(release.ids(&[1, 2]), before);
+
+    release.kubelet.pending.clear();
+    release.shell(&documented("update the pod that is down first"));
+    release.roll_out(3);
+}
+
+/// Helm has no part in this update.
+fn restart_while_a_pod_is_down(release: &mut Release<'_>) {
+    release.upgrade("admissionPolicy=true");
+    release.take_pod_down();
+    let before = release.ids(&[1, 2]);
+    let denial = "grep 'the rolling update waits'";
+    release.shell(&format!(
+        "until kubectl delete pod synod-2 --dry-run=server --kubeconfig manager-kubeconfig 2>&1 | {denial}; do sleep 0.3; done
+        kubectl rollout restart statefulset/synod
+        until kubectl get events | {denial}; do sleep 0.3; done"
+    ));
+    assert_eq!(release.ids(&[1, 2]), before);
+    release.kubelet.pending.clear();
+    release.roll_out(3);
+}
+
+#[test]
+fn the_released_chart_upgrades_in_place_and_no_upgrade_stops_a_second_node() {
+    with_release(|release, network| {
+        if !values::export_released_chart(release.plane.directory()) {
+            return;
+        }
+        let secret = install_secured(release, "./released", "minReadySeconds=1");
+        let writer = Writer::start(&release.kubelet, network, &secret);
+        release.upgrade(&format!("image={IMAGE}:2"));
+        assert!(!release.shell("helm get manifest synod").contains("synod init"));
+        release.roll_out(3);
+        release.wait_for_jobs();
+
+        pass_a_bad_image(release);
+        upgrade_while_a_pod_is_down(release);
+        restart_while_a_pod_is_down(release);
+        assert!(writer.finish() > 0);
+        release.synod("synod-0", "verify");
+
+        // The upgrade has left a record, although the chart did not found this cluster.
+        uninstall(release, &format!("-l {NODES}"));
+        release.shell(&format!("helm install {}", plain(IMAGE)));
+        release.assert_unfounded();
+    });
+}
+
+/// The arguments of `helm install` or `helm template` for a release without TLS.
+fn plain(image: &str) -> String {
+    format!("synod dist/helm/synod --set minReadySeconds=0,image={image}")
+}
+
+/// Also deletes the volume claims that these arguments of `kubectl` select.
+fn uninstall(release: &mut Release<'_>, claims: &str) {
+    // The kubelet pauses, so that it starts no pod whose ConfigMaps are gone.
+    let plane = release.plane;
+    run(&mut plane.shell("helm uninstall synod"));
+    wait_until("all pods are terminating", || {
+        items(&plane.get("api/v1", "pods")["items"]).all(|pod| !pod["metadata"]["deletionTimestamp"].is_null())
+    });
+    release.shell(&format!(
+        "while kubectl get pods -o name | grep -q .; do sleep 0.3; done; kubectl delete pvc {claims}"
+    ));
+}
+
+#[test]
+fn a_cluster_is_founded_only_once() {
+    with_release(|release, _| {
+        // An upgrade completes an installation that has founded nothing.
+        release.shell(&format!("helm install {}", plain("localhost/typo")));
+        release.shell(&format!(
+            "{UPGRADE} --set image={IMAGE}; kubectl delete --wait=false pods -l {NODES}"
+        ));
+        release.roll_out(3);
+        release.wait_for_jobs();
+        release.synod("synod-0", "put color blue");
+        release.shell("kubectl exec synod-0 -- synod backup - >backup.snap");
+
+        // Without the record, an installation finds that the nodes have a cluster.
+        uninstall(release, "synod-init");
+        release.shell(&format!("helm install --wait --wait-for-jobs {}", plain(IMAGE)));
+        assert_eq!(release.synod("synod-1", "get color"), "blue");
+
+        release.lose_volumes(&[0, 1, 2]);
+        let sync = |image: &str| format!("helm template {} | kubectl apply -f -", plain(image));
+        for step in [
+            &format!("kubectl delete jobs --all; kubectl delete pvc synod-init; {UPGRADE}"),
+            "helm rollback synod 1",
+            &sync(&format!("{IMAGE}:2")),
+            &format!("kubectl delete jobs --all; {}", sync(IMAGE)),
+        ] {
+            release.kubelet.job_log.clear();
+            release.shell(step);
+            release.assert_unfounded();
+        }
+        release.wait_for_pods(3, 3, 0);
+        release.shell(&documented("found an empty cluster"));
+        assert_eq!(release.synod("synod-0", "list --count"), "0");
+
+        // After maintenance mode, not even a render that counts as an installation founds a cluster.
+        release.shell("kubectl delete jobs --all");
+        uninstall(release, "--all");
+        release.shell(&format!(
+            "helm install --wait --wait-for-jobs {},maintenance=true",
+            plain(IMAGE)
+        ));
+        release.shell(&format!(
+            "helm template -s templates/init.yaml {} | kubectl apply -f -",
+            plain(IMAGE)
+        ));
+        release.wait_for_jobs();
+        restore(release, 1);
+    });
 }

@@ -3,7 +3,8 @@
 use crate::hosts::{Host, Process};
 use crate::tools::{REPOSITORY, attempt, programs, run, wait_until, write};
 use serde_json::{Value, json};
-use std::path::Path;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
 use tempfile::TempDir;
@@ -12,6 +13,7 @@ use tempfile::TempDir;
 pub(crate) const NAMESPACE: &str = "store";
 const SERVER: &str = "https://127.0.0.1:6443";
 const TOKEN: &str = "token-of-this-test";
+const MANAGER_TOKEN: &str = "token-of-the-controller-manager";
 const SERVERS: [&str; 3] = [
     "etcd --data-dir=etcd --unsafe-no-fsync --listen-client-urls=http://127.0.0.1:2379 \
      --advertise-client-urls=http://127.0.0.1:2379 --listen-peer-urls=http://127.0.0.1:2380",
@@ -19,9 +21,18 @@ const SERVERS: [&str; 3] = [
      --cert-dir=apiserver --token-auth-file=tokens --service-cluster-ip-range=10.96.0.0/24 \
      --service-account-issuer=https://kubernetes.default.svc --service-account-key-file=signing/ca/ca.crt \
      --service-account-signing-key-file=signing/ca/ca.key",
-    "kube-controller-manager --kubeconfig=kubeconfig --secure-port=0 --leader-elect=false \
-     --controllers=statefulset,disruption,job,serviceaccount",
+    "kube-controller-manager --kubeconfig=manager-kubeconfig --secure-port=0 --leader-elect=false \
+     --controllers=statefulset,disruption,job,serviceaccount,garbagecollector,pvc-protection",
 ];
+/// The real `kubectl exec` needs a real kubelet. This one runs [`ControlPlane::exec_script`].
+const KUBECTL: &str = r#"#!/bin/sh
+[ "$1" = exec ] || PATH=${PATH#*:} exec kubectl "$@"
+shift
+if [ "$1" = -i ]; then shift; else exec </dev/null; fi
+pod=${1#pod/}
+shift 2
+exec sh "$HOME/exec/$pod" "$@"
+"#;
 
 pub(crate) struct ControlPlane {
     servers: Vec<Process>,
@@ -44,10 +55,15 @@ impl ControlPlane {
             "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test", "namespace": NAMESPACE}}],
         });
         write(&plane.directory().join("kubeconfig"), config.to_string());
+        let config = config.to_string().replace(TOKEN, MANAGER_TOKEN);
+        write(&plane.directory().join("manager-kubeconfig"), config);
         write(
             &plane.directory().join("tokens"),
-            format!("{TOKEN},test,1,system:masters\n"),
+            format!("{TOKEN},test,1,system:masters\n{MANAGER_TOKEN},system:kube-controller-manager,2,system:masters\n"),
         );
+        let kubectl = plane.directory().join("bin/kubectl");
+        write(&kubectl, KUBECTL);
+        fs::set_permissions(kubectl, fs::Permissions::from_mode(0o755)).unwrap();
         std::os::unix::fs::symlink(Path::new(REPOSITORY).join("dist"), plane.directory().join("dist")).unwrap();
         // The API server needs some key to sign tokens with.
         run(&mut plane.shell("synod certs init signing --nodes 1=localhost:1"));
@@ -86,14 +102,17 @@ impl ControlPlane {
         self.directory.path()
     }
 
+    /// The shell script that runs its arguments in this pod. It exists while the pod runs.
+    pub(crate) fn exec_script(&self, pod: &str) -> PathBuf {
+        self.directory().join("exec").join(pod)
+    }
+
     /// An administrator's shell, with `kubectl`, `helm`, `synod` and `dist/`.
     pub(crate) fn shell(&self, script: &str) -> Command {
         let mut command = self.host.command("sh");
         command.args(["-ec", script]).current_dir(self.directory()).env_clear();
-        command.env(
-            "PATH",
-            format!("{}:{}", programs().display(), env::var("PATH").unwrap()),
-        );
+        let (own, inherited) = (self.directory().display(), env::var("PATH").unwrap());
+        command.env("PATH", format!("{own}/bin:{}:{inherited}", programs().display()));
         command.env("HOME", self.directory()).env("KUBECONFIG", "kubeconfig");
         command
     }

@@ -60,7 +60,7 @@ impl Image {
         );
         let policy = "--signature-policy policy.json";
 
-        make_root(&path.join("base"), "sh cat date ls mv rm sleep");
+        make_root(&path.join("base"), "sh cat date ls mv rm sleep sync tar");
         make_root(&path.join("builder"), "sh install ln");
         write(&path.join("builder/bin/cargo"), CARGO);
         fs::set_permissions(path.join("builder/bin/cargo"), fs::Permissions::from_mode(0o755)).unwrap();

@@ -1,5 +1,6 @@
 //! Stands in for the scheduler, the kubelet and the cluster's DNS: runs the API server's pods, probes them and reports
 //! their readiness. As in Kubernetes, each new pod has a new IP address, and its name resolves only while it exists.
+//! It also binds volume claims, and provides what `kubectl exec` runs.
 
 use crate::container::{Container, Names, Spec, volume};
 use crate::control_plane::{ControlPlane, NAMESPACE};
@@ -8,11 +9,15 @@ use crate::image::Image;
 use crate::tools::{attempt, items, strings, text, wait_until, write};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::SystemTime;
+
+/// The one image that can be pulled, with any tag.
+pub(crate) const IMAGE: &str = "localhost/synod";
 
 pub(crate) struct Pod {
     pub(crate) container: Container,
@@ -30,13 +35,30 @@ pub(crate) struct Kubelet<'a> {
     image: &'a Image,
     names: Names,
     /// The number of pods so far.
-    pub(crate) starts: u8,
+    starts: u8,
+    /// The pods that stay pending, as if their machine were down.
+    pub(crate) pending: BTreeSet<String>,
+    /// The output of the Job's pod that finished last.
+    pub(crate) job_log: String,
 }
 
-/// The pod's name in the DNS. Only a service with `publishNotReadyAddresses` would publish it this early.
-fn dns_name(pod: &Value) -> Option<String> {
+/// The pod's names in the DNS: its own, and that of its service. Only a service with `publishNotReadyAddresses` would
+/// publish them this early.
+fn dns_names(pod: &Value) -> Option<String> {
     let (host, service) = (pod["spec"]["hostname"].as_str()?, pod["spec"]["subdomain"].as_str()?);
-    Some(format!("{host}.{service}.{NAMESPACE}.svc.cluster.local"))
+    let service = format!("{service}.{NAMESPACE}.svc.cluster.local");
+    Some(format!("{host}.{service} {service}"))
+}
+
+/// A shell script that runs `command`, with the script's own arguments appended.
+fn script_of(command: &Command) -> String {
+    let variables = command
+        .get_envs()
+        .map(|(name, value)| format!("{}={}", name.display(), value.unwrap().display()));
+    let words = [command.get_program()].into_iter().chain(command.get_args());
+    let words = variables.chain(words.map(|word| word.display().to_string()));
+    let quoted: Vec<String> = words.map(|word| format!("'{}'", word.replace('\'', r"'\''"))).collect();
+    format!("exec env -i {} \"$@\"\n", quoted.join(" "))
 }
 
 fn path_of(name: &str) -> String {
@@ -52,6 +74,8 @@ impl<'a> Kubelet<'a> {
             image,
             names: Names::new(plane.directory()),
             starts: 0,
+            pending: BTreeSet::new(),
+            job_log: String::new(),
         }
     }
 
@@ -63,14 +87,33 @@ impl<'a> Kubelet<'a> {
     }
 
     fn sync(&mut self) {
+        for claim in items(&self.plane.get("api/v1", "persistentvolumeclaims")["items"]) {
+            if claim["status"]["phase"] == "Pending" {
+                let name = text(&claim["metadata"]["name"]);
+                let path = format!("/api/v1/namespaces/{NAMESPACE}/persistentvolumeclaims/{name}/status");
+                self.plane
+                    .request("PATCH", &path, &json!({"status": {"phase": "Bound"}}));
+            }
+        }
         for object in items(&self.plane.get("api/v1", "pods")["items"]) {
             let name = text(&object["metadata"]["name"]);
             if !object["metadata"]["deletionTimestamp"].is_null() {
-                self.delete(name);
-            } else if object["spec"]["nodeName"].is_null() {
+                self.delete(name, object);
+            } else if object["spec"]["nodeName"].is_null() && self.can_start(name, object) {
                 self.start(name, object);
             }
         }
+        self.pods.retain(|name, pod| {
+            let Some(code) = pod.container.exit_code() else {
+                return true;
+            };
+            assert!(pod.is_of_a_job(), "{name} exited with {code}");
+            assert_eq!(code, 0, "the exit code of {name}");
+            self.job_log = pod.container.log();
+            let patch = json!({"status": {"phase": "Succeeded"}});
+            self.plane.call("PATCH", &(path_of(name) + "/status"), &patch);
+            false
+        });
         for (name, pod) in &mut self.pods {
             let is_ready = pod.probe(&self.plane.host);
             if std::mem::replace(&mut pod.is_ready, is_ready) != is_ready {
@@ -87,17 +130,38 @@ impl<'a> Kubelet<'a> {
         }
     }
 
+    fn can_start(&self, name: &str, pod: &Value) -> bool {
+        let image = text(&pod["spec"]["containers"][0]["image"]);
+        let mut claims = items(&pod["spec"]["volumes"]).filter_map(|source| source.get("persistentVolumeClaim"));
+        image.split(':').next() == Some(IMAGE)
+            && !self.pending.contains(name)
+            && claims.all(|claim| self.directory_of(text(&claim["claimName"])).is_some())
+    }
+
+    /// A claim that is created again gets an empty directory. `None`: it does not exist, or is being deleted.
+    fn directory_of(&self, claim: &str) -> Option<PathBuf> {
+        let path = format!("/api/v1/namespaces/{NAMESPACE}/persistentvolumeclaims/{claim}");
+        let metadata = &self.plane.request("GET", &path, &Value::Null).1["metadata"];
+        let id = metadata["uid"]
+            .as_str()
+            .filter(|_| metadata["deletionTimestamp"].is_null())?;
+        Some(self.plane.directory().join("claims").join(id))
+    }
+
     fn start(&mut self, name: &str, object: &Value) {
-        let binding = json!({"metadata": {"name": name}, "target": {"kind": "Node", "name": "machine"}});
-        self.plane.call("POST", &(path_of(name) + "/binding"), &binding);
+        let metadata = json!({"name": name, "uid": object["metadata"]["uid"]});
+        let binding = json!({"metadata": metadata, "target": {"kind": "Node", "name": "machine"}});
+        if self.plane.request("POST", &(path_of(name) + "/binding"), &binding).0 != 201 {
+            return; // It was deleted meanwhile.
+        }
         self.starts += 1;
         let host = self.network.add_host(10 + self.starts);
         let container = Container::start(&host, self.spec_of(name, object));
-        if let Some(dns_name) = dns_name(object) {
+        if let Some(names) = dns_names(object) {
             let service = format!("services/{}", text(&object["spec"]["subdomain"]));
             let service = &self.plane.get("api/v1", &service)["spec"];
             assert!(service["clusterIP"] == "None" && service["publishNotReadyAddresses"] == true);
-            self.names.set(&dns_name, Some(&host));
+            self.names.set(&names, Some(&host));
         }
         let pod = Pod {
             container,
@@ -107,18 +171,44 @@ impl<'a> Kubelet<'a> {
             failed_liveness_probes: 0,
             is_ready: false,
         };
+        if !pod.is_of_a_job() {
+            write(&self.plane.exec_script(name), script_of(&pod.container.exec(&[""; 0])));
+        }
         assert!(self.pods.insert(name.into(), pod).is_none());
     }
 
-    fn delete(&mut self, name: &str) {
-        if let Some(mut pod) = self.pods.remove(name) {
+    fn delete(&mut self, name: &str, object: &Value) {
+        if let Some(mut pod) = self.pods.remove(name).filter(|pod| !pod.is_of_a_job()) {
+            fs::remove_file(self.plane.exec_script(name)).unwrap();
             pod.container.stop();
-            if let Some(dns_name) = dns_name(&pod.object) {
-                self.names.set(&dns_name, None);
+            if let Some(names) = dns_names(&pod.object) {
+                self.names.set(&names, None);
             }
         }
-        self.plane
-            .call("DELETE", &path_of(name), &json!({"gracePeriodSeconds": 0}));
+        // A pod that never ran goes away by itself, and its successor has the same name.
+        let options = json!({"gracePeriodSeconds": 0, "preconditions": {"uid": object["metadata"]["uid"]}});
+        self.plane.request("DELETE", &path_of(name), &options);
+    }
+
+    /// `earlier`: the variables that it can refer to.
+    fn value_of(&self, variable: &Value, pod: &str, earlier: &BTreeMap<String, String>) -> String {
+        let source = &variable["valueFrom"];
+        if let Some(reference) = source.get("configMapKeyRef") {
+            let map = self
+                .plane
+                .get("api/v1", &format!("configmaps/{}", text(&reference["name"])));
+            return text(&map["data"][text(&reference["key"])]).into();
+        }
+        if let Some(reference) = source.get("fieldRef") {
+            assert_eq!(reference["fieldPath"], "metadata.name");
+            return pod.into();
+        }
+        let expand = |part: &str| {
+            let replace = |part: String, (name, value): (&String, &String)| part.replace(&format!("$({name})"), value);
+            earlier.iter().fold(part.to_owned(), replace)
+        };
+        let parts: Vec<String> = text(&variable["value"]).split("$$").map(expand).collect();
+        parts.join("$")
     }
 
     fn spec_of(&self, name: &str, pod: &Value) -> Spec {
@@ -128,8 +218,10 @@ impl<'a> Kubelet<'a> {
             assert_eq!(pod["spec"]["securityContext"][key], spec.user);
         }
         spec.command = [strings(&container["command"]), strings(&container["args"])].concat();
+        // Otherwise a name in /etc/hosts has only its first address.
+        spec.env.insert("RESOLV_MULTI".into(), "on".into());
         for variable in items(&container["env"]) {
-            let value = text(&variable["value"]).replace("$$", "$");
+            let value = self.value_of(variable, name, &spec.env);
             spec.env.insert(text(&variable["name"]).into(), value);
         }
         for mount in items(&container["volumeMounts"]) {
@@ -146,8 +238,7 @@ impl<'a> Kubelet<'a> {
     /// The directory of a volume: that of its claim, or else `private`.
     fn prepare(&self, source: &Value, private: &str, group: u32) -> PathBuf {
         if let Some(claim) = source["persistentVolumeClaim"]["claimName"].as_str() {
-            self.plane.get("api/v1", &format!("persistentvolumeclaims/{claim}"));
-            return volume(self.plane.directory().join("claims").join(claim), group);
+            return volume(self.directory_of(claim).unwrap(), group);
         }
         let directory = volume(self.plane.directory().join(private), group);
         if let Some(name) = source["secret"]["secretName"].as_str() {
@@ -176,15 +267,12 @@ fn project(object: &Value, source: &Value, directory: &Path, group: u32, decode:
 }
 
 impl Pod {
+    fn is_of_a_job(&self) -> bool {
+        self.object["spec"]["restartPolicy"] == "Never"
+    }
+
     /// Returns whether the pod is ready. Panics where a kubelet would restart it.
     fn probe(&mut self, kubelet: &Host) -> bool {
-        if let Some(code) = self.container.exit_code() {
-            assert_eq!(
-                self.object["spec"]["restartPolicy"], "Never",
-                "a container exited with {code}"
-            );
-            return false;
-        }
         let container = &self.object["spec"]["containers"][0];
         let passes = |kind: &str| {
             let Some(probe) = container.get(kind) else { return true };

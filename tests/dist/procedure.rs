@@ -23,7 +23,7 @@ eval "$reply"
 
 /// The block of code that begins with this comment.
 pub(crate) fn documented(comment: &str) -> &'static str {
-    let found = DOCUMENT.split_once(&format!("\n# {comment}\n"));
+    let found = DOCUMENT.split_once(&format!("# {comment}\n"));
     let (_, rest) = found.unwrap_or_else(|| panic!("no block begins with {comment:?}"));
     rest.split_once("```").unwrap().0
 }

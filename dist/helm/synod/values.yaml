@@ -23,6 +23,13 @@ storage:
   size: 10Gi
   className: "" # the default class
 
+# A Job founds the cluster once, and records that on a volume of its own, which `helm uninstall` does not delete.
+init:
+  # With `false`, there is neither Job nor volume, and you run `synod init` yourself.
+  enabled: true
+  size: 1Gi
+  className: "" # storage.className
+
 # `required`: at most one node on each machine. `preferred` also works with fewer machines than nodes, but one failure
 # may then stop the cluster.
 antiAffinity: required
@@ -30,10 +37,20 @@ topologyKey: kubernetes.io/hostname
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
+# For the pods of the nodes.
 podAnnotations: {}
+# For all pods, also those of the Jobs.
+podLabels: {}
+# The user and group of all pods. `auto` leaves them to the platform, as OpenShift requires.
+userId: 65532
 
 # The pause between the pods of a rolling update. Peers may have cached the old address of a pod for this long.
 minReadySeconds: 30
+# With `OnDelete`, an upgrade restarts no pod: each gets the new settings when you delete it.
+updateStrategy: RollingUpdate
+# Makes every rolling update wait while a pod is down, also one by Argo CD, kubectl or `helm rollback`. It needs
+# Kubernetes 1.30, and the right to create a ValidatingAdmissionPolicy and its binding, which are in no namespace.
+admissionPolicy: false
 
 tls:
   # Enables TLS: the name of a Secret with ca.crt, admin.crt, admin.key, and node-ID.crt and node-ID.key for each node.
@@ -41,8 +58,13 @@ tls:
   # `allow` also accepts plaintext, while a running cluster switches to TLS.
   mode: require
 
-# The text of a users file, as in --set-file users=FILE. It needs TLS, and should give the user `admin` the admin right.
+# The text of a users file, as in --set-file users=FILE. It needs TLS, and must give the user `admin` the admin right.
+# `false` turns authorization off again.
 users: null
+
+api:
+  # Serve the HTTP API on port 7501.
+  enabled: false
 
 redis:
   # Accept Redis clients on port 7201, and Sentinel clients on port 7301.

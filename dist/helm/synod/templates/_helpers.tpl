@@ -1,3 +1,8 @@
+{{/*
+`helm upgrade --reuse-values` replaces values.yaml with the values of the installed chart. So the templates repeat the
+default of each value that an older chart lacks, and write `(.Values.a).b` where `a` may be missing.
+*/}}
+
 {{/* The name of the StatefulSet. With "-backup", it must fit the 52 characters of a CronJob's name. */}}
 {{- define "synod.name" -}}
 {{- $name := ternary .Release.Name (printf "synod-%s" .Release.Name) (hasPrefix "synod" .Release.Name) -}}
@@ -17,17 +22,23 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 app.kubernetes.io/component: node
 {{- end }}
 
-{{/* The value of --cluster. The names are complete, so that clients in other namespaces can follow redirects. */}}
-{{- define "synod.cluster" -}}
-{{- $name := include "synod.name" . -}}
-{{- range $ordinal := until (int .Values.replicas) -}}
-{{- if $ordinal }},{{ end -}}
-{{- add1 $ordinal }}={{ $name }}-{{ $ordinal }}.{{ $name }}.{{ $.Release.Namespace }}.svc.{{ $.Values.clusterDomain }}:7001
-{{- end -}}
+{{/* Takes the root context and the pod's component. The chart's own labels win, because selectors use them. */}}
+{{- define "synod.podLabels" -}}
+{{- $own := set (include "synod.labels" .root | fromYaml) "app.kubernetes.io/component" .component -}}
+{{- merge $own (.root.Values.podLabels | default dict) | toJson -}}
 {{- end }}
 
-{{- define "synod.endpoints" -}}
-{{- regexReplaceAll "[0-9]+=" (include "synod.cluster" .) "" -}}
+{{/* The DNS name of all nodes. It is complete, so that clients in other namespaces can follow redirects. */}}
+{{- define "synod.domain" -}}
+{{ include "synod.name" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end }}
+
+{{/* ID=HOST:PORT,... for all pods. The template of the nodes' pods must not contain it, or scaling would restart them. */}}
+{{- define "synod.nodes" -}}
+{{- range $ordinal := until (int .Values.replicas) -}}
+{{- if $ordinal }},{{ end -}}
+{{- add1 $ordinal }}={{ include "synod.name" $ }}-{{ $ordinal }}.{{ include "synod.domain" $ }}:7001
+{{- end -}}
 {{- end }}
 
 {{/* Text for a variable. Kubernetes would expand $(NAME) and $$ in it. */}}
@@ -37,12 +48,24 @@ app.kubernetes.io/component: node
 
 {{/* The variables that let `synod` reach the cluster as an admin. */}}
 {{- define "synod.clientEnv" -}}
-- { name: SYNOD_ENDPOINTS, value: {{ include "synod.endpoints" . | quote }} }
+- { name: SYNOD_ENDPOINTS, valueFrom: { configMapKeyRef: { name: {{ include "synod.name" . }}-nodes, key: endpoints } } }
 {{- if .Values.tls.secret }}
 - { name: SYNOD_TLS_CA, value: /etc/synod/tls/ca.crt }
 - { name: SYNOD_TLS_CERT, value: /etc/synod/tls/admin.crt }
 - { name: SYNOD_TLS_KEY, value: /etc/synod/tls/admin.key }
 {{- end }}
+{{- end }}
+
+{{/* The volume for these variables, without the nodes' keys. */}}
+{{- define "synod.adminVolume" -}}
+name: tls
+secret:
+  secretName: {{ .Values.tls.secret | quote }}
+  defaultMode: 288 # 0440
+  items:
+    - { key: ca.crt, path: ca.crt }
+    - { key: admin.crt, path: admin.crt }
+    - { key: admin.key, path: admin.key }
 {{- end }}
 
 {{/* What all pods have in common. They meet the "restricted" Pod Security Standard. */}}
@@ -51,9 +74,12 @@ automountServiceAccountToken: false
 enableServiceLinks: false
 securityContext:
   runAsNonRoot: true
-  runAsUser: 65532
-  runAsGroup: 65532
-  fsGroup: 65532
+  {{- $user := .Values.userId | default 65532 }}
+  {{- if ne (toString $user) "auto" }}
+  runAsUser: {{ int64 $user }}
+  runAsGroup: {{ int64 $user }}
+  fsGroup: {{ int64 $user }}
+  {{- end }}
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: { type: RuntimeDefault }
 {{- range $key := list "imagePullSecrets" "nodeSelector" "tolerations" "priorityClassName" }}
@@ -70,6 +96,9 @@ securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
   capabilities: { drop: [ALL] }
+{{- end }}
+
+{{- define "synod.resources" -}}
 resources:
   requests: { cpu: {{ .Values.cpu | quote }}, memory: {{ .Values.memory }} }
   limits: { memory: {{ .Values.memory }} }
@@ -85,5 +114,8 @@ resources:
 {{- if .Values.redis.enabled }}
 - { name: redis, port: 7201 }
 - { name: sentinel, port: 7301 }
+{{- end }}
+{{- if (.Values.api).enabled }}
+- { name: api, port: 7501 }
 {{- end }}
 {{- end }}

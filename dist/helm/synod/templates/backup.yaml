@@ -1,6 +1,7 @@
 {{- if .Values.backup.schedule }}
 {{- $name := printf "%s-backup" (include "synod.name" .) }}
 {{- $claim := .Values.backup.existingClaim | default $name | quote }}
+{{- $labels := include "synod.podLabels" (dict "root" . "component" "backup") }}
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -17,15 +18,14 @@ spec:
       activeDeadlineSeconds: 21600
       template:
         metadata:
-          labels:
-            {{- include "synod.labels" . | nindent 12 }}
-            app.kubernetes.io/component: backup
+          labels: {{ $labels }}
         spec:
           {{- include "synod.pod" . | nindent 10 }}
           restartPolicy: Never
           containers:
             - name: backup
               {{- include "synod.container" . | nindent 14 }}
+              {{- include "synod.resources" . | nindent 14 }}
               command: [/usr/local/share/synod/scheduled-backup, /backups, "{{ int .Values.backup.keep }}"]
               env:
                 - { name: SYNOD_TIMEOUT, value: 30s }
@@ -37,15 +37,8 @@ spec:
                 {{- end }}
           volumes:
             - { name: backups, persistentVolumeClaim: { claimName: {{ $claim }} } }
-            {{- with .Values.tls.secret }}
-            - name: tls
-              secret:
-                secretName: {{ . | quote }}
-                defaultMode: 288 # 0440
-                items:
-                  - { key: ca.crt, path: ca.crt }
-                  - { key: admin.crt, path: admin.crt }
-                  - { key: admin.key, path: admin.key }
+            {{- if .Values.tls.secret }}
+            - {{- include "synod.adminVolume" . | nindent 14 }}
             {{- end }}
 {{- if not .Values.backup.existingClaim }}
 ---
@@ -69,14 +62,13 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: {{ $name }}
-  labels:
-    {{- include "synod.labels" . | nindent 4 }}
-    app.kubernetes.io/component: backup
+  labels: {{ $labels }}
 spec:
   {{- include "synod.pod" . | nindent 2 }}
   containers:
     - name: backup
       {{- include "synod.container" . | nindent 6 }}
+      {{- include "synod.resources" . | nindent 6 }}
       command: {{ include "synod.idle" . }}
       volumeMounts: [{ name: backups, mountPath: /backups, readOnly: true }]
   volumes: [{ name: backups, persistentVolumeClaim: { claimName: {{ $claim }} } }]

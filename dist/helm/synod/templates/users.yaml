@@ -1,6 +1,6 @@
 {{- if kindIs "string" .Values.users }}
 {{- if not (trim .Values.users) }}
-{{- fail "the users file is empty: add a user, or turn authorization off with --set users=null" }}
+{{- fail "the users file is empty: add a user, or turn authorization off with --set users=false" }}
 {{- end }}
 {{- if not (and .Values.tls.secret (eq .Values.tls.mode "require")) }}
 {{- fail "users needs tls.secret and tls.mode=require, or anyone could connect as a node" }}

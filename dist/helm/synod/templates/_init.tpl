@@ -1,0 +1,68 @@
+{{/* Not empty unless init.enabled is false. */}}
+{{- define "synod.hasInit" -}}
+{{- if ne (toString (.Values.init).enabled) "false" }}true{{ end -}}
+{{- end }}
+
+{{/*
+Not empty if the Job may found the cluster: at an installation, and at an upgrade that repairs one whose Job has not
+finished. Maintenance mode is for data that exists. To `helm template`, every render is an installation, so the last word
+is with the Job's volume.
+*/}}
+{{- define "synod.mayFound" -}}
+{{- if .Values.maintenance -}}
+{{- else if .Release.IsInstall -}}
+true
+{{- else -}}
+{{- range (lookup "batch/v1" "Job" .Release.Namespace "").items -}}
+{{- if and (eq (dig "metadata" "annotations" "synod-founds" "" .) (include "synod.name" $)) (not (.status).succeeded) }}true{{ end -}}
+{{- end -}}
+{{- end -}}
+{{- end }}
+
+{{/*
+The Job's pod. Takes the root context, and whether it may found. The file `done` ends all founding, whatever cluster the
+nodes have later. Until it exists, --record keeps a Job that was interrupted from founding a second cluster.
+*/}}
+{{- define "synod.initPod" -}}
+{{- $mayFound := .mayFound }}
+{{- with .root -}}
+metadata:
+  labels: {{ include "synod.podLabels" (dict "root" . "component" "init") }}
+spec:
+  {{- include "synod.pod" . | nindent 2 }}
+  restartPolicy: Never
+  containers:
+    - name: init
+      {{- include "synod.container" . | nindent 6 }}
+      resources:
+        requests: { cpu: 10m, memory: 64Mi }
+        limits: { memory: 64Mi }
+      command:
+        - sh
+        - -ec
+        - |
+          {{- if $mayFound }}
+          trap 'exit 1' TERM
+          until [ -e /record/done ]; do
+            synod init --timeout 20s --record /record/cluster {{ include "synod.nodes" . }} && break
+            sleep 2
+          done
+          {{- end }}
+          : >>/record/done
+          sync /record/done /record
+          echo 'From now on, this release founds no cluster. Nodes that have lost all data wait for a restore.'
+          echo 'To start with an empty store instead, see "Founding" in docs/deployment.md.'
+      env:
+        {{- include "synod.clientEnv" . | nindent 8 }}
+      volumeMounts:
+        - { name: record, mountPath: /record }
+        {{- if .Values.tls.secret }}
+        - { name: tls, mountPath: /etc/synod/tls, readOnly: true }
+        {{- end }}
+  volumes:
+    - { name: record, persistentVolumeClaim: { claimName: {{ include "synod.name" . }}-init } }
+    {{- if .Values.tls.secret }}
+    - {{- include "synod.adminVolume" . | nindent 6 }}
+    {{- end }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,42 @@
+{{/*
+Refuses an upgrade that would stop too many nodes. Takes the root context, the checksum of the new pod template, and
+whether the update is a rolling one. Without access to the API server, it finds no pods and refuses nothing.
+
+The controller replaces Parallel pods from the highest ordinal down, and waits for each, but ignores the lower ones. So a
+pod that is down is a danger only below a running one that must restart. At the top, where a bad image leaves it, it is
+replaced first.
+*/}}
+{{- define "synod.keepMajority" -}}
+{{- $name := include "synod.name" .root }}
+{{- $namespace := .root.Release.Namespace }}
+{{- $replicas := int .root.Values.replicas }}
+{{- $before := dig "spec" "replicas" 0 (lookup "apps/v1" "StatefulSet" $namespace $name) | int }}
+{{- $down := list }}
+{{- $leaving := list }}
+{{- $restarting := 0 }}
+{{- range $ordinal := until (max $replicas $before | int) }}
+  {{- $podName := printf "%s-%d" $name $ordinal }}
+  {{- $pod := lookup "v1" "Pod" $namespace $podName }}
+  {{- if not (include "synod.serves" $pod) }}
+    {{- if lt $ordinal $replicas }}{{ $down = append $down $podName }}{{ end }}
+  {{- else if ge $ordinal $replicas }}
+    {{- $leaving = append $leaving $podName }}
+  {{- else if and $.isRolling (ne $.template (dig "metadata" "annotations" "synod-template" "" $pod)) }}
+    {{- $restarting = 1 }}
+    {{- if $down }}
+      {{- fail (printf "this upgrade would restart %s while another node is not ready (%s), which could stop the cluster. Repeat it when all pods are ready. If it is the repair, add --set updateStrategy=OnDelete, delete the pods that are not ready, and upgrade with --set updateStrategy=RollingUpdate once they are" $podName (join ", " $down)) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- /* A removed node is not ready, so those that leave while they are ready are still members. */}}
+{{- if and $leaving (le (mul 2 (sub $replicas (add (len $down) $restarting))) (add $replicas (len $leaving))) }}
+  {{- fail (printf "replicas=%d would stop members (%s), and leave no majority. Run `synod members remove` first, and repeat the upgrade when their pods are no longer ready" $replicas (join ", " $leaving)) }}
+{{- end }}
+{{- end }}
+
+{{/* Not empty if this pod runs a node that is ready. In maintenance mode, a pod has no probes. */}}
+{{- define "synod.serves" -}}
+{{- if and . (not .metadata.deletionTimestamp) (first .spec.containers).readinessProbe -}}
+{{- range (.status).conditions }}{{ if and (eq .type "Ready") (eq .status "True") }}true{{ end }}{{ end -}}
+{{- end -}}
+{{- end }}

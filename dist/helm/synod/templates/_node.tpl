@@ -1,0 +1,96 @@
+{{/* The spec of a node's pod. */}}
+{{- define "synod.nodePod" -}}
+{{ include "synod.pod" . }}
+# A node repairs damaged files for up to 30 s before it stops.
+terminationGracePeriodSeconds: 45
+affinity:
+  podAntiAffinity:
+    {{- $term := dict "topologyKey" .Values.topologyKey "labelSelector" (dict "matchLabels" (include "synod.nodeLabels" . | fromYaml)) }}
+    {{- if eq .Values.antiAffinity "required" }}
+    requiredDuringSchedulingIgnoredDuringExecution: [{{ toJson $term }}]
+    {{- else }}
+    preferredDuringSchedulingIgnoredDuringExecution: [{ weight: 100, podAffinityTerm: {{ toJson $term }} }]
+    {{- end }}
+containers:
+  - name: synod
+    {{- include "synod.container" . | nindent 4 }}
+    {{- include "synod.resources" . | nindent 4 }}
+    {{- if .Values.maintenance }}
+    command: {{ include "synod.idle" . }}
+    {{- else }}
+    command:
+      - synodd
+      - --id=ordinal
+      - --join={{ include "synod.domain" . }}:7001
+      {{- if .Values.tls.secret }}
+      # Flags take precedence over the variables, which name the admin's certificate for `kubectl exec`.
+      - --tls-cert=/etc/synod/tls/node-{id}.crt
+      - --tls-key=/etc/synod/tls/node-{id}.key
+      - --tls-mode={{ .Values.tls.mode }}
+      {{- end }}
+    # A node does not answer while it reads its log, which may take minutes.
+    startupProbe: { httpGet: { path: /livez, port: http }, periodSeconds: 2, failureThreshold: 900 }
+    livenessProbe: { httpGet: { path: /livez, port: http }, timeoutSeconds: 5, failureThreshold: 6 }
+    readinessProbe:
+      httpGet: { path: /readyz, port: http }
+      periodSeconds: 2
+      timeoutSeconds: 2
+      {{- if semverCompare "<1.34.0-0" .Capabilities.KubeVersion.Version }}
+      # Older controllers may ignore minReadySeconds for Parallel pods.
+      initialDelaySeconds: {{ int .Values.minReadySeconds }}
+      {{- end }}
+    {{- end }}
+    env:
+      {{- if .Values.maintenance }}
+      # The restore procedure checks this before it moves a data directory.
+      - { name: MAINTENANCE, value: "true" }
+      {{- end }}
+      - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
+      - { name: SYNOD_ADVERTISE, value: "$(POD_NAME).{{ include "synod.domain" . }}:7001" }
+      - { name: SYNOD_CLUSTER_NAME, value: {{ include "synod.literal" .Values.clusterName }} }
+      - { name: SYNOD_DATA_DIR, value: /var/lib/synod/data }
+      # The pod's own name may not resolve yet.
+      - { name: SYNOD_LISTEN, value: "{{ .Values.listenHost }}:7001" }
+      - { name: SYNOD_HTTP_LISTEN, value: "{{ .Values.listenHost }}:7401" }
+      {{- if .Values.redis.enabled }}
+      - { name: SYNOD_REDIS_LISTEN, value: "{{ .Values.listenHost }}:7201" }
+      - { name: SYNOD_SENTINEL_LISTEN, value: "{{ .Values.listenHost }}:7301" }
+      {{- end }}
+      {{- if .Values.users }}
+      - { name: SYNOD_USERS, value: /etc/synod/users/users }
+      {{- end }}
+      {{- include "synod.clientEnv" . | nindent 6 }}
+      {{- $env := deepCopy (.Values.env | default dict) }}
+      {{- if (.Values.api).enabled }}
+      {{- $service := printf "%s-client" (include "synod.name" .) }}
+      {{- $qualified := printf "%s.%s" $service .Release.Namespace }}
+      {{- $hosts := list $service $qualified (printf "%s.svc" $qualified) (printf "%s.svc.%s" $qualified .Values.clusterDomain) }}
+      {{- $_ := set $env "SYNOD_HTTP_HOST" (append $hosts $env.SYNOD_HTTP_HOST | compact | join ",") }}
+      {{- $_ := set $env "SYNOD_API_LISTEN" (printf "%s:7501" .Values.listenHost) }}
+      {{- end }}
+      {{- range $name, $value := $env }}
+      - { name: {{ $name | quote }}, value: {{ include "synod.literal" $value }} }
+      {{- end }}
+    ports:
+      {{- range include "synod.ports" . | fromYamlArray }}
+      - { name: {{ .name }}, containerPort: {{ .port }} }
+      {{- end }}
+      - { name: http, containerPort: 7401 }
+    volumeMounts:
+      - { name: data, mountPath: /var/lib/synod }
+      - { name: tmp, mountPath: /tmp }
+      {{- if .Values.tls.secret }}
+      - { name: tls, mountPath: /etc/synod/tls, readOnly: true }
+      {{- end }}
+      {{- if .Values.users }}
+      - { name: users, mountPath: /etc/synod/users, readOnly: true }
+      {{- end }}
+volumes:
+  - { name: tmp, emptyDir: {} }
+  {{- with .Values.tls.secret }}
+  - { name: tls, secret: { secretName: {{ . | quote }}, defaultMode: 288 } } # 0440
+  {{- end }}
+  {{- if .Values.users }}
+  - { name: users, configMap: { name: {{ include "synod.name" . }}-users } }
+  {{- end }}
+{{- end }}

@@ -1,0 +1,43 @@
+{{- if .Values.admissionPolicy }}
+{{- if semverCompare "<1.30.0-0" .Capabilities.KubeVersion.Version }}
+{{- fail "admissionPolicy needs Kubernetes 1.30 or later: use --set admissionPolicy=false" }}
+{{- end }}
+{{- $name := printf "%s.%s" (include "synod.name" .) .Release.Namespace }}
+# The StatefulSet controller retries a deletion that is denied, so its rolling update waits.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: {{ $name }}
+  labels: {{- include "synod.labels" . | nindent 4 }}
+spec:
+  paramKind: { apiVersion: apps/v1, kind: StatefulSet }
+  matchConstraints:
+    resourceRules: [{ apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [DELETE] }]
+    namespaceSelector:
+      matchLabels: { kubernetes.io/metadata.name: {{ .Release.Namespace | quote }} }
+    objectSelector:
+      matchLabels: {{- include "synod.nodeLabels" . | nindent 8 }}
+  matchConditions:
+    - name: by-the-controller
+      expression: >-
+        request.userInfo.username in
+        ['system:serviceaccount:kube-system:statefulset-controller', 'system:kube-controller-manager']
+    - name: pod-is-ready
+      expression: oldObject.status.?conditions.orValue([]).exists(c, c.type == 'Ready' && c.status == 'True')
+  variables:
+    - name: isScaledDown
+      expression: int(oldObject.metadata.name.substring({{ include "synod.name" . | len | add1 }})) >= params.spec.replicas
+  validations:
+    - expression: variables.isScaledDown || params.status.?readyReplicas.orValue(0) >= params.spec.replicas
+      message: the rolling update waits until all pods are ready, so that the cluster keeps its majority
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: {{ $name }}
+  labels: {{- include "synod.labels" . | nindent 4 }}
+spec:
+  policyName: {{ $name }}
+  paramRef: { name: {{ include "synod.name" . }}, namespace: {{ .Release.Namespace | quote }}, parameterNotFoundAction: Allow }
+  validationActions: [Deny]
+{{- end }}

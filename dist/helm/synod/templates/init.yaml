@@ -1,0 +1,35 @@
+{{- if include "synod.hasInit" . }}
+{{- $name := include "synod.name" . }}
+{{- $mayFound := include "synod.mayFound" . }}
+{{- $pod := include "synod.initPod" (dict "root" . "mayFound" $mayFound) }}
+# Not a hook: `helm install --wait` runs those when the pods are ready, and the pods wait for this Job.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  # A Job's pod cannot be changed, so each variant is a Job of its own.
+  name: {{ $name }}-init-{{ sha256sum $pod | trunc 8 }}
+  labels:
+    {{- include "synod.labels" . | nindent 4 }}
+    app.kubernetes.io/component: init
+  {{- if $mayFound }}
+  annotations: { synod-founds: {{ $name }} }
+  {{- end }}
+spec:
+  template:
+    {{- $pod | nindent 4 }}
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: {{ $name }}-init
+  labels: {{- include "synod.labels" . | nindent 4 }}
+  annotations:
+    helm.sh/resource-policy: keep
+    argocd.argoproj.io/sync-options: Delete=false
+spec:
+  accessModes: [ReadWriteOnce]
+  resources: { requests: { storage: {{ (.Values.init).size | default "1Gi" }} } }
+  {{- with (.Values.init).className | default .Values.storage.className }}
+  storageClassName: {{ . | quote }}
+  {{- end }}
+{{- end }}

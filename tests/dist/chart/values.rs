@@ -1,0 +1,141 @@
+//! What the chart renders from its values, and which values it refuses.
+
+use crate::control_plane::ControlPlane;
+use crate::tools::{REPOSITORY, attempt, run, write};
+use serde_json::{Value, json};
+use std::path::Path;
+use std::process::Command;
+
+/// The commit of release 0.3.0, whose chart starts the nodes with `--cluster`.
+const RELEASED: &str = "0aa015b";
+
+/// Writes the released chart to `directory/released`. `false`, after a message: this clone does not have it.
+pub(super) fn export_released_chart(directory: &Path) -> bool {
+    let git = || {
+        let mut git = Command::new("git");
+        git.current_dir(REPOSITORY);
+        git
+    };
+    if attempt(git().args(["rev-parse", "--is-shallow-repository"])).1.trim() != "false" {
+        eprintln!("skipped: the released chart, which needs the history of the repository");
+        return false;
+    }
+    let archive = directory.join("released.tar");
+    let tree = format!("{RELEASED}:dist/helm/synod");
+    run(git().args(["archive", "--prefix=released/", &tree, "-o"]).arg(&archive));
+    run(Command::new("tar").arg("-xf").arg(archive).current_dir(directory));
+    true
+}
+
+fn template(arguments: &[&str]) -> (i32, String) {
+    let mut helm = Command::new("helm");
+    helm.current_dir(REPOSITORY)
+        .args(["template", "synod", "dist/helm/synod"]);
+    attempt(helm.args(arguments))
+}
+
+#[test]
+fn mistakes_in_the_values_are_named() {
+    for (values, named) in [
+        ("replicas=3", "set image"),
+        ("image=i,replica=5", "replica"),
+        ("image=i,replicas=0", "replicas"),
+        ("image=i,userId=0", "userId"),
+        ("image=i,users=true", "users"),
+        ("image=i,memory=1GB", "memory"),
+        ("image=i,backup.keep=0", "keep"),
+        ("image=i,tls.secret=s,users=", "users file is empty"),
+        ("image=i,users=ops", "users needs tls.secret"),
+        (
+            "image=i,users=ops,tls.secret=s,tls.mode=allow",
+            "users needs tls.secret",
+        ),
+    ] {
+        let (code, output) = template(&["--set", values]);
+        assert!(code != 0 && output.contains(named), "{values}: {output}");
+    }
+    let file = tempfile::NamedTempFile::new().unwrap();
+    write(file.path(), b"shop no-secret write=caf\xe9/\n");
+    let users = format!("users={}", file.path().display());
+    let (code, output) = template(&["--set", "image=i,tls.secret=s", "--set-file", &users]);
+    assert!(code != 0 && output.contains("not UTF-8"), "{output}");
+}
+
+#[test]
+fn values_that_depend_on_the_platform() {
+    let render = |arguments: &str| {
+        let (code, output) = template(&arguments.split(' ').collect::<Vec<_>>());
+        assert_eq!(code, 0, "{output}");
+        output
+    };
+    assert!(!render("--set image=i,userId=auto,backup.schedule=@daily").contains("65532"));
+    assert!(render("--set image=i --kube-version 1.32.0").contains("initialDelaySeconds: 30"));
+    assert!(!render("--set image=i --kube-version 1.34.0").contains("initialDelaySeconds"));
+    assert!(!render("--set image=i,init.enabled=false").contains("synod-init"));
+}
+
+#[test]
+fn another_chart_can_depend_on_it() {
+    let app = tempfile::tempdir().unwrap();
+    let dependency = "{name: synod, version: '*', condition: synod.enabled}";
+    let chart = format!("{{apiVersion: v2, name: app, version: 1.0.0, dependencies: [{dependency}]}}");
+    write(&app.path().join("Chart.yaml"), chart);
+    let script = r#"mkdir charts; cp -r "$0/dist/helm/synod" charts
+        helm template shop . --set synod.enabled=true,synod.image=i"#;
+    let objects = run(Command::new("sh").args(["-ec", script, REPOSITORY]).current_dir(&app));
+    assert!(objects.contains("kind: StatefulSet"));
+}
+
+/// `helm upgrade --reuse-values` renders the new templates with the old defaults.
+#[test]
+fn the_released_defaults_render_what_the_current_ones_do() {
+    let directory = tempfile::tempdir().unwrap();
+    if !export_released_chart(directory.path()) {
+        return;
+    }
+    let render = |change: &str| {
+        let script = format!("{change}; helm template synod synod --set image=i,backup.schedule=@daily");
+        run(Command::new("sh")
+            .args(["-ec", &script, REPOSITORY])
+            .current_dir(&directory))
+    };
+    let current = render(r#"cp -r "$0/dist/helm/synod" ."#);
+    assert_eq!(render("cp released/values.yaml synod"), current);
+}
+
+/// The API server accepts other values too, and text in them stays text.
+pub(super) fn check_other_values(plane: &ControlPlane) {
+    let awkward = "a: \"b\" # $(HOME) {{ c }}\\";
+    let values = json!({
+        "image": "i", "replicas": 1, "clusterName": awkward, "antiAffinity": "preferred", "listenHost": "[::]", "cpu": 2,
+        "storage": {"className": "fast"}, "backup": {"schedule": "*/5 * * * *", "existingClaim": "nfs"},
+        "nodeSelector": {"disk": "ssd"}, "tolerations": [{"operator": "Exists"}], "priorityClassName": "high",
+        "imagePullSecrets": [{"name": "pull"}], "podAnnotations": {"note": awkward},
+        "env": {"SYNOD_QUOTA": 500_000_000, "SYNOD_COUNT_DOWNTIME": false, "SYNOD_HTTP_HOST": "kv.example"},
+        "podLabels": {"team": "7", "app.kubernetes.io/name": "other"}, "userId": 1_000_660_000,
+        "api": {"enabled": true}, "admissionPolicy": true, "updateStrategy": "OnDelete",
+    });
+    write(&plane.directory().join("values.json"), values.to_string());
+    let accept = "kubectl create --dry-run=server --validate=strict --warnings-as-errors -o json -f -";
+    run(&mut plane.shell(&format!("helm template plain dist/helm/synod --set image=i | {accept}")));
+    let objects = run(&mut plane.shell(&format!("helm template 7 dist/helm/synod -f values.json | {accept}")));
+    let mut objects = serde_json::Deserializer::from_str(&objects)
+        .into_iter::<Value>()
+        .flatten();
+    let set = objects.find(|object| object["kind"] == "StatefulSet").unwrap();
+    let pod = &set["spec"]["template"];
+    assert_eq!(pod["metadata"]["labels"]["team"], "7");
+    assert_eq!(pod["spec"]["securityContext"]["fsGroup"], 1_000_660_000);
+    let container = &pod["spec"]["containers"][0];
+    assert_eq!(container["resources"]["limits"]["memory"], "1Gi");
+    let hosts = "synod-7-client,synod-7-client.store,synod-7-client.store.svc,synod-7-client.store.svc.cluster.local,kv.example";
+    for (name, value) in [
+        ("SYNOD_CLUSTER_NAME", awkward.replace('$', "$$").as_str()),
+        ("SYNOD_QUOTA", "500000000"),
+        ("SYNOD_HTTP_HOST", hosts),
+        ("SYNOD_COUNT_DOWNTIME", "false"),
+    ] {
+        let variable = json!({"name": name, "value": value});
+        assert!(container["env"].as_array().unwrap().contains(&variable), "{variable}");
+    }
+}
