@@ -350,10 +350,11 @@ fn send(source: &mut Source, request: &InitRequest) -> Result<(), Setback> {
     }
 }
 
-/// Whether the cluster has completed the configuration with its addresses, or this node cannot tell.
+/// Whether the cluster has completed the configuration with its addresses, or this node cannot tell. A single node
+/// stores no addresses.
 fn has_addresses(source: &mut Source) -> bool {
     match source.request(RequestOp::Members(Box::new(MembersRequest::LIST))) {
-        Ok(Outcome::Done(Served::Members(view))) => view.config > 1 && view.is_complete,
+        Ok(Outcome::Done(Served::Members(view))) => (view.config > 1 || view.members.len() == 1) && view.is_complete,
         Ok(Outcome::NotDone { code, .. }) => code == Code::NotSupported,
         _ => true,
     }
