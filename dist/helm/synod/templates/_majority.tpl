@@ -24,7 +24,9 @@ replaced first.
   {{- else if and $.isRolling (ne $.template (dig "metadata" "annotations" "synod-template" "" $pod)) }}
     {{- $restarting = 1 }}
     {{- if $down }}
-      {{- fail (printf "this upgrade would restart %s while another node is not ready (%s), which could stop the cluster. Repeat it when all pods are ready. If it is the repair, add --set updateStrategy=OnDelete, delete the pods that are not ready, and upgrade with --set updateStrategy=RollingUpdate once they are" $podName (join ", " $down)) }}
+      {{- $isOlderChart := not (dig "metadata" "annotations" "synod-template" "" $pod) }}
+      {{- $note := ternary ". Coming from an older chart, Helm 4 needs --server-side=false with OnDelete" "" $isOlderChart }}
+      {{- fail (printf "this upgrade would restart %s while another node is not ready (%s), which could stop the cluster. Repeat it when all pods are ready. If it is the repair, add --set updateStrategy=OnDelete, delete the pods that are not ready, and upgrade with --set updateStrategy=RollingUpdate once they are%s" $podName (join ", " $down) $note) }}
     {{- end }}
   {{- end }}
 {{- end }}
