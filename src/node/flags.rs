@@ -673,6 +673,38 @@ mod tests {
         assert_eq!(check().unwrap().data_dir, name);
     }
 
+    #[test]
+    fn with_join_the_own_address_comes_from_an_entry_or_from_either_flag() {
+        let addresses = |line: &str| {
+            let words = ["synodd", "--data-dir", "d"].into_iter().chain(line.split(' '));
+            let arguments = Arguments::try_parse_from(words).map_err(|error| one_line(&error))?;
+            let config = arguments.check().map_err(|error| error.to_string())?;
+            assert!(config.members.is_empty(), "it founds nothing");
+            Ok::<_, String>(format!("{} {}", config.listen, config.advertise))
+        };
+        let by_host = format!("0.0.0.0:4 {}:4", own_id::host_name());
+        for (line, expected) in [
+            ("--id 2 --join 1=a:1,2=b:2,c:3", "b:2 b:2"),
+            ("--id 4 --join 1=a:1 --advertise d:4", "d:4 d:4"),
+            ("--id 4 --join a:1 --listen d:4", "d:4 d:4"),
+            ("--id 4 --join a:1 --listen 0.0.0.0:4", &by_host),
+            ("--id 4 --join a:1 --listen [::]:1 --advertise d:4", "[::]:1 d:4"),
+        ] {
+            assert_eq!(addresses(line).as_deref(), Ok(expected), "{line}");
+        }
+        for (line, cause) in [
+            ("--id 4", "--join is missing"),
+            ("--id 4 --join a:1", "give --advertise"),
+            ("--id 1 --join a:1 --cluster 1=a:1", "exclude each other"),
+            ("--id 1 --join a:1,b", "'b' is not HOST:PORT"),
+            ("--id 1 --join 1=a:1,1=b:2", "id 1 stands twice"),
+            ("--id auto --join a:1 --listen d:4", "matches no entry"),
+        ] {
+            let error = addresses(line).unwrap_err();
+            assert!(error.contains(cause), "{line}: {error}");
+        }
+    }
+
     const TLS: [&str; 8] = [
         "--tls-cert",
         "c",

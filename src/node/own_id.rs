@@ -159,6 +159,13 @@ mod tests {
     }
 
     #[test]
+    fn ordinal_counts_from_the_number_that_ends_the_first_label() {
+        let id = |host_name| OwnId::Ordinal.number(host_name).ok().flatten().map(|node| node.0);
+        let names = ["synod-0", "db2-11.eu1.example", "synod", "synod-65535"];
+        assert_eq!(names.map(id), [Some(1), Some(12), None, None]);
+    }
+
+    #[test]
     fn auto_refuses_to_choose_between_entries() {
         for list in ["1=db.east:7001,2=db.west:7001", "1=db:7001,2=db:7002"] {
             let error = auto(list, "db.east").unwrap_err();

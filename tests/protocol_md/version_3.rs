@@ -122,6 +122,18 @@ fn members() -> Vec<(&'static str, u64, Frame)> {
         ],
     };
     let reply = from_leader(Outcome::Done(Served::Members(Box::new(view))));
+    let founder = synod::wire::RosterEntry {
+        node: NodeId(1),
+        incarnation: synod::paxos::Incarnation {
+            generation: 1,
+            token: 0x1111_1111_1111_1111,
+        },
+        base: Default::default(),
+    };
+    let init = synod::wire::InitRequest {
+        is_trial: false,
+        founders: vec![(founder, "127.0.0.1:7001".into())],
+    };
     vec![
         (
             "request-members",
@@ -129,5 +141,10 @@ fn members() -> Vec<(&'static str, u64, Frame)> {
             Frame::Request(read(RequestOp::Members(Box::new(request)))),
         ),
         ("reply-members", 31, Frame::Reply(reply)),
+        (
+            "request-init",
+            32,
+            Frame::Request(read(RequestOp::Init(Box::new(init)))),
+        ),
     ]
 }

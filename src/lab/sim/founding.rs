@@ -184,12 +184,25 @@ impl Run {
             };
             if self.stores[node] != Some(id) {
                 self.check_store(node, id)?;
-                self.counts
-                    .marks("stores founded", (!self.stores.contains(&Some(id))).into());
+                if !self.stores.contains(&Some(id)) {
+                    self.counts.mark("stores founded");
+                    self.hide_founding(node);
+                }
                 self.stores[node] = Some(id);
             }
         }
         Ok(())
+    }
+
+    /// Now and then the first founded node is cut off at once, so that others miss the end of the founding.
+    fn hide_founding(&mut self, node: usize) {
+        if self.rng.u8(..3) == 0 {
+            let until = self.world.now + Duration::from_millis(self.rng.u64(..3_000));
+            for other in (0..self.stores.len()).filter(|other| *other != node) {
+                self.world.cut(node, other, until);
+                self.world.cut(other, node, until);
+            }
+        }
     }
 
     fn check_store(&mut self, node: usize, id: u64) -> Result<(), Violation> {

@@ -356,3 +356,92 @@ impl Identity {
 fn names<'a>(nodes: impl IntoIterator<Item = &'a NodeId>) -> String {
     Vec::from_iter(nodes.into_iter().map(NodeId::to_string)).join(" ")
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::machine::Settings;
+
+    fn waiting(id: u16) -> Identity {
+        Identity::new(&Settings::new(NodeId(id), Vec::new()))
+    }
+
+    fn request(nodes: &[&Identity]) -> InitRequest {
+        let founder = |of: &&Identity| {
+            let (node, incarnation, base) = (of.info.node, of.info.incarnation, of.info.base);
+            let entry = RosterEntry {
+                node,
+                incarnation,
+                base,
+            };
+            (entry, format!("{node}:7001"))
+        };
+        InitRequest {
+            is_trial: false,
+            founders: nodes.iter().map(founder).collect(),
+        }
+    }
+
+    /// One name, and who answers at each of its addresses.
+    fn survey(addresses: &[(&str, Option<&Identity>)]) -> Survey {
+        let answer = |node: &Identity| Answer {
+            hello: node.hello_to(None),
+            addresses: Vec::new(),
+        };
+        let probe = |(address, node): &(&str, Option<&Identity>)| Probe {
+            name: "all:7001".into(),
+            address: (*address).into(),
+            result: node.map(answer).ok_or("connection refused".into()),
+        };
+        let probes = addresses.iter().map(probe).collect();
+        Survey { demand: 0, probes }
+    }
+
+    fn init(node: &mut Identity, request: &InitRequest, survey: &Survey) -> Result<Records, InitRefusal> {
+        node.begin_init(request)?;
+        node.end_init(request, survey, 0)
+    }
+
+    #[test]
+    fn every_address_of_a_name_must_answer_in_one_family() {
+        let peer = waiting(2);
+        let (up, down) = (Some(&peer), None);
+        let [v4, other, v6] = ["10.0.0.2:7001", "10.0.0.3:7001", "[::2]:7001"];
+        for (addresses, is_accepted) in [
+            (&[(v4, up), (other, up)][..], true),
+            (&[(v4, up), (other, down)], false),
+            (&[(v4, up), (v6, down)], true),
+            (&[(v4, up), (other, down), (v6, down)], false),
+            (&[(v4, down), (v6, down)], false),
+        ] {
+            let mut node = waiting(1);
+            let request = request(&[&node]);
+            match init(&mut node, &request, &survey(addresses)) {
+                Ok(_) => assert!(is_accepted && node.founding.has_founded()),
+                Err(refusal) => assert!(!is_accepted && matches!(refusal, InitRefusal::NotYet(_))),
+            }
+        }
+    }
+
+    #[test]
+    fn a_node_that_missed_the_end_of_a_founding_founds_nothing_by_itself_or_without_its_peers() {
+        let (mut node, first) = (waiting(1), waiting(2));
+        let (both, alone) = (request(&[&node, &first]), request(&[&node]));
+        init(&mut node, &both, &survey(&[])).expect("it waits");
+        let refusal = init(&mut node, &alone, &survey(&[])).expect_err("n2 may have founded the first");
+        assert!(matches!(refusal, InitRefusal::Final(why) if why.contains("has begun a cluster of n1 n2")));
+
+        // Even with --cluster, an emptied n2 gets no roster that names it.
+        let mut settings = Settings::new(NodeId(2), vec![NodeId(1), NodeId(2)]);
+        settings.incarnation.token += 1;
+        let emptied = Identity::new(&settings);
+        assert_eq!(
+            node.on_hello(NodeId(2), &emptied.hello_to(Some(NodeId(1))), true, 1),
+            []
+        );
+        assert_eq!(node.founding.roster(), both.roster());
+        settings.nodes.clear();
+        let late = init(&mut Identity::new(&settings), &both, &survey(&[]));
+        assert!(matches!(late, Err(InitRefusal::Final(why)) if why.contains("another data directory")));
+    }
+}

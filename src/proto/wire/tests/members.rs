@@ -1,7 +1,7 @@
 //! Random configurations, announcements, and requests and replies about members.
 
 use crate::wire::members::{MemberView, NewMember};
-use crate::wire::{MembersOp, MembersRequest, MembersView};
+use crate::wire::{InitRequest, MembersOp, MembersRequest, MembersView};
 use proptest::collection::{btree_map, btree_set};
 use proptest::option;
 use proptest::prelude::*;
@@ -17,6 +17,13 @@ fn nodes(ids: std::ops::Range<u16>, least: usize) -> impl Strategy<Value = Vec<N
 
 fn role() -> impl Strategy<Value = MemberRole> {
     select(vec![MemberRole::Voter, MemberRole::Learner])
+}
+
+pub(super) fn init() -> impl Strategy<Value = InitRequest> {
+    (any::<bool>(), super::values::roster(), ADDRESS).prop_map(|(is_trial, roster, address)| InitRequest {
+        is_trial,
+        founders: roster.into_iter().map(|entry| (entry, address.clone())).collect(),
+    })
 }
 
 pub(super) fn announcement() -> impl Strategy<Value = Option<Announcement>> {

@@ -175,6 +175,7 @@ pub(super) fn request() -> BoxedStrategy<Request> {
         1 => (query(), slot()).prop_map(|(query, at_least)| RequestOp::QueryStale { query, at_least }),
         1 => select(vec![RequestOp::Status, RequestOp::FinishUpgrade, RequestOp::Nodes]),
         1 => members::request().prop_map(|request| RequestOp::Members(Box::new(request))),
+        1 => members::init().prop_map(|request| RequestOp::Init(Box::new(request))),
         1 => (range(), count()).prop_map(|(range, after)| RequestOp::Watch { range, after }),
         1 => any::<u64>().prop_map(|request_id| RequestOp::Unwatch { request_id }),
     ];

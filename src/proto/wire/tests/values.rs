@@ -62,7 +62,7 @@ fn voter() -> impl Strategy<Value = Voter> {
     })
 }
 
-fn roster() -> impl Strategy<Value = Vec<RosterEntry>> {
+pub(super) fn roster() -> impl Strategy<Value = Vec<RosterEntry>> {
     btree_map(node(), (incarnation(), base()), 0..8).prop_map(|nodes| {
         let entry = |(node, (incarnation, base))| RosterEntry {
             node,
