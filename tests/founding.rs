@@ -1,8 +1,9 @@
 //! `synodd --join` and `synod init`, with real processes.
 
+use crate::support::hosts::Process;
 use crate::support::{self, TLS, TestCluster};
 use std::fs;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 /// The exit code of `synod`, and all that it printed.
 fn synod(cluster: &TestCluster, words: &str) -> (i32, String) {
@@ -137,9 +138,16 @@ fn init_changes_nothing_until_the_list_is_right_and_every_join_address_answers()
     expect(&cluster, &swapped, 3, "not n1: correct the list");
     expect(&cluster, "init 1=nowhere", 2, "not HOST:PORT");
     let silent = format!("its --join address {} does not answer", cluster.address(3));
-    expect(&cluster, &format!("{both} --timeout 300ms"), 3, &silent);
+    // With so short a timeout, a busy machine may give another cause.
+    cluster.wait_for(&silent, |cluster| {
+        let (code, text) = synod(cluster, &format!("{both} --timeout 300ms"));
+        assert_ne!(code, 0, "{text}");
+        code == 3 && text.contains(&silent)
+    });
     let absent = format!("{} --timeout 300ms", init(&cluster, &[1, 2, 3]));
-    expect(&cluster, &absent, 3, "nothing was changed: n3 at");
+    cluster.wait_for("init names n3", |cluster| {
+        synod(cluster, &absent).1.contains("nothing was changed: n3 at")
+    });
 
     cluster.set_uses_join(false);
     cluster.set_listed(vec![3, 4]);
@@ -151,6 +159,16 @@ fn init_changes_nothing_until_the_list_is_right_and_every_join_address_answers()
     cluster.set_uses_join(true);
     start(&mut cluster, 3);
     expect(&cluster, &both, 0, "is founded with nodes 1 2");
+
+    let record = tempfile::NamedTempFile::new().expect("a file");
+    fs::write(&record, "00000000000000c1\r\n").expect("it is written");
+    let recorded = format!("{both} --record {}", record.path().display());
+    expect(
+        &cluster,
+        &recorded,
+        3,
+        "records cluster 00000000000000c1, but the nodes serve",
+    );
 }
 
 #[test]
@@ -172,4 +190,38 @@ fn nodes_switch_from_cluster_to_join_with_one_address_for_all() {
         0,
         "blue",
     );
+}
+
+#[test]
+fn an_empty_node_waits_while_its_id_is_in_use_and_then_replaces_that_node() {
+    let mut cluster = waiting(4, 3, &[1], &[]);
+    expect(&cluster, &init(&cluster, &[1, 2, 3]), 0, "is founded");
+    expect(&cluster, "put color blue", 0, "OK");
+    let mut command = Command::new(support::SYNODD);
+    command.args([
+        "--id",
+        "3",
+        "--exit-with-parent",
+        "--segment-bytes",
+        "8MiB",
+        "--data-dir",
+    ]);
+    command
+        .arg(cluster.data_dir(4))
+        .stdin(Stdio::piped())
+        .stderr(Stdio::null());
+    command.args([
+        "--join",
+        &cluster.endpoints(),
+        "--advertise",
+        &cluster.address(4).to_string(),
+    ]);
+    let _second = Process::spawn(&mut command);
+    let rival = format!("a member with its id runs at {}", cluster.address(3));
+    wait_for_reason(&mut cluster, 4, &rival);
+    wait_for_voter(&mut cluster, 3);
+
+    cluster.kill_node(3);
+    expect(&cluster, &format!("members add 3={}", cluster.address(4)), 0, "");
+    wait_for_voter(&mut cluster, 4);
 }

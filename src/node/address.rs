@@ -33,6 +33,8 @@ struct LookUp {
     not_before: Time,
     /// Consecutive failures.
     failures: u32,
+    /// When a look-up last succeeded.
+    found_at: Time,
     /// Of the last look-up.
     error: Option<String>,
 }
@@ -92,6 +94,14 @@ impl Address {
         is_where_it_was
     }
 
+    /// Drops the result of a look-up that ended before `since`, so that the next one begins at once.
+    pub(crate) fn forget_before(&mut self, since: Time) {
+        if let Some(look_up) = self.look_up.as_mut().filter(|look_up| look_up.found_at < since) {
+            (look_up.not_before, self.current) = (since, 0);
+            self.known.clear();
+        }
+    }
+
     /// Begins a look-up if one is due. `ask` returns whether [`Address::found`] will get a result.
     pub(crate) fn look_up(&mut self, now: Time, has_failed: bool, ask: impl FnOnce(&str) -> bool) {
         if self.must_look_up(now, has_failed) && !ask(&self.text) {
@@ -132,7 +142,7 @@ impl Address {
                 let index = found.iter().position(|address| Some(*address) == dialled);
                 self.current = index.unwrap_or(0);
                 self.known = found;
-                (look_up.failures, look_up.error) = (0, None);
+                (look_up.failures, look_up.error, look_up.found_at) = (0, None, now);
                 look_up.not_before = now + RESOLVE_EVERY;
                 had_none
             }
@@ -153,6 +163,16 @@ mod tests {
 
     fn at(text: &str) -> SocketAddr {
         text.parse().unwrap()
+    }
+
+    #[test]
+    fn a_result_that_is_too_old_for_init_is_looked_up_again_at_once() {
+        let (mut address, at) = (Address::new("all:7001"), Time::from_millis);
+        address.found(at(100), Ok(vec![([10, 0, 0, 1], 7001).into()]));
+        address.forget_before(at(100));
+        assert!(address.all().is_ok() && !address.must_look_up(at(200), true));
+        address.forget_before(at(101));
+        assert!(address.all().is_err() && address.must_look_up(at(200), true));
     }
 
     #[test]

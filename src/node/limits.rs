@@ -99,3 +99,5 @@ pub(crate) const LAST_LINES_TIMEOUT: Duration = Duration::from_millis(300);
 pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 /// Most addresses that one survey of `--join` dials: one of each family for the largest cluster.
 pub(crate) const PROBES_MAX: usize = 2 * synod_paxos::membership::MEMBERS_MAX;
+/// A survey for `synod init` uses no older result of a look-up. Nodes with data may have joined the name since.
+pub(crate) const RESOLVED_FOR_INIT: Duration = Duration::from_secs(2);

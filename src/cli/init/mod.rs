@@ -181,7 +181,9 @@ impl Init<'_> {
                 self.check_record(id)?;
                 self.check_pin(id)?;
                 request.is_trial = true;
-                sources.iter_mut().try_for_each(|source| send(source, &request))?;
+                // All are asked, so that they look up their names at the same time.
+                let answers = Vec::from_iter(sources.iter_mut().map(|source| send(source, &request)));
+                answers.into_iter().collect::<Result<(), Setback>>()?;
                 self.write_record(id)?;
                 self.authorised = Some(id);
             }
@@ -220,6 +222,22 @@ impl Init<'_> {
         }
     }
 
+    /// Only a restored cluster may take the place of the recorded one.
+    fn check_replacement(&self, cluster: &Cluster) -> Result<(), Setback> {
+        let (Some(path), id) = (&self.args.record, format!("{:016x}", cluster.id)) else {
+            return Ok(());
+        };
+        match recorded(path)? {
+            Some(recorded) if recorded != id && cluster.restored_slot() == 0 => Err(refused(format!(
+                "{} records cluster {}, but the nodes serve cluster {id}, which began empty: check their data directories, or \
+                 restore a backup; if that store is the right one, remove the file",
+                path.display(),
+                recorded.escape_debug()
+            ))),
+            _ => Ok(()),
+        }
+    }
+
     fn write_record(&self, id: u64) -> Result<(), Setback> {
         let (Some(path), id) = (&self.args.record, format!("{id:016x}")) else {
             return Ok(());
@@ -233,6 +251,7 @@ impl Init<'_> {
 
     /// Waits until all founders that run know the cluster, it serves, and it has stored the addresses of its members.
     fn await_service(&self, sources: &mut [Source], cluster: Cluster) -> Result<(Cluster, u64), Setback> {
+        self.check_replacement(&cluster)?;
         self.write_record(cluster.id)?;
         self.repeat_addresses(sources, &cluster);
         let is_founded = format!("cluster {:016x} is founded", cluster.id);
@@ -287,7 +306,7 @@ impl Init<'_> {
 
     fn report(&self, cluster: &Cluster, keys: u64) -> u8 {
         let (id, is_new) = (format!("{:016x}", cluster.id), self.authorised == Some(cluster.id));
-        let slot = cluster.roster.first().map_or(0, |entry| entry.base.slot.0);
+        let slot = cluster.restored_slot();
         let nodes: Vec<u16> = cluster.members.iter().map(|node| node.0).collect();
         let names = Vec::from_iter(nodes.iter().map(u16::to_string)).join(" ");
         let count = counted(keys, "key");

@@ -50,6 +50,13 @@ pub(super) struct Cluster {
     pub(super) unaware: Vec<NodeId>,
 }
 
+impl Cluster {
+    /// The slot of the backup that it began with; 0: it began empty.
+    pub(super) fn restored_slot(&self) -> u64 {
+        self.roster.first().map_or(0, |entry| entry.base.slot.0)
+    }
+}
+
 type Seen<'a> = (&'a Named, &'a Hello, &'a NodeHello);
 
 /// # Errors

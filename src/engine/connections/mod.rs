@@ -205,7 +205,7 @@ impl Connections {
     /// The last frame of the answer to a probe.
     pub fn on_probe_reply(&mut self, id: ConnectionId, reply: Reply) -> Action {
         if let Some(Ok(answer)) = self.surveys.result(id) {
-            answer.addresses = survey::addresses_in(reply);
+            survey::complete(answer, reply);
         }
         Action::Close(id, "answered")
     }
@@ -322,10 +322,7 @@ impl Connections {
         let result = match (&hello.kind, self.security.check(&hello.kind, &state.channel)) {
             (HelloKind::Client { .. }, _) => Err("a client answers as a node".into()),
             (_, Err((_, detail))) => Err(detail),
-            (_, Ok(())) => Ok(Answer {
-                hello,
-                addresses: Vec::new(),
-            }),
+            (_, Ok(())) => Ok(Answer::from(hello)),
         };
         let continues = has_addresses && result.is_ok();
         *self.surveys.result(id)? = result;

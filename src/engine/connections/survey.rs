@@ -91,7 +91,10 @@ pub(super) fn answer(identity: &Identity) -> Bytes {
     hello.features |= FEATURE_PROBE;
     let record = |(node, advertise)| NodeRecord {
         node,
-        role: NodeRole::Unknown,
+        role: match identity.is_connected(node) {
+            true => NodeRole::Follower,
+            false => NodeRole::Unknown,
+        },
         advertise,
         debug: String::new(),
         redis: String::new(),
@@ -109,10 +112,12 @@ pub(super) fn answer(identity: &Identity) -> Bytes {
     bytes.into()
 }
 
-/// The addresses in the second frame of an answer.
-pub(super) fn addresses_in(reply: Reply) -> Vec<(NodeId, String)> {
-    match reply.outcome {
-        Outcome::Done(Served::Nodes(list)) => list.nodes.into_iter().map(|of| (of.node, of.advertise)).collect(),
-        _ => Vec::new(),
-    }
+/// Adds the second frame to an answer.
+pub(super) fn complete(answer: &mut Answer, reply: Reply) {
+    let Outcome::Done(Served::Nodes(list)) = reply.outcome else {
+        return;
+    };
+    let connected = list.nodes.iter().filter(|of| of.role != NodeRole::Unknown);
+    answer.connected = connected.map(|of| of.node).collect();
+    answer.addresses = list.nodes.into_iter().map(|of| (of.node, of.advertise)).collect();
 }

@@ -18,7 +18,7 @@ use synod_engine::connections::{
     ANYONE, Action, Channel, ConnectionId, Connections, DialFailure, Refusal, Role, Security, State, error_follows,
 };
 use synod_engine::input::TurnInput;
-use synod_engine::machine::{Answer, Identity, Input, Probe};
+use synod_engine::machine::{Identity, Input, Probe};
 use synod_gateway::monitor::status::SecurityStatus;
 use synod_gateway::{Host, SocketCounts};
 use synod_paxos::NodeId;
@@ -164,10 +164,7 @@ impl Sockets {
     fn probe(&mut self, now: Time, node: NodeId, own: &Hello) -> (Probe, Option<ConnectionId>) {
         let (name, address) = (address_of(node), address_of(node));
         let (result, id) = match matches!(&own.kind, HelloKind::Node(own) if own.node == node) {
-            true => {
-                let (hello, addresses) = (own.clone(), Vec::new());
-                (Ok(Answer { hello, addresses }), None)
-            }
+            true => (Ok(own.clone().into()), None),
             false => {
                 let state = State::new(Role::Dialling(ANYONE), now);
                 (Err("no answer".into()), Some(self.begin_dial(now, node, state)))

@@ -310,7 +310,7 @@ impl Server {
         self.with_node(machine, |gateway, node| gateway.on_turn(node, now));
         self.keep_certificates(now);
         self.dial_all(now);
-        self.survey(now);
+        self.survey(machine, now);
         self.release_delayed(now);
         if let Some(summary) = self.election_log.summary(now) {
             log::info!("{summary}");

@@ -3,13 +3,13 @@
 use super::Server;
 use crate::address::Address;
 use crate::connection::Connection;
-use crate::limits::PROBES_MAX;
+use crate::limits::{PROBES_MAX, RESOLVED_FOR_INIT};
 use crate::link::Link;
 use std::io;
 use std::net::SocketAddr;
 use synod_client::tls::Session;
 use synod_engine::connections::{ANYONE, Role, State};
-use synod_engine::machine::Probe;
+use synod_engine::machine::{Machine, Probe};
 use synod_gateway::Port;
 use synod_paxos::time::Time;
 
@@ -22,13 +22,16 @@ impl Server {
 
     /// Begins a survey, if one is due. It uses the results of earlier look-ups, so a slow name server delays no other
     /// address.
-    pub(super) fn survey(&mut self, now: Time) {
+    pub(super) fn survey(&mut self, machine: &Machine, now: Time) {
         if !self.connections.is_survey_due(now) {
             return;
         }
         let (uses_tls, mut probes) = (self.tls.dials_with_tls(ANYONE), Vec::new());
         for index in 0..self.join.len() {
             let name = self.join[index].text.clone();
+            if machine.identity().is_checking_init() {
+                self.join[index].forget_before(now - RESOLVED_FOR_INIT);
+            }
             self.join[index].look_up(now, true, |name| self.resolver.ask(ANYONE, name));
             let probe = |address: String, reason: String| Probe {
                 name: name.clone(),

@@ -119,7 +119,7 @@ pub struct NodeHello {
     /// The address of its debug port; empty if off.
     pub debug: String,
     /// The node ids of its `--cluster` list, ascending: the cluster that it would found with an empty directory. With
-    /// `--join`: the cluster that it is founding, if any.
+    /// `--join`: the cluster that it is founding, if any; once it is founded, its members.
     pub listed: Vec<NodeId>,
     /// The start of the sender's log; slot and digest are zero unless it was restored from a backup.
     pub base: Base,

@@ -7,6 +7,8 @@
 //! * `survey-before-init`: It accepts the request only if each of its addresses has answered since the request arrived,
 //!   and none belongs to another cluster or founding. Meanwhile its own answers show the request. So of two requests for
 //!   different nodes that know each other's addresses, at least one sees the other.
+//! * `empty-node-takes-no-running-id`: An empty node connects to no cluster in which it sees a node with its id running. It
+//!   would otherwise recover, and so supersede that node.
 //! * `later-roster-keeps-founders`: A roster replaces another only if it has all of its nodes. One of them may have
 //!   founded the first cluster, and then confirms no other.
 //!
@@ -46,6 +48,8 @@ pub struct Answer {
     pub hello: Hello,
     /// Where it reaches its peers. Empty from an older build.
     pub addresses: Vec<(NodeId, String)>,
+    /// Those of them to which it has a link.
+    pub connected: Vec<NodeId>,
 }
 
 /// Why a node does not accept a request to found a cluster.
@@ -69,6 +73,8 @@ pub(super) struct Join {
     silent: Option<String>,
     /// A founded node whose configuration lists this unfounded one, by the last survey.
     invited_by: Option<NodeId>,
+    /// `empty-node-takes-no-running-id`: where that node is.
+    rival: Option<String>,
     /// See [`Identity::join_addresses`].
     addresses: Vec<(Option<NodeId>, String)>,
 }
@@ -96,6 +102,17 @@ impl Survey {
         Vec::from_iter(BTreeSet::from_iter(found.chain(missed)))
     }
 
+    /// The address of a running member with the id `node`.
+    fn running_member(&self, node: NodeId) -> Option<String> {
+        self.answers()
+            .filter(|(.., peer)| peer.founded)
+            .find_map(|(_, answer, peer)| {
+                let mut linked = answer.addresses.iter().filter(|_| answer.connected.contains(&node));
+                let linked = linked.find_map(|(id, address)| (*id == node).then_some(address));
+                (peer.node == node).then_some(&peer.advertise).or(linked).cloned()
+            })
+    }
+
     /// An address that has not answered, with the reason. A node with both IPv4 and IPv6 addresses may listen on only one
     /// of them, so it is enough that all addresses of one family answer for a name.
     fn silent(&self) -> Option<String> {
@@ -111,6 +128,16 @@ impl Survey {
             }
             Some(format!("{} does not answer: {reason}", probe.place()))
         })
+    }
+}
+
+impl From<Hello> for Answer {
+    fn from(hello: Hello) -> Answer {
+        Answer {
+            hello,
+            addresses: Vec::new(),
+            connected: Vec::new(),
+        }
     }
 }
 
@@ -150,10 +177,16 @@ impl Identity {
         self.members.peer_addresses()
     }
 
+    /// Whether this node can send to `peer`.
+    pub(crate) fn is_connected(&self, peer: NodeId) -> bool {
+        self.connected.contains(&peer)
+    }
+
     /// The ids that HELLO lists: the cluster that this node is about to found, or would found with an empty directory.
     pub(super) fn announced_list(&self) -> Vec<NodeId> {
         match &self.join {
-            Some(_) if self.is_founded() => Vec::new(), // only then does HELLO say so
+            // For a leader of 0.3.0, which changes the voters only if each lists a majority of them.
+            Some(_) if self.is_founded() => BTreeSet::from_iter(self.members.own().members()).into_iter().collect(),
             Some(Join {
                 requested: Some(founders),
                 ..
@@ -174,7 +207,8 @@ impl Identity {
             }
             let addresses = found.entry(peer.node).or_default();
             addresses.extend([peer.advertise.as_str(), probe.address.as_str()]);
-            hints.extend(&answer.addresses);
+            // Only a founded node has shown the id of the cluster.
+            hints.extend(answer.addresses.iter().filter(|_| peer.founded || !is_founded));
             match !is_founded && peer.founded && config_of(peer).lists(own) {
                 true => drop(invited.insert(peer.node)),
                 false => self.on_excluded(&answer.hello),
@@ -183,7 +217,11 @@ impl Identity {
         for (node, address) in hints {
             found.entry(*node).or_default().push(address);
         }
+        let is_empty = self.founding.roster().is_empty() && self.lost_state().is_none();
+        let rival = survey.running_member(own).filter(|_| is_empty && !invited.is_empty());
+        invited.retain(|_| rival.is_none());
         if let Some(join) = &mut self.join {
+            join.rival = rival;
             join.has_surveyed = true;
             (join.silent, join.invited_by) = (survey.silent(), invited.first().copied());
             join.addresses = survey.addresses();
@@ -211,10 +249,14 @@ impl Identity {
         Ok(true)
     }
 
+    /// Whether a request to found a cluster waits for a survey.
+    pub fn is_checking_init(&self) -> bool {
+        self.join.as_ref().is_some_and(|join| join.requested.is_some())
+    }
+
     /// Whether this survey began after the request that waits for one.
     pub(in crate::machine) fn is_survey_for_init(&self, survey: &Survey) -> bool {
-        let join = self.join.as_ref();
-        join.is_some_and(|join| join.requested.is_some() && join.demand == survey.demand)
+        self.is_checking_init() && self.survey_demand() == Some(survey.demand)
     }
 
     /// Decides on the request. Returns the records that take its roster.
@@ -326,6 +368,12 @@ impl Identity {
         let join = self.join.as_ref().filter(|_| !self.founding.has_founded())?;
         let silent = join.silent.as_ref();
         let silent = silent.map_or(String::new(), |silent| format!("; {silent}"));
+        if let Some(address) = &join.rival {
+            return Some(format!(
+                "a member with its id runs at {address}: give this node a new id and run `synod members add`, or stop that one \
+                 to replace it"
+            ));
+        }
         Some(match (self.origin, join.invited_by, self.excluded_by) {
             (Origin::Backup(base), Some(peer), _) | (Origin::Backup(base), _, Some(peer))
                 if self.founding.roster().is_empty() =>
@@ -384,10 +432,7 @@ mod tests {
 
     /// One name, and who answers at each of its addresses.
     fn survey(addresses: &[(&str, Option<&Identity>)]) -> Survey {
-        let answer = |node: &Identity| Answer {
-            hello: node.hello_to(None),
-            addresses: Vec::new(),
-        };
+        let answer = |node: &Identity| Answer::from(node.hello_to(None));
         let probe = |(address, node): &(&str, Option<&Identity>)| Probe {
             name: "all:7001".into(),
             address: (*address).into(),
