@@ -298,8 +298,9 @@ fn stop(cluster: &mut TestCluster, id: u16) {
     assert!(status.success(), "node {id} ended: {status}");
 }
 
-/// Starts a node, and waits until it votes and has caught up.
+/// Starts a node, and waits until it votes and has caught up. With this build, all but node 2 switch to `--join`.
 fn start(cluster: &mut TestCluster, id: u16, build: &Build) {
+    cluster.set_uses_join(id != 2 && build.synodd == Build::present().synodd);
     cluster.set_synodd(build.synodd.clone());
     cluster.start_node(id).expect("it can be run");
     let is_ready = cluster.wait_until(READY_TIMEOUT, |cluster| {
