@@ -6,7 +6,7 @@ use crate::support::redis::REDIS_FLAGS;
 use crate::support::{self, TLS, TestCluster, start_cluster};
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -170,8 +170,16 @@ fn scheduled_backups_keep_the_last_intact_one_of_each_cluster_and_its_last_one_w
         let file = std::fs::File::options().write(true).open(file);
         file.and_then(|file| file.set_len(length)).expect("it can be shortened");
     };
-    std::fs::write(place.path().join(name(2000)), "no backup").expect("it can be written");
-    take(&lost, "synod put a $(seq -s , 1000)", 2001);
+    let change = |file: PathBuf, change: fn(&mut Vec<u8>)| {
+        let mut bytes = std::fs::read(&file).expect("it can be read");
+        change(&mut bytes);
+        std::fs::write(file, bytes).expect("it can be written");
+    };
+    let encrypt = |bytes: &mut Vec<u8>| bytes.iter_mut().for_each(|byte| *byte ^= 0x5a);
+    change(take(&lost, "synod put a $(seq -s , 1000)", 1998), encrypt);
+    change(take(&lost, "true", 1999), |bytes| bytes[..512].fill(0));
+    cut(take(&lost, "true", 2000), 0);
+    take(&lost, "true", 2001);
     take(&lost, "synod put b 1", 2002);
     cut(take(&lost, "true", 2003), 1000); // its header is intact
     cut(take(&lost, "true", 2004), 20);
@@ -184,9 +192,9 @@ fn scheduled_backups_keep_the_last_intact_one_of_each_cluster_and_its_last_one_w
     let report = run(&empty, place.path(), script);
     let listed = run(&empty, place.path(), "ls");
     let listed: Vec<&str> = listed.lines().collect();
-    assert_eq!(listed.len(), 6, "{report}");
-    assert_eq!(listed[..5], [2002, 2003, 2004, 2006, 2008].map(name), "{report}");
-    assert_eq!(report.matches(": kept, because").count(), 4, "{report}");
+    let kept = [1998, 1999, 2002, 2003, 2004, 2006, 2008];
+    assert_eq!(listed[..listed.len() - 1], kept.map(name), "{report}");
+    assert_eq!(report.matches(": kept, because").count(), 6, "{report}");
 }
 
 #[test]
