@@ -42,3 +42,27 @@ fn a_node_may_be_restarted_only_while_all_others_are_ready() {
     assert!(cluster.kill_node(1));
     assert_eq!(ready(&cluster, "--all --timeout 1ms").0, 5);
 }
+
+#[test]
+fn a_node_may_not_be_restarted_if_writes_need_its_disk_space() {
+    let mut cluster = start_cluster(3, &[]);
+    let start_full = |cluster: &mut TestCluster, id| {
+        cluster.set_flags(vec!["--disk-reserve=1000000GiB".into()]);
+        cluster.start_node(id).expect("it starts again");
+        assert_eq!(ready(cluster, "--all").0, 0);
+    };
+    assert!(cluster.kill_node(3));
+    start_full(&mut cluster, 3);
+    assert_eq!(ready(&cluster, "--all --except 3").0, 0);
+    cluster.wait_for("node 3 is named", |cluster| {
+        let (code, text) = ready(cluster, "--all --except 1 --timeout 1s");
+        assert_ne!(code, 0, "{text}");
+        code == 1 && text.contains("not ready: node 3: its free disk space is below --disk-reserve")
+    });
+
+    // Writes have stopped already, because the node is down, and then because a second disk is full.
+    assert!(cluster.kill_node(1));
+    assert_eq!(ready(&cluster, "--all --except 1").0, 0);
+    start_full(&mut cluster, 1);
+    assert_eq!(ready(&cluster, "--all --except 2").0, 0);
+}

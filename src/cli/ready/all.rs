@@ -1,7 +1,9 @@
 //! `synod ready --all`: waits until every member is ready, so that one of them can be stopped without losing the majority.
+//! With `--except`, it also waits while writes depend on the disk space of those nodes.
 //!
-//! It uses the debug command `ready`, which the nodes of an older release also know. They are the ones that get upgraded.
+//! It uses only debug commands that the nodes of an older release also know. They are the ones that get upgraded.
 
+use crate::cli::diagnosis::disk_reserve;
 use crate::cli::{Global, exit};
 use crate::client::probe::{DebugError, DebugPort, PROBE_TIMEOUT, ReplyEnd, Survey};
 use crate::console::{print_error, report};
@@ -86,7 +88,72 @@ fn check(survey: &Survey, except: &[NodeId]) -> Result<(), Obstacle> {
     // With a mistyped id, the caller would go on to restart some other node.
     match except.iter().find(|node| !members.contains(node)) {
         Some(&node) => Err(DebugError::NoSuchNode { node, members }.into()),
-        None => Ok(()),
+        None if except.is_empty() => Ok(()),
+        None => check_space(survey, except),
+    }
+}
+
+/// A node with a full disk is ready, but does not count towards the majority that a write needs.
+fn check_space(survey: &Survey, except: &[NodeId]) -> Result<(), Obstacle> {
+    let members = survey.members();
+    let remaining = members.iter().filter(|node| !except.contains(node));
+    let remaining = remaining.map(|node| Report::of(survey, *node));
+    let mut remaining = remaining.collect::<Result<Vec<_>, _>>()?;
+    let voters = remaining.first().and_then(|report| report.ids("voters"));
+    let voters = voters.unwrap_or(members); // before 0.3.0, all members vote
+    remaining.retain(|report| voters.contains(&report.node));
+
+    let quorum = voters.len() / 2 + 1;
+    let with_space = remaining.iter().filter(|report| !report.is_full).count();
+    // With too few voters, as in a cluster of two, a restart stops the writes whatever the disks hold.
+    if with_space >= quorum || remaining.len() < quorum {
+        return Ok(());
+    }
+    let has_space = |node: &&NodeId| match Report::of(survey, **node) {
+        Ok(report) => !report.is_full,
+        // It may only be slow to answer.
+        Err(_) => remaining.iter().any(|report| report.is_connected_to(**node)),
+    };
+    let leaving = voters.iter().filter(|node| except.contains(node));
+    let have_writes_stopped = with_space + leaving.filter(has_space).count() < quorum;
+    match remaining.iter().find(|report| report.is_full) {
+        Some(full) if !have_writes_stopped => Err(Obstacle {
+            reason: format!(
+                "node {}: its free disk space is below --disk-reserve, so the restart would stop all writes; free space \
+                 there first",
+                full.node.0
+            ),
+            code: exit::NO,
+        }),
+        _ => Ok(()),
+    }
+}
+
+/// What a member says about its disk and its peers.
+struct Report {
+    node: NodeId,
+    status: Value,
+    is_full: bool,
+}
+
+impl Report {
+    fn of(survey: &Survey, node: NodeId) -> Result<Report, DebugError> {
+        let mut port = survey.open(node)?;
+        let status = port.json("status")?;
+        // The status of an older release does not have the reserve.
+        let reserve = port.json("config")?["disk_reserve"].as_u64();
+        let reserve = reserve.unwrap_or_else(|| disk_reserve(&status));
+        let is_full = status["free_bytes"].as_u64().is_some_and(|free| free < reserve);
+        Ok(Report { node, status, is_full })
+    }
+
+    fn ids(&self, field: &str) -> Option<Vec<NodeId>> {
+        let id = |id: &Value| id.as_u64()?.try_into().ok().map(NodeId);
+        self.status[field].as_array()?.iter().map(id).collect()
+    }
+
+    fn is_connected_to(&self, node: NodeId) -> bool {
+        self.ids("peers_up").is_some_and(|peers| peers.contains(&node))
     }
 }
 
