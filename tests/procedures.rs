@@ -107,6 +107,31 @@ fn a_restore_stops_at_a_mistyped_file_name_and_ends_by_comparing_the_keys() {
 }
 
 #[test]
+fn the_slot_identifies_the_restored_backup_after_keys_have_gone() {
+    let [start, found] = blocks("Restoring");
+    let (old, place) = (start_cluster(1, &[]), directory());
+    run(
+        &old,
+        place.path(),
+        "synod put a 1; synod put b 1; synod backup monday.snap",
+    );
+    let checked = run(&old, place.path(), "synod inspect --check monday.snap");
+    let mut new = Machines::new(place.path());
+    new.start(&start, "monday.snap");
+    let script = format!("{found}\nsynod del a\n{found}");
+    let (is_done, shown) = outcome(&mut new.shell(1, &script, "monday.snap"));
+    assert!(!is_done && shown.contains("and has 1 key"), "{shown}");
+    let slots = |text: &str, before: &str| -> Vec<u64> {
+        let number = |rest: &str| rest.split(',').next()?.parse().ok();
+        text.split(before).skip(1).filter_map(number).collect()
+    };
+    let [slot] = slots(&checked, "slot ")[..] else {
+        panic!("{checked}")
+    };
+    assert_eq!(slots(&shown, "restored from slot "), [slot; 2], "{shown}");
+}
+
+#[test]
 fn a_restore_founds_nothing_on_nodes_that_were_started_without_the_backup() {
     let [start, found] = blocks("Restoring");
     let (old, place) = (start_cluster(1, &[]), directory());
