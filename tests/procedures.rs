@@ -1,4 +1,4 @@
-//! Runs the commands of the backup and recovery procedures in `docs/operations.md`.
+//! Runs the commands of the backup, recovery and restart procedures in `docs/operations.md`.
 
 use crate::support::pages::blocks;
 use crate::support::ports::Ports;
@@ -249,4 +249,20 @@ fn a_scheduled_backup_is_dated_checked_and_shown_in_the_metrics() {
         checked.contains(", taken 2") && checked.contains("clean") && !checked.contains("secret"),
         "{checked}"
     );
+}
+
+#[test]
+fn a_restart_says_that_it_waits_for_the_lock_and_gives_up() {
+    let (cluster, place) = (start_cluster(1, &[]), directory());
+    let script = concat!(
+        "printf '#!/bin/sh\\necho systemctl $1\\n' >systemctl; chmod +x systemctl\n",
+        "PATH=$PWD:$PATH WAIT=1s timeout 60 synod lock synod-restart --ttl 5m -- sh ",
+        env!("CARGO_MANIFEST_DIR"),
+        "/dist/restart-node 1 || echo exit code $?"
+    );
+    let shown = run(&cluster, place.path(), script);
+    for words in ["waiting up to 1s for the lock", "did not run", "exit code 1\n"] {
+        assert!(shown.contains(words), "{shown}");
+    }
+    assert!(!shown.contains("systemctl restart"), "{shown}");
 }
