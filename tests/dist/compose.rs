@@ -68,11 +68,17 @@ fn the_cluster_is_founded_once_is_restored_and_grows() {
 
     let service = documented("under services, with data-4 under volumes");
     let grown = file.replace("\nservices:\n", &format!("\nservices:\n{service}")) + "  data-4:\n";
-    write(&engine.file(), grown);
+    write(&engine.file(), &grown);
     let starts = engine.starts;
     succeeds(engine.run(documented("add a node with Compose")));
     succeeds(engine.run(start));
     assert_eq!(engine.starts, starts + 1);
+    assert!(synod(&mut engine, "members").contains("4 voters"));
+
+    let listed = grown.replace("3=synod-3:7001", "3=synod-3:7001,4=synod-4:7001");
+    write(&engine.file(), listed.replace("--timeout=10m", "--timeout=1m"));
+    let restore = restore.replace("1 2 3", "1 2 3 4");
+    assert!(succeeds(engine.run(&format!("backup=monday.snap\n{restore}"))).contains("2 of 2 keys"));
     assert!(synod(&mut engine, "members").contains("4 voters"));
 }
 
