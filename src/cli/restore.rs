@@ -46,7 +46,8 @@ pub struct RestoreArgs {
 /// Standard output cannot be written.
 pub fn run(global: &Global, args: &RestoreArgs) -> io::Result<u8> {
     for directory in &args.data_dirs {
-        if let Err(error) = restore::check(&Disk::new(directory)) {
+        // Any other error comes again when the directories are marked.
+        if let Err(error @ RestoreError::Occupied { .. }) = restore::check(&Disk::new(directory)) {
             print_error(&format!("{error}; nothing was made"));
             return Ok(exit::NOT_DONE);
         }
@@ -102,11 +103,7 @@ pub(super) fn open(path: &Path, command: &str) -> Result<(File, String), Refusal
 
 /// After an error, `targets` has the directories that are not finished.
 fn restore<'a>(args: &'a RestoreArgs, targets: &mut VecDeque<Target<'a>>) -> Result<Header, Refusal> {
-    for path in &args.data_dirs {
-        if targets.iter().all(|target| target.path != path) {
-            targets.push_back(Target::begin(path).map_err(target_refusal)?);
-        }
-    }
+    begin_all(&args.data_dirs, targets).map_err(target_refusal)?;
     let (file, name) = open(&args.backup, "synod restore - --data-dir DIR")?;
     let reopen = || {
         let file = file.try_clone();
@@ -124,6 +121,18 @@ fn restore<'a>(args: &'a RestoreArgs, targets: &mut VecDeque<Target<'a>>) -> Res
     Ok(proven.header)
 }
 
+/// Marks every directory that can be marked, and returns the first error.
+fn begin_all<'a>(paths: &'a [PathBuf], targets: &mut VecDeque<Target<'a>>) -> Result<(), RestoreError> {
+    let mut result = Ok(());
+    for path in paths {
+        if targets.iter().all(|target| target.path != path) {
+            let begun = Target::begin(path).map(|target| targets.push_back(target));
+            result = result.and(begun);
+        }
+    }
+    result
+}
+
 /// A directory that is being restored.
 struct Target<'a> {
     path: &'a Path,
@@ -137,7 +146,7 @@ impl Target<'_> {
         let restore = Restore::begin(Disk::new(path))?;
         if let Some(owner) = &owner {
             // A repeated restore finds the owner by the directory. `finish` reports a failure.
-            owner.give(&restore.names()?).unwrap_or_default();
+            owner.give(&restore.names_of_beginning()?).unwrap_or_default();
         }
         Ok(Target { path, restore, owner })
     }

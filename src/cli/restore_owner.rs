@@ -26,6 +26,10 @@ impl Owner {
         let directory = std::path::absolute(directory).ok()?;
         let missing = directory.ancestors().take_while(|path| !path.exists());
         let created: Vec<PathBuf> = missing.map(Path::to_owned).collect();
+        // `new/..` is missing now, but will name a directory that the restore has not created.
+        if created.iter().any(|path| path.file_name().is_none()) {
+            return None;
+        }
         let existing = fs::metadata(directory.ancestors().nth(created.len())?).ok()?;
         (existing.uid() != 0).then_some(Owner {
             user: existing.uid(),

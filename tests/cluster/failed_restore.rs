@@ -5,7 +5,7 @@ use crate::support::ports::Ports;
 use crate::support::wait_for;
 use std::fs::{self, File};
 use std::io::Write;
-use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -85,13 +85,49 @@ fn nodes_refuse_the_directories_of_a_failed_restore_until_it_is_repeated() {
 }
 
 #[test]
+fn a_directory_that_cannot_be_marked_leaves_no_other_unmarked() {
+    let place = tempfile::tempdir().expect("a directory");
+    let [file, link, a, b] = ["backup", "link", "a", "b"].map(|name| place.path().join(name));
+    fs::write(&file, golden_backup()).expect("it can be written");
+    symlink("unmounted/data", &link).expect("a link");
+    // The first cannot be created, and the second cannot even be listed.
+    for (bad, good) in [(link, a), (file.join("data"), b)] {
+        let (code, errors) = run(restore(&file, &[&bad, &good]));
+        assert!(code == Some(3) && errors.contains(&*bad.to_string_lossy()), "{errors}");
+        assert_refused(&good);
+    }
+}
+
+#[test]
+fn root_gives_away_only_what_the_restore_has_written() {
+    if !rustix::process::geteuid().is_root() {
+        return eprintln!("skipped: only root can give files away");
+    }
+    let place = tempfile::tempdir().expect("a directory");
+    let [file, volume] = ["backup", "volume"].map(|name| place.path().join(name));
+    let (other, found) = (volume.join("snap-00000000000000000001.snap"), volume.join("lost+found"));
+    fs::write(&file, golden_backup()).expect("it can be written");
+    fs::create_dir_all(&found).expect("a directory");
+    fs::write(&other, "another snapshot").expect("it can be written");
+    chown(&volume, Some(NOBODY), Some(NOBODY)).expect("root may");
+    let owner = |path: &Path| path.metadata().expect("it exists").uid();
+
+    assert_eq!(run(restore(&file, &[&volume])).0, Some(3));
+    let of_other = owner(&other);
+    fs::remove_file(other).expect("it is ours");
+    assert_eq!(run(restore(&file, &[&volume])).0, Some(0));
+    assert_eq!(run(restore(&file, &[&volume.join("new/../../data")])).0, Some(0));
+    assert_eq!([of_other, owner(&found), owner(place.path())], [0; 3]);
+}
+
+#[test]
 fn root_restores_for_the_owner_of_the_volume_or_the_node_says_what_to_run() {
     if !rustix::process::geteuid().is_root() {
         return eprintln!("skipped: only root can act as another user");
     }
     let place = tempfile::tempdir().expect("a directory");
     fs::set_permissions(&place, fs::Permissions::from_mode(0o755)).expect("it is ours");
-    let [file, volume, of_root, synodd] = ["backup", "volume", "root", "synodd"].map(|name| place.path().join(name));
+    let [file, volume, of_root, synodd] = ["backup", "volume", "of root", "synodd"].map(|name| place.path().join(name));
     fs::write(&file, golden_backup()).expect("it can be written");
     fs::create_dir(&volume).expect("a directory");
     chown(&volume, Some(NOBODY), Some(NOBODY)).expect("root may");
@@ -111,11 +147,24 @@ fn root_restores_for_the_owner_of_the_volume_or_the_node_says_what_to_run() {
     assert!(start_as_nobody(&inside).1.contains("4 keys up to slot"));
     assert_eq!(of_root.metadata().expect("it exists").uid(), 0);
 
+    let advice_for = |directory: &Path| {
+        let (code, log) = start_as_nobody(directory);
+        assert!(code == Some(3) && log.contains("belongs to user 0"), "{log}");
+        log
+    };
+    // One holds the files of others, and the node cannot see what the other holds.
+    for directory in [place.path(), &of_root] {
+        let log = advice_for(directory);
+        assert!(log.contains("check --data-dir") && !log.contains("chown"), "{log}");
+    }
+
     // First the directory is root's, then only its snapshot.
-    let advice = format!("`chown -R {NOBODY}:{NOBODY} {}`", of_root.display());
+    fs::set_permissions(&of_root, fs::Permissions::from_mode(0o755)).expect("it is ours");
+    let path = of_root.canonicalize().expect("it exists");
+    let advice = format!("`chown -R {NOBODY}:{NOBODY} '{}'`", path.display());
     for _ in 0..2 {
-        let (code, log) = start_as_nobody(&of_root);
-        assert!(code == Some(3) && log.contains(&advice), "{log}");
+        let log = advice_for(&of_root);
+        assert!(log.contains(&advice), "{log}");
         chown(&of_root, Some(NOBODY), None).expect("root may");
     }
     let followed = Command::new("sh").args(["-c", advice.trim_matches('`')]).status();

@@ -224,6 +224,18 @@ impl<Fs: Files> Storage<Fs> {
 /// The suffix of damaged files that were set aside for a later examination.
 pub const DAMAGED_SUFFIX: &str = ".damaged";
 
+/// Whether a node or a restore writes files with this name.
+pub fn is_own_name(name: &str) -> bool {
+    let suffixes = [segment::TEMPORARY_SUFFIX, DAMAGED_SUFFIX];
+    let base = suffixes.iter().find_map(|suffix| name.strip_suffix(suffix));
+    let base = base.unwrap_or(name);
+    [files::LOCK_NAME, restore::MARKER_NAME].contains(&name)
+        || name == replacement::spare_name(identity::IDENTITY_NAME)
+        || base == identity::IDENTITY_NAME
+        || segment::segment_of(base).is_some()
+        || snapshot::snapshot_of(base).is_some()
+}
+
 /// Sets an unreadable log aside and begins a new one that only records the loss of this node's durable state. Snapshots
 /// stay, because chosen entries stay chosen even if a node forgets its votes.
 ///

@@ -21,7 +21,7 @@ use std::{fmt, io};
 /// The empty file that marks an unfinished restore.
 pub const MARKER_NAME: &str = "RESTORING";
 /// The only entry of a new ext4 volume.
-const OF_NEW_VOLUME: &str = "lost+found";
+pub const OF_NEW_VOLUME: &str = "lost+found";
 /// Number of names listed in an error message.
 const NAMES_MAX: usize = 3;
 
@@ -86,6 +86,13 @@ impl<Fs: Files> Restore<Fs> {
     pub fn names(&self) -> Result<Vec<String>, Failure> {
         let mut names = names(&self.files)?;
         names.retain(|name| is_of_restore(name));
+        Ok(names)
+    }
+
+    /// The names of the files that [`Restore::begin`] has written. A snapshot that it found may not be of this backup.
+    pub fn names_of_beginning(&self) -> Result<Vec<String>, Failure> {
+        let mut names = self.names()?;
+        names.retain(|name| !is_snapshot(name));
         Ok(names)
     }
 
