@@ -204,6 +204,10 @@ fn a_released_installation_is_upgraded_without_losing_the_majority() {
         "echo SYNOD_CLUSTER={MEMBERS} >>/etc/synod/synodd.env; systemctl enable --now synodd@$id"
     ));
     succeeds(site.run(1, "synod put color blue"));
+    // If a node was late for the first write, the cluster has protocol version 1, which has no locks.
+    wait_until("the newest protocol version is in use", || {
+        site.run(1, "synod finish-upgrade").0 == 0
+    });
     site.package = build_package(Path::new(REPOSITORY), directory.path());
     let upgrade = documented("upgrade a node, on every machine");
 
