@@ -24,6 +24,8 @@ pub(super) enum Verdict {
     OneAddress,
     /// No founded node has answered.
     Nobody,
+    /// Likewise, but a name is still being looked up. Another census must follow.
+    Unresolved,
     /// This cluster wins. Its nodes have answered at these addresses, each with the index of its endpoint.
     Cluster(ClusterId, Vec<(usize, SocketAddr)>),
     /// No cluster wins; with a description.
@@ -46,26 +48,35 @@ pub(super) struct Census {
     endpoints: usize,
     /// Number of endpoints whose addresses are not known yet.
     unresolved: usize,
-    began: Time,
+    /// When the last addresses were dialled. `None`: a HELLO has arrived since.
+    dialled: Option<Time>,
+    timeout: Duration,
     patience: Duration,
     deadline: Time,
 }
 
 impl Census {
-    /// Waits until `deadline` for the first HELLO, and then for `patience`, or as long again as that one took.
-    pub(super) fn new(now: Time, endpoints: usize, patience: Duration, deadline: Time) -> Census {
+    /// Waits `timeout` for the first HELLO, and then for `patience`, or as long again as that one took. Lookups count
+    /// towards neither.
+    pub(super) fn new(now: Time, endpoints: usize, patience: Duration, timeout: Duration) -> Census {
         Census {
             answers: BTreeMap::new(),
             endpoints,
             unresolved: endpoints,
-            began: now,
+            dialled: Some(now),
+            timeout,
             patience,
-            deadline,
+            deadline: now + timeout,
         }
     }
 
     /// Takes the addresses of an endpoint, which are none if its lookup failed. Returns those that must be greeted.
-    pub(super) fn on_resolved(&mut self, endpoint: usize, mut addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
+    pub(super) fn on_resolved(
+        &mut self,
+        now: Time,
+        endpoint: usize,
+        mut addresses: Vec<SocketAddr>,
+    ) -> Vec<SocketAddr> {
         self.unresolved -= 1;
         // Name servers rotate their answers, and all clients must ask the same addresses.
         addresses.sort();
@@ -74,12 +85,23 @@ impl Census {
         addresses.retain(|address| !self.answers.contains_key(address));
         let awaited = addresses.iter().map(|address| (*address, (endpoint, Answer::Awaited)));
         self.answers.extend(awaited);
+        if !addresses.is_empty() {
+            self.deadline = match &mut self.dialled {
+                Some(dialled) => {
+                    *dialled = now;
+                    now + self.timeout
+                }
+                None => self.deadline.max(now + self.patience),
+            };
+        }
         if self.has_one_address() { Vec::new() } else { addresses }
     }
 
     /// A node has sent its HELLO. `cluster`: `None` unless it is founded.
     pub(super) fn on_hello(&mut self, now: Time, address: SocketAddr, cluster: Option<ClusterId>) {
-        self.deadline = self.deadline.min(now + self.patience.max(now.since(self.began)));
+        if let Some(dialled) = self.dialled.take() {
+            self.deadline = self.deadline.min(now + self.patience.max(now.since(dialled)));
+        }
         self.set(address, cluster.map_or(Answer::NoCluster, Answer::Cluster));
     }
 
@@ -114,6 +136,7 @@ impl Census {
         match clusters.iter().find(|(_, nodes)| 2 * nodes.len() > all) {
             Some((id, nodes)) => Some(Verdict::Cluster(*id, nodes.clone())),
             None if awaited > 0 => None,
+            None if clusters.is_empty() && self.unresolved > 0 => Some(Verdict::Unresolved),
             None if clusters.is_empty() => Some(Verdict::Nobody),
             None => Some(Verdict::Split(describe_split(clusters.iter().map(|(id, nodes)| {
                 (*id, nodes.iter().map(|(_, address)| address.to_string()).collect())
@@ -146,6 +169,7 @@ mod tests {
     use super::*;
 
     const PATIENCE: Duration = Duration::from_millis(250);
+    const TIMEOUT: Duration = Duration::from_secs(1);
 
     fn address(node: usize) -> SocketAddr {
         SocketAddr::from(([127, 0, 0, 1], 1 + node as u16))
@@ -159,9 +183,9 @@ mod tests {
         rng.shuffle(&mut nodes);
         let addresses: Vec<SocketAddr> = nodes.iter().map(|(node, _)| address(*node)).collect();
         let endpoints: Vec<_> = addresses.chunks(if is_one_name { 99 } else { 1 }).collect();
-        let mut census = Census::new(Time::ZERO, endpoints.len(), PATIENCE, Time::from_millis(1_000));
+        let mut census = Census::new(Time::ZERO, endpoints.len(), PATIENCE, TIMEOUT);
         for (endpoint, addresses) in endpoints.into_iter().enumerate() {
-            census.on_resolved(endpoint, addresses.to_vec());
+            census.on_resolved(Time::ZERO, endpoint, addresses.to_vec());
         }
         rng.shuffle(&mut nodes);
         let mut now = Time::ZERO;
@@ -216,16 +240,19 @@ mod tests {
 
     #[test]
     fn a_single_address_is_not_asked_and_a_repeated_one_counts_once() {
-        let new = |endpoints| Census::new(Time::ZERO, endpoints, PATIENCE, Time::from_millis(1_000));
+        let new = |endpoints| Census::new(Time::ZERO, endpoints, PATIENCE, TIMEOUT);
         let mut census = new(1);
-        assert_eq!(census.on_resolved(0, vec![address(0), address(0)]), []);
+        assert_eq!(census.on_resolved(Time::ZERO, 0, vec![address(0), address(0)]), []);
         assert_eq!(census.verdict(Time::ZERO), Some(Verdict::OneAddress));
 
         let mut census = new(2);
-        assert_eq!(census.on_resolved(0, vec![address(0)]), [address(0)]);
+        assert_eq!(census.on_resolved(Time::ZERO, 0, vec![address(0)]), [address(0)]);
         census.on_hello(Time::ZERO, address(0), ClusterId::new(0xa));
         assert_eq!(census.verdict(Time::ZERO), None, "the name may lead anywhere");
-        assert_eq!(census.on_resolved(1, vec![address(0), address(1)]), [address(1)]);
+        assert_eq!(
+            census.on_resolved(Time::ZERO, 1, vec![address(0), address(1)]),
+            [address(1)]
+        );
         census.on_hello(Time::ZERO, address(1), ClusterId::new(0xb));
         let Some(Verdict::Split(words)) = census.verdict(Time::ZERO) else {
             panic!("one node each");
@@ -234,8 +261,21 @@ mod tests {
     }
 
     #[test]
+    fn a_slow_lookup_takes_no_time_from_the_nodes() {
+        let at = Time::from_millis;
+        let mut census = Census::new(Time::ZERO, 2, PATIENCE, TIMEOUT);
+        census.on_resolved(Time::ZERO, 0, vec![address(0)]);
+        census.on_failed(address(0));
+        assert_eq!(census.verdict(at(1_000)), Some(Verdict::Unresolved));
+        census.on_resolved(at(990), 1, vec![address(1), address(2)]);
+        assert_eq!(census.deadline(), at(1_990));
+        census.on_hello(at(1_010), address(1), ClusterId::new(0xa));
+        assert_eq!(census.deadline(), at(1_260));
+    }
+
+    #[test]
     fn a_distant_cluster_gets_more_time() {
-        let mut census = Census::new(Time::ZERO, 2, PATIENCE, Time::from_millis(1_000));
+        let mut census = Census::new(Time::ZERO, 2, PATIENCE, TIMEOUT);
         census.on_hello(Time::from_millis(400), address(0), ClusterId::new(0xa));
         assert_eq!(census.deadline(), Time::from_millis(800));
     }

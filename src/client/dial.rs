@@ -121,7 +121,14 @@ impl Write for Stream {
 }
 
 /// Looks up `HOST:PORT`, for at most `timeout`.
-pub(super) fn look_up(name: &str, timeout: Duration) -> io::Result<Vec<SocketAddr>> {
+///
+/// # Errors
+/// The name has no address, or the name server is silent (`TimedOut`).
+pub fn look_up(name: &str, timeout: Duration) -> io::Result<Vec<SocketAddr>> {
+    #[cfg(test)] // `A+B` is a name with two addresses
+    if let Ok(addresses) = name.split('+').map(str::parse).collect() {
+        return Ok(addresses);
+    }
     if let Ok(address) = name.parse() {
         return Ok(vec![address]);
     }

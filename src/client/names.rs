@@ -25,6 +25,9 @@ pub(super) struct Names {
     /// Names that need no resolver.
     #[cfg(test)]
     pub(super) hosts: BTreeMap<String, Vec<SocketAddr>>,
+    /// If set, lookups are only counted, and end by [`Names::answer`].
+    #[cfg(test)]
+    pub(super) held: Option<usize>,
 }
 
 /// The result of a look-up.
@@ -58,6 +61,8 @@ impl Names {
             names: BTreeMap::new(),
             #[cfg(test)]
             hosts: BTreeMap::new(),
+            #[cfg(test)]
+            held: None,
         }
     }
 
@@ -97,6 +102,11 @@ impl Names {
     }
 
     fn start(&mut self, name: &str, registry: &Registry) -> io::Result<()> {
+        #[cfg(test)]
+        if let Some(count) = &mut self.held {
+            *count += 1;
+            return Ok(());
+        }
         let waker = self.waker(registry)?;
         let sender = self.sender.clone();
         spawn(name, move |name, addresses| {
@@ -105,6 +115,13 @@ impl Names {
                 let _ = waker.wake();
             }
         })
+    }
+
+    #[cfg(test)]
+    pub(super) fn answer(&mut self, name: &str, addresses: Vec<SocketAddr>) {
+        self.sender
+            .send((name.into(), Ok(addresses)))
+            .expect("the receiver is here");
     }
 
     /// The next finished look-up.

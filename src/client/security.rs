@@ -24,6 +24,8 @@ pub struct Security {
     /// Never sent without TLS.
     secret: Option<Secret>,
     pin: Option<ClusterId>,
+    /// Whether another client has found `pin`, so that the user may not know of it.
+    is_inherited: bool,
     /// The cluster of the first answer to any client with a clone of this. `None`: each client finds its own.
     shared: Option<Arc<OnceLock<ClusterId>>>,
 }
@@ -57,7 +59,14 @@ impl Security {
     /// ```
     #[must_use]
     pub fn with_cluster_id(mut self, cluster: ClusterId) -> Security {
-        self.pin = Some(cluster);
+        (self.pin, self.is_inherited) = (Some(cluster), false);
+        self
+    }
+
+    /// As [`Security::with_cluster_id`], for a cluster that a parent process has found. Errors do not speak of a pin.
+    #[must_use]
+    pub fn with_inherited_cluster(mut self, cluster: ClusterId) -> Security {
+        (self.pin, self.is_inherited) = (Some(cluster), true);
         self
     }
 
@@ -75,13 +84,13 @@ impl Security {
 
     /// What [`Security::cluster_id`] means for a client.
     pub(super) fn binding(&self) -> Binding {
-        let is_pinned = self.pin.is_some();
+        let is_pinned = self.pin.is_some() && !self.is_inherited;
         let bound = |cluster| Binding::Bound { cluster, is_pinned };
         self.cluster_id().map_or(Binding::Free, bound)
     }
 
-    /// A client was answered by this cluster.
-    pub(super) fn share(&self, cluster: ClusterId) {
+    /// Makes this the [shared cluster](Security::with_shared_cluster), unless one has answered before.
+    pub fn share_cluster(&self, cluster: ClusterId) {
         if let Some(shared) = &self.shared {
             shared.get_or_init(|| cluster);
         }

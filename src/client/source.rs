@@ -18,12 +18,15 @@ use synod_paxos::{NodeId, Slot};
 use synod_proto::wire::frame::{self, FRAME_BYTES_MAX, HELLO_BYTES_MAX};
 use synod_proto::wire::hello::NodeHello;
 use synod_proto::wire::message::ErrorCode;
-use synod_proto::wire::{Frame, Hello, HelloKind, Outcome, Request, RequestOp, Transfer};
+use synod_proto::wire::{Frame, Hello, HelloKind, Outcome, Reply, Request, RequestOp, Served, Transfer};
 
 /// Bytes that are read at once.
 const READ_BYTES: usize = 64 << 10;
 /// Maximum number of bytes that an error quotes from a server that answers in text.
 const TEXT_BYTES_MAX: usize = 200;
+
+/// The end of the handshake with each address.
+type Greetings = BTreeMap<SocketAddr, io::Result<Source>>;
 
 /// A connection to a node after the handshake.
 #[derive(Debug)]
@@ -56,9 +59,9 @@ impl Source {
     /// cluster.
     pub fn connect_with(address: &str, timeout: Duration, security: &Security) -> io::Result<Source> {
         let source = Source::find(address, timeout, security)?;
-        match source.wrong.filter(|wrong| wrong.is_pinned && wrong.found.is_some()) {
-            Some(wrong) => Err(io::Error::new(ErrorKind::InvalidData, wrong)),
-            None => Ok(source),
+        match security.check_pin(source.cluster_id()) {
+            Err(wrong) if wrong.found.is_some() => Err(io::Error::new(ErrorKind::InvalidData, wrong)),
+            _ => Ok(source),
         }
     }
 
@@ -68,7 +71,13 @@ impl Source {
         let addresses = look_up(name, timeout)?;
         let mut results = Vec::new();
         if security.cluster_id().is_none() && addresses.len() > 1 {
-            results = Source::greet_all(&addresses, timeout, security)?;
+            let (verdict, mut greetings) = Source::greet_all(&addresses, timeout, security)?;
+            match verdict {
+                Verdict::Split(words) => return Err(io::Error::new(ErrorKind::InvalidData, words)),
+                Verdict::Cluster(_, nodes) => greetings.retain(|address, _| nodes.contains(&(0, *address))),
+                Verdict::OneAddress | Verdict::Nobody | Verdict::Unresolved => {}
+            }
+            results.extend(addresses.iter().filter_map(|address| greetings.remove(address)));
         } else {
             for address in addresses {
                 match Source::greet(address, timeout, security) {
@@ -77,55 +86,54 @@ impl Source {
                 }
             }
         }
-        // `localhost` has an address at which nobody listens, and its error would hide that of the node.
-        let rank = |result: &io::Result<Source>| match result.as_ref().map_err(io::Error::kind) {
-            Ok(_) => 0,
-            Err(ErrorKind::ConnectionRefused) => 2,
-            Err(ErrorKind::AddrNotAvailable | ErrorKind::NetworkUnreachable) => 3,
-            Err(_) => 1,
-        };
-        let best = results.into_iter().min_by_key(rank);
-        best.unwrap_or_else(|| Err(ErrorKind::WouldBlock.into()))
+        best_of(results)
     }
 
-    /// Takes a census. Returns the results in the order of `addresses`; only those of its cluster, if it finds one.
-    fn greet_all(
-        addresses: &[SocketAddr],
+    /// Connects to the nodes at all addresses of a name, whatever their clusters are. Fails only if none answers.
+    pub(super) fn find_all(
+        name: &str,
         timeout: Duration,
         security: &Security,
-    ) -> io::Result<Vec<io::Result<Source>>> {
+    ) -> io::Result<Vec<(SocketAddr, Source)>> {
+        let (_, greetings) = Source::greet_all(&look_up(name, timeout)?, timeout, security)?;
+        if greetings.values().all(Result::is_err) {
+            return best_of(greetings.into_values()).map(|_| Vec::new());
+        }
+        Ok(greetings
+            .into_iter()
+            .filter_map(|(address, result)| Some((address, result.ok()?)))
+            .collect())
+    }
+
+    /// Takes a census, and also awaits the answers that cannot change its result.
+    fn greet_all(addresses: &[SocketAddr], timeout: Duration, security: &Security) -> io::Result<(Verdict, Greetings)> {
         #[expect(clippy::disallowed_methods, reason = "a tool lives in real time")]
         let began = Instant::now();
         let now = || Time::ZERO + began.elapsed();
         // The dial and the HELLO have `timeout` each.
-        let mut census = Census::new(Time::ZERO, 1, timeout / 4, Time::ZERO + 2 * timeout);
+        let mut census = Census::new(Time::ZERO, 1, timeout / 4, 2 * timeout);
         let (sender, receiver) = mpsc::channel();
-        for address in census.on_resolved(0, addresses.to_vec()) {
+        for address in census.on_resolved(Time::ZERO, 0, addresses.to_vec()) {
             let (sender, security) = (sender.clone(), security.clone());
             let greet = move || drop(sender.send((address, Source::greet(address, timeout, &security))));
             thread::Builder::new().name("probe".into()).spawn(greet)?;
         }
-        let mut results = BTreeMap::new();
-        loop {
-            match census.verdict(now()) {
-                None => {}
-                Some(Verdict::OneAddress) => return Ok(vec![Source::greet(addresses[0], timeout, security)]),
-                Some(Verdict::Split(words)) => return Err(io::Error::new(ErrorKind::InvalidData, words)),
-                Some(Verdict::Nobody) => break,
-                Some(Verdict::Cluster(_, nodes)) => {
-                    results.retain(|address, _| nodes.contains(&(0, *address)));
-                    break;
-                }
+        drop(sender);
+        let mut greetings = Greetings::new();
+        while let Ok((address, result)) = receiver.recv_timeout(census.deadline().since(now())) {
+            match &result {
+                Ok(source) => census.on_hello(now(), address, source.cluster_id()),
+                Err(_) => census.on_failed(address),
             }
-            if let Ok((address, result)) = receiver.recv_timeout(census.deadline().since(now())) {
-                match &result {
-                    Ok(source) => census.on_hello(now(), address, source.cluster_id()),
-                    Err(_) => census.on_failed(address),
-                }
-                results.insert(address, result);
-            }
+            greetings.insert(address, result);
         }
-        Ok(addresses.iter().filter_map(|address| results.remove(address)).collect())
+        let verdict = census
+            .verdict(census.deadline())
+            .expect("a census ends at its deadline");
+        if verdict == Verdict::OneAddress {
+            greetings.insert(addresses[0], Source::greet(addresses[0], timeout, security));
+        }
+        Ok((verdict, greetings))
     }
 
     fn greet(address: SocketAddr, timeout: Duration, security: &Security) -> io::Result<Source> {
@@ -214,6 +222,25 @@ impl Source {
         }
     }
 
+    /// The status of this node, as JSON. Messages about snapshots that arrive before it are dropped.
+    ///
+    /// # Errors
+    /// As [`Source::request`]; also if the node is silent for `wait`.
+    pub fn status(&mut self, wait: Duration) -> io::Result<String> {
+        self.stream.set_read_timeout(wait)?;
+        let mut frame = self.call(&Frame::Request(Request::without_session(RequestOp::Status)))?;
+        loop {
+            frame = match frame {
+                Frame::Transfer(_) => self.next_frame()?,
+                Frame::Reply(Reply {
+                    outcome: Outcome::Done(Served::Status(text)),
+                    ..
+                }) => return Ok(text),
+                frame => return Err(unexpected(&frame)),
+            };
+        }
+    }
+
     /// Requests a piece of a snapshot.
     ///
     /// # Errors
@@ -264,6 +291,18 @@ impl Source {
             }
         }
     }
+}
+
+/// A node, or else the most telling error: `localhost` has an address at which nobody listens.
+fn best_of(results: impl IntoIterator<Item = io::Result<Source>>) -> io::Result<Source> {
+    let rank = |result: &io::Result<Source>| match result.as_ref().map_err(io::Error::kind) {
+        Ok(_) => 0,
+        Err(ErrorKind::ConnectionRefused) => 2,
+        Err(ErrorKind::AddrNotAvailable | ErrorKind::NetworkUnreachable) => 3,
+        Err(_) => 1,
+    };
+    let best = results.into_iter().min_by_key(rank);
+    best.unwrap_or_else(|| Err(ErrorKind::WouldBlock.into()))
 }
 
 fn is_timeout(error: &io::Error) -> bool {

@@ -13,7 +13,8 @@ use synod_paxos::time::Time;
 use synod_proto::wire::Hello;
 
 impl ClientMachine {
-    /// A client that accepts only nodes of this cluster. 0 stands for any.
+    /// A client that accepts only nodes of this cluster. 0 stands for any. This overrides the cluster of a pool's
+    /// [`Security`](crate::Security).
     #[must_use]
     pub fn of_cluster(mut self, cluster_id: u64) -> ClientMachine {
         if let Some(cluster) = ClusterId::new(cluster_id) {
@@ -26,6 +27,13 @@ impl ClientMachine {
     /// The cluster that this client belongs to. `None`: it has no pin, and no answer yet.
     pub fn cluster_id(&self) -> Option<ClusterId> {
         self.links.binding().bound()
+    }
+
+    /// Takes the cluster that all clients of a pool share, unless this one has a pin of its own.
+    pub(crate) fn adopt(&mut self, now: Time, shared: Binding, effects: &mut Vec<Effect>) {
+        if !self.links.binding().is_pinned() && shared.bound().is_some_and(|bound| Some(bound) != self.cluster_id()) {
+            self.rebind(now, shared, effects);
+        }
     }
 
     /// Sends no request before [`ClientMachine::on_census`], unless the client is bound first.
@@ -57,6 +65,7 @@ impl ClientMachine {
     pub(crate) fn on_census(&mut self, now: Time, verdict: &Verdict, effects: &mut Vec<Effect>) {
         match verdict {
             Verdict::OneAddress => self.rebind(now, Binding::chosen(None, now), effects),
+            Verdict::Unresolved => {}
             Verdict::Nobody => {
                 let (cluster, until) = (None, now);
                 self.rebind(now, Binding::Chosen { cluster, until }, effects);
@@ -82,7 +91,7 @@ impl ClientMachine {
     }
 
     /// Closes the connections to all nodes that `binding` does not accept.
-    pub(crate) fn rebind(&mut self, now: Time, binding: Binding, effects: &mut Vec<Effect>) {
+    fn rebind(&mut self, now: Time, binding: Binding, effects: &mut Vec<Effect>) {
         for (endpoint, trouble) in self.links.set_binding(binding) {
             self.drop_link(now, endpoint, trouble, effects);
         }

@@ -16,7 +16,7 @@ use synod_proto::wire::{Frame, Hello};
 /// Tokens from this one on belong to censuses.
 pub(super) const FIRST_TOKEN: usize = usize::MAX / 2;
 /// Stands for the client and the endpoint in lookups and connections that belong to none.
-const NO_LINE: (usize, usize) = (usize::MAX, 0);
+pub(super) const NO_LINE: (usize, usize) = (usize::MAX, 0);
 
 /// The censuses in progress.
 #[derive(Debug, Default)]
@@ -57,7 +57,7 @@ impl Censuses {
         }
         let (timeout, patience) = machine.census_times(now);
         let mut running = Running {
-            census: Census::new(now, endpoints.len(), patience, now + timeout),
+            census: Census::new(now, endpoints.len(), patience, timeout),
             endpoints: endpoints.clone(),
             cluster_name: cluster_name.into(),
             unresolved: Vec::new(),
@@ -66,7 +66,7 @@ impl Censuses {
         };
         for (endpoint, name) in endpoints.iter().enumerate() {
             match network.names.ask(name, NO_LINE, network.registry) {
-                Some(addresses) => running.dial(endpoint, addresses, &mut self.dials, network),
+                Some(addresses) => running.dial(now, endpoint, addresses, &mut self.dials, network),
                 None => running.unresolved.push(endpoint),
             }
         }
@@ -74,12 +74,12 @@ impl Censuses {
     }
 
     /// A lookup has ended. Returns whether a census has waited for it.
-    pub(super) fn on_name(&mut self, name: &str, addresses: &Addresses, network: &Network<'_>) -> bool {
+    pub(super) fn on_name(&mut self, now: Time, name: &str, addresses: &Addresses, network: &Network<'_>) -> bool {
         let mut is_used = false;
         for running in &mut self.running {
             let has_name = |endpoint: &mut usize| running.endpoints[*endpoint] == name;
             for endpoint in running.unresolved.extract_if(.., has_name).collect::<Vec<_>>() {
-                running.dial(endpoint, addresses.clone(), &mut self.dials, network);
+                running.dial(now, endpoint, addresses.clone(), &mut self.dials, network);
                 is_used = true;
             }
         }
@@ -121,8 +121,8 @@ impl Censuses {
 }
 
 impl Running {
-    fn dial(&mut self, endpoint: usize, addresses: Addresses, dials: &mut usize, network: &Network<'_>) {
-        for address in self.census.on_resolved(endpoint, addresses.unwrap_or_default()) {
+    fn dial(&mut self, now: Time, endpoint: usize, addresses: Addresses, dials: &mut usize, network: &Network<'_>) {
+        for address in self.census.on_resolved(now, endpoint, addresses.unwrap_or_default()) {
             *dials += 1;
             let token = FIRST_TOKEN + *dials;
             match self.connect(address, Token(token), network) {

@@ -213,6 +213,13 @@ impl Pool {
         self.names.hosts.insert(name.into(), addresses);
     }
 
+    /// The lookups, and a leap of the clock.
+    #[cfg(test)]
+    pub(super) fn names_after(&mut self, time: Duration) -> &mut Names {
+        self.origin -= time;
+        &mut self.names
+    }
+
     /// Lets another thread end the wait of a turn.
     pub(super) fn waker(&mut self) -> io::Result<Arc<Waker>> {
         self.names.waker(self.poll.registry())
@@ -468,10 +475,8 @@ impl Pool {
     /// Passes an input to a machine, and carries out the effects and everything that follows from them.
     fn step(&mut self, client: usize, now: Time, input: Input) {
         let mut effects = std::mem::take(&mut self.effects);
-        let (machine, binding) = (&mut self.members[client].machine, self.security.binding());
-        if binding.bound().is_some_and(|bound| Some(bound) != machine.cluster_id()) {
-            machine.rebind(now, binding, &mut effects);
-        }
+        let machine = &mut self.members[client].machine;
+        machine.adopt(now, self.security.binding(), &mut effects);
         machine.step(now, input, &mut effects);
         loop {
             for effect in effects.drain(..) {
@@ -485,7 +490,7 @@ impl Pool {
         self.effects = effects;
         let machine = &self.members[client].machine;
         if let Some(cluster) = machine.cluster_id() {
-            self.security.share(cluster);
+            self.security.share_cluster(cluster);
         } else if machine.needs_census() {
             let mut network = Network {
                 registry: self.poll.registry(),
@@ -559,19 +564,21 @@ impl Pool {
                 addresses,
                 mut dials,
             } = found;
+            let now = self.now();
             let network = Network {
                 registry: self.poll.registry(),
                 names: &mut self.names,
                 security: &self.security,
             };
-            let is_for_census = self.censuses.on_name(&name, &addresses, &network);
+            let is_only_for_census =
+                self.censuses.on_name(now, &name, &addresses, &network) && dials == [census::NO_LINE];
             // The place of a learned endpoint may have gone to another address meanwhile.
             dials.retain(|(client, endpoint)| {
                 self.members.get(*client).is_some_and(|Member { machine, lines, .. }| {
                     lines[*endpoint].is_looked_up && machine.address(*endpoint) == name
                 })
             });
-            if dials.is_empty() && !is_for_census {
+            if dials.is_empty() && !is_only_for_census {
                 self.names.keep(name, addresses);
                 continue;
             }

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use serde_json::Value;
 use std::fmt;
 use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
 use std::time::Duration;
 use synod_paxos::NodeId;
 use synod_proto::wire::hello::NodeHello;
@@ -111,14 +112,34 @@ pub(super) struct Contact {
 impl Contact {
     /// `timeout` applies to each step, also of later requests.
     pub(super) fn open(address: &str, timeout: Duration, security: &Security) -> Result<Contact, ContactError> {
-        let source = Source::find(address, timeout, security)?;
+        Ok(Contact::of(Source::find(address, timeout, security)?))
+    }
+
+    /// Each process that answers at an address of `name`: at least one.
+    pub(super) fn open_all(
+        name: &str,
+        timeout: Duration,
+        security: &Security,
+    ) -> Result<Vec<(SocketAddr, Contact)>, ContactError> {
+        let mut all: Vec<(SocketAddr, Contact)> = Vec::new();
+        let process = |contact: &Contact| (contact.cluster.id, contact.hello.node, contact.hello.start);
+        for (address, source) in Source::find_all(name, timeout, security)? {
+            let contact = Contact::of(source);
+            if all.iter().all(|(_, known)| process(known) != process(&contact)) {
+                all.push((address, contact));
+            }
+        }
+        Ok(all)
+    }
+
+    fn of(source: Source) -> Contact {
         let (name, id) = source.cluster.clone();
-        Ok(Contact {
+        Contact {
             hello: source.node.clone(),
             cluster: Cluster { name, id },
             version_max: source.version_max,
             source: Ok(source),
-        })
+        }
     }
 
     pub(super) fn has_debug_sessions(&self) -> bool {

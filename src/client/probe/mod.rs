@@ -8,7 +8,7 @@ mod debug_port;
 mod route;
 mod survey;
 
-pub use super::dial::{Stream, dial};
+pub use super::dial::{Stream, dial, look_up};
 pub use contact::ContactError;
 pub use debug_port::{DEBUG_PORT_OFFSET, DebugError, DebugPort, ReplyEnd};
 pub use survey::{NodeStatus, PROBE_TIMEOUT, Survey};

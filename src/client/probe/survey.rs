@@ -15,6 +15,7 @@ use crate::security::Security;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -22,17 +23,19 @@ use synod_paxos::NodeId;
 
 /// Timeout for each step while a tool looks for nodes. A node that needs longer is shown as silent.
 pub const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Once the wanted node has answered, the other endpoints get this long to show that it is of the wrong cluster.
-const GRACE: Duration = Duration::from_millis(100);
 /// How often newly learned addresses are dialled. Their nodes may know a newer configuration.
 const ROUNDS_MAX: usize = 3;
 /// Relayed commands at a time. A node relays only a few at once, for all its clients.
 const RELAYS_MAX: usize = 3;
 
-/// An address that was dialled.
+/// An address that was dialled. A name that leads to several nodes has a probe for each.
 #[derive(Debug)]
 struct Probe {
+    /// Tells the dials apart.
+    dial: usize,
     address: String,
+    /// Where this node has answered, if `address` leads to several.
+    resolved: Option<SocketAddr>,
     /// The user has named it. Otherwise a node has.
     is_endpoint: bool,
     /// Whether its node was asked for the members.
@@ -40,8 +43,8 @@ struct Probe {
     contact: Result<Contact, ContactError>,
 }
 
-/// The result of the probe with this index.
-type Arrival = (usize, Result<Contact, ContactError>);
+/// The result of a dial.
+type Arrival = (usize, Result<Vec<(SocketAddr, Contact)>, ContactError>);
 
 /// What is known of the nodes behind some endpoints.
 #[derive(Debug)]
@@ -64,7 +67,8 @@ pub struct Survey {
 pub struct NodeStatus {
     /// `None`: this endpoint does not answer, and no member is known to have its address.
     pub id: Option<NodeId>,
-    /// The endpoint, or the address that the member advertises. Empty: not known.
+    /// The endpoint, or the address that the member advertises; for a stray behind a name for several nodes, its IP
+    /// address. Empty: not known.
     pub address: String,
     /// The status, or why there is none.
     pub answer: Result<Value, NoStatus>,
@@ -172,7 +176,7 @@ impl Survey {
 
     /// The endpoints whose nodes are no members, each with the reason.
     pub fn stray_endpoints(&self) -> Vec<String> {
-        let stray = |probe: &Probe| Some(format!("{}: {}", probe.address, self.why_stray(probe)?));
+        let stray = |probe: &Probe| Some(format!("{}: {}", probe.place(), self.why_stray(probe)?));
         self.endpoints().filter_map(stray).collect()
     }
 
@@ -235,9 +239,18 @@ impl Survey {
                 .is_some_and(|first| std::ptr::eq(first, probe));
             let stray = self.why_stray(probe);
             if probe.is_endpoint || (is_first_way && stray.is_none()) {
+                // A name for several nodes stands for none of them. Another cluster may advertise the same names.
+                let address = match &probe.contact {
+                    Ok(Contact { hello, .. })
+                        if probe.resolved.is_some() && stray.is_none() && !hello.advertise.is_empty() =>
+                    {
+                        hello.advertise.clone()
+                    }
+                    _ => probe.place(),
+                };
                 rows.push(NodeStatus {
                     stray,
-                    ..NodeStatus::new(id, &probe.address, answer)
+                    ..NodeStatus::new(id, &address, answer)
                 });
             }
         }
@@ -254,11 +267,13 @@ impl Survey {
         let (index, to, sender) = (self.probes.len(), address.to_owned(), self.arrivals.0.clone());
         let (timeout, security) = (self.timeout, self.security.clone());
         thread::Builder::new().name("probe".into()).spawn(move || {
-            let _ = sender.send((index, Contact::open(&to, timeout, &security))); // fails if the survey has ended
+            let _ = sender.send((index, Contact::open_all(&to, timeout, &security))); // fails if the survey has ended
         })?;
         self.pending += 1;
         self.probes.push(Probe {
+            dial: index,
             address: address.to_owned(),
+            resolved: None,
             is_endpoint,
             is_asked: false,
             contact: Err(ContactError::new(ErrorKind::WouldBlock, "no answer yet")),
@@ -266,17 +281,40 @@ impl Survey {
         Ok(())
     }
 
-    /// Takes the results of the probes, until all have arrived or `is_enough` holds.
+    /// Takes the results of the probes, until all have arrived or `is_enough` holds. Then the others get as long as in a
+    /// census to show that the answers are of the wrong cluster.
     fn wait(&mut self, is_enough: impl Fn(&Survey) -> bool) {
+        #[expect(clippy::disallowed_methods, reason = "a tool lives in real time")]
+        let began = Instant::now();
+        let mut end = None;
         while self.pending > 0 {
-            let arrival = match is_enough(self) {
-                true => self.arrivals.1.recv_timeout(GRACE).ok(),
-                false => self.arrivals.1.recv().ok(),
+            let waited = began.elapsed();
+            end = end.or_else(|| is_enough(self).then(|| waited + waited.max(self.timeout / 4)));
+            let arrival = match end {
+                Some(end) => self.arrivals.1.recv_timeout(end.saturating_sub(waited)).ok(),
+                None => self.arrivals.1.recv().ok(),
             };
-            let Some((index, contact)) = arrival else { return };
-            self.probes[index].contact = contact;
-            self.pending -= 1;
+            let Some(arrival) = arrival else { return };
+            self.on_arrival(arrival);
         }
+    }
+
+    fn on_arrival(&mut self, (dial, result): Arrival) {
+        self.pending -= 1;
+        let index = self.probes.iter().position(|probe| probe.dial == dial);
+        let index = index.expect("each dial has a probe");
+        let contacts = match result {
+            Ok(contacts) => contacts,
+            Err(error) => return self.probes[index].contact = Err(error),
+        };
+        let (dialled, are_several) = (self.probes.remove(index), contacts.len() > 1);
+        let probes = contacts.into_iter().map(|(resolved, contact)| Probe {
+            address: dialled.address.clone(),
+            resolved: are_several.then_some(resolved),
+            contact: Ok(contact),
+            ..dialled
+        });
+        self.probes.splice(index..index, probes);
     }
 
     /// Asks the nodes that were not asked yet. The newest configuration counts.
@@ -319,9 +357,9 @@ impl Survey {
     }
 
     /// The cluster at each endpoint that has answered.
-    fn clusters(&self) -> impl DoubleEndedIterator<Item = (&str, &Cluster)> {
+    fn clusters(&self) -> impl DoubleEndedIterator<Item = (String, &Cluster)> {
         self.endpoints()
-            .filter_map(|probe| Some((probe.address.as_str(), &probe.contact.as_ref().ok()?.cluster)))
+            .filter_map(|probe| Some((probe.place(), &probe.contact.as_ref().ok()?.cluster)))
     }
 
     /// The pinned cluster, or else the founded cluster of most endpoints; in a tie, the first.
@@ -347,7 +385,7 @@ impl Survey {
         let mut found: BTreeMap<ClusterId, Vec<String>> = BTreeMap::new();
         for (address, cluster) in self.clusters() {
             if let (Some(id), None) = (ClusterId::new(cluster.id), cluster.refusal(&self.security)) {
-                found.entry(id).or_default().push(address.into());
+                found.entry(id).or_default().push(address);
             }
         }
         let sizes = || found.values().map(Vec::len);
@@ -387,7 +425,7 @@ impl Survey {
         if first.contact.as_ref().ok()?.hello.start != hello.start {
             return Some(format!(
                 "a second process with id {id}; the first is at {}",
-                first.address
+                first.place()
             ));
         }
         let is_removed = self.config.is_some() && !self.members.contains_key(&hello.node);
@@ -411,7 +449,7 @@ impl Survey {
 
     fn routes(&self, node: NodeId) -> Routes {
         let entry = |(probe, contact): (&Probe, &Contact)| Entry {
-            address: probe.address.clone(),
+            address: probe.place(),
             cluster: contact.cluster.clone(),
         };
         let direct = self.own().find(|(_, contact)| contact.hello.node == node);
@@ -423,6 +461,14 @@ impl Survey {
             timeout: self.timeout,
             security: self.security.clone(),
         }
+    }
+}
+
+impl Probe {
+    /// The address that leads to this node.
+    fn place(&self) -> String {
+        self.resolved
+            .map_or_else(|| self.address.clone(), |resolved| resolved.to_string())
     }
 }
 

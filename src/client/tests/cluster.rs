@@ -1,18 +1,19 @@
 //! A client stays with one cluster: scenarios of the machine, and then the clients with sockets.
 
 use super::asynchronous::block_on;
-use super::blocking::{PATIENCE, options};
+use super::blocking::{PATIENCE, options, wait_until};
 use super::node::FakeNode;
 use super::script::{CLUSTER, Script, done, get, hello_of, not_done};
 use super::store;
 use crate::census::Verdict;
 use crate::options::FAULT_RETRY;
+use crate::probe::{DebugError, Survey};
 use crate::{Cause, ClientMachine, ClusterId, End, Input, Pool, Security, asynchronous, blocking};
-use std::net::{SocketAddr, TcpListener};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use synod_paxos::Slot;
+use synod_paxos::{NodeId, Slot};
 use synod_proto::kv::Answer;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Code, Frame, HelloKind, Outcome, Served};
@@ -254,6 +255,85 @@ fn every_address_of_a_name_counts_in_any_order() {
         assert_eq!(read_by_name(&addresses, pinned), vec![Ok(id(CLUSTER)); 3]);
     }
     assert_eq!(nodes[2].conduct.requests.load(SeqCst), 0);
+}
+
+#[test]
+fn a_lookup_that_outlasts_the_connect_timeout_is_awaited_and_not_repeated() {
+    for (clusters, expected) in [([CLUSTER, CLUSTER], "done"), ([CLUSTER, OTHER], "lead to 2 clusters")] {
+        let nodes = nodes(clusters);
+        let (mut pool, mut completions) = (Pool::new().expect("a pool"), Vec::new());
+        pool.names_after(Duration::ZERO).held = Some(0);
+        let client = pool.add(ClientMachine::new(vec!["db.test:1".into()], options()));
+        pool.submit(pool.now(), client, 1, get(), 3 * PATIENCE);
+        pool.names_after(PATIENCE);
+        pool.turn(Some(pool.now()), &mut completions).expect("a turn");
+        let addresses = nodes.iter().map(|node| node.address.parse().expect("an address"));
+        pool.names_after(Duration::ZERO)
+            .answer("db.test:1", addresses.collect());
+        pool.turn(Some(pool.now()), &mut completions).expect("a turn");
+        while completions.is_empty() {
+            assert_eq!(pool.names_after(Duration::ZERO).held, Some(1), "lookups");
+            pool.turn(None, &mut completions).expect("a turn");
+        }
+        let words = completions[0].end.failure().map_or("done", |failure| &failure.detail);
+        assert!(words.contains(expected), "{words}");
+    }
+}
+
+#[test]
+fn a_pool_leaves_a_pinned_machine_with_its_cluster() {
+    let nodes = nodes([CLUSTER, OTHER]);
+    let shared = Security::default().with_shared_cluster();
+    shared.share_cluster(id(OTHER));
+    for security in [shared, Security::default().with_cluster_id(id(OTHER))] {
+        let (mut pool, mut completions) = (Pool::with_security(security).expect("a pool"), Vec::new());
+        let endpoints = nodes.iter().map(|node| node.address.clone()).collect();
+        let client = pool.add(ClientMachine::new(endpoints, options()).of_cluster(CLUSTER));
+        pool.submit(pool.now(), client, 1, get(), PATIENCE);
+        while completions.is_empty() {
+            pool.turn(None, &mut completions).expect("a turn");
+        }
+    }
+    assert_eq!(nodes.map(|node| node.conduct.requests.load(SeqCst)), [2, 0]);
+}
+
+#[test]
+fn a_survey_shows_every_cluster_behind_a_name() {
+    let start = |(node, cluster)| {
+        let node = FakeNode::start(node, Arc::new(Mutex::new(store::state(2))));
+        node.conduct.cluster_id.store(cluster, SeqCst);
+        node.conduct.is_of_first_release.store(true, SeqCst);
+        node
+    };
+    let nodes = [(1, CLUSTER), (2, CLUSTER), (1, OTHER)].map(start);
+    let [a, b, other] = nodes.each_ref().map(|node| node.address.as_str());
+    let refusing = TcpListener::bind("127.0.0.1:0").and_then(|listener| TcpStream::connect(listener.local_addr()?));
+    let refusing = refusing.expect("a port that is in use, and does not listen");
+    let dead = &refusing.local_addr().expect("bound").to_string();
+    let survey = |addresses: &[&str], security: &Security| {
+        Survey::begin(&[addresses.join("+")], PATIENCE, security).expect("threads")
+    };
+    let rows = |addresses: &[&str], security: &Security| {
+        let rows = survey(addresses, security).statuses().expect("threads").into_iter();
+        let (strays, own): (Vec<_>, Vec<_>) = rows
+            .filter(|row| !row.address.is_empty())
+            .partition(|row| row.stray.is_some());
+        (own.len(), strays.into_iter().map(|row| row.address).collect::<Vec<_>>())
+    };
+    let (free, pinned) = (Security::default(), Security::default().with_cluster_id(id(CLUSTER)));
+    assert_eq!(rows(&[a, other, b, dead], &free), (2, vec![other.into()]));
+    assert_eq!(rows(&[other, a], &pinned), (1, vec![other.into()]));
+    assert_eq!(rows(&[other, a], &free).1.len(), 1, "a tie");
+    let localhost = survey(&[dead, a], &free).statuses().expect("threads");
+    assert!(localhost[0].address == format!("{dead}+{a}") && localhost[0].id.is_some());
+    assert_eq!(rows(&[dead, a], &free), (1, vec![]));
+
+    for endpoints in [vec![format!("{a}+{other}")], vec![a.into(), other.into()]] {
+        wait_until("both answer in time", || {
+            let found = Survey::find(&endpoints, NodeId(1), PATIENCE, &free).expect("threads");
+            matches!(found, Err(DebugError::SeveralClusters(words)) if words.contains(other))
+        });
+    }
 }
 
 #[test]

@@ -33,6 +33,8 @@ pub(crate) struct Conduct {
     pub(crate) turns_away: Mutex<Option<ErrorCode>>,
     /// The cluster id in later HELLOs; 0: the usual one.
     pub(crate) cluster_id: AtomicU64,
+    /// Its HELLO has only the first protocol version, so tools ask for no member list and no debug session.
+    pub(crate) is_of_first_release: AtomicBool,
     /// The node reads no request.
     pub(crate) is_deaf: AtomicBool,
     /// Numbers of requests so far: those that end a watch, and the others.
@@ -125,6 +127,9 @@ fn serve(mut stream: Stream, node: u16, state: &Mutex<State>, conduct: &Conduct)
                     let mut hello = store::hello(node, version, NOW);
                     if let cluster_id @ 1.. = conduct.cluster_id.load(Ordering::SeqCst) {
                         hello.cluster_id = cluster_id;
+                    }
+                    if conduct.is_of_first_release.load(Ordering::SeqCst) {
+                        hello.version_max = 1;
                     }
                     frame::encode(&Frame::Hello(hello), 0, &mut out);
                     if let Some(code) = *conduct.turns_away.lock().expect("no thread panicked") {

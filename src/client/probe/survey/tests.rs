@@ -39,7 +39,9 @@ fn survey(answers: &[Answer]) -> Survey {
     survey
         .probes
         .extend(answers.iter().map(|&(address, is_endpoint, answer)| Probe {
+            dial: 0,
             address: address.into(),
+            resolved: None,
             is_endpoint,
             is_asked: true,
             contact: answer.map(contact).ok_or_else(refused),
@@ -83,6 +85,21 @@ fn a_pin_decides_the_cluster_and_without_one_a_tie_is_a_split() {
     assert!(tie.check_pin().is_ok());
     tie.security = pinned(9);
     assert!(tie.check_pin().is_err() && tie.own().next().is_none());
+}
+
+#[test]
+fn a_second_cluster_has_a_quarter_of_the_timeout_to_answer() {
+    let mut late = survey(&[("m2", true, Some((1, 8)))]);
+    let contact = late.probes.remove(0).contact.unwrap();
+    let mut survey = survey(&[("m2", true, None), ("m1", true, Some((1, 7)))]);
+    (survey.pending, survey.timeout) = (1, Duration::from_secs(400));
+    let sender = survey.arrivals.0.clone();
+    thread::spawn(move || {
+        thread::sleep(Duration::from_millis(200));
+        sender.send((0, Ok(vec![(([127, 0, 0, 1], 1).into(), contact)])))
+    });
+    survey.wait(|survey| survey.probe_of(NodeId(1)).is_some());
+    assert!(survey.split().is_some());
 }
 
 #[test]
