@@ -1,0 +1,413 @@
+//! `synod backup`: writes the state of a running cluster to one file.
+//!
+//! 1. A linearizable read returns a slot. Every write that was acknowledged before the backup began is in the log up to
+//!    that slot.
+//! 2. A node, preferably a follower, is asked for a snapshot of that slot or a later one. It takes one if it has none.
+//! 3. The file arrives in pieces and is stored under a temporary name. If the connection breaks, the copy continues
+//!    from any node that offers the same file: snapshots of the same slot have the same bytes on all nodes.
+//! 4. The file is verified against the digest that was offered, and only then gets its name (`backup_file`).
+//! 5. The node gets a receipt, so that its metric for the last backup counts only those that were stored.
+
+use super::backup_file::{self, BackupFile, FileError, Written};
+use super::{Global, Output, exit};
+use crate::client::blocking::Client;
+use crate::client::probe::look_up;
+use crate::client::source::Source;
+use crate::client::{Cause, End};
+use crate::console::print_error;
+use crate::kv::{Expect, Op};
+use crate::paxos::{NodeId, Slot};
+use crate::storage::{Failure, File};
+use crate::text::escape;
+use crate::units::round_size;
+use crate::wire::transfer::{CHUNK_BYTES, OFFSET_OF_NO_BYTE, OFFSET_OF_RECEIPT};
+use crate::wire::{Code, RequestOp, Served, Transfer};
+use bytes::Bytes;
+use clap::Args;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::io::{self, IoSlice};
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+/// Number of pieces that are requested ahead.
+const PIECES_AHEAD: u64 = 4;
+/// Pause before a node that is still taking its snapshot is asked again.
+const ASK_AGAIN: Duration = Duration::from_millis(100);
+/// Number of times that all endpoints are tried without receiving another piece.
+const ROUNDS_MAX: u32 = 3;
+/// Number of connections to one address in a round, while they reach nodes that cannot take a snapshot.
+const DIALS_MAX: u32 = 8;
+/// Number of restarts because the snapshot being copied was replaced by a newer one.
+const RESTARTS_MAX: u32 = 10;
+
+/// How long a node that has too little free space for a snapshot gets to make room. It reads its free space every second.
+const PATIENCE_WHEN_FULL: Duration = Duration::from_secs(2);
+/// The default of `--disk-reserve`, which a node keeps free beside a new snapshot.
+const DISK_RESERVE_BYTES: u64 = 16 << 20;
+/// The next step if the nodes cannot provide a backup.
+const SALVAGE: &str = "`synod salvage FILE --data-dir DIR` writes a backup from the nodes' data directories; it needs \
+    neither a majority nor free space on their disks";
+
+/// Write a consistent, verified backup of the running cluster to a file
+#[derive(Args, Debug)]
+pub struct BackupArgs {
+    /// The file to write; - means standard output
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    /// Replace an existing file. For a symbolic link, replace its target
+    #[arg(long)]
+    force: bool,
+}
+
+/// A snapshot that a node offers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Offer {
+    slot: Slot,
+    bytes: u64,
+    content: u64,
+}
+
+/// The file while it is incomplete.
+struct PartialFile {
+    output: BackupFile,
+    offer: Option<Offer>,
+    /// Bytes received so far.
+    length: u64,
+    restarts: u32,
+}
+
+/// Runs the command and returns the exit code.
+///
+/// # Errors
+/// The operating system failed this process, or the backup cannot be written to standard output.
+pub fn run(global: &Global, args: &BackupArgs) -> io::Result<u8> {
+    let target = match backup_file::target(&args.file, args.force, "backup") {
+        Ok(target) => target,
+        Err(error) => return Ok(error.report()),
+    };
+    let mut client = global.client()?;
+    let end = last_slot(&mut client)?;
+    client.close()?;
+    let End::Done(Served::Done(done)) = &end else {
+        print_error(&match end.failure().map(|failure| failure.cause) {
+            Some(Cause::Code(Code::Forbidden)) => {
+                format!("a backup contains all keys, so it requires the admin right: {end}")
+            }
+            Some(Cause::Protocol) => end.to_string(),
+            _ => format!("the cluster is unavailable: {end}; if that lasts, {SALVAGE}"),
+        });
+        return Ok(exit::of(&end));
+    };
+    let mut copy = match BackupFile::create(target, args.force) {
+        Ok(output) => PartialFile::new(output),
+        Err(error) => return Ok(error.report()),
+    };
+    copy.output.remove_on_signal()?;
+    let (offer, endpoint) = match fetch(global, &mut copy, done.slot)? {
+        Ok(fetched) => fetched,
+        Err(CopyError::Failed(failure)) => return Ok(FileError::from(failure).report()),
+        Err(CopyError::Source(reasons) | CopyError::Unable(reasons)) => {
+            reasons.lines().for_each(print_error);
+            print_error(&format!("no node could provide a backup; {SALVAGE}"));
+            return Ok(exit::UNREACHABLE);
+        }
+    };
+    let written = match copy.finish(offer)? {
+        Ok(written) => written,
+        Err(error) => return Ok(error.report()),
+    };
+    if let Err(error) = send_receipt(global, &endpoint, offer.slot) {
+        print_error(&format!(
+            "warning: the backup is complete, but the metrics of {endpoint} may not show it: {error}"
+        ));
+    }
+    let words = match global.output {
+        Output::Json => escape::json_line(written.as_json(&args.file)),
+        Output::Text => written.as_line(&args.file),
+    };
+    backup_file::report_on(&args.file, &words);
+    Ok(exit::DONE)
+}
+
+/// A slot that is not below any acknowledged write, found by a conditional write that never matches.
+///
+/// Nodes take no snapshot of an empty log, so in an empty cluster this also adds an entry, which changes nothing.
+fn last_slot(client: &mut Client) -> io::Result<End> {
+    let key = Bytes::from_static(b"any"); // the key does not matter, only the slot of the reply
+    let end = client.run(RequestOp::Get { key: key.clone() })?;
+    match &end {
+        End::Done(Served::Done(done)) if done.slot == Slot::ZERO => client.run(RequestOp::Write(Op::Cas {
+            key,
+            expect: Expect::Version(u64::MAX), // matches no key
+            value: Bytes::new(),
+            want_previous: false,
+        })),
+        _ => Ok(end),
+    }
+}
+
+/// Tells the node that its snapshot is stored as a backup, and waits until it has read that.
+fn send_receipt(global: &Global, endpoint: &str, slot: Slot) -> io::Result<()> {
+    let mut source = Source::connect_with(endpoint, global.timeout, global.security()?)?;
+    source.ask(slot, OFFSET_OF_RECEIPT, 1)?;
+    let answer = source.receive(global.timeout)?;
+    answer.map(|_| ()).ok_or_else(|| io::ErrorKind::TimedOut.into())
+}
+
+/// Copies the file from any node that has it; returns the offer, and the address of the last node.
+fn fetch(global: &Global, copy: &mut PartialFile, floor: Slot) -> io::Result<Result<(Offer, String), CopyError>> {
+    let (mut reasons, mut unable) = (BTreeMap::new(), BTreeMap::new());
+    let mut rounds = 0;
+    while rounds < ROUNDS_MAX {
+        let before = (copy.length, unable.len());
+        let endpoints = sources(global)?;
+        for address in endpoints.iter().flat_map(|endpoint| addresses(global, endpoint)) {
+            let mut source = match connect(global, &address, &unable) {
+                Ok(Some(source)) => source,
+                Ok(None) => continue,
+                Err(error) => {
+                    reasons.insert(address, error.to_string());
+                    continue;
+                }
+            };
+            match copy_from(global, &mut source, copy, floor) {
+                Ok(offer) => return Ok(Ok((offer, address))),
+                Err(failed @ CopyError::Failed(_)) => return Ok(Err(failed)),
+                Err(CopyError::Source(why)) => reasons.insert(address, why),
+                Err(CopyError::Unable(why)) => {
+                    let node = source.node_id();
+                    unable.insert(node, format!("node {} at {address}: {why}\n", node.0))
+                }
+            };
+        }
+        let has_progress = copy.length > before.0 || unable.len() > before.1;
+        rounds = if has_progress { 0 } else { rounds + 1 };
+        std::thread::sleep(ASK_AGAIN);
+    }
+    let lines = reasons.iter().map(|(address, why)| format!("{address}: {why}\n"));
+    Ok(Err(CopyError::Source(lines.chain(unable.into_values()).collect())))
+}
+
+/// One name may stand for all nodes. If its lookup fails, the dial reports that.
+fn addresses(global: &Global, endpoint: &str) -> Vec<String> {
+    match look_up(endpoint, global.timeout) {
+        Ok(addresses) if addresses.len() > 1 => addresses.iter().map(ToString::to_string).collect(),
+        _ => vec![endpoint.into()],
+    }
+}
+
+/// Connects to a node that is not `unable`. Behind a load balancer, the next connection may reach one.
+fn connect(global: &Global, address: &str, unable: &BTreeMap<NodeId, String>) -> io::Result<Option<Source>> {
+    for _ in 0..DIALS_MAX {
+        let source = Source::connect_with(address, global.timeout, global.security()?)?;
+        if !unable.contains_key(&source.node_id()) {
+            return Ok(Some(source));
+        }
+    }
+    Ok(None)
+}
+
+/// The endpoints in the order in which they are tried: followers first, to spare the leader.
+fn sources(global: &Global) -> io::Result<Vec<String>> {
+    let answers = global.statuses(&global.endpoints, global.timeout)?;
+    let leads = |answer: &Result<Value, _>| answer.as_ref().is_ok_and(|status| status["role"] == "leader");
+    let mut endpoints: Vec<(bool, String)> = answers
+        .iter()
+        .zip(&global.endpoints)
+        .map(|(answer, endpoint)| (leads(answer), endpoint.clone()))
+        .collect();
+    endpoints.sort_by_key(|(leads, _)| *leads);
+    Ok(endpoints.into_iter().map(|(_, endpoint)| endpoint).collect())
+}
+
+/// Why copying stopped.
+enum CopyError {
+    /// The file cannot be written.
+    Failed(Failure),
+    /// Nodes or the connections to them failed: one line for each.
+    Source(String),
+    /// The node cannot take a snapshot, and is not asked again.
+    Unable(String),
+}
+
+/// Copies the missing part from one node.
+fn copy_from(global: &Global, source: &mut Source, copy: &mut PartialFile, floor: Slot) -> Result<Offer, CopyError> {
+    let mut offer = wait_for_offer(global, source, floor)?;
+    copy.accept_offer(offer)?;
+    let mut asked = copy.length;
+    while copy.length < offer.bytes {
+        while asked < offer.bytes && asked < copy.length + PIECES_AHEAD * CHUNK_BYTES as u64 {
+            let length = (offer.bytes - asked).min(CHUNK_BYTES as u64);
+            source.ask(offer.slot, asked, length as u32)?;
+            asked += length;
+        }
+        match source.receive(global.timeout)? {
+            None => return Err(CopyError::Source("it stopped sending".into())),
+            Some(Transfer::Offer { slot, bytes, content }) => {
+                // A newer snapshot replaced the requested one: the node answers each request for a piece with the new
+                // offer.
+                let newer = Offer { slot, bytes, content };
+                if newer != offer {
+                    offer = newer;
+                    copy.accept_offer(offer)?;
+                    asked = copy.length;
+                }
+            }
+            Some(Transfer::Chunk {
+                slot,
+                offset,
+                crc,
+                bytes,
+            }) if slot == offer.slot => copy.put(offset, crc, &bytes)?,
+            Some(_) => {}
+        }
+    }
+    Ok(offer)
+}
+
+/// Waits until the node has a snapshot of `floor` or a later slot, as long as the node makes progress.
+fn wait_for_offer(global: &Global, source: &mut Source, floor: Slot) -> Result<Offer, CopyError> {
+    let (mut wait, began) = (SnapshotWait::new(floor, global.timeout), now());
+    loop {
+        source.ask(floor, OFFSET_OF_NO_BYTE, 1)?;
+        if let Some(Transfer::Offer { slot, bytes, content }) = source.receive(ASK_AGAIN)? {
+            return Ok(Offer { slot, bytes, content });
+        }
+        // Another connection to the same endpoint could reach another node.
+        let status = source.status(global.timeout);
+        let status = status.and_then(|text| Ok(serde_json::from_str(&text)?));
+        let status = status.map_err(|error| CopyError::Source(format!("it no longer answers: {error}")))?;
+        wait.check(&status, began.elapsed())?;
+    }
+}
+
+/// Decides from a node's statuses whether its snapshot is still worth waiting for.
+struct SnapshotWait {
+    floor: Slot,
+    timeout: Duration,
+    progress: [u64; 4],
+    /// The most free space so far. It rises while the node removes files to make room.
+    free_bytes_max: u64,
+    /// When `progress` last changed, and when `free_bytes_max` did.
+    progress_at: Duration,
+    freed_at: Duration,
+}
+
+impl SnapshotWait {
+    fn new(floor: Slot, timeout: Duration) -> SnapshotWait {
+        SnapshotWait {
+            floor,
+            timeout,
+            progress: [0; 4],
+            free_bytes_max: 0,
+            progress_at: Duration::ZERO,
+            freed_at: Duration::ZERO,
+        }
+    }
+
+    /// `now`: the time since the wait began.
+    fn check(&mut self, status: &Value, now: Duration) -> Result<(), CopyError> {
+        let number = |name: &str| status[name].as_u64().unwrap_or_default();
+        // Entries after the floor bring the snapshot no nearer. A node without room for one may apply them for ever.
+        let applied = number("applied").min(self.floor.0);
+        let [taking, written, newest] = ["snapshot_taking", "snapshot_written", "snapshot_slot"].map(number);
+        if self.progress != [applied, taking, written, newest] {
+            (self.progress, self.progress_at) = ([applied, taking, written, newest], now);
+        }
+        let free_bytes = number("free_bytes");
+        if free_bytes > self.free_bytes_max {
+            (self.free_bytes_max, self.freed_at) = (free_bytes, now);
+        }
+        let snapshot_bytes = number("snapshot_bytes").max(number("data_bytes"));
+        let is_full = taking == 0 && free_bytes < snapshot_bytes.saturating_add(DISK_RESERVE_BYTES);
+        let is_overdue = now - self.progress_at > self.timeout;
+        if is_full && (is_overdue || now - self.progress_at.max(self.freed_at) > PATIENCE_WHEN_FULL) {
+            let free = round_size(free_bytes);
+            return Err(CopyError::Unable(format!(
+                "its disk is too full for a snapshot ({free} free)"
+            )));
+        }
+        if !is_overdue {
+            return Ok(());
+        }
+        Err(if !status["diverged"].is_null() {
+            CopyError::Unable("its state differs from that of the other nodes".into())
+        } else if taking == 0 && applied == self.floor.0 {
+            CopyError::Unable("it cannot take a snapshot (is its disk full?)".into())
+        } else {
+            CopyError::Source("it makes no progress towards a snapshot".into())
+        })
+    }
+}
+
+#[expect(
+    clippy::disallowed_methods,
+    reason = "a tool that waits for a node lives in real time"
+)]
+fn now() -> Instant {
+    Instant::now()
+}
+
+impl PartialFile {
+    fn new(output: BackupFile) -> PartialFile {
+        PartialFile {
+            output,
+            offer: None,
+            length: 0,
+            restarts: 0,
+        }
+    }
+
+    /// Keeps the bytes received so far if the offer is of the same file, and starts again if not.
+    fn accept_offer(&mut self, offer: Offer) -> Result<(), CopyError> {
+        if self.offer == Some(offer) {
+            return Ok(());
+        }
+        if self.length > 0 {
+            self.restarts += 1;
+            if self.restarts > RESTARTS_MAX {
+                let why = "its snapshots are replaced faster than they can be copied";
+                return Err(CopyError::Source(why.into()));
+            }
+        }
+        (self.offer, self.length) = (Some(offer), 0);
+        self.output
+            .file
+            .truncate(0)
+            .map_err(|source| self.failed("cut", source))
+    }
+
+    fn put(&mut self, offset: u64, crc: u32, bytes: &[u8]) -> Result<(), CopyError> {
+        if offset != self.length {
+            return Ok(()); // requested before the copy was restarted
+        }
+        if crc32fast::hash(bytes) != crc {
+            return Err(CopyError::Source(format!(
+                "the piece at offset {offset} arrived damaged"
+            )));
+        }
+        let written = self.output.file.write_all_at(&mut [IoSlice::new(bytes)], offset);
+        written.map_err(|source| self.failed("write to", source))?;
+        self.length += bytes.len() as u64;
+        Ok(())
+    }
+
+    fn failed(&self, op: &'static str, source: io::Error) -> CopyError {
+        CopyError::Failed(Failure::new(op, self.output.path(), source))
+    }
+
+    /// Gives the file its name if it is the snapshot that was offered.
+    fn finish(&mut self, offer: Offer) -> io::Result<Result<Written, FileError>> {
+        self.output.finish(offer.slot, offer.content)
+    }
+}
+
+impl From<io::Error> for CopyError {
+    fn from(error: io::Error) -> CopyError {
+        CopyError::Source(error.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests;
