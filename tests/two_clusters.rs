@@ -1,6 +1,7 @@
 //! Endpoints that lead to two clusters, as after a move, and the pin that tells them apart.
 
 use crate::support::{PATIENCE, TestCluster, client, prepare, start_cluster, wait_for};
+use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
@@ -94,26 +95,55 @@ fn without_a_pin_two_clusters_are_an_error_and_a_shell_stays_with_its_own() {
     }
 
     assert!(new_cluster.kill_node(1));
-    let mut shell = command(&format!("{old},{new}"), "", "shell");
-    let piped = shell
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped());
-    let mut shell = piped.spawn().expect("synod runs");
-    let mut input = shell.stdin.take().expect("piped");
-    writeln!(input, "get side").expect("written");
-    let mut first = String::new();
-    let mut output = BufReader::new(shell.stdout.as_mut().expect("piped"));
-    output.read_line(&mut first).expect("read");
-    assert_eq!(first, "old\n");
+    // The first line runs in the shell itself, or as a process.
+    let shells = ["get side", "list", "watch side --initial"].map(|first| {
+        let mut shell = command(&format!("{old},{new}"), "", "shell");
+        let piped = shell
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped());
+        let mut shell = piped.spawn().expect("synod runs");
+        writeln!(shell.stdin.as_mut().expect("piped"), "{first}").expect("written");
+        let mut line = String::new();
+        let mut output = BufReader::new(shell.stdout.as_mut().expect("piped"));
+        output.read_line(&mut line).expect("read");
+        assert!(line == "old\n" || line.contains("side"), "{line}");
+        if first.starts_with("watch") {
+            let child = std::fs::read_to_string(format!("/proc/{0}/task/{0}/children", shell.id())).expect("it runs");
+            let child = child.trim().parse().ok().and_then(Pid::from_raw).expect("one child");
+            kill_process(child, Signal::TERM).expect("the child of our shell");
+        }
+        shell
+    });
     assert!(old_cluster.kill_node(1));
     new_cluster.start_node(1).expect("it starts");
     new_cluster.wait_for_leader();
-    // One line gets a new client, and the other a new process.
-    writeln!(input, "get side --timeout 500ms\nexport --timeout 500ms").expect("written");
-    drop(input);
-    let rest = shell.wait_with_output().expect("it ends");
-    assert_eq!(String::from_utf8_lossy(&rest.stdout), "");
-    let errors = String::from_utf8_lossy(&rest.stderr);
-    assert_eq!(errors.matches("ended with exit code 5").count(), 2, "{errors}");
+    for mut shell in shells {
+        // One line gets a new client, and the others a new process.
+        let lines = "get side --timeout 500ms\nexport --timeout 500ms\nstatus";
+        writeln!(shell.stdin.take().expect("piped"), "{lines}").expect("written");
+        let rest = shell.wait_with_output().expect("it ends");
+        let [output, errors] = [&rest.stdout, &rest.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+        assert!(!output.contains("new"), "{output}");
+        let has_failed = |line| errors.contains(&format!("line {line} ended with exit code"));
+        assert!((2..=4).all(has_failed), "{errors}");
+        assert!(!errors.contains("pinned"), "{errors}");
+    }
+}
+
+#[test]
+fn a_child_gets_the_cluster_that_was_found_unless_it_has_other_endpoints() {
+    let ((_old, old, old_id), (_new, new, _)) = (side("old"), side("new"));
+    let program = env!("CARGO_BIN_EXE_synod");
+    let script =
+        format!("printenv SYNOD_CLUSTER_ID; '{program}' get side; '{program}' get side --endpoints {new}; exit 9");
+    for parent in ["lock job", "lease run 60s", "watch side --initial"] {
+        let output = command(&old, "", parent).args(["--", "sh", "-c", &script]).output();
+        let output = output.expect("synod runs").stdout;
+        assert_eq!(
+            String::from_utf8_lossy(&output),
+            format!("{old_id}\nold\nnew\n"),
+            "{parent}"
+        );
+    }
 }

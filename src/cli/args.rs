@@ -33,7 +33,7 @@ fn command_groups() -> [(&'static str, Vec<&'static str>); 5] {
         ),
         (
             "Administration",
-            [names("members backup restore salvage inspect certs user"), admin].concat(),
+            [names("init members backup restore salvage inspect certs user"), admin].concat(),
         ),
         (
             "Testing and learning",
@@ -178,6 +178,7 @@ pub(super) fn parse(words: &[OsString]) -> Result<Cli, clap::Error> {
     let mut cli = parse_words(words)?;
     let is_timeout = |word: &OsString| word == "--timeout" || word.as_bytes().starts_with(b"--timeout=");
     cli.global.has_timeout_flag = words.iter().any(is_timeout);
+    super::inherit::apply(&mut cli.global, words);
     check_flags(&cli, words)?;
     Ok(cli)
 }

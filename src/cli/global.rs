@@ -95,7 +95,8 @@ impl Global {
     /// The variables that lead another `synod` to the same cluster.
     pub fn variables(&self) -> Vec<(&'static str, OsString)> {
         let endpoints = ("SYNOD_ENDPOINTS", self.endpoints.join(",").into());
-        [endpoints].into_iter().chain(self.tls.variables()).collect()
+        let variables = [endpoints].into_iter().chain(self.tls.variables());
+        variables.chain(super::inherit::variables(self)).collect()
     }
 }
 

@@ -39,6 +39,7 @@ pub mod explain;
 pub mod export;
 mod global;
 pub mod import;
+mod inherit;
 pub mod init;
 pub mod inspect;
 mod job;
@@ -92,6 +93,7 @@ pub fn main() -> ExitCode {
         print_error(&error.to_string());
         exit::of_error(&error)
     });
+    inherit::report(&cli.global);
     if code == exit::INTERRUPTED {
         signals::die();
     }

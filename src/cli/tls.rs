@@ -17,6 +17,9 @@ pub struct TlsFlags {
     /// Use only the cluster with this id, which `synod status` prints
     #[arg(long, global = true, env = "SYNOD_CLUSTER_ID", value_name = "ID")]
     pub(super) cluster_id: Option<ClusterId>,
+    /// The cluster that the parent process has found at the same endpoints.
+    #[arg(skip)]
+    pub(super) inherited: Option<ClusterId>,
     /// Connect with TLS, trusting the CAs in this file (PEM)
     #[arg(long, global = true, env = "SYNOD_TLS_CA", value_name = "FILE")]
     tls_ca: Option<PathBuf>,
@@ -45,8 +48,17 @@ impl TlsFlags {
             .map_err(|words| io::Error::new(io::ErrorKind::InvalidInput, words))?;
         // Some commands have several clients, such as `export` and `backup`.
         let security = security.with_shared_cluster();
+        let security = self
+            .inherited
+            .into_iter()
+            .fold(security, Security::with_inherited_cluster);
         let security = self.cluster_id.into_iter().fold(security, Security::with_cluster_id);
         Ok(self.security.get_or_init(|| security))
+    }
+
+    /// The cluster that the clients with these flags stay with, once there is one.
+    pub(super) fn found_cluster(&self) -> Option<ClusterId> {
+        self.security.get()?.cluster_id()
     }
 
     fn load(&self) -> Result<Security, String> {
@@ -103,12 +115,10 @@ impl TlsFlags {
             .filter_map(|(flag, variable, file)| Some((flag, variable, file.as_deref()?)))
     }
 
-    /// The variables that give these flags to another program, whatever its directory is.
+    /// The variables that give these files to another program, whatever its directory is.
     pub(super) fn variables(&self) -> impl Iterator<Item = (&'static str, OsString)> {
-        let pin = self.cluster_id.map(|id| ("SYNOD_CLUSTER_ID", id.to_string().into()));
         self.files()
             .map(|(_, variable, file)| (variable, absolute(file).unwrap_or_else(|_| file.into()).into()))
-            .chain(pin)
     }
 }
 

@@ -17,6 +17,7 @@ mod statement;
 pub use super::args::ShellArgs;
 
 use super::args::{self, Cli, Command};
+use super::inherit::{self, Report};
 use super::{Global, Output, data, exit};
 use crate::client::Security;
 use crate::client::blocking::Client;
@@ -193,12 +194,7 @@ impl Shell<'_> {
                     .for_each(|hint| print_error(hint));
                 data::run(&cli.global, self.client(&cli.global)?, command)
             }
-            _ => {
-                let found = self.shared_security(&cli.global).and_then(Security::cluster_id);
-                let pin = found.filter(|_| cli.global.tls.cluster_id.is_none());
-                let pin = pin.map(|id| OsString::from(format!("--cluster-id={id}")));
-                self.run_process(&[pin.as_slice(), &line[1..]].concat(), input)
-            }
+            _ => self.run_process(&line[1..], input, self.shared_security(&cli.global)),
         };
         code.map(Ran::Ended)
     }
@@ -229,7 +225,9 @@ impl Shell<'_> {
     }
 
     /// Runs a command as a process. Without `input`, it can read standard input only at a terminal.
-    fn run_process(&self, words: &[OsString], input: Option<Vec<u8>>) -> io::Result<u8> {
+    ///
+    /// It stays with the cluster of `shared`, or else finds it.
+    fn run_process(&self, words: &[OsString], input: Option<Vec<u8>>, shared: Option<&Security>) -> io::Result<u8> {
         if words.iter().any(|word| word.as_encoded_bytes().contains(&0)) {
             print_error("this command does not accept an argument with a zero byte");
             return Ok(exit::USAGE);
@@ -240,21 +238,25 @@ impl Shell<'_> {
             (None, None) => Stdio::null(),
         };
         let program = std::env::current_exe()?;
-        let mut child = process::Command::new(&program)
-            .args(words)
-            .stdin(stdin)
-            .spawn()
-            .map_err(|error| {
-                let words = format!(
-                    "{} cannot be started: {error}; after an upgrade, start the shell again",
-                    program.display()
-                );
-                io::Error::new(error.kind(), words)
-            })?;
+        let mut command = process::Command::new(&program);
+        command.envs(shared.map(|_| inherit::variables(self.global)).unwrap_or_default());
+        let unbound = shared.filter(|shared| shared.cluster_id().is_none());
+        let report = unbound.map(|_| Report::expect_from(&mut command)).transpose()?;
+        let mut child = command.args(words).stdin(stdin).spawn().map_err(|error| {
+            let words = format!(
+                "{} cannot be started: {error}; after an upgrade, start the shell again",
+                program.display()
+            );
+            io::Error::new(error.kind(), words)
+        })?;
         if let (Some(mut stdin), Some(input)) = (child.stdin.take(), input) {
             let _ = stdin.write_all(&input); // a command that stops reading has said why
         }
-        child.wait().map(exit::of_process)
+        let status = child.wait()?;
+        if let Some((unbound, cluster)) = unbound.zip(report.and_then(Report::cluster)) {
+            unbound.share_cluster(cluster);
+        }
+        Ok(exit::of_process(status))
     }
 
     /// Whether Ctrl-C was pressed since the last call.

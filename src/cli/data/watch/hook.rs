@@ -4,8 +4,8 @@
 //! zero bytes nor long values. It runs as a [`job`], so that it does not outlive the watch.
 
 use super::burst::Burst;
-use crate::cli::exit;
 use crate::cli::job::{self, Limit};
+use crate::cli::{Global, exit};
 use crate::command::render::{change_name, quote, untagged};
 use crate::console::print_error;
 use crate::console::signals::{Catcher, die_by};
@@ -30,20 +30,17 @@ const VARIABLE_BYTES_MAX: usize = 64 << 10;
 const SIGINT: i32 = Signal::INT.as_raw();
 
 /// The command with its arguments.
-pub(super) struct Hook {
+pub(super) struct Hook<'a> {
     program: OsString,
     arguments: Vec<OsString>,
-    /// Lead `synod` to the same cluster.
-    variables: Vec<(&'static str, OsString)>,
+    /// Its variables lead `synod` to the same cluster, which is known only once the watch has begun.
+    global: &'a Global,
     signals: RefCell<Catcher>,
 }
 
-impl Hook {
-    /// A command with further variables. `None`: there are no words.
-    pub(super) fn new(
-        words: Vec<Bytes>,
-        variables: Vec<(&'static str, OsString)>,
-    ) -> Option<Result<Hook, (String, u8)>> {
+impl Hook<'_> {
+    /// `None`: there are no words.
+    pub(super) fn new(words: Vec<Bytes>, global: &Global) -> Option<Result<Hook<'_>, (String, u8)>> {
         let mut words = words.into_iter().map(|word| OsString::from_vec(word.into()));
         let program = words.next()?;
         if !is_there(&program) {
@@ -56,7 +53,7 @@ impl Hook {
             Ok(signals) => Ok(Hook {
                 program,
                 arguments: words.collect(),
-                variables,
+                global,
                 signals: RefCell::new(signals),
             }),
             Err(error) => Err((format!("signals cannot be handled: {error}"), exit::NOT_DONE)),
@@ -84,7 +81,7 @@ impl Hook {
     /// Runs the job. A signal meanwhile ends the job first, and then this process.
     fn status(&self, burst: &Burst) -> io::Result<ExitStatus> {
         let mut command = Command::new(&self.program);
-        command.args(&self.arguments).envs(self.variables.iter().cloned());
+        command.args(&self.arguments).envs(self.global.variables());
         command.env("SYNOD_CHANGES", burst.count.to_string());
         let (change, collection) = untagged(&burst.last);
         let type_name = change.value.as_ref().map(|_| collection.unwrap_or("string"));

@@ -11,7 +11,7 @@ mod hook;
 mod present;
 
 use super::{refuse, show_error, text};
-use crate::cli::{Global, Output, exit};
+use crate::cli::{Global, Output, exit, inherit};
 use crate::client::blocking::{Client, Error, Watch};
 use crate::command::request::watched;
 use crate::command::{DataCommand, ParseError, render};
@@ -42,10 +42,10 @@ enum Start {
 }
 
 /// What happens to each change.
-enum Sink {
+enum Sink<'a> {
     Print(Output),
     /// With a time: once for all changes that follow each other within it.
-    Run(Hook, Option<Duration>),
+    Run(Hook<'a>, Option<Duration>),
 }
 
 /// Shows changes until the reader is gone, or runs a command for each.
@@ -67,7 +67,7 @@ pub(super) fn run(global: &Global, client: &mut Client, mut command: DataCommand
         Ok(quiet) => quiet,
         Err(error) => return refuse(&error),
     };
-    let sink = match Hook::new(words, global.variables()) {
+    let sink = match Hook::new(words, global) {
         None => Sink::Print(global.output),
         Some(Ok(hook)) => Sink::Run(hook, quiet),
         Some(Err((words, code))) => {
@@ -82,7 +82,10 @@ pub(super) fn run(global: &Global, client: &mut Client, mut command: DataCommand
         Err(error) => return refuse(&error),
     };
     match begin(client, range.with_types(), start) {
-        Ok(Ok((present, watch))) => sink.follow(global, client, present, watch),
+        Ok(Ok((present, watch))) => {
+            inherit::report(global); // a watch usually ends by a signal
+            sink.follow(global, client, present, watch)
+        }
         Ok(Err(refusal)) => refuse(&refusal),
         Err(error) => show_error(global, error),
     }
@@ -115,7 +118,7 @@ fn begin(client: &mut Client, range: Range, start: Start) -> Result<Begun, Error
     }
 }
 
-impl Sink {
+impl Sink<'_> {
     /// Handles the present keys and then every change, until one of them ends the command.
     fn follow(&self, global: &Global, client: &Client, mut present: Present, mut watch: Watch) -> io::Result<u8> {
         let mut is_waiting = false;
