@@ -80,6 +80,12 @@ impl Address {
         Err(io::Error::new(io::ErrorKind::NotFound, error))
     }
 
+    /// Whether its first look-up is under way.
+    pub(crate) fn is_unresolved_yet(&self) -> bool {
+        let is_first = |look_up: &LookUp| look_up.is_pending && look_up.failures == 0;
+        self.known.is_empty() && self.look_up.as_ref().is_some_and(is_first)
+    }
+
     /// A handshake succeeded at the current address.
     pub(crate) fn reached(&mut self) {
         self.reached_at = self.known.get(self.current).copied();

@@ -1,10 +1,24 @@
 //! An operator's mistakes with a new node: its flags, its id, its port.
 
-use super::operator::Operator;
+use super::operator::{Operator, PATIENCE};
 use crate::support::{self, TLS};
+use socket2::{Domain, Socket, Type};
+use std::net::SocketAddr;
 
 fn assert_refused(operator: &mut Operator, command: &str, cause: &str) {
     let (code, shown) = operator.try_run(&format!("synod members {command}"));
+    assert!(code == Some(3) && shown.contains(cause), "{command}: {code:?} {shown}");
+}
+
+/// On a busy machine, a command may succeed before the leader has met the new read replica. Then `undo` runs, and the
+/// command again.
+fn assert_taken_back(operator: &mut Operator, command: &str, undo: &str, cause: &str) {
+    let until = support::now() + PATIENCE;
+    let (mut code, mut shown) = operator.try_run(&format!("synod members {command}"));
+    while code == Some(0) && support::now() < until {
+        operator.run(undo);
+        (code, shown) = operator.try_run(&format!("synod members {command}"));
+    }
     assert!(code == Some(3) && shown.contains(cause), "{command}: {code:?} {shown}");
 }
 
@@ -14,7 +28,7 @@ fn a_less_secure_node_is_not_added_and_gets_no_data() {
     let directory = tempfile::tempdir().expect("a temporary directory can be created");
     let users = directory.path().join("users").display().to_string();
     std::fs::write(&users, "admin no-secret admin\n").expect("the file can be written");
-    let mut operator = Operator::start(1, 2, &[TLS, "--users", &users]);
+    let mut operator = Operator::start(1, 3, &[TLS, "--users", &users]);
     operator.run("synod put secret hidden");
     let start_with = |operator: &mut Operator, flags: &[&str]| {
         operator.stop(2);
@@ -34,21 +48,23 @@ fn a_less_secure_node_is_not_added_and_gets_no_data() {
         (&[], "--replica", "Restart it with --users"),
     ] {
         start_with(&mut operator, flags);
-        let (code, shown) = operator.try_run(&format!("synod members add {role} 2=db2:7001"));
-        if code == Some(0) && role == "--replica" {
-            // On a busy machine, the command may end before the two nodes have met.
-            operator.wait_for_members(|view| view["members"][1]["problem"].to_string().contains(cause));
-            operator.run("synod members remove 2");
-        } else {
-            assert!(code == Some(3) && shown.contains(cause), "{code:?} {shown}");
-        }
+        let command = format!("add {role} 2=db2:7001");
+        assert_taken_back(&mut operator, &command, "synod members remove 2", cause);
         operator.wait_for_members(|view| view["complete"] == true && view["members"][1].is_null());
         let status = operator.cluster.status(2).expect("it answers");
         assert_eq!(status["applied"], 0, "{status}");
     }
 
-    start_with(&mut operator, &["--users", &users]);
+    // A replica that starts late stays listed. It returns if its replacement is no better.
+    operator.stop(2);
     operator.run("synod members add --replica 2=db2:7001");
+    operator.launch(&[2, 3], &[1, 2, 3]);
+    operator.wait_for_members(|view| view["members"][1]["problem"].to_string().contains("--users"));
+    let undo = "synod members remove 3; synod members add --replica 2=db2:7001 || true";
+    assert_taken_back(&mut operator, "replace 2 3=db3:7001", undo, "n3 is less secure");
+    operator.wait_for_members(|view| view["members"][1]["id"] == 2 && view["members"][2].is_null());
+
+    start_with(&mut operator, &["--users", &users]);
     operator.wait_until_ready(2);
 }
 
@@ -74,4 +90,42 @@ fn a_wrong_port_is_corrected_and_a_wrong_id_removes_nobody() {
     operator.wait_for_members(|view| {
         view["members"][2]["lag"].is_null() && view["members"][2]["address"] == real.to_string()
     });
+}
+
+/// `advertised-address-needs-proof`
+#[test]
+fn nodes_that_advertise_a_wrong_address_keep_the_one_that_works() {
+    let cluster = support::start_cluster_within(0, 3, &[]);
+    let mut operator = Operator { cluster };
+    operator.cluster.set_uses_join(true);
+    // These ports refuse connections, and no other test can take them.
+    let decoys = [(); 3].map(|()| {
+        let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
+        let bound = socket.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into());
+        bound.expect("a port is free");
+        let address = socket.local_addr().ok().and_then(|address| address.as_socket());
+        (socket, address.expect("it is bound"))
+    });
+    let wrong = |id: u16| decoys[usize::from(id) - 1].1;
+    let launch = |operator: &mut Operator, id: u16| {
+        let advertise = format!("--advertise={}", wrong(id));
+        let flags = support::SMALL.iter().map(|flag| (*flag).into()).chain([advertise]);
+        operator.cluster.set_flags(flags.collect());
+        operator.launch(&[id], &[1]);
+    };
+    (1..=3).for_each(|id| launch(&mut operator, id));
+    operator.run("synod init 1=db1:7001 2=db2:7001");
+    let replace = "synod members replace 2 3=db3:7001";
+    let shown = operator.run(replace);
+    assert!(shown.contains("voters n1 n3;"), "{shown}");
+    operator.run(replace);
+
+    operator.stop(3);
+    launch(&mut operator, 3);
+    for (at, id) in [(0, 1), (1, 3)] {
+        let (address, problem) = (operator.cluster.address(id), format!("advertises {}", wrong(id)));
+        operator.wait_for_members(|view| {
+            view["members"][at]["address"] == address.to_string() && view["members"][at]["problem"] == problem
+        });
+    }
 }

@@ -4,7 +4,7 @@ use super::member;
 use crate::cli::status::table;
 use crate::console::counted;
 use crate::paxos::{MemberRole, NodeId};
-use crate::wire::members::MemberView;
+use crate::wire::members::{MemberView, PROBLEM_ELSEWHERE};
 use crate::wire::{MembersOp, MembersView};
 use serde_json::{Value, json};
 
@@ -43,7 +43,7 @@ pub(super) fn json(view: &MembersView) -> Value {
     let members = view.members.iter().map(|member| {
         json!({
             "id": member.node.0,
-            "address": text(&member.address),
+            "address": member.address,
             "role": role_name(member.role),
             "target": member.target.map_or("removed", role_name),
             "preferred": member.is_preferred,
@@ -187,6 +187,14 @@ pub(super) fn warnings(op: &MembersOp, before: &MembersView, after: &MembersView
                     )
                 }));
             }
+            let added = add.iter().filter_map(|new| member(after, new.node));
+            let elsewhere = added.filter(|found| found.problem.starts_with(PROBLEM_ELSEWHERE));
+            lines.extend(elsewhere.map(|MemberView { node, address, problem, .. }| {
+                format!(
+                    "note: {node} {problem} to clients, but its peers keep {address}. If clients cannot reach it there, \
+                     restart {node} with --advertise"
+                )
+            }));
             let unknown = remove.iter().filter(|node| member(before, **node).is_none());
             lines.extend(unknown.map(|node| format!("note: {node} was not a member")));
             let outdated = ids(after, |member| member.has_outdated_list);

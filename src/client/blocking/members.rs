@@ -9,7 +9,7 @@ use std::time::Duration;
 use std::{io, thread};
 use synod_paxos::time::Time;
 use synod_paxos::{MemberRole, NodeId};
-use synod_proto::wire::members::{MemberView, NewMember, PROBLEM_ELSEWHERE, PROBLEM_LESS_SECURE};
+use synod_proto::wire::members::{MemberView, NewMember, PROBLEM_LESS_SECURE, PROBLEM_MOVED};
 use synod_proto::wire::{Code, MembersOp, MembersRequest, MembersView, RequestOp, Served};
 
 /// How long [`Client::members`] looks for a leader before it returns the view of another node.
@@ -59,7 +59,7 @@ impl Client {
     /// `seen` is the result of [`Client::members`]: the change is refused if the members have changed since. New voters
     /// must be started and catch up, so without a `limit` the wait may never end. Meanwhile, `on_wait` gets each view and
     /// the reason for waiting. New read replicas are awaited for 3 s. If the cluster refuses a new node as less secure
-    /// than itself, the change is taken back.
+    /// than itself, the change is taken back, which may take the client's timeout beyond `limit`.
     ///
     /// # Errors
     /// [`Error::NotDone`] with [`Code::Refused`] says why the change is not possible, or that it was cancelled. After
@@ -69,17 +69,17 @@ impl Client {
         seen: &MembersView,
         op: MembersOp,
         limit: Option<Duration>,
-        on_wait: impl FnMut(&MembersView, &str),
+        mut on_wait: impl FnMut(&MembersView, &str),
     ) -> Result<MembersView, Error> {
         let (timeout, now) = (self.options.timeout, self.pool.now());
-        let goal = Goal { op: &op, before: seen };
+        let goal = Goal::new(&op, seen);
         let accepted = self.request_change(goal, limit.map_or(timeout, |limit| limit.min(timeout)))?;
         let until = match op {
             // A successor that has lost its election does not try again.
             MembersOp::Leader(_) => Some(now + limit.unwrap_or(timeout)),
             _ => limit.map(|limit| now + limit),
         };
-        self.wait_for_goal(goal, accepted, until, on_wait)
+        self.wait_for_goal(goal, accepted, until, &mut on_wait)
     }
 
     /// Returns the first view that has the change.
@@ -111,7 +111,7 @@ impl Client {
         goal: Goal<'_>,
         mut view: MembersView,
         until: Option<Time>,
-        mut on_wait: impl FnMut(&MembersView, &str),
+        on_wait: &mut dyn FnMut(&MembersView, &str),
     ) -> Result<MembersView, Error> {
         let (mut pause, mut problem) = (PAUSE_MIN, None);
         // The last configuration in which the change could still be cancelled.
@@ -157,7 +157,10 @@ impl Client {
 
     /// Undoes a change whose new node is refused for `reason`.
     fn take_back(&mut self, goal: Goal<'_>, view: &MembersView, reason: String) -> Error {
-        let undone = self.change_members(view, goal.inverse(view), Some(self.options.timeout), |_, _| {});
+        let (timeout, inverse) = (self.options.timeout, goal.inverse(view));
+        let (undo, until) = (Goal::undo(&inverse, view), self.pool.now() + timeout);
+        let undone = (self.request_change(undo, timeout))
+            .and_then(|accepted| self.wait_for_goal(undo, accepted, Some(until), &mut |_, _| {}));
         let refused = |rest| failure(Cause::Code(Code::Refused), format!("{reason}, {rest}"));
         match undone {
             Ok(after) if roles(&after).eq(roles(goal.before)) || goal.stage(view) == Stage::Staged => {
@@ -182,9 +185,21 @@ struct Goal<'a> {
     op: &'a MembersOp,
     /// The members before the request.
     before: &'a MembersView,
+    /// It brings back earlier members, so it neither waits for them nor is taken back itself.
+    is_undo: bool,
 }
 
-impl Goal<'_> {
+impl<'a> Goal<'a> {
+    fn new(op: &'a MembersOp, before: &'a MembersView) -> Self {
+        let is_undo = false;
+        Goal { op, before, is_undo }
+    }
+
+    fn undo(op: &'a MembersOp, before: &'a MembersView) -> Self {
+        let is_undo = true;
+        Goal { op, before, is_undo }
+    }
+
     fn stage(self, view: &MembersView) -> Stage {
         let member = |node: NodeId| view.members.iter().find(|member| member.node == node);
         let is_changing = |member: &MemberView| member.target != Some(member.role);
@@ -193,7 +208,7 @@ impl Goal<'_> {
             MembersOp::Leader(node) if view.leader == Some(*node) => return Stage::Complete,
             MembersOp::Leader(_) => return Stage::Switching,
             MembersOp::Change { add, remove } => {
-                // The address is not compared: the one that the node advertises replaces it.
+                // The address is not compared: the one that the node advertises may replace it.
                 let are_added = add
                     .iter()
                     .all(|new| member(new.node).is_some_and(|found| found.target == Some(new.role)));
@@ -215,7 +230,7 @@ impl Goal<'_> {
         };
         // A leader begins another change only after the last one is complete.
         let has_switched = view.is_complete || view.members.iter().any(is_changing);
-        let is_placed = !self.added(view).any(|new| new.problem.starts_with(PROBLEM_ELSEWHERE));
+        let is_placed = !self.added(view).any(|new| new.problem.starts_with(PROBLEM_MOVED));
         match (is_recorded, is_staged, has_switched && is_placed) {
             (false, ..) => Stage::Absent,
             (true, true, _) => Stage::Staged,
@@ -241,14 +256,14 @@ impl Goal<'_> {
 
     /// A new read replica that has not connected.
     fn absent_replica(self, view: &MembersView) -> Option<&MemberView> {
-        let mut added = self.added(view);
+        let mut added = self.added(view).filter(|_| !self.is_undo);
         added.find(|new| new.role == MemberRole::Learner && new.lag.is_none() && !lists(self.before, new.node))
     }
 
     /// Why the cluster refuses a node that the request adds or promotes.
     fn refusal(self, view: &MembersView) -> Option<String> {
         let is_new = |new: &&MemberView| new.target != Some(new.role) || !lists(self.before, new.node);
-        let mut added = self.added(view).filter(is_new);
+        let mut added = self.added(view).filter(|new| !self.is_undo && is_new(new));
         let refused = added.find(|new| new.problem.starts_with(PROBLEM_LESS_SECURE))?;
         Some(format!("{} {}", refused.node, refused.problem))
     }
@@ -325,17 +340,18 @@ mod tests {
     use super::*;
     use MemberRole::{Learner, Voter};
 
-    /// `1` is a voter, `1-` is being removed, and `4+` is becoming a voter.
+    /// `1` is a voter, `1-` is being removed, `4+` is becoming a voter, and `7r` is a read replica. `!` marks a node that is
+    /// less secure.
     fn view(members: &str, is_complete: bool) -> MembersView {
         let member = |word: &str| MemberView {
             node: NodeId(word[..1].parse().expect("an id")),
             address: format!("db{}:7001", &word[..1]),
-            role: if word.ends_with('+') { Learner } else { Voter },
-            target: (!word.ends_with('-')).then_some(Voter),
+            role: if word.contains(['+', 'r']) { Learner } else { Voter },
+            target: (!word.contains('-')).then_some(if word.contains('r') { Learner } else { Voter }),
             is_preferred: false,
             has_outdated_list: false,
             lag: None,
-            problem: String::new(),
+            problem: if word.contains('!') { PROBLEM_LESS_SECURE } else { "" }.into(),
         };
         MembersView {
             config: 2,
@@ -346,17 +362,75 @@ mod tests {
         }
     }
 
+    /// `4+` adds a voter, `7r` adds a read replica, and `3-` removes a member.
+    fn change(words: &str) -> MembersOp {
+        let (mut add, mut remove) = (Vec::new(), Vec::new());
+        for MemberView {
+            node, address, target, ..
+        } in view(words, true).members
+        {
+            match target {
+                Some(role) => add.push(NewMember { node, address, role }),
+                None => remove.push(node),
+            }
+        }
+        MembersOp::Change { add, remove }
+    }
+
+    #[test]
+    fn only_a_less_secure_node_that_the_request_adds_or_promotes_is_a_refusal() {
+        for (before, op, after, expected, case) in [
+            ("1", "4+", "1 4+!", Some(4), "a new voter"),
+            ("1", "7r 8r", "1 7r 8r!", Some(8), "one of two new replicas"),
+            ("1 7r!", "7+", "1 7+!", Some(7), "a promotion"),
+            ("1 4+!", "4+", "1 4+!", Some(4), "a repeated request that still waits"),
+            ("1", "7r", "1 7r", None, "a secure replica"),
+            ("1 7r!", "4+", "1 4+ 7r!", None, "another member"),
+            ("1 7r!", "7r", "1 7r!", None, "a replica that was a member before"),
+        ] {
+            let refusal = Goal::new(&change(op), &view(before, true)).refusal(&view(after, true));
+            let expected = expected.map(|id| format!("n{id} {PROBLEM_LESS_SECURE}"));
+            assert_eq!(refusal, expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn the_inverse_restores_the_members_and_is_never_refused_itself() {
+        for (before, op, after, expected, case) in [
+            ("1 3", "4+ 3-", "1 3- 4+!", MembersOp::Cancel, "a new voter"),
+            ("1 7r!", "7+", "1 7+!", MembersOp::Cancel, "a promotion"),
+            ("1", "7r 8r", "1 7r 8r!", change("7- 8-"), "new replicas"),
+            ("1 7r", "7r 8r", "1 7r 8r!", change("8-"), "an earlier replica stays"),
+            ("1 7r!", "8r 7-", "1 8r!", change("7r 8-"), "a replaced replica returns"),
+        ] {
+            let (before, after) = (view(before, true), view(after, true));
+            let inverse = Goal::new(&change(op), &before).inverse(&after);
+            assert_eq!(inverse, expected, "{case}");
+            let undo = Goal::undo(&inverse, &after);
+            assert_eq!(undo.stage(&before), Stage::Complete, "{case}");
+            assert_eq!(
+                (undo.refusal(&before), undo.absent_replica(&before)),
+                (None, None),
+                "{case}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_change_waits_for_a_move_but_not_for_an_address_that_is_only_advertised() {
+        let (op, before, mut after) = (change("4+"), view("1", true), view("1 4", true));
+        for (problem, expected) in [
+            ("has moved to x:1", Stage::Switching),
+            ("advertises x:1", Stage::Complete),
+        ] {
+            after.members[1].problem = problem.into();
+            assert_eq!(Goal::new(&op, &before).stage(&after), expected, "{problem}");
+        }
+    }
+
     #[test]
     fn a_change_is_complete_only_when_its_own_result_has_taken_effect() {
-        let (node, address) = (NodeId(4), "db4:7001".into());
-        let replace = MembersOp::Change {
-            add: vec![NewMember {
-                node,
-                address,
-                role: Voter,
-            }],
-            remove: vec![NodeId(3)],
-        };
+        let replace = change("4+ 3-");
         let (cancel, leader) = (MembersOp::Cancel, MembersOp::Leader(NodeId(2)));
         let before = view("1 2 3- 4+", false);
         for (op, members, is_complete, expected, case) in [
@@ -376,7 +450,7 @@ mod tests {
             (&cancel, "1 2 4", true, Stage::Absent, "the promotion came first"),
             (&leader, "1 2 3", true, Stage::Switching, "the old leader answers"),
         ] {
-            let goal = Goal { op, before: &before };
+            let goal = Goal::new(op, &before);
             assert_eq!(goal.stage(&view(members, is_complete)), expected, "{case}");
         }
     }

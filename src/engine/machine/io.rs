@@ -58,6 +58,8 @@ pub enum Input {
     NoTls { peer: NodeId },
     /// Who is at the addresses of `--join`.
     Survey(Survey),
+    /// The address from the dial list at which `peer` has answered. Its [`Input::LinkUp`] is next.
+    Reached { peer: NodeId, address: String },
     /// A connection that this node dialled has completed its handshake: messages to `peer` may arrive from now on.
     LinkUp { peer: NodeId },
     /// That connection is closed. Messages that were sent and not acknowledged may be lost.

@@ -217,6 +217,7 @@ impl Machine {
                 self.on_frame(from, true, effects);
                 self.on_progress(now, from, progress);
             }
+            Input::Reached { peer, address } => self.identity.on_reached(peer, &address),
             Input::LinkUp { peer } => self.on_link_up(now, peer, effects),
             Input::LinkDown { peer } => {
                 self.identity.on_link_down(peer);

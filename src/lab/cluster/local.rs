@@ -364,7 +364,7 @@ impl LocalCluster {
             true => flags.extend([
                 "--join".into(),
                 self.endpoints(),
-                "--advertise".into(),
+                "--listen".into(),
                 self.address(id).to_string(),
             ]),
             false => flags.extend(["--cluster".into(), self.members(&self.listed)]),

@@ -283,6 +283,10 @@ impl Sockets {
     fn carry_out(&mut self, now: Time, actions: impl IntoIterator<Item = Action>, inputs: &mut Vec<TurnInput>) {
         for action in actions {
             match action {
+                Action::Deliver(Input::LinkUp { peer }) => {
+                    let address = address_of(peer);
+                    inputs.extend([Input::Reached { peer, address }, Input::LinkUp { peer }].map(Into::into));
+                }
                 Action::Deliver(input) => inputs.push(input.into()),
                 Action::Write(id, frame) => self.write(id, 0, &frame),
                 Action::Refuse(id, refusal) => inputs.extend(self.refuse(now, id, refusal).map(Into::into)),

@@ -3,6 +3,7 @@
 
 use super::Server;
 use crate::link::Link;
+use crate::peer_addresses::PeerAddresses;
 use bytes::Bytes;
 use std::io::{self, ErrorKind};
 use synod_engine::connections::Role;
@@ -74,8 +75,9 @@ impl Server {
         match &input {
             Input::LinkUp { peer } => {
                 self.note_link_security(*peer);
-                if let Some(address) = self.addresses.get_mut(peer) {
-                    address.reached();
+                if let Some(address) = self.addresses.get_mut(peer).and_then(PeerAddresses::reached) {
+                    let (peer, address) = (*peer, address.to_owned());
+                    self.inputs.push(Input::Reached { peer, address }.into());
                 }
                 self.gateway.monitor().event_log.push(now, Event::LinkUp(*peer));
                 log::info!("link to {peer} up");

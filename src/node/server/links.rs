@@ -149,7 +149,7 @@ impl Server {
     fn address_of(&mut self, peer: NodeId, now: Time) -> io::Result<SocketAddr> {
         let state = self.connections.peers().get(&peer);
         let has_failed = state.is_some_and(|peer| peer.failed_dials() > 0);
-        let address = self.addresses.get_mut(&peer).and_then(PeerAddresses::current);
+        let address = self.addresses.get_mut(&peer).and_then(PeerAddresses::dial);
         let address = address.ok_or_else(|| io::Error::other("its address is not known"))?;
         address.look_up(now, has_failed, |name| self.resolver.ask(peer, name));
         address.next()

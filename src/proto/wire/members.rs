@@ -14,6 +14,8 @@ const OP_PREFER: u8 = 4;
 const OP_LEADER: u8 = 5;
 
 /// The beginning of the [`MemberView::problem`] of a member that is about to be shown at the address that follows.
+pub const PROBLEM_MOVED: &str = "has moved to";
+/// The beginning of the problem of a member that is up to date, and advertises the address that follows instead of its own.
 pub const PROBLEM_ELSEWHERE: &str = "advertises";
 /// The beginning of the problem of a new member that its peers refuse. The cause and the next step follow.
 pub const PROBLEM_LESS_SECURE: &str = "is less secure than the cluster";
@@ -89,7 +91,7 @@ pub struct MembersView {
 pub struct MemberView {
     /// Its id.
     pub node: NodeId,
-    /// The address that it advertises, or else that in the configuration; empty if there is none.
+    /// Its address in the configuration, or the one that it has moved to; empty if there is none.
     pub address: String,
     /// Its role in the configuration.
     pub role: MemberRole,

@@ -48,6 +48,8 @@ pub(super) struct Members {
     configured: BTreeMap<NodeId, Arc<str>>,
     /// The addresses that peers advertise in HELLO.
     advertised: BTreeMap<NodeId, Arc<str>>,
+    /// The address of the last link that this node dialled to each peer.
+    reached: BTreeMap<NodeId, Arc<str>>,
     /// For each member, a lower bound of the configuration that added it.
     added_in: BTreeMap<NodeId, u64>,
     peers: BTreeMap<NodeId, Peer>,
@@ -97,6 +99,7 @@ impl Members {
             inviting: BTreeSet::new(),
             configured: BTreeMap::new(),
             advertised: BTreeMap::new(),
+            reached: BTreeMap::new(),
             added_in: BTreeMap::new(),
             peers: BTreeMap::new(),
             closing: BTreeMap::new(),
@@ -178,13 +181,29 @@ impl Members {
         (self.inviting, self.has_changed) = (inviting, true);
     }
 
-    /// The most likely address of each peer, in ascending order of id.
+    /// The most likely address of each peer, in ascending order of id: one that has worked, if there is one.
     pub(super) fn peer_addresses(&self) -> impl Iterator<Item = (NodeId, String)> {
         let best = |(node, dialled): (&NodeId, &Vec<Arc<str>>)| {
-            let advertised = self.advertised.get(node).filter(|address| dialled.contains(address));
-            Some((*node, advertised.or(dialled.first())?.to_string()))
+            let reached = self.reached.get(node).filter(|address| dialled.contains(address));
+            Some((*node, reached.or(dialled.first())?.to_string()))
         };
         self.dial_list.iter().filter_map(best).take(MEMBERS_MAX)
+    }
+
+    pub(super) fn on_reached(&mut self, peer: NodeId, address: &str) {
+        self.reached.insert(peer, address.into());
+    }
+
+    pub(super) fn reached_at(&self, peer: NodeId) -> Option<&str> {
+        self.reached.get(&peer).map(|address| &**address)
+    }
+
+    pub(super) fn listed_address(&self, node: NodeId) -> Option<&str> {
+        self.listed.get(&node).map(|address| &**address)
+    }
+
+    pub(super) fn discovered_addresses(&self, node: NodeId) -> &[Arc<str>] {
+        self.discovered.get(&node).map_or(&[], Vec::as_slice)
     }
 
     /// This node has the roster of a founded cluster.
@@ -324,6 +343,7 @@ impl Members {
         let others = nodes.filter(|node| *node != self.node);
         let list: DialList = others.map(|node| (node, self.addresses_of(node))).collect();
         if list != *self.dial_list {
+            self.reached.retain(|node, _| list.contains_key(node));
             self.dial_list = Arc::new(list);
         }
     }
@@ -341,7 +361,7 @@ impl Members {
                 .filter(|new| !new.is_empty() && !addresses.contains(*new));
             addresses.extend(new.cloned());
         }
-        for discovered in self.discovered.get(&node).into_iter().flatten() {
+        for discovered in self.discovered_addresses(node) {
             if !addresses.contains(discovered) {
                 addresses.push(Arc::clone(discovered));
             }
@@ -373,6 +393,20 @@ mod tests {
         let mut members = Members::new(NodeId(node), &[NodeId(node)].into(), &BTreeMap::new());
         members.set_own(own.clone());
         members
+    }
+
+    #[test]
+    fn a_survey_is_told_the_address_that_has_worked() {
+        let (peer, mut members) = (NodeId(2), node_in(1, &config(2, &[1, 2])));
+        members.advertised.insert(peer, "unknown-name:7001".into());
+        let found = vec!["unknown-name:7001", "10.0.0.2:7001"];
+        members.discover([(peer, found)].into(), BTreeSet::new());
+        members.update(Time::ZERO);
+        members.on_reached(peer, "10.0.0.2:7001");
+        assert_eq!(
+            Vec::from_iter(members.peer_addresses()),
+            [(peer, "10.0.0.2:7001".into())]
+        );
     }
 
     #[test]

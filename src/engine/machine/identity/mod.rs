@@ -517,6 +517,26 @@ impl Identity {
         }
     }
 
+    /// A dial to `address` has reached `peer`.
+    pub(super) fn on_reached(&mut self, peer: NodeId, address: &str) {
+        self.members.on_reached(peer, address);
+    }
+
+    /// The address of this node's last link to a peer.
+    pub(super) fn reached_at(&self, peer: NodeId) -> Option<&str> {
+        self.members.reached_at(peer)
+    }
+
+    /// The address of a node in `--cluster` or in `synod init`.
+    pub(super) fn listed_address(&self, node: NodeId) -> Option<&str> {
+        self.members.listed_address(node)
+    }
+
+    /// The addresses that surveys have found for a node. For this node, they are where its peers dial it.
+    pub(super) fn discovered_addresses(&self, node: NodeId) -> &[Arc<str>] {
+        self.members.discovered_addresses(node)
+    }
+
     /// The address of a node's debug port; empty if it is off, or if this node never met it.
     pub(super) fn debug_address_of(&self, node: NodeId) -> &str {
         self.debug_addresses.get(&node).map_or("", String::as_str)

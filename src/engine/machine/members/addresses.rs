@@ -1,8 +1,8 @@
 //! Where the members are: the addresses that views show and that a leader writes into the configuration.
 //!
 //! Invariant:
-//! * `members-are-where-they-say`: A connected member's advertised address replaces the stored one, unless it is a
-//!   wildcard or another member's.
+//! * `advertised-address-needs-proof`: A member's advertised address replaces the stored one only after a dial to it has
+//!   reached that member. It may be a name that no peer resolves, and a node with `--join` may have no other address.
 //!
 //! Not here: which addresses a node dials (`identity::members`).
 
@@ -12,10 +12,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_paxos::{Member, NodeId};
-use synod_proto::wire::members::split_port;
+use synod_proto::wire::members::{PROBLEM_ELSEWHERE, PROBLEM_MOVED, split_port};
 
 /// How long a configuration keeps its addresses, and how long a member that has moved must keep up before its address
-/// is stored. A client that waits for a change finds the addresses of its request meanwhile.
+/// is stored. A client of release 0.3.0 must find the addresses of its request in the complete change.
 const SETTLE_TIME: Duration = Duration::from_secs(1);
 
 impl Machine {
@@ -29,18 +29,55 @@ impl Machine {
             .filter(|address| is_present && split_port(address).is_some() && !is_wildcard(address))
     }
 
-    /// The address that this node has for a founder; empty if none. The roster has no addresses.
+    /// The advertised address of `member`, if it differs from the stored one and is known to work. A loopback address
+    /// works on one machine only.
+    fn moved_to(&self, member: &Member) -> Option<Arc<str>> {
+        let advertised = self.advertised_by(member.node).filter(|at| **at != member.address)?;
+        let works = match member.node == self.settings.node {
+            true => self.is_dialled_by_lists_at(&advertised),
+            false => self.identity.reached_at(member.node) == Some(&advertised),
+        };
+        (works && (!is_loopback(&advertised) || is_loopback(&member.address))).then_some(advertised)
+    }
+
+    /// Whether `address` is this node's entry in `--cluster`, and all members have it in theirs. A node cannot test its
+    /// own address, but then no peer depends on the stored one.
+    fn is_dialled_by_lists_at(&self, address: &str) -> bool {
+        let own = self.settings.node;
+        let lists_it = |member| (self.identity.listed_by(member)).is_some_and(|listed| listed.contains(&own));
+        self.identity.listed_address(own) == Some(address) && self.identity.newest_config().members().all(lists_it)
+    }
+
+    /// The address that this node has for a founder; empty if none. The roster has no addresses. What an operator has
+    /// named comes first, and an address that nobody has tried comes last.
     pub(super) fn founder_address(&self, node: NodeId) -> String {
-        let listed = self.settings.addresses.get(&node).map(String::as_str);
-        let dialled = self.identity.dial_list().get(&node).into_iter().flatten();
+        let named = self.settings.addresses.get(&node).map(String::as_str);
+        let tried = [
+            self.identity.listed_address(node),
+            named,
+            self.identity.reached_at(node),
+        ];
         let heard = self.identity.address_of(node);
-        let mut known = (listed.into_iter().chain(dialled.map(|address| &**address))).chain([&*heard]);
+        let untried = self.identity.discovered_addresses(node).iter().chain([&heard]);
+        let mut known = tried.into_iter().flatten().chain(untried.map(|address| &**address));
         let found = known.find(|address| !address.is_empty() && !is_wildcard(address));
         found.unwrap_or_default().into()
     }
 
+    /// The problem of a member that a view is about to show at another address.
+    pub(super) fn move_problem(&self, now: Time, member: &Member) -> Option<String> {
+        let address = self.moved_to(member).filter(|_| self.keeps_address(now, member))?;
+        Some(format!("{PROBLEM_MOVED} {address}"))
+    }
+
+    /// The problem of a member that advertises another address than a view shows.
+    pub(super) fn address_problem(&self, member: &Member) -> Option<String> {
+        let advertised = self.advertised_by(member.node)?;
+        (!advertised.eq_ignore_ascii_case(&member.address)).then(|| format!("{PROBLEM_ELSEWHERE} {advertised}"))
+    }
+
     /// Whether the address that was requested for `member` still stands, whatever it advertises.
-    pub(super) fn keeps_address(&self, now: Time, member: &Member) -> bool {
+    fn keeps_address(&self, now: Time, member: &Member) -> bool {
         let configurations = self.state.configurations();
         let is_fresh = configurations.number() > 1 && now.since(self.switched_at) < SETTLE_TIME;
         is_fresh || configurations.pending().is_some() || member.is_changing() && member.target.is_some()
@@ -49,7 +86,7 @@ impl Machine {
     /// The `stored` members at their present addresses.
     pub(super) fn locate(&self, now: Time, stored: &[Member]) -> Vec<Member> {
         relocate(stored, |member| {
-            (self.advertised_by(member.node)).filter(|_| !self.keeps_address(now, member))
+            self.moved_to(member).filter(|_| !self.keeps_address(now, member))
         })
     }
 
@@ -61,8 +98,7 @@ impl Machine {
                 let (fitness, voters) = (self.fitness(now), self.replica.membership().voters());
                 let has_settled = |node| fitness.current_for(node, voters).is_ok_and(|span| span >= SETTLE_TIME);
                 let next = relocate(&current.members, |member| {
-                    let is_new = |address: &Arc<str>| **address != member.address;
-                    (self.advertised_by(member.node).filter(is_new))
+                    self.moved_to(member)
                         .filter(|_| !self.keeps_address(now, member) && has_settled(member.node))
                 });
                 Some(next).filter(|next| *next != current.members)
@@ -81,6 +117,11 @@ impl Machine {
 /// Whether it names every interface of a machine, like `0.0.0.0:7001`.
 fn is_wildcard(address: &str) -> bool {
     (address.parse::<SocketAddr>()).is_ok_and(|address| address.ip().to_canonical().is_unspecified())
+}
+
+fn is_loopback(address: &str) -> bool {
+    let is_local_name = split_port(address).is_some_and(|(host, _)| host.eq_ignore_ascii_case("localhost"));
+    is_local_name || (address.parse::<SocketAddr>()).is_ok_and(|address| address.ip().to_canonical().is_loopback())
 }
 
 /// Moves each member to its `wanted` address, unless two would share one. Members may swap their addresses.

@@ -28,7 +28,7 @@ use synod_paxos::ballot::CONFIG_MAX;
 use synod_paxos::time::Time;
 use synod_paxos::{Configuration, EntryKind, Member, MemberRole, NodeId, Role};
 use synod_proto::wire::hello::VERSION_WITH_CONFIG;
-use synod_proto::wire::members::{MemberView, NewMember, PROBLEM_ELSEWHERE};
+use synod_proto::wire::members::{MemberView, NewMember};
 use synod_proto::wire::request::UPGRADE_DETAIL;
 use synod_proto::wire::{Code, MembersOp, MembersRequest, MembersView, Outcome, Served, body};
 
@@ -38,10 +38,10 @@ impl Machine {
         let (config, members) = self.newest_members(now);
         let (fitness, voters) = (self.fitness(now), plan::voters(&members));
         let lacks_voter = |listed: Vec<NodeId>| !voters.iter().all(|voter| listed.contains(voter));
-        let elsewhere = |member: &Member| {
-            let advertised = self.advertised_by(member.node)?;
-            let is_due = self.keeps_address(now, member) && *advertised != member.address;
-            is_due.then(|| format!("{PROBLEM_ELSEWHERE} {advertised}"))
+        let problem = |member: &Member| {
+            (self.move_problem(now, member))
+                .or_else(|| fitness.current_for(member.node, &voters).err())
+                .or_else(|| self.address_problem(member))
         };
         let view = |member: &Member| MemberView {
             node: member.node,
@@ -51,8 +51,7 @@ impl Machine {
             is_preferred: member.is_preferred,
             has_outdated_list: self.identity.listed_by(member.node).is_some_and(lacks_voter),
             lag: fitness.lag(member.node),
-            problem: (elsewhere(member).or_else(|| fitness.current_for(member.node, &voters).err()))
-                .unwrap_or_default(),
+            problem: problem(member).unwrap_or_default(),
         };
         let is_changing = members.iter().any(Member::is_changing);
         // The first entry of a configuration is the barrier of its first leader.
@@ -193,12 +192,13 @@ impl Machine {
             return Ok(());
         };
         let listed = self.settings.addresses.get(node).map_or("", String::as_str);
-        let known = [&*advertised, &member.address, listed];
+        let place = self.identity.reached_at(*node).unwrap_or(&member.address);
+        let known = [&*advertised, &member.address, listed, place];
         if known.iter().any(|known| known.eq_ignore_ascii_case(address)) {
             return Ok(());
         }
         Err(format!(
-            "{node} is running at {advertised}, not at {address}: correct the id or the address. To move {node}, restart it \
+            "{node} is running at {place}, not at {address}: correct the id or the address. To move {node}, restart it \
              at the new address"
         ))
     }

@@ -1,4 +1,4 @@
-//! `members-are-where-they-say`: what views show, and which addresses a leader stores.
+//! `advertised-address-needs-proof`: what views show, and which addresses a leader stores.
 
 use super::cluster::Cluster;
 use super::upgrade::others;
@@ -71,6 +71,56 @@ fn restart(cluster: &mut Cluster, ids: &[NodeId], adjust: fn(&mut Settings)) {
 
 fn moved(settings: &mut Settings) {
     settings.advertise = format!("new-{}:7001", settings.node.0);
+    settings.addresses = ALL.map(|id| (id, format!("new-{}:7001", id.0))).into();
+}
+
+/// Restarts all nodes. They stay at their first addresses, whatever they advertise.
+fn restart_in_place(cluster: &mut Cluster, adjust: fn(&mut Settings)) {
+    cluster.reached_at = ALL.into_iter().zip(FIRST.map(String::from)).collect();
+    restart(cluster, &ALL, adjust);
+}
+
+fn bad_name(settings: &mut Settings) {
+    settings.nodes.clear();
+    settings.advertise = format!("bad-{}:7001", settings.node.0);
+}
+
+#[test]
+fn an_address_that_no_dial_has_reached_is_noted_but_not_stored() {
+    let mut cluster = configured();
+    restart_in_place(&mut cluster, bad_name);
+    assert_eq!(stored(&mut cluster), (2, FIRST.map(String::from).to_vec()));
+    for (id, address) in ALL.into_iter().zip(FIRST) {
+        let view = ask(&mut cluster, add(id, address)).expect("a request can be repeated");
+        let member = &view.members[usize::from(id.0) - 1];
+        assert_eq!((view.config, &member.address[..]), (2, address));
+        assert_eq!(member.problem, format!("advertises bad-{}:7001", id.0));
+    }
+}
+
+#[test]
+fn configuration_2_has_the_addresses_that_work() {
+    let mut cluster = founded();
+    restart_in_place(&mut cluster, |settings| {
+        bad_name(settings);
+        settings.addresses = [(settings.node, format!("node-{}:7001", settings.node.0))].into();
+    });
+    assert_eq!(stored(&mut cluster), (2, FIRST.map(String::from).to_vec()));
+}
+
+#[test]
+fn a_leader_with_join_stores_its_own_new_address_only_on_request() {
+    let mut cluster = configured();
+    restart(&mut cluster, &ALL, |settings| {
+        moved(settings);
+        settings.nodes.clear();
+    });
+    let leader = cluster.leader();
+    let (at, new) = (usize::from(leader.0) - 1, format!("new-{}:7001", leader.0));
+    assert_eq!(stored(&mut cluster).1[at], FIRST[at]);
+    ask(&mut cluster, add(leader, &new)).expect("it advertises that");
+    cluster.run(LONG);
+    assert_eq!(stored(&mut cluster).1, ["new-1:7001", "new-2:7001", "new-3:7001"]);
 }
 
 #[test]
@@ -96,9 +146,11 @@ fn members_that_have_moved_are_shown_and_stored_there_once() {
 }
 
 #[test]
-fn wildcards_and_shared_addresses_are_neither_shown_nor_stored() {
+fn wildcard_loopback_and_shared_addresses_are_neither_shown_nor_stored() {
     let mut cluster = configured();
-    let adjustments: [fn(&mut Settings); 3] = [
+    let adjustments: [fn(&mut Settings); 5] = [
+        |settings| settings.advertise = format!("127.0.0.1:700{}", settings.node.0),
+        |settings| settings.advertise = format!("localhost:700{}", settings.node.0),
         |settings| settings.advertise = format!("0.0.0.0:700{}", settings.node.0),
         |settings| settings.advertise = format!("[::]:700{}", settings.node.0),
         |settings| settings.advertise = "balancer:7001".into(),

@@ -39,6 +39,8 @@ pub(super) struct Cluster {
     pub(super) connection: u64,
     /// Changes the settings of the nodes that start from now on.
     pub(super) adjust: fn(&mut Settings),
+    /// Where new links reach a node, if not at the address that it advertises.
+    pub(super) reached_at: BTreeMap<NodeId, String>,
     /// Connections that were refused after their handshake: by whom, to whom, and why.
     pub(super) refusals: Vec<(NodeId, NodeId, ErrorCode)>,
     /// Nodes that stopped at an entry, with the reason.
@@ -76,6 +78,7 @@ impl Cluster {
             deadline_ms: 1_000,
             connection: 1,
             adjust: |_| {},
+            reached_at: BTreeMap::new(),
             refusals: Vec::new(),
             halted: BTreeMap::new(),
             quotas: BTreeMap::new(),
@@ -166,6 +169,9 @@ impl Cluster {
         for (at, from, hello) in [(one, other, of_other), (other, one, of_one)] {
             let dialled = true;
             self.inputs.push_back((at, Input::Hello { from, hello, dialled }));
+            let advertised = &self.nodes[&from].machine.settings.advertise;
+            let address = self.reached_at.get(&from).unwrap_or(advertised).clone();
+            self.inputs.push_back((at, Input::Reached { peer: from, address }));
             self.inputs.push_back((at, Input::LinkUp { peer: from }));
         }
     }
