@@ -90,7 +90,7 @@ impl<Fs: Files> Scrubber<Fs> {
     }
 
     /// Examines a block that a read for a peer or a client could not return. While another one is examined, it is
-    /// ignored: they repeat their requests.
+    /// ignored: their requests are repeated.
     pub(super) fn examine(&mut self, now: Time, damage: Damage) {
         if self.suspect.is_none() {
             self.suspect = Finding::of(damage).map(|finding| Suspect::new(now, finding, false));

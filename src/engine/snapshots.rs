@@ -197,6 +197,7 @@ impl<Fs: Files> Snapshots<Fs> {
         context: &mut TurnContext<'_, Fs>,
     ) -> Result<(), Fatal> {
         self.transfer.tick(&mut context.transfer());
+        self.transfer.release_held(context.now);
         self.retire_discarded(context.storage.files());
         self.owed_bytes += appended;
         if !log_has_room {

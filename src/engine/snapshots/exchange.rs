@@ -13,7 +13,7 @@ use crate::limits::SNAPSHOT_FREE_ITEMS;
 use crate::storage::snapshot::{publish, temporary_name};
 use crate::storage::{Damage, Failure, Files};
 use std::io::ErrorKind;
-use synod_paxos::time::Time;
+use synod_paxos::time::{Time, earliest};
 use synod_paxos::{NodeId, Slot};
 use synod_proto::wire::Transfer;
 
@@ -72,9 +72,9 @@ impl<Fs: Files> Snapshots<Fs> {
             .offer(to, first, self.kept.first(), &mut context.transfer())
     }
 
-    /// When a piece of a fetched snapshot is overdue.
-    pub(crate) fn fetch_deadline(&self) -> Option<Time> {
-        self.transfer.deadline()
+    /// When a piece of a fetched snapshot is overdue, or an unreadable piece is read again for a client.
+    pub(crate) fn transfer_deadline(&self) -> Option<Time> {
+        earliest([self.transfer.deadline(), self.transfer.retry_at()])
     }
 
     /// Whether a fetched snapshot is being loaded beside the state.

@@ -24,7 +24,7 @@ use crate::kv::State;
 use crate::limits::{CHUNKS_WAITING_MAX, SERVE_TURN_BYTES};
 use crate::machine::{Effect, Machine, Note};
 use crate::storage::snapshot::{publish, snapshot_name};
-use crate::storage::unreadable::{self, Retry};
+use crate::storage::unreadable::{self, RETRY_AFTER, Retry};
 use crate::storage::{Damage, Failure, File, Files, StorageError};
 use bytes::Bytes;
 use std::collections::VecDeque;
@@ -41,6 +41,10 @@ const SILENCES_MAX: u32 = 3;
 const BAD_LOADS_MAX: u32 = 3;
 /// Pause after a failed fetch, for the node that sent a bad file, or for all nodes if this node could not store it.
 const PAUSE: Duration = Duration::from_secs(1);
+/// How long a client's request is repeated for an unreadable block. The client may be gone by then.
+const HOLD_TIME_MAX: Duration = Duration::from_secs(60);
+/// Most requests that wait for unreadable blocks. Further ones are dropped, and their clients time out.
+const HELD_MAX: usize = 16 * CHUNKS_WAITING_MAX;
 
 /// The other side of a transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,6 +85,10 @@ pub struct TransferContext<'a, Fs: Files> {
 pub struct SnapshotTransfer<F> {
     /// Requests for pieces, oldest first. Bound for each sender: [`CHUNKS_WAITING_MAX`].
     requests: VecDeque<Request>,
+    /// Requests of clients that wait for an unreadable block, oldest first. They count towards that bound.
+    held: Vec<Request>,
+    /// When they are tried again. `None`: none is held.
+    retry_at: Option<Time>,
     sent_at: Option<Time>,
     fetch: Option<Fetch<F>>,
     /// After a failed fetch: the node from which nothing is fetched (`None`: all nodes), and until when.
@@ -97,6 +105,8 @@ struct Request {
     slot: Slot,
     offset: u64,
     length: u32,
+    /// When it was first held.
+    held_since: Option<Time>,
 }
 
 /// A snapshot that is fetched.
@@ -127,6 +137,8 @@ impl<F> Default for SnapshotTransfer<F> {
     fn default() -> SnapshotTransfer<F> {
         SnapshotTransfer {
             requests: VecDeque::new(),
+            held: Vec::new(),
+            retry_at: None,
             sent_at: None,
             fetch: None,
             declined: None,
@@ -162,13 +174,15 @@ impl<F: File> SnapshotTransfer<F> {
     /// Queues a request for a piece, which [`SnapshotTransfer::serve`] answers. Above the bound the request is dropped,
     /// and the other side repeats it.
     pub fn request(&mut self, from: Remote, slot: Slot, offset: u64, length: u32) {
-        let waiting = self.requests.iter().filter(|request| request.from == from).count();
+        let all = self.requests.iter().chain(&self.held);
+        let waiting = all.filter(|request| request.from == from).count();
         if waiting < CHUNKS_WAITING_MAX {
             self.requests.push_back(Request {
                 from,
                 slot,
                 offset,
                 length,
+                held_since: None,
             });
         }
     }
@@ -193,14 +207,20 @@ impl<F: File> SnapshotTransfer<F> {
             if matches!(from, Remote::Client(_)) && context.machine.identity().check_belongs().is_err() {
                 continue; // a backup of the cluster must not contain foreign data
             }
+            if self.held.iter().any(|held| held.from == from) {
+                self.hold(request, context.now); // a client gets its pieces in order
+                continue;
+            }
             let mut piece = None;
             if kept.iter().any(|kept| kept.slot == slot) {
-                self.sent_at = Some(context.now);
                 match read(context.files, request)? {
-                    Ok(read) => piece = read,
-                    // The other side repeats its request. By then the error has passed, or the snapshot is replaced.
+                    Ok(read) => (piece, self.sent_at) = (read, Some(context.now)),
+                    // Soon the error has passed, or the snapshot is replaced. A peer asks again; a client does not.
                     Err(damage) => {
                         self.unreadable = Some(damage);
+                        if matches!(from, Remote::Client(_)) {
+                            self.hold(request, context.now);
+                        }
                         continue;
                     }
                 }
@@ -216,6 +236,27 @@ impl<F: File> SnapshotTransfer<F> {
             }
         }
         Ok(wanted)
+    }
+
+    /// Keeps a request for the next attempt, within the bounds.
+    fn hold(&mut self, mut request: Request, now: Time) {
+        let since = *request.held_since.get_or_insert(now);
+        if now.since(since) < HOLD_TIME_MAX && self.held.len() < HELD_MAX {
+            self.held.push(request);
+            self.retry_at.get_or_insert(now + RETRY_AFTER);
+        }
+    }
+
+    /// When the held requests are tried again.
+    pub(super) fn retry_at(&self) -> Option<Time> {
+        self.retry_at
+    }
+
+    /// Puts the held requests back at the front of the queue, if that is due.
+    pub(super) fn release_held(&mut self, now: Time) {
+        if self.retry_at.take_if(|at| *at <= now).is_some() {
+            self.requests = self.held.drain(..).chain(self.requests.drain(..)).collect();
+        }
     }
 
     /// Takes the block that could not be read for a request, if there was one.

@@ -75,7 +75,7 @@ impl<F: Files> Turn<F> {
         let has_work = !self.records.is_empty() || !self.reads.is_empty() || self.snapshots.is_busy();
         let deadlines = [
             self.records.retry_at().or(has_work.then_some(now)),
-            self.snapshots.fetch_deadline(),
+            self.snapshots.transfer_deadline(),
             self.snapshots.repair_at(now),
             self.scrub.next_at(),
         ];
