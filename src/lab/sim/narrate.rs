@@ -372,6 +372,8 @@ pub(super) fn note(note: &Note) -> (String, bool) {
 
 /// The invariants that the checker knows (`docs/invariants.md`), and the reason for each. The last two are no
 /// invariants of the store.
+///
+/// The length grows with every new rule, so do not name the type: use `RULES.as_slice()` or iterate.
 pub const RULES: [(&str, &str); 70] = [
     (
         "never-accept-below-promise",
