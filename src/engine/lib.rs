@@ -81,3 +81,4 @@ pub mod snapshots;
 pub mod storage;
 pub mod turn;
 pub mod version;
+mod voters_on_disk;

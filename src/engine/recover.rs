@@ -8,6 +8,7 @@ use crate::machine::{DamageFinding, Machine, Origin, Settings};
 use crate::storage::snapshot::{Header, snapshot_name};
 use crate::storage::unreadable;
 use crate::storage::{self, DAMAGED_SUFFIX, Damage, Files, Identity, OpenError, Options, Storage};
+use crate::voters_on_disk::is_only_voter;
 use std::fmt;
 use synod_proto::wire::Record;
 use synod_proto::wire::hello::Base;
@@ -46,17 +47,11 @@ pub fn recover<F: Files>(
     settings: Settings,
     mut watch: impl FnMut(Progress<'_>),
 ) -> Result<(Turn<F>, Identity), RecoverError> {
-    // The list of a voter with peers has some of them (`list-has-majority`). With `--join`, only the damaged log could
-    // tell. If the node was alone, it waits, and `synod salvage` reads the log that was set aside.
-    let has_peers = settings.nodes.len() != 1;
     let error = match recover_once(files.clone(), options, settings.clone(), &[], &mut watch) {
-        Err(RecoverError::Directory(error)) => error,
+        Err(RecoverError::Directory(error)) => unreadable::confirm_error(&files, error),
         opened => return opened,
     };
-    if let OpenError::Damage(damage) = &error {
-        unreadable::confirm(&files, damage).map_err(RecoverError::Directory)?;
-    }
-    if !has_peers || !error.is_loss_of_memory() {
+    if !error.is_loss_of_memory() || is_alone(&files, &settings).map_err(RecoverError::Directory)? {
         return Err(RecoverError::Directory(error));
     }
     match storage::set_log_aside(&files, options) {
@@ -71,6 +66,15 @@ pub fn recover<F: Files>(
     );
     watch(Progress::LogLost);
     recover_once(files, options, settings, &findings(error), &mut watch)
+}
+
+/// Whether no peer could replace the log. The `--cluster` of a voter with peers lists some of them
+/// (`list-has-majority`). With `--join` there is no list, and only the directory can tell.
+fn is_alone<F: Files>(files: &F, settings: &Settings) -> Result<bool, OpenError> {
+    match settings.nodes.len() {
+        0 => is_only_voter(files, settings.node),
+        listed => Ok(listed == 1),
+    }
 }
 
 fn recover_once<F: Files>(
@@ -105,7 +109,7 @@ fn recover_once<F: Files>(
     });
     let survived = recovered.map_err(RecoverError::Directory)?;
     for damage in &survived {
-        unreadable::confirm(storage.files(), damage).map_err(RecoverError::Directory)?;
+        unreadable::confirm(storage.files(), damage).map_err(|failure| RecoverError::Directory(failure.into()))?;
     }
     applied.map_err(RecoverError::CannotApply)?;
     machine

@@ -26,6 +26,7 @@ use crate::kv::{EntryContent, State, TIMELINE_VERSION};
 use crate::machine::{catch_panic, decode_entry};
 use crate::storage::read_only::fingerprint;
 use crate::storage::snapshot::{self, Header, Loading, SnapshotWriter, snapshot_name};
+use crate::storage::unreadable::confirmed;
 use crate::storage::{Damage, Failure, File, Files, OpenError};
 use directory::{Claim, Directory};
 use std::collections::{BTreeMap, BTreeSet};
@@ -145,8 +146,10 @@ pub fn salvage<Fs: Files>(
     let salvaged = read_and_apply(directories, options, on_applied);
     // Also after an error: a log that is being written can look damaged.
     for (files, before) in directories.iter().zip(before) {
-        if fingerprint(files).ok() != Some(before) {
-            return Err(SalvageError::Changed(files.directory()));
+        match fingerprint(files).map_err(OpenError::from) {
+            Ok(after) if after == before => {}
+            Err(error) if error.is_read_outage() => return Err(error.into()),
+            _ => return Err(SalvageError::Changed(files.directory())),
         }
     }
     salvaged
@@ -234,7 +237,8 @@ fn newest_snapshot<Fs: Files>(disks: &[Fs]) -> Result<Base, OpenError> {
     all.sort_by_key(|(slot, _)| std::cmp::Reverse(*slot));
     let mut damaged = Vec::new();
     for (slot, index) in all {
-        match Loading::begin(&disks[index], &snapshot_name(slot), State::new()).and_then(Loading::finish) {
+        let loaded = Loading::begin(&disks[index], &snapshot_name(slot), State::new()).and_then(Loading::finish);
+        match confirmed(&disks[index], loaded) {
             Ok((header, state)) => {
                 let origin = Some((index, header));
                 return Ok(Base { state, origin, damaged });

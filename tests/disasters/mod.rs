@@ -107,18 +107,57 @@ table! {
             ("waits_for_init_restored", "1=db1:7001 2=db2:7001 3=db3:7001`", run_command),
         ],
     },
-    a_single_node_that_has_set_its_log_aside_is_salvaged: Row {
+    nodes_that_have_all_set_their_logs_aside_are_salvaged: Row {
         section: "All data is lost",
+        cluster: (3, Join),
+        cause: |site| {
+            site.stop(&[1, 2, 3]);
+            (1..=3).for_each(|node| flip_bit(site, node));
+            site.start_all();
+        },
+        steps: &[
+            ("all_data_lost", "`synod salvage` on the director", |site, _| {
+                site.run("synod salvage saved.snap --data-dir $(dirname $(ls /data/*/snap-*.snap | head -n 1))");
+                restore(site, "saved.snap", &[1, 2, 3]);
+            }),
+            ("waits_for_init_restored", "", run_command),
+        ],
+    },
+    a_log_that_was_set_aside_is_salvaged_once_it_can_be_read: Row {
+        section: "All data is lost",
+        cluster: (3, Join),
+        cause: |site| {
+            site.stop(&[1, 2, 3]);
+            site.run("rm -f /data/*/snap-*.snap");
+            (1..=3).for_each(|node| flip_bit(site, node));
+            site.start_all();
+        },
+        steps: &[
+            ("all_data_lost", "", |site, _| {
+                site.stop(&[1, 2, 3]);
+                let [put_back] = blocks("All data is lost");
+                for node in 1..=3 {
+                    site.run(&put_back.replace("/data/2", &format!("/data/{node}")).replace("copy", &format!("data/{node}0")));
+                    flip_bit(site, 10 * node);
+                }
+                site.run("synod salvage saved.snap --data-dir /data/10 --data-dir /data/20 --data-dir /data/30");
+                restore(site, "saved.snap", &[1, 2, 3]);
+            }),
+            ("waits_for_init_restored", "", run_command),
+        ],
+    },
+    a_single_node_with_join_keeps_its_damaged_log: Row {
+        section: "Damage",
         cluster: (1, Join),
         cause: |site| {
             damage_log(site);
             site.start_all();
+            let log = site.wait_for_exit(1);
+            assert!(log.contains("keep it as it is"), "{log}");
+            assert!(!site.run("ls /data/1").contains(".damaged"));
         },
         steps: &[
-            ("all_data_lost", "`synod salvage` on the directory of n1", |site, _| {
-                site.run("synod salvage saved.snap --data-dir /data/1");
-                restore(site, "saved.snap", &[1]);
-            }),
+            ("no_answer", "keep its directory", |site, _| restore(site, "/data/1.old/snap-*.snap", &[1])),
             ("waits_for_init_restored", "", run_command),
         ],
     },

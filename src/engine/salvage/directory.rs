@@ -6,6 +6,7 @@
 use super::{SalvageError, Source, Voters};
 use crate::storage::read_only::{self, ReadOnlyLog};
 use crate::storage::snapshot::{self, Header, SnapshotReader, snapshot_name};
+use crate::storage::unreadable::confirmed;
 use crate::storage::{Damage, Files, Identity, OpenError};
 use std::collections::BTreeMap;
 use synod_paxos::{Ballot, Entry, Incarnation, NodeId, Slot, Start};
@@ -228,7 +229,7 @@ impl<Fs: Files> Directory<Fs> {
 /// The header of the newest snapshot that has an undamaged one.
 fn newest_header<Fs: Files>(files: &Fs) -> Result<Option<Header>, OpenError> {
     for slot in snapshot::list(files)? {
-        match SnapshotReader::open(files, &snapshot_name(slot)) {
+        match confirmed(files, SnapshotReader::open(files, &snapshot_name(slot))) {
             Ok(reader) => return Ok(Some(reader.header().clone())),
             Err(OpenError::Damage(_)) => {}
             Err(error) => return Err(error),

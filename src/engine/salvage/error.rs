@@ -65,6 +65,7 @@ impl fmt::Display for SalvageError {
                  of it as a backup, without the later writes",
                 error.finding()
             ),
+            SalvageError::Directory(error) if error.is_read_outage() => error.fmt(f),
             SalvageError::Directory(error) => error.finding().fmt(f),
             SalvageError::Changed(directory) => write!(
                 f,

@@ -380,3 +380,32 @@ fn an_unreadable_block_is_damage_like_any_other_unless_the_error_passes() {
     let refused = refusal(&[&with(&segment, UNITS_BEGIN, u64::MAX)]);
     assert!(refused.contains("damaged at offset 4096 (unreadable)"), "{refused}");
 }
+
+#[test]
+fn an_outage_of_the_disk_at_any_moment_is_no_damage() {
+    let disk = directory(1, &[vote(1, 1, "first")]);
+    add_snapshot(&disk, &disk);
+    append(&disk, ("test", 1), &[vote(2, 1, "second"), vote(3, 1, "last")]);
+    let mut refusals = 0;
+    for reads in 0.. {
+        let copy = disk.fork();
+        copy.fail_reads_after(reads, u64::MAX);
+        let Err(error) = run_with(&[&copy], &Options::default()) else {
+            break;
+        };
+        let text = error.to_string();
+        assert!(
+            text.contains("the error may pass") && !text.contains("damaged"),
+            "{reads}: {text}"
+        );
+        // An outage that is over before the last look at the log.
+        let copy = disk.fork();
+        copy.fail_reads_after(reads, 15);
+        match run_with(&[&copy], &Options::default()) {
+            Ok(salvaged) => assert_eq!(salvaged.harmless_damage, [], "{reads}"),
+            Err(error) => assert!(error.to_string().contains("the error may pass"), "{reads}: {error}"),
+        }
+        refusals += 1;
+    }
+    assert!(refusals > 10, "{refusals}");
+}

@@ -386,7 +386,8 @@ impl File for fs::File {
     }
 
     fn forget_cached(&self, offset: u64, length: u64) {
-        // On a system that cannot do so, the scrub reads from memory and finds less damage. Nothing else depends on it.
+        // On a system that cannot do so, the scrub reads from memory and finds less damage, and a cached block can
+        // make an outage of the disk look like damage (`unreadable::probe`).
         if let Err(error) = synod_platform::drop_cached_pages(self, offset, length) {
             log::debug!("a file stays in the page cache: {error}");
         }

@@ -148,14 +148,14 @@ impl Identity {
         replacement::keep_space(files, IDENTITY_NAME, bytes.len())
     }
 
-    /// Writes the file under a temporary name, and renames it. The new one is durable afterwards.
-    pub(super) fn write<Fs: Files>(&self, files: &Fs) -> Result<(), Failure> {
+    /// Writes the file under a temporary name, and renames it to `name`. The new one is durable afterwards.
+    pub(super) fn write_as<Fs: Files>(&self, files: &Fs, name: &str) -> Result<(), Failure> {
         let failed = |source| Failure::new("write", files.path(TEMPORARY_NAME), source);
         let mut file = files.create(TEMPORARY_NAME).map_err(failed)?;
         file.write_all_at(&mut [IoSlice::new(&self.encode())], 0)
             .map_err(failed)?;
         file.sync().map_err(failed)?;
-        files.rename(TEMPORARY_NAME, IDENTITY_NAME).map_err(failed)?;
+        files.rename(TEMPORARY_NAME, name).map_err(failed)?;
         files
             .sync_directory()
             .map_err(|source| Failure::new("sync", files.directory(), source))
@@ -238,7 +238,7 @@ mod tests {
     fn an_identity_reads_back_as_it_was_written() {
         let disk = SimDisk::new(1);
         assert_eq!(Identity::read(&disk).unwrap(), None);
-        identity().write(&disk).unwrap();
+        identity().write_as(&disk, IDENTITY_NAME).unwrap();
         disk.crash();
         let read = Identity::read(&disk).unwrap().unwrap();
         assert_eq!(read, identity());
@@ -249,7 +249,7 @@ mod tests {
     #[test]
     fn every_flipped_bit_and_every_cut_is_refused_by_name() {
         let disk = SimDisk::new(1);
-        identity().write(&disk).unwrap();
+        identity().write_as(&disk, IDENTITY_NAME).unwrap();
         let length = identity().encode().len() as u64;
         for bit in 0..length * 8 {
             let copy = disk.fork();
@@ -273,7 +273,7 @@ mod tests {
     #[test]
     fn a_newer_format_is_named_even_if_nothing_else_of_it_is_known() {
         let disk = SimDisk::new(1);
-        identity().write(&disk).unwrap();
+        identity().write_as(&disk, IDENTITY_NAME).unwrap();
         disk.overwrite(IDENTITY_NAME, 8, &(DISK_FORMAT + 1).to_be_bytes());
         let error = Identity::read(&disk).unwrap_err().to_string();
         assert!(error.contains("newer than") && error.contains("IDENTITY"), "{error}");
@@ -297,9 +297,12 @@ mod tests {
         for step in 1..=5 {
             for seed in 0..20 {
                 let disk = SimDisk::new(seed);
-                identity().write(&disk).unwrap();
+                identity().write_as(&disk, IDENTITY_NAME).unwrap();
                 disk.cut_power_after(step);
-                assert!(next.write(&disk).is_err(), "a write is at least 5 operations");
+                assert!(
+                    next.write_as(&disk, IDENTITY_NAME).is_err(),
+                    "a write is at least 5 operations"
+                );
                 disk.crash();
                 let read = Identity::read(&disk).unwrap().unwrap();
                 assert!(read == identity() || read == next, "step {step} seed {seed}: {read:?}");

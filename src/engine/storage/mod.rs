@@ -237,7 +237,8 @@ pub fn is_own_name(name: &str) -> bool {
 }
 
 /// Sets an unreadable log aside and begins a new one that only records the loss of this node's durable state. Snapshots
-/// stay, because chosen entries stay chosen even if a node forgets its votes.
+/// stay, because chosen entries stay chosen even if a node forgets its votes. A copy of `IDENTITY` is set aside too, since
+/// the old log can be read only with it.
 ///
 /// A crash at any moment leaves a directory whose log is missing or belongs to another `IDENTITY`. The next start sets
 /// it aside again. So the log that `IDENTITY` names always has the record of the loss.
@@ -253,17 +254,21 @@ pub fn set_log_aside<Fs: Files>(files: &Fs, options: &Options) -> Result<(), Ope
     };
     check_owner(files, &identity, options)?;
     remove_temporary_files(files)?;
-    for name in names(files)? {
-        if segment::segment_of(&name).is_some() {
-            let renamed = files.rename(&name, &format!("{name}{DAMAGED_SUFFIX}"));
-            renamed.map_err(|source| Failure::new("rename", files.path(&name), source))?;
-        }
+    let mut log = names(files)?;
+    log.retain(|name| segment::segment_of(name).is_some());
+    // Without a log, an earlier start may have crashed after it replaced the identity. Its copy is the right one.
+    if !log.is_empty() {
+        identity.write_as(files, &format!("{}{DAMAGED_SUFFIX}", identity::IDENTITY_NAME))?;
+    }
+    for name in log {
+        let renamed = files.rename(&name, &format!("{name}{DAMAGED_SUFFIX}"));
+        renamed.map_err(|source| Failure::new("rename", files.path(&name), source))?;
     }
     let synced = files.sync_directory();
     synced.map_err(|source| Failure::new("sync", files.directory(), source))?;
     let mut rng = Rng::with_seed(options.seed);
     identity.log_id = rng.u64(..);
-    identity.write(files)?;
+    identity.write_as(files, identity::IDENTITY_NAME)?;
     // No real start has this counter. It means that no peer had to report the loss.
     let mark = Record::Peer {
         node: identity.node,

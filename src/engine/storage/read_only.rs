@@ -1,14 +1,15 @@
 //! The log of a directory that must not change, and that a node may be using.
 //!
 //! It is read by the code that a start uses, so both agree on what is damage and what is a torn tail. No lock is taken.
-//! [`fingerprint`] shows afterwards whether a node has written meanwhile.
+//! [`fingerprint`] shows afterwards whether a node has written meanwhile. An outage of the disk is a failed read, and
+//! never damage (`passing-error-costs-no-file`).
 
 use super::error::{Failure, OpenError};
 use super::files::{File, Files};
 use super::identity::{IDENTITY_NAME, Identity};
 use super::reader::SLICE_BYTES;
 use super::segment::segment_of;
-use super::unreadable::{Retry, read_around};
+use super::unreadable::{self, Retry, confirm, confirmed, read_around};
 use super::wal::{SEGMENT_BYTES, Scan, Wal};
 use super::{names, resize};
 use synod_paxos::{Entry, Slot};
@@ -17,6 +18,7 @@ use synod_proto::wire::Record;
 /// A log that was read back.
 #[derive(Debug)]
 pub(crate) struct ReadOnlyLog<Fs: Files> {
+    files: Fs,
     wal: Wal<Fs>,
 }
 
@@ -28,9 +30,11 @@ impl<Fs: Files> ReadOnlyLog<Fs> {
         covered: Slot,
         give: &mut dyn FnMut(Record),
     ) -> Result<(ReadOnlyLog<Fs>, Scan), OpenError> {
-        let mut wal = Wal::open(files.clone(), identity, SEGMENT_BYTES)?;
-        let scan = wal.read_back(covered, give)?;
-        Ok((ReadOnlyLog { wal }, scan))
+        let mut wal = confirmed(files, Wal::open(files.clone(), identity, SEGMENT_BYTES))?;
+        let scan = confirmed(files, wal.read_back(covered, give))?;
+        scan.outlived.iter().try_for_each(|damage| confirm(files, damage))?;
+        let files = files.clone();
+        Ok((ReadOnlyLog { files, wal }, scan))
     }
 
     /// The log may lack entries up to this slot, so it needs a snapshot of it or of a later one.
@@ -40,13 +44,14 @@ impl<Fs: Files> ReadOnlyLog<Fs> {
 
     /// The entry in the last record of a slot.
     pub(crate) fn entry(&mut self, slot: Slot) -> Result<Option<Entry>, OpenError> {
-        Ok(self.wal.read_chosen_with(slot, slot, 0, Retry::Wait)?.pop())
+        let read = self.wal.read_chosen_with(slot, slot, 0, Retry::Wait);
+        Ok(confirmed(&self.files, read.map_err(OpenError::from))?.pop())
     }
 }
 
 /// The owner of a directory.
 pub(crate) fn identity<Fs: Files>(files: &Fs) -> Result<Identity, OpenError> {
-    Identity::read(files)?.ok_or_else(|| OpenError::Missing {
+    confirmed(files, Identity::read(files))?.ok_or_else(|| OpenError::Missing {
         file: files.path(IDENTITY_NAME),
         reason: "every data directory on which a node has run has one".into(),
     })
@@ -62,7 +67,10 @@ pub(crate) fn fingerprint<Fs: Files>(files: &Fs) -> Result<u32, Failure> {
         crc.update(name.as_bytes());
         for at in (0..length).step_by(SLICE_BYTES) {
             resize(&mut slice, (length - at).min(SLICE_BYTES as u64) as usize);
-            read_around(&file, &mut slice, at, Retry::Wait).map_err(failed)?;
+            let skipped = read_around(&file, &mut slice, at, Retry::Wait).map_err(failed)?;
+            if let Some(&block) = skipped.first() {
+                confirm(files, &unreadable::damage(&files.path(name), block))?;
+            }
             crc.update(&slice);
         }
     }

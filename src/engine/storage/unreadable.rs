@@ -6,7 +6,8 @@
 //!   while the disk returns other blocks.
 //!
 //! A start and the tools wait for that within the read. A running node must not block, so it reads the block again in
-//! later turns (`crate::scrub`).
+//! later turns (`crate::scrub`). The exception is an acceptor that restarts (`Wal::reread`): without the block the node
+//! must end, so it waits like a start.
 //!
 //! Not here: the consequences of the damage (recovery.rs, `snapshots::repair`).
 
@@ -94,7 +95,7 @@ pub(super) fn read_around<F: File>(file: &F, buffer: &mut [u8], offset: u64, ret
 }
 
 /// The report of the unreadable block that contains `offset`.
-pub(super) fn damage(path: &str, offset: u64) -> Damage {
+pub(crate) fn damage(path: &str, offset: u64) -> Damage {
     Damage {
         file: path.to_owned(),
         offset: offset - offset % BLOCK_BYTES,
@@ -103,7 +104,7 @@ pub(super) fn damage(path: &str, offset: u64) -> Damage {
     }
 }
 
-/// Reads a reported block again, and the first blocks of the other files for comparison.
+/// Reads a reported block again, and a block of each segment and snapshot for comparison.
 pub(crate) fn probe<Fs: Files>(files: &Fs, damage: &Damage) -> Probe {
     let read = |name: &str, offset| {
         let file = files.open(name)?;
@@ -111,10 +112,16 @@ pub(crate) fn probe<Fs: Files>(files: &Fs, damage: &Damage) -> Probe {
         file.read_exact_at(&mut [0], offset)
     };
     let own = damage.file_name();
+    // A small file proves nothing: btrfs stores it in its metadata, which stays cached.
+    let returns_block = |name: &str| {
+        let length = files.open(name).and_then(|file| file.length()).unwrap_or(0);
+        let is_first_suspect = name == own && damage.offset < BLOCK_BYTES;
+        length > BLOCK_BYTES && read(name, if is_first_suspect { length - 1 } else { 0 }).is_ok()
+    };
     let is_disk_up = || {
         let names = files.list().unwrap_or_default();
-        let mut others = names.iter().filter(|name| *name != own && Place::of(name).is_some());
-        others.any(|name| read(name, 0).is_ok())
+        let has_data = |name: &&String| matches!(Place::of(name), Some(Place::Segment(_) | Place::Snapshot(_)));
+        names.iter().filter(has_data).any(|name| returns_block(name))
     };
     // The block is read last: a disk that comes back between the two reads must not make it look damaged.
     let was_disk_up = is_disk_up();
@@ -126,12 +133,25 @@ pub(crate) fn probe<Fs: Files>(files: &Fs, damage: &Damage) -> Probe {
     }
 }
 
-/// Checks, before a start gives up a file, that its damage is not an outage of the whole disk.
-pub(crate) fn confirm<Fs: Files>(files: &Fs, damage: &Damage) -> Result<(), OpenError> {
+/// Checks, before a file is given up or reported, that its damage is not an outage of the whole disk.
+pub(crate) fn confirm<Fs: Files>(files: &Fs, damage: &Damage) -> Result<(), Failure> {
     if damage.kind != DamageKind::Unreadable || probe(files, damage) == Probe::Unreadable {
         return Ok(());
     }
-    Err(Failure::new("read", damage.file.clone(), rustix::io::Errno::IO.into()).into())
+    Err(Failure::new("read", damage.file.clone(), rustix::io::Errno::IO.into()))
+}
+
+/// Turns damage that fails [`confirm`] into a failed read, which may pass.
+pub(crate) fn confirm_error<Fs: Files>(files: &Fs, error: OpenError) -> OpenError {
+    match &error {
+        OpenError::Damage(damage) => confirm(files, damage).map_or_else(OpenError::from, |()| error),
+        _ => error,
+    }
+}
+
+/// The result of a read, after [`confirm_error`].
+pub(crate) fn confirmed<T, Fs: Files>(files: &Fs, read: Result<T, OpenError>) -> Result<T, OpenError> {
+    read.map_err(|error| confirm_error(files, error))
 }
 
 /// Whether the disk returned all of the bytes.

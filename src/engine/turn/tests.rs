@@ -21,6 +21,7 @@ use synod_proto::wire::{Outcome, Record, Reply, Request, RequestOp, Served, Tran
 
 mod disk_faults;
 mod garbage;
+mod lost_log;
 mod repairs;
 mod slow_disk;
 

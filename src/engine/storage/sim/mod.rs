@@ -101,6 +101,8 @@ struct Inner {
     copies_on_write: bool,
     /// Number of further reads that fail, in any file.
     failing_reads: u64,
+    /// Reads that succeed before those.
+    reads_before_outage: u64,
     /// The sum of all pauses between reads.
     paused: Duration,
     locked: bool,
@@ -135,6 +137,7 @@ impl SimDisk {
             capacity: u64::MAX,
             copies_on_write: false,
             failing_reads: 0,
+            reads_before_outage: 0,
             paused: Duration::ZERO,
             locked: false,
             life: 0,
@@ -294,7 +297,13 @@ impl SimDisk {
 
     /// Makes the next `reads` reads of all files fail, across crashes: an outage that harms no data.
     pub fn fail_all_reads(&self, reads: u64) {
-        self.inner.borrow_mut().failing_reads = reads;
+        self.fail_reads_after(0, reads);
+    }
+
+    /// Like [`SimDisk::fail_all_reads`], after `good` more reads.
+    pub(crate) fn fail_reads_after(&self, good: u64, reads: u64) {
+        let mut inner = self.inner.borrow_mut();
+        (inner.reads_before_outage, inner.failing_reads) = (good, reads);
     }
 
     /// How long a real disk would have blocked the thread between repeated reads.
@@ -501,8 +510,9 @@ impl File for SimFile {
         let short = inner.begin(Op::Read)? == Some(Fault::Short);
         let left = inner.inodes[self.inode].length().saturating_sub(offset as usize);
         let count = buffer.len().min(if short { left.min(1) } else { left });
-        let is_down = inner.failing_reads > 0;
-        inner.failing_reads = inner.failing_reads.saturating_sub(1);
+        let is_down = inner.reads_before_outage == 0 && inner.failing_reads > 0;
+        inner.reads_before_outage = inner.reads_before_outage.saturating_sub(1);
+        inner.failing_reads -= u64::from(is_down);
         if is_down || inner.inodes[self.inode].fails_read(offset..offset + count as u64) {
             return Err(inner.fire(Op::Read));
         }

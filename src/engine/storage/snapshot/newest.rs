@@ -17,7 +17,7 @@ pub struct Restart {
     pub header: Option<Header>,
     /// The state in it.
     pub state: Option<State>,
-    /// Newer snapshots, which are damaged.
+    /// Newer snapshots, which are damaged, the newest first.
     pub damaged: Vec<(Slot, Damage)>,
 }
 
@@ -89,14 +89,15 @@ impl<Fs: Files> Storage<Fs> {
         Ok(())
     }
 
-    /// Renames a damaged snapshot. It replaces an earlier damaged one, so that only one is kept.
+    /// Renames a damaged snapshot. It replaces damaged ones of lower slots, so that they do not pile up. A newer
+    /// one stays, since it may be the last copy of its entries.
     fn set_aside(&self, slot: Slot) -> Result<(), Failure> {
         let name = snapshot_name(slot);
         let aside = format!("{name}{DAMAGED_SUFFIX}");
         let failed = |source| Failure::new("rename", self.files.path(&name), source);
         for old in self.files.list().map_err(failed)? {
-            let is_snapshot = old.strip_suffix(DAMAGED_SUFFIX).and_then(snapshot_of).is_some();
-            if is_snapshot && old != aside {
+            let old_slot = old.strip_suffix(DAMAGED_SUFFIX).and_then(snapshot_of);
+            if old_slot.is_some_and(|old_slot| old_slot < slot) {
                 self.files
                     .remove(&old)
                     .map_err(|source| Failure::new("remove", self.files.path(&old), source))?;

@@ -413,6 +413,7 @@ fn a_damaged_body_for_which_a_snapshot_stands_is_outlived_and_what_it_promised_i
 fn a_log_is_set_aside_and_no_crash_leaves_one_that_does_not_say_so() {
     let disk = disk_with(&log());
     disk.flip_bit(&segment_name(1), u64::from(UNITS_BEGIN) + 3, 0);
+    let log_id = |bytes: Vec<u8>| super::super::Identity::parse(&bytes).ok().unwrap().log_id;
     let is_mark =
         |record: &Record| matches!(record, Record::Peer { node: NodeId(1), start, .. } if *start == Start::default());
     for crash_at in 1.. {
@@ -439,6 +440,11 @@ fn a_log_is_set_aside_and_no_crash_leaves_one_that_does_not_say_so() {
                 "crash at {crash_at}"
             );
         }
+        assert_eq!(
+            copy.contents("IDENTITY.damaged").map(log_id),
+            disk.contents("IDENTITY").map(log_id),
+            "crash at {crash_at}"
+        );
         if done {
             return;
         }

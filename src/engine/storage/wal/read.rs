@@ -10,7 +10,7 @@ use super::super::recovery::Recovery;
 use super::super::segment::segment_name;
 use super::super::unit::Position;
 use super::super::unit_reader::UnitReader;
-use super::super::unreadable::Retry;
+use super::super::unreadable::{self, Retry};
 use super::{State, Tip, Wal};
 use synod_paxos::{Entry, Slot};
 use synod_proto::wire::Record;
@@ -166,11 +166,23 @@ impl<Fs: Files> Wal<Fs> {
     /// The next records of the log, about a mebibyte, and whether there are more. `restart`: from the beginning. Used
     /// for the restart of the acceptor, between two syncs.
     ///
+    /// This is the only read of a running node that waits for an unreadable block, and so stops the loop for seconds.
+    /// The acceptor needs every record, so the alternative is to end the node at once.
+    ///
     /// # Errors
-    /// [`StorageError::Damage`] if the disk does not return the synced bytes.
+    /// [`StorageError::Damage`] if the disk does not return the synced bytes; [`StorageError::Failed`] if it returns
+    /// nothing at all.
     pub(crate) fn reread(&mut self, restart: bool) -> Result<(Vec<Record>, bool), StorageError> {
+        let read = self.reread_slice(restart);
+        if let Err(StorageError::Damage(damage)) = &read {
+            unreadable::confirm(&self.files, damage)?;
+        }
+        read
+    }
+
+    fn reread_slice(&mut self, restart: bool) -> Result<(Vec<Record>, bool), StorageError> {
         self.reader.forget();
-        self.reader.retry = Retry::Wait; // as at a start: the acceptor cannot do without any record
+        self.reader.retry = Retry::Wait;
         let resumed = self.reread.take().filter(|_| !restart);
         let mut at = match resumed {
             Some(at) => at,

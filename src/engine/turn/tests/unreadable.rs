@@ -4,7 +4,9 @@ use super::repairs::{assert_all_there, with_values};
 use super::*;
 use crate::recover::{RecoverError, recover};
 use crate::snapshots::transfer::Remote;
+use crate::storage::StorageError;
 use crate::storage::snapshot::snapshot_name;
+use crate::storage::unreadable::{Probe, damage, probe};
 use crate::turn::file_work::Read;
 use synod_proto::wire::Transfer;
 
@@ -65,6 +67,17 @@ impl Leader {
         names
     }
 
+    fn ask_for_piece(&mut self, client: u64, offset: u64) {
+        let (from, slot, length) = (Remote::Client(client), self.slot, 100);
+        let transfer = Transfer::Ask { slot, offset, length };
+        self.env.requests.push(TurnInput::Transfer { from, transfer });
+    }
+
+    fn pieces_for(&self, client: u64) -> usize {
+        let piece = format!("hand {client} SNAPSHOT_CHUNK");
+        self.env.lines.iter().filter(|line| line.starts_with(&piece)).count()
+    }
+
     fn has_found_damage(&self) -> bool {
         self.turn.snapshots.damage().found() > 0
     }
@@ -123,14 +136,6 @@ fn a_read_for_a_peer_or_a_backup_that_meets_an_unreadable_block_does_not_end_the
         let mut leader = Leader::new();
         let ((name, offset), slot) = (leader.blocks()[place].clone(), leader.slot);
         leader.disk.make_unreadable(&name, offset, reads);
-        let ask = || TurnInput::Transfer {
-            from: Remote::Client(5),
-            transfer: Transfer::Ask {
-                slot,
-                offset: 7,
-                length: 100,
-            },
-        };
         let (to, first, last, bytes_max) = (NodeId(2), Slot(1), slot, 1 << 20);
         match place {
             0 => leader.turn.reads.push(
@@ -142,22 +147,62 @@ fn a_read_for_a_peer_or_a_backup_that_meets_an_unreadable_block_does_not_end_the
                     bytes_max,
                 },
             ),
-            _ => leader.env.requests.push(ask()),
+            _ => leader.ask_for_piece(5, 7),
         }
         leader.run_for(5);
         assert_eq!(leader.turn.scrub.view().passes, 0, "the scrub has not found it");
         assert_eq!(leader.has_found_damage(), reads == FOR_GOOD, "{name}");
         assert!(!leader.disk.is_unreadable(&name, offset), "{name}");
-        leader.env.lines.clear();
-        leader.env.requests.push(ask());
-        leader.run_until(|leader| {
-            leader
-                .env
-                .lines
-                .iter()
-                .any(|line| line.starts_with("hand 5 SNAPSHOT_CHUNK"))
-        });
+        assert_eq!(leader.pieces_for(5), place, "a backup asks only once");
     }
+}
+
+#[test]
+fn requests_of_a_backup_wait_in_order_for_an_outage_but_not_for_ever() {
+    let mut leader = Leader::new();
+    leader.disk.make_unreadable(&snapshot_name(leader.slot), 0, 2);
+    leader.ask_for_piece(5, 7);
+    leader.ask_for_piece(5, 8);
+    leader.ask_for_piece(5, 9);
+    leader.run_until(|leader| leader.pieces_for(5) > 0);
+    assert_eq!(leader.pieces_for(5), 3, "none overtakes the first");
+
+    leader.disk.fail_all_reads(FOR_GOOD);
+    leader.ask_for_piece(6, 7);
+    leader.run_for(40);
+    leader.ask_for_piece(7, 7);
+    leader.run_for(40);
+    leader.disk.fail_all_reads(0);
+    leader.run_for(1);
+    assert_eq!((leader.pieces_for(6), leader.pieces_for(7)), (0, 1));
+}
+
+#[test]
+fn an_acceptor_that_restarts_during_an_outage_reports_no_damage() {
+    let mut leader = Leader::new();
+    leader.disk.fail_all_reads(FOR_GOOD);
+    let error = leader.turn.storage.wal_mut().reread(true).unwrap_err();
+    assert!(matches!(error, StorageError::Failed(_)), "{error}");
+    leader.disk.fail_all_reads(0);
+    leader.disk.make_unreadable(SEGMENT, 4096, FOR_GOOD);
+    let error = leader.turn.storage.wal_mut().reread(true).unwrap_err();
+    assert!(matches!(error, StorageError::Damage(_)), "{error}");
+}
+
+#[test]
+fn small_files_do_not_show_that_the_disk_works() {
+    let Leader { disk, slot, .. } = Leader::new();
+    let length = |name: &str| disk.contents(name).unwrap().len() as u64;
+    assert!(length(&snapshot_name(slot)) < 4096 && length("IDENTITY") < 4096);
+    let probe_first_block = || probe(&disk, &damage(&disk.path(SEGMENT), 0));
+    disk.make_unreadable(SEGMENT, 0, FOR_GOOD);
+    assert_eq!(probe_first_block(), Probe::Unreadable, "its other blocks do");
+    for name in disk.list().unwrap().iter().filter(|name| length(name) > 4096) {
+        for offset in (0..length(name)).step_by(4096) {
+            disk.make_unreadable(name, offset, FOR_GOOD);
+        }
+    }
+    assert_eq!(probe_first_block(), Probe::DiskDown);
 }
 
 /// Starts a node of three whose founding is not recorded, so that only its files matter.
@@ -198,13 +243,13 @@ fn a_start_sets_an_unreadable_log_aside_and_knows_its_loss_after_any_crash_or_la
         assert!(turn.machine().has_lost_memory(), "{case}");
         assert!(disk.contents("wal-0000000001.log.damaged").is_some(), "{case}");
     };
-    for nth in 1..30 {
+    for nth in 1..40 {
         let copy = disk.fork();
         // The first record is read after the start was recorded.
         let is_armed = std::cell::Cell::new(false);
         let arm = || _ = (!is_armed.replace(true)).then(|| copy.cut_power_after(nth));
         let is_through = start_with_peers(&copy, arm).is_ok();
-        assert!(is_through || nth < 29, "all operations are covered");
+        assert!(is_through || nth < 39, "all operations are covered");
         assert_lost(&copy, &format!("operation {nth}"));
     }
     for free in (0..40_000).step_by(2_000) {
