@@ -287,6 +287,43 @@ table! {
             site.start(&[3]);
         })],
     },
+    an_empty_node_with_the_id_of_a_running_member_gets_a_new_one: Row {
+        section: "A running node reports a problem",
+        cluster: (1, Join),
+        cause: |site| {
+            site.start_as(2, "--id 1 --join db1:7001");
+            site.endpoints = vec![2];
+        },
+        steps: &[
+            ("id_in_use", "with a new id and a new directory", |site, _| {
+                site.move_aside(&[2]);
+                site.start(&[2]);
+                site.endpoints = vec![1, 2];
+            }),
+            ("not_a_member", "run `synod members add 2=db2:7001`", run_command),
+        ],
+    },
+    wrong_flags_are_corrected_before_the_founding: Row {
+        section: "All data is lost",
+        cluster: (2, Join),
+        cause: |site| {
+            site.lose(&[1, 2]);
+            site.start(&[1]);
+            site.start_as(2, "--id 1 --join db1:7001");
+        },
+        steps: &[
+            ("duplicate_id", "needs its own id", |site, _| {
+                site.lose(&[2]);
+                site.start_as(2, "--id 2 --cluster 1=db1:7001,2=db2:7001");
+            }),
+            ("mixed_flags", "restart n2 with --join", |site, _| {
+                site.stop(&[2]);
+                site.start(&[2]);
+            }),
+            ("waits_for_init", "restore a backup on each", |site, _| restore(site, "monday.snap", &[1, 2])),
+            ("waits_for_init_restored", "1=db1:7001 2=db2:7001`", run_command),
+        ],
+    },
     a_second_process_with_one_id_is_stopped: Row {
         section: "A running node reports a problem",
         cluster: (1, Join),

@@ -37,6 +37,10 @@ pub(super) const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) enum Diagnosis {
     /// No node gives its status. `refusal`: the reason of one that is running.
     NoAnswer { refusal: Option<String> },
+    /// Empty nodes, at these addresses, have the ids of running members.
+    IdInUse { nodes: Vec<(NodeId, String)> },
+    /// No node has a cluster. The `listed` ones use `--cluster`, and the others `--join`.
+    MixedFlags { listed: Vec<NodeId> },
     /// The nodes that answer have no cluster, and others are silent.
     NodesMissing { missing: Vec<String> },
     /// All nodes answer, are empty, and use `--join`. `list`: the arguments of `synod init`.
@@ -68,7 +72,7 @@ pub(super) enum Diagnosis {
     WrongDirectory { own: Cluster, other: Cluster },
     /// Nodes hold a backup, beside a cluster that has its data.
     StrayBackup { nodes: Vec<NodeId> },
-    /// A node without a cluster has another `--cluster-name` than the founded ones.
+    /// A node without a cluster has another `--cluster-name` than the others.
     WrongName { node: NodeId, name: String },
     /// Two processes use one id.
     DuplicateId { node: NodeId },
@@ -78,6 +82,8 @@ pub(super) enum Diagnosis {
     Damage { node: NodeId, has_peers: bool },
     /// A node's data differs from another's. `can_recover`: a majority has outvoted it, and still answers.
     Diverged { node: NodeId, can_recover: bool },
+    /// Like `Diverged` without `can_recover`, but this user is not told whether a restart would meet damaged files.
+    DivergedMaybeDamaged { node: NodeId },
     /// A node's disk hangs, or it applies nothing.
     Stalled { node: NodeId },
     /// A node has no certificate, and others use TLS.
@@ -126,10 +132,11 @@ pub(super) fn ask(global: &Global) -> io::Result<Option<Diagnosis>> {
 pub(super) fn of(global: &Global, rows: &[NodeStatus]) -> io::Result<Option<Diagnosis>> {
     let timeout = STATUS_TIMEOUT.min(global.timeout);
     let further = further_endpoints(rows);
-    let rows = match further.is_empty() {
+    let mut rows = match further.is_empty() {
         true => rows.to_vec(),
         false => Survey::begin(&[&global.endpoints[..], &further].concat(), timeout, global.security()?)?.statuses()?,
     };
+    drop_failed_aliases(&mut rows, &further);
     let mut nodes: Vec<Node> = rows.iter().map(Node::of).collect();
     // A survey does not ask a node of another cluster, or of none, that answers at the address of a member. But what that
     // node holds decides the next step.
@@ -147,22 +154,30 @@ pub(super) fn of(global: &Global, rows: &[NodeStatus]) -> io::Result<Option<Diag
     Ok(rules::diagnose(&nodes))
 }
 
-/// A node with `--join` and without a cluster names no members. If the survey has found no other kind, these are the
-/// addresses of their `--join` that it has not seen.
-fn further_endpoints(rows: &[NodeStatus]) -> Vec<String> {
+/// Who the nodes without a cluster have found at their `--join` addresses. Such nodes name no members to a survey.
+fn join_addresses(rows: &[NodeStatus]) -> BTreeSet<(Option<NodeId>, String)> {
     let states = Vec::from_iter(rows.iter().flat_map(|row| &row.answer).map(State::of));
-    if states.iter().any(|state| state.cluster.is_some()) {
-        return Vec::new();
-    }
-    let is_seen = |(id, address): &&(Option<NodeId>, String)| {
-        states.iter().any(|state| Some(state.id) == *id) || rows.iter().any(|row| row.address == *address)
-    };
-    let unseen = states
-        .iter()
-        .flat_map(|state| &state.join_addresses)
-        .filter(|place| !is_seen(place));
-    let addresses = BTreeSet::from_iter(unseen.map(|(_, address)| address.clone()));
-    addresses.into_iter().take(MEMBERS_MAX).collect()
+    let has_cluster = states.iter().any(|state| state.cluster.is_some());
+    let unfounded = states.into_iter().filter(|state| state.cluster.is_none());
+    let places = unfounded.flat_map(|state| state.join_addresses);
+    // A cluster knows best who is missing.
+    places.filter(|(id, _)| id.is_some() || !has_cluster).collect()
+}
+
+/// The [`join_addresses`] that the survey has not asked. A known id is no reason to skip one: two processes may have it, and
+/// an endpoint that is one name for all nodes may lead to another node the next time.
+fn further_endpoints(rows: &[NodeStatus]) -> Vec<String> {
+    let addresses = BTreeSet::from_iter(join_addresses(rows).into_iter().map(|(_, address)| address));
+    let is_new = |address: &String| rows.iter().all(|row| row.address != *address);
+    addresses.into_iter().filter(is_new).take(MEMBERS_MAX).collect()
+}
+
+/// Drops the `further` addresses that fail here although their nodes answer elsewhere, for example through a tunnel.
+fn drop_failed_aliases(rows: &mut Vec<NodeStatus>, further: &[String]) {
+    let has_answered = |id: &Option<NodeId>| rows.iter().any(|row| row.id == *id && row.answer.is_ok());
+    let mut aliases = join_addresses(rows);
+    aliases.retain(|(id, address)| further.contains(address) && has_answered(id));
+    rows.retain(|row| row.answer.is_ok() || aliases.iter().all(|(_, alias)| *alias != row.address));
 }
 
 /// The lines for a terminal; none if nothing is wrong.

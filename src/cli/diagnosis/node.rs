@@ -1,7 +1,7 @@
 //! The facts about one node that a diagnosis needs, from its status. Older versions report fewer of them.
 
 use crate::client::probe::{NoStatus, NodeStatus};
-use crate::machine::{has_lost_state, is_superseded};
+use crate::machine::{has_lost_state, is_id_in_use, is_superseded};
 use crate::paxos::NodeId;
 use serde_json::Value;
 
@@ -15,6 +15,8 @@ pub(super) struct Node {
     pub(super) address: String,
     /// The member that the surveyed cluster expects here. `None`: it expects none, or not the node that answers.
     pub(super) member: Option<NodeId>,
+    /// Another process with its id has answered too.
+    pub(super) is_second: bool,
     pub(super) answer: Result<State, NoStatus>,
 }
 
@@ -38,6 +40,8 @@ pub(super) struct State {
     pub(super) holds: Holds,
     /// The id of its cluster, once that is founded.
     pub(super) cluster: Option<String>,
+    /// The id of the cluster whose roster it holds, until it hears that the founding has ended.
+    pub(super) founding: Option<String>,
     /// `None` before 0.4.0.
     pub(super) cluster_name: Option<String>,
     /// Whether it uses `--join`.
@@ -50,6 +54,8 @@ pub(super) struct State {
     pub(super) learners: Vec<NodeId>,
     pub(super) is_removed: bool,
     pub(super) is_superseded: bool,
+    /// It is empty, and sees a running member with its id.
+    pub(super) is_id_in_use: bool,
     pub(super) has_quorum: bool,
     pub(super) applied: u64,
     pub(super) keys: Option<u64>,
@@ -59,7 +65,8 @@ pub(super) struct State {
     pub(super) has_certificate: bool,
     pub(super) differs: bool,
     pub(super) votes: bool,
-    pub(super) is_damaged: bool,
+    /// Only admins are told.
+    pub(super) is_damaged: Option<bool>,
     /// Its disk hangs, or it applies nothing although it installs no snapshot.
     pub(super) is_stalled: bool,
     pub(super) is_full: bool,
@@ -70,6 +77,10 @@ impl Node {
         Node {
             address: row.address.clone(),
             member: row.id.filter(|_| row.stray.is_none()),
+            is_second: row
+                .stray
+                .as_ref()
+                .is_some_and(|why| why.starts_with("a second process")),
             answer: row.answer.as_ref().map(State::of).map_err(NoStatus::clone),
         }
     }
@@ -111,6 +122,8 @@ impl State {
                 },
             },
             cluster: text("cluster_id").filter(|_| is_founded),
+            founding: text("cluster_id")
+                .filter(|id| !is_founded && !has_lost_state(reason) && id.bytes().any(|digit| digit != b'0')),
             cluster_name: text("cluster_name"),
             joins: status["joins"] == true,
             join_addresses: list("join_addresses").filter_map(place).collect(),
@@ -119,6 +132,7 @@ impl State {
             learners: ids("learners"),
             is_removed: status["role"] == "removed",
             is_superseded: is_superseded(reason),
+            is_id_in_use: is_id_in_use(reason),
             has_quorum: status["has_quorum"] == true,
             applied,
             keys: number("keys"),
@@ -128,7 +142,7 @@ impl State {
             has_certificate: text("tls_mode").is_some_and(|mode| mode != "off"),
             differs: !status["diverged"].is_null(),
             votes: status["voter"] == true,
-            is_damaged: list("damage").next().is_some(),
+            is_damaged: status["damage"].as_array().map(|files| !files.is_empty()),
             is_stalled: status["disk_stalled"] == true
                 || (status["lagging"] == true && number("installing_slot").is_none()),
             is_full: number("free_bytes").is_some_and(|free| free < disk_reserve(status)),

@@ -15,6 +15,10 @@ pub(super) fn diagnose(nodes: &[Node]) -> Option<Diagnosis> {
         let refusal = nodes.iter().find_map(refusal).map(String::from);
         return Some(Diagnosis::NoAnswer { refusal });
     }
+    // The other rules would take such a node for the member, and its data for lost.
+    if let Some(found) = id_in_use(nodes, |state| state.is_id_in_use) {
+        return Some(found);
+    }
     let clusters = clusters(nodes);
     match &clusters[..] {
         [] => before_founding(nodes),
@@ -33,6 +37,13 @@ pub(super) fn diagnose(nodes: &[Node]) -> Option<Diagnosis> {
             })
         }
     }
+}
+
+fn id_in_use(nodes: &[Node], is_rival: impl Fn(&State) -> bool) -> Option<Diagnosis> {
+    let rivals = answers(nodes).filter(|(_, state)| is_rival(state));
+    let rivals = BTreeMap::from_iter(rivals.map(|(node, state)| (state.id, node.address.clone())));
+    let nodes = Vec::from_iter(rivals);
+    (!nodes.is_empty()).then_some(Diagnosis::IdInUse { nodes })
 }
 
 /// The founded clusters, in the order of the nodes.
@@ -68,7 +79,10 @@ fn before_founding(nodes: &[Node]) -> Option<Diagnosis> {
     }
     let all = ids(states(nodes));
     let silent = Vec::from_iter(nodes.iter().filter(|node| node.answer.is_err()));
-    let unseen = states(nodes).flat_map(|state| &state.waits_for);
+    let found = states(nodes)
+        .flat_map(|state| &state.join_addresses)
+        .flat_map(|(id, _)| id);
+    let unseen = states(nodes).flat_map(|state| &state.waits_for).chain(found);
     let unseen = unseen.filter(|id| !all.contains(id)).map(NodeId::to_string);
     let unasked = states(nodes).filter(|state| state.joins && state.join_addresses.is_empty());
     let unseen = unseen.chain(unasked.map(|_| "the nodes in --join".into()));
@@ -84,9 +98,14 @@ fn before_founding(nodes: &[Node]) -> Option<Diagnosis> {
         let remains = ids(states(nodes).filter(|state| state.holds == Holds::Remains && state.applied > 0));
         return Some(Diagnosis::AllDataLost { remains });
     }
+    if let Some(found) = founding_obstacle(nodes) {
+        return Some(found);
+    }
+    let has_digests = !states(nodes).any(|state| matches!(state.holds, Holds::Backup { digest: None, .. }));
     let mut backups: BTreeMap<_, BTreeSet<NodeId>> = BTreeMap::new();
     for state in states(nodes) {
         if let Holds::Backup { slot, digest } = &state.holds {
+            let digest = digest.as_ref().filter(|_| has_digests);
             backups.entry((*slot, digest)).or_default().insert(state.id);
         }
     }
@@ -98,15 +117,39 @@ fn before_founding(nodes: &[Node]) -> Option<Diagnosis> {
     let empty = ids(states(nodes).filter(|state| state.holds == Holds::Nothing));
     let addresses = BTreeMap::from_iter(answers(nodes).map(|(node, state)| (state.id, &node.address)));
     let list = Vec::from_iter(addresses.iter().map(|(id, address)| format!("{}={address}", id.0))).join(" ");
+    let roster = states(nodes).find_map(|state| state.founding.as_ref());
+    let has_begun = roster.is_some() && states(nodes).all(|state| state.founding.as_ref() == roster);
     Some(match backups.pop() {
         Some((restored, _)) if !empty.is_empty() => Diagnosis::PartialRestore { restored, empty },
-        // With `--cluster`, the nodes found the cluster as soon as they are connected.
-        _ if !states(nodes).any(|state| state.joins) => {
+        // With `--cluster` or a roster, the nodes found the cluster as soon as they are connected.
+        _ if has_begun || !states(nodes).any(|state| state.joins) => {
             not_connected(&Vec::from_iter(states(nodes))).unwrap_or(Diagnosis::NoLeader)
         }
         Some((_, slot)) => Diagnosis::WaitsForInitRestored { list, slot },
         None => Diagnosis::WaitsForInit { list },
     })
+}
+
+/// A mistake in the flags of nodes without a cluster, for which `synod init` would refuse them.
+fn founding_obstacle(nodes: &[Node]) -> Option<Diagnosis> {
+    if let Some((_, state)) = answers(nodes).find(|(node, _)| node.is_second) {
+        return Some(Diagnosis::DuplicateId { node: state.id });
+    }
+    let listed = ids(states(nodes).filter(|state| !state.joins));
+    if !listed.is_empty() && states(nodes).any(|state| state.joins) {
+        return Some(Diagnosis::MixedFlags { listed });
+    }
+    let names = || states(nodes).filter_map(|state| state.cluster_name.as_ref());
+    let usual = names().min_by_key(|name| names().filter(|other| other != name).count())?;
+    misnamed(nodes, usual)
+}
+
+/// An empty node whose `--cluster-name` is not `name`.
+fn misnamed(nodes: &[Node], name: &str) -> Option<Diagnosis> {
+    let is_misnamed = |state: &&State| state.cluster_name.as_ref().is_some_and(|other| other != name);
+    let mut empty = states(nodes).filter(|state| state.holds == Holds::Nothing);
+    let (node, name) = (empty.find(is_misnamed)?.id, name.into());
+    Some(Diagnosis::WrongName { node, name })
 }
 
 /// The nodes, as seen from the only founded cluster among them.
@@ -149,7 +192,10 @@ impl<'a> Founded<'a> {
     fn diagnose(&self) -> Option<Diagnosis> {
         let rules = [
             Founded::duplicate_id,
+            // A node does not report this if the member is the only one at its `--join` addresses.
+            |all: &Self| id_in_use(all.nodes, |state| state.holds == Holds::Nothing && all.has_twin(state)),
             |all: &Self| without_tls(all.nodes),
+            Founded::unfinished_founding,
             Founded::lost_majority,
             Founded::no_majority,
             Founded::full_disk,
@@ -194,10 +240,16 @@ impl<'a> Founded<'a> {
 
     /// The nodes whose directories `synod salvage` accepts, including learners and former members.
     fn survivors(&self) -> Vec<NodeId> {
-        let has_entries = |state: &&State| state.holds == Holds::Data || state.applied > 0;
-        ids(states(self.nodes)
-            .filter(|state| state.is_of(self.cluster))
-            .filter(has_entries))
+        // A node that has set its log aside names no cluster, but its snapshot may be the newest copy.
+        let has_entries =
+            |state: &&State| state.holds == Holds::Data || (state.holds == Holds::Remains && state.applied > 0);
+        ids(states(self.nodes).filter(has_entries))
+    }
+
+    /// Whether a member with its data answers under the same id.
+    fn has_twin(&self, state: &State) -> bool {
+        let mut members = self.members.iter();
+        members.any(|member| member.id == state.id && member.holds == Holds::Data)
     }
 
     fn duplicate_id(&self) -> Option<Diagnosis> {
@@ -211,10 +263,28 @@ impl<'a> Founded<'a> {
         Some(Diagnosis::DuplicateId { node: state.id })
     }
 
+    /// A founder that has not heard the end of the founding has lost nothing. It only needs a link to one that has.
+    fn unfinished_founding(&self) -> Option<Diagnosis> {
+        let members = || self.members.iter().copied();
+        let mut unaware = members().filter(|state| state.is_founding(self.cluster)).peekable();
+        unaware.peek()?;
+        let founded = || members().filter(|state| state.is_of(self.cluster));
+        let cut_off = unaware.find_map(|from| founded().find_map(|to| missing_link(from, to)));
+        cut_off
+            .or_else(|| self.full_disk())
+            .or((!self.cluster.serves).then_some(Diagnosis::NoLeader))
+    }
+
     fn lost_majority(&self) -> Option<Diagnosis> {
         let lost = self.voters_with(|state| state.holds != Holds::Data);
         if self.voters.len() - lost.len() >= self.witnesses() {
             return None;
+        }
+        if self.cluster.serves {
+            return Some(Diagnosis::Unreachable {
+                name: lost.first()?.to_string(),
+                reason: "the cluster still has a quorum, so the node that answers may not be the member".into(),
+            });
         }
         let (survivors, silent) = (
             self.survivors(),
@@ -260,7 +330,7 @@ impl<'a> Founded<'a> {
         let mut damaged = self
             .members
             .iter()
-            .filter(|state| state.is_damaged && state.holds == Holds::Data);
+            .filter(|state| state.is_damaged == Some(true) && state.holds == Holds::Data);
         damaged.find_map(|state| {
             let (node, has_peers) = (state.id, self.can_recover(state.id));
             (!(state.differs && has_peers)).then_some(Diagnosis::Damage { node, has_peers })
@@ -275,7 +345,12 @@ impl<'a> Founded<'a> {
             .min_by_key(|state| state.votes)?;
         let (node, silent) = (state.id, self.silent(&self.voters));
         let can_recover = !state.votes && self.can_recover(node);
+        let may_be_damaged = self
+            .members
+            .iter()
+            .any(|state| state.differs && state.is_damaged.is_none());
         Some(match can_recover || silent.is_empty() {
+            true if !can_recover && may_be_damaged => Diagnosis::DivergedMaybeDamaged { node },
             true => Diagnosis::Diverged { node, can_recover },
             // Only the silent voters can show who is right.
             false => Diagnosis::NoMajority {
@@ -287,18 +362,14 @@ impl<'a> Founded<'a> {
 
     /// Nodes without a cluster that this one refuses.
     fn misfit(&self) -> Option<Diagnosis> {
-        let unfounded = || states(self.nodes).filter(|state| state.cluster.is_none());
+        let others = states(self.nodes).filter(|state| !state.is_founding(self.cluster));
         let has_backup = |state: &&State| matches!(state.holds, Holds::Backup { .. }) && self.can_recover(state.id);
-        let nodes = ids(unfounded().filter(has_backup));
+        let nodes = ids(others.filter(has_backup));
         if !nodes.is_empty() {
             return Some(Diagnosis::StrayBackup { nodes });
         }
         let mut own = states(self.nodes).filter(|state| state.is_of(self.cluster));
-        let name = own.find_map(|state| state.cluster_name.clone())?;
-        let is_misnamed = |state: &&State| state.cluster_name.as_ref().is_some_and(|other| *other != name);
-        let mut empty = unfounded().filter(|state| state.holds == Holds::Nothing);
-        let node = empty.find(is_misnamed)?.id;
-        Some(Diagnosis::WrongName { node, name })
+        misnamed(self.nodes, own.find_map(|state| state.cluster_name.as_ref())?)
     }
 
     fn stalled(&self) -> Option<Diagnosis> {
@@ -356,6 +427,10 @@ impl State {
     fn is_of(&self, cluster: &Cluster) -> bool {
         self.cluster.as_ref() == Some(&cluster.id)
     }
+
+    fn is_founding(&self, cluster: &Cluster) -> bool {
+        self.founding.as_ref() == Some(&cluster.id)
+    }
 }
 
 /// A node without TLS that this client, or a peer that requires TLS, cannot talk to.
@@ -390,15 +465,17 @@ fn refusal(node: &Node) -> Option<&str> {
 }
 
 fn not_connected(states: &[&State]) -> Option<Diagnosis> {
-    states.iter().find_map(|from| {
-        let is_missing = |to: &&&State| to.id != from.id && !from.peers_up.contains(&to.id);
-        let to = states.iter().find(is_missing)?.id;
-        let failure = from.tls_failures.iter().find(|(id, _)| *id == to);
-        Some(Diagnosis::NotConnected {
-            from: from.id,
-            to,
-            reason: failure.map(|(_, reason)| reason.clone()),
-        })
+    states
+        .iter()
+        .find_map(|from| states.iter().find_map(|to| missing_link(from, to)))
+}
+
+fn missing_link(from: &State, to: &State) -> Option<Diagnosis> {
+    let failure = from.tls_failures.iter().find(|(id, _)| *id == to.id);
+    (to.id != from.id && !from.peers_up.contains(&to.id)).then(|| Diagnosis::NotConnected {
+        from: from.id,
+        to: to.id,
+        reason: failure.map(|(_, reason)| reason.clone()),
     })
 }
 

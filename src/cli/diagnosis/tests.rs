@@ -69,6 +69,7 @@ fn status(id: u16, kinds: &[Kind]) -> Value {
         "id": id, "role": "follower", "founded": true, "cluster_id": "a", "config": 1, "voters": all, "applied": 90,
         "keys": 7, "digest": "d", "voter": true, "voter_reason": "founded, and remembers its promises",
         "has_quorum": serves, "peers_up": Vec::from_iter(up), "free_bytes": 1_u64 << 40, "tls_mode": "off",
+        "damage": [],
     });
     let unfounded = |applied: u64, reason: &str| {
         json!({
@@ -183,6 +184,17 @@ fn the_diagnosis_follows_from_the_states_of_all_nodes() {
             "lost_majority",
             "`synod salvage` on the directory of n3",
         ),
+        (
+            &[LogLost, LogLost, Intact],
+            "lost_majority",
+            "directories of n1, n2 and n3",
+        ),
+        (
+            &[LogLost, LogLost, Recovering],
+            "lost_majority",
+            "directories of n1 and n2",
+        ),
+        (&[LogLost, Down, Intact], "no_majority", "directories of n1 and n3"),
         (&[Restored, Restored, Intact], "lost_majority", "directory of n3"),
         (
             &[Emptied, Emptied, Empty, Down, Intact],
@@ -312,6 +324,7 @@ fn endpoints_that_are_no_members_are_diagnosed_too() {
             "b (7 keys, no quorum) on n4 at db4:1",
         ),
         (Ok(status(3, &[Intact; 3])), "duplicate_id", "n3"),
+        (Ok(status(3, &[Intact, Intact, Empty])), "id_in_use", "n3 at db4:1"),
         (Err(no_tls), "no_tls", "restart db4:1"),
         (Err(NoStatus::Down(String::new())), "unused_endpoint", "take db4:1 out"),
     ] {
@@ -332,6 +345,122 @@ fn nodes_that_do_not_list_their_voters_are_diagnosed() {
         (status["voters"], status["config"]) = (Value::Null, Value::Null);
     }
     expect(&rows, "lost_majority", "directory of n3");
+}
+
+/// Nodes with `--join`, of which those with these ids report other fields.
+fn changed(kinds: &[Kind], ids: &[usize], changes: &Value) -> Vec<NodeStatus> {
+    let mut rows = rows(kinds, true);
+    for id in ids {
+        for (field, value) in changes.as_object().unwrap() {
+            rows[id - 1].answer.as_mut().unwrap()[field] = value.clone();
+        }
+    }
+    rows
+}
+
+#[test]
+fn an_empty_node_with_the_id_of_a_running_member_is_no_loss() {
+    let rival = json!({ "voter_reason": "a member with its id runs at old:1: give this node a new id" });
+    for (kinds, ids) in [([Empty; 3], &[1, 2, 3][..]), ([Empty, Empty, Intact], &[1, 2])] {
+        expect(&changed(&kinds, ids, &rival), "id_in_use", "member: n1 at db1:1");
+    }
+}
+
+#[test]
+fn a_cluster_that_serves_is_not_salvaged() {
+    let rows = changed(&[Restored, Restored, Intact], &[3], &json!({ "has_quorum": true }));
+    expect(&rows, "unreachable", "may not be the member");
+}
+
+#[test]
+fn a_founder_with_the_roster_only_needs_a_connection() {
+    let (cut_off, linked) = (
+        json!({ "cluster_id": "a", "peers_up": [] }),
+        json!({ "cluster_id": "a" }),
+    );
+    for kind in [Empty, Restored] {
+        for count in 1..=3 {
+            let mut kinds = [Intact; 3];
+            kinds[..count].fill(kind);
+            let ids = &[1, 2, 3][..count];
+            expect(&changed(&kinds, ids, &cut_off), "not_connected", "n1 has no connection");
+            let name = if count == 1 { "recovering" } else { "no_leader" };
+            expect(&changed(&kinds, ids, &linked), name, "wait");
+        }
+    }
+    expect(&changed(&[Empty; 3], &[1], &cut_off), "waits_for_init", "");
+    let other = json!({ "cluster_id": "b", "peers_up": [] });
+    expect(
+        &changed(&[Restored, Intact, Intact], &[1], &other),
+        "stray_backup",
+        "n1",
+    );
+}
+
+#[test]
+fn every_node_at_the_join_addresses_is_asked_and_counted() {
+    let found = json!([{ "id": 1, "address": "a:1" }, { "id": 2, "address": "db2:1" }]);
+    let mut rows = changed(&[Empty], &[1], &json!({ "join_addresses": found }));
+    let further = further_endpoints(&rows);
+    assert_eq!(further, ["a:1", "db2:1"]);
+    expect(&rows, "nodes_missing", "no answer from n2");
+
+    // Only the other nodes can reach n1 at the address that it advertises.
+    rows.extend(further.iter().map(|address| NodeStatus {
+        id: None,
+        address: address.clone(),
+        ..row(0, Err(NoStatus::Down(String::new())))
+    }));
+    drop_failed_aliases(&mut rows, &further);
+    expect(&rows, "nodes_missing", "no answer from db2:1\n");
+
+    let beside_cluster = changed(&[Restored, Intact], &[1], &json!({ "join_addresses": found }));
+    assert_eq!(further_endpoints(&beside_cluster), ["a:1"]);
+}
+
+#[test]
+fn no_restart_is_advised_while_damage_may_be_hidden() {
+    let (hidden, kinds) = (json!({ "damage": null }), [Outvoted, Outvoted, Intact]);
+    expect(
+        &changed(&kinds, &[1], &json!({ "damage": [{}] })),
+        "damage",
+        "do not restart n1",
+    );
+    expect(
+        &changed(&kinds, &[1, 2, 3], &hidden),
+        "diverged",
+        "restart no node yet, and run this command as an admin",
+    );
+    expect(
+        &changed(&[Outvoted, Intact, Intact], &[1, 2, 3], &hidden),
+        "diverged",
+        "and restart n1",
+    );
+}
+
+#[test]
+fn no_founding_is_advised_that_would_be_refused() {
+    let listed = changed(&[Empty; 3], &[2], &json!({ "joins": false }));
+    expect(&listed, "mixed_flags", "restart n2 with --join");
+
+    let mut twins = rows(&[Empty; 2], true);
+    let stray = Some("a second process with id 2; the first is at db2:1".into());
+    twins.push(NodeStatus {
+        stray,
+        ..twins[1].clone()
+    });
+    expect(&twins, "duplicate_id", "two processes run as n2");
+
+    let mut named = changed(&[Empty; 3], &[1, 2, 3], &json!({ "cluster_name": "synod" }));
+    named[0].answer.as_mut().unwrap()["cluster_name"] = "other".into();
+    expect(&named, "wrong_name", "start n1 with --cluster-name synod");
+}
+
+#[test]
+fn digests_are_compared_only_if_all_nodes_give_one() {
+    let with = |digest: Value| changed(&[Restored; 3], &[2], &json!({ "digest": digest }));
+    expect(&with(Value::Null), "waits_for_init_restored", "");
+    expect(&with("e".into()), "different_backups", "slot 50 on n2");
 }
 
 /// Every combination of up to three nodes, and a sample of larger clusters.
@@ -389,12 +518,16 @@ fn no_advice_gives_up_the_only_copy() {
         }
         if let Diagnosis::LostMajority { survivors, silent, .. } = &found {
             for (id, kind) in (1..).map(NodeId).zip(&kinds) {
-                let may_have_data = kind.is_witness() || kind.is_silent() || *kind == Outvoted;
+                let may_have_data = kind.is_witness() || kind.is_silent() || matches!(kind, Outvoted | LogLost);
                 let is_named = survivors.contains(&id) || silent.contains(&id);
                 check(is_named == may_have_data, "salvage reads every copy");
             }
         }
-        if matches!(found, Diagnosis::AllDataLost { .. }) {
+        if let Diagnosis::AllDataLost { remains } = &found {
+            check(
+                remains.len() == count(|kind| kind == LogLost),
+                "salvage reads every snapshot",
+            );
             let copies = count(|kind| kind.is_witness() || kind.is_silent() || kind == Outvoted);
             check(copies == 0, "no copy is left");
         }

@@ -10,6 +10,8 @@ impl Diagnosis {
     pub(in crate::cli) fn name(&self) -> &'static str {
         match self {
             Diagnosis::NoAnswer { .. } => "no_answer",
+            Diagnosis::IdInUse { .. } => "id_in_use",
+            Diagnosis::MixedFlags { .. } => "mixed_flags",
             Diagnosis::NodesMissing { .. } => "nodes_missing",
             Diagnosis::WaitsForInit { .. } => "waits_for_init",
             Diagnosis::WaitsForInitRestored { .. } => "waits_for_init_restored",
@@ -26,7 +28,7 @@ impl Diagnosis {
             Diagnosis::DuplicateId { .. } => "duplicate_id",
             Diagnosis::FullDisk { .. } => "full_disk",
             Diagnosis::Damage { .. } => "damage",
-            Diagnosis::Diverged { .. } => "diverged",
+            Diagnosis::Diverged { .. } | Diagnosis::DivergedMaybeDamaged { .. } => "diverged",
             Diagnosis::Stalled { .. } => "stalled",
             Diagnosis::NoTls { .. } => "no_tls",
             Diagnosis::Unreachable { .. } => "unreachable",
@@ -48,6 +50,14 @@ impl Diagnosis {
         match self {
             Diagnosis::NoAnswer { refusal: None } => "no node answers".into(),
             Diagnosis::NoAnswer { refusal: Some(why) } => format!("no node gives its status: {why}"),
+            Diagnosis::IdInUse { nodes } => {
+                let nodes = Vec::from_iter(nodes.iter().map(|(id, address)| format!("{id} at {address}")));
+                format!("an empty node has the id of a running member: {}", and(&nodes))
+            }
+            Diagnosis::MixedFlags { listed } => format!(
+                "the nodes cannot found a cluster: --cluster is used on {}, and --join on the others",
+                and(listed)
+            ),
             Diagnosis::NodesMissing { missing } => format!(
                 "no node that answers has a cluster, and there is no answer from {}",
                 and(missing)
@@ -113,7 +123,7 @@ impl Diagnosis {
                 node,
                 can_recover: true,
             } => format!("the data of {node} differs from the majority's"),
-            Diagnosis::Diverged { node, .. } => {
+            Diagnosis::Diverged { node, .. } | Diagnosis::DivergedMaybeDamaged { node } => {
                 format!("the data of {node} differs from another node's, and no majority shows which is right")
             }
             Diagnosis::Stalled { node } => format!("{node} is stalled: its disk hangs, or it does not keep up"),
@@ -144,6 +154,12 @@ impl Diagnosis {
                 see("A node does not start")
             ),
             Diagnosis::NoAnswer { .. } => "check --endpoints, and this command's flags for TLS and users".into(),
+            Diagnosis::IdInUse { .. } => format!(
+                "start each such node with a new id and a new directory, and add it {}. To let it take over the id instead, \
+                 stop that member and keep its directory: one at a time, and only if a majority stays up",
+                see("Changing members")
+            ),
+            Diagnosis::MixedFlags { listed } => format!("restart {} with --join in place of --cluster", and(listed)),
             Diagnosis::NodesMissing { missing } => format!(
                 "start {}, or repair the network. Use the old data if there is any: it may be the only copy. Found no cluster before all nodes answer",
                 and(missing)
@@ -215,7 +231,7 @@ impl Diagnosis {
             Diagnosis::WrongName { node, name } => {
                 format!("start {node} with --cluster-name {name} and a new directory")
             }
-            Diagnosis::DuplicateId { .. } => "stop both, keep both directories, and start only one of them".into(),
+            Diagnosis::DuplicateId { .. } => "stop both, keep both directories, and start only one of them. A further node needs its own id and a new directory".into(),
             Diagnosis::FullDisk { .. } => format!(
                 "free space outside the data directory, or enlarge the disk; no restart is needed. If `synod backup` fails \
                  meanwhile, `synod salvage` can write a backup to another disk {}",
@@ -243,6 +259,9 @@ impl Diagnosis {
                 "keep a copy of every directory, and restart the nodes that differ, one at a time {}",
                 see("Divergence")
             ),
+            Diagnosis::DivergedMaybeDamaged { .. } => "restart no node yet, and run this command as an admin: only admins are \
+                 told of damaged files, with which a restart can lose data"
+                .into(),
             Diagnosis::Stalled { node } => format!(
                 "check the disk of {node}, and keep the other nodes up. It serves again as soon as it keeps up {}",
                 see("A stalled node")

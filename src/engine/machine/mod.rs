@@ -55,7 +55,7 @@ pub use identity::{Answer, DialList, Identity, Origin, Probe, ReadLeaseView, Sur
 pub use io::{DamageFinding, Effect, Input, Note, RequestId, Settings};
 pub use machine::Machine;
 pub use memory::{Memory, is_quota_lowered};
-pub use notices::{awaits_confirmation, has_lost_state, is_superseded};
+pub use notices::{awaits_confirmation, has_lost_state, is_id_in_use, is_superseded};
 pub use quota::{Quota, QuotaView};
 pub use reply_room::SMALL_REPLY_BYTES;
 pub use status::Status;

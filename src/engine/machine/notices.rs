@@ -114,6 +114,7 @@ const UNCONFIRMED: &str = "not confirmed yet";
 const LOST: &str = "lost its memory";
 const RECOVERS: &str = "recovers";
 const SUPERSEDED: &str = "another process runs under this id";
+pub(super) const ID_IN_USE: &str = "a member with its id runs at";
 
 /// Whether the `voter_reason` of a status says that the node has lost its durable state, and has not recovered yet.
 pub fn has_lost_state(voter_reason: &str) -> bool {
@@ -123,6 +124,11 @@ pub fn has_lost_state(voter_reason: &str) -> bool {
 /// Whether the `voter_reason` of a status says that another process uses the node's id.
 pub fn is_superseded(voter_reason: &str) -> bool {
     voter_reason.contains(SUPERSEDED)
+}
+
+/// Whether the `voter_reason` of a status says that the node is empty, and stays away because a member has its id.
+pub fn is_id_in_use(voter_reason: &str) -> bool {
+    voter_reason.starts_with(ID_IN_USE)
 }
 
 /// Whether the `voter_reason` of a status says that the node only waits for its peers to confirm its data directory.

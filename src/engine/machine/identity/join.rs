@@ -16,6 +16,7 @@
 
 use super::members::config_of;
 use super::{Identity, Origin, Records};
+use crate::machine::notices::ID_IN_USE;
 use std::collections::{BTreeMap, BTreeSet};
 use synod_paxos::NodeId;
 use synod_proto::wire::hello::{FEATURE_JOIN, FEATURE_LOST_STATE, Hello, HelloKind, NodeHello};
@@ -370,7 +371,7 @@ impl Identity {
         let silent = silent.map_or(String::new(), |silent| format!("; {silent}"));
         if let Some(address) = &join.rival {
             return Some(format!(
-                "a member with its id runs at {address}: give this node a new id and run `synod members add`, or stop that one \
+                "{ID_IN_USE} {address}: give this node a new id and run `synod members add`, or stop that one \
                  to replace it"
             ));
         }
