@@ -1,6 +1,7 @@
 //! The Helm chart, installed by `helm` into a real control plane, whose controllers create and replace the pods. The
 //! procedures are those of `docs/deployment.md`.
 
+mod majority;
 mod release;
 mod values;
 mod writer;
@@ -12,6 +13,7 @@ use crate::kubelet::{IMAGE, Kubelet};
 use crate::tools::{items, run, wait_until};
 use release::{NODES, Release, UPGRADE, documented};
 use serde_json::json;
+use std::fs;
 use writer::Writer;
 
 /// Runs a scenario on a control plane of its own.
@@ -98,6 +100,7 @@ fn grow_and_shrink(release: &mut Release<'_>) {
 
 /// A mistyped file name stops the procedure before it changes anything.
 fn restore_scheduled_backup(release: &mut Release<'_>) {
+    release.upgrade("updateStrategy=OnDelete");
     release.shell(&documented("stop the nodes"));
     release.refused(&documented("fetch a backup").replace("FILE", "typo"), "No such file");
     release.refused(&documented("restore"), "backup.snap");
@@ -240,6 +243,52 @@ fn uninstall(release: &mut Release<'_>, claims: &str) {
     ));
 }
 
+/// The Job was interrupted after `synod init`, so only `--record` has left a trace.
+fn sync_after_an_interrupted_job(release: &mut Release<'_>, sync: &str) {
+    fs::remove_file(release.kubelet.directory_of("synod-init").unwrap().join("done")).unwrap();
+    release.kubelet.job_log.clear();
+    release.shell(&format!("kubectl delete jobs --all --cascade=foreground; {sync}"));
+    release.kubelet.run_until("the Job refuses", |kubelet| {
+        assert_eq!(kubelet.job_log, "", "the Job has finished");
+        let mut pods = kubelet.pods.values();
+        pods.any(|pod| pod.container.log().contains("records that cluster"))
+    });
+    release.assert_nodes_wait();
+}
+
+#[test]
+fn a_blocked_job_founds_nothing_after_a_manual_founding() {
+    with_release(|release, _| {
+        release.kubelet.pending.insert("synod-init".into());
+        release.shell(&format!("helm install {}", plain(IMAGE)));
+        release.wait_for_pods(3, 3, 0);
+        release.shell(&documented("found an empty cluster"));
+        release.shell(UPGRADE);
+        release.lose_volumes(&[0, 1, 2]);
+        release.kubelet.pending.clear();
+        release.assert_unfounded();
+    });
+}
+
+#[test]
+fn an_upgrade_does_not_renew_a_job_that_has_failed() {
+    let Some(network) = Network::create() else { return };
+    let plane = ControlPlane::start(network.add_host(1));
+    let shell = |script: &str| run(&mut plane.shell(script));
+    let founds_after_upgrade = |image: &str| {
+        shell(&format!("{UPGRADE} --set image={image}; helm get manifest synod")).contains("synod init --timeout")
+    };
+    shell(&format!("helm install {}", plain("first")));
+    assert!(founds_after_upgrade("second"));
+    let deadline = shell("kubectl get jobs -o 'jsonpath={.items[*].spec.activeDeadlineSeconds}'");
+    shell(
+        r#"kubectl patch $(kubectl get jobs -o name) -p '{"spec": {"activeDeadlineSeconds": 1}}'
+        kubectl wait --for=condition=Failed --timeout=2m jobs --all"#,
+    );
+    assert!(!founds_after_upgrade("third"));
+    assert_eq!(deadline, "3600");
+}
+
 #[test]
 fn a_cluster_is_founded_only_once() {
     with_release(|release, _| {
@@ -260,6 +309,7 @@ fn a_cluster_is_founded_only_once() {
 
         release.lose_volumes(&[0, 1, 2]);
         let sync = |image: &str| format!("helm template {} | kubectl apply -f -", plain(image));
+        sync_after_an_interrupted_job(release, &sync(IMAGE));
         for step in [
             &format!("kubectl delete jobs --all; kubectl delete pvc synod-init; {UPGRADE}"),
             "helm rollback synod 1",

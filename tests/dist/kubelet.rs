@@ -36,7 +36,7 @@ pub(crate) struct Kubelet<'a> {
     names: Names,
     /// The number of pods so far.
     starts: u8,
-    /// The pods that stay pending, as if their machine were down.
+    /// The pods whose names begin with one of these stay pending, as if their machine were down.
     pub(crate) pending: BTreeSet<String>,
     /// The output of the Job's pod that finished last.
     pub(crate) job_log: String,
@@ -134,12 +134,12 @@ impl<'a> Kubelet<'a> {
         let image = text(&pod["spec"]["containers"][0]["image"]);
         let mut claims = items(&pod["spec"]["volumes"]).filter_map(|source| source.get("persistentVolumeClaim"));
         image.split(':').next() == Some(IMAGE)
-            && !self.pending.contains(name)
+            && !self.pending.iter().any(|prefix| name.starts_with(prefix))
             && claims.all(|claim| self.directory_of(text(&claim["claimName"])).is_some())
     }
 
     /// A claim that is created again gets an empty directory. `None`: it does not exist, or is being deleted.
-    fn directory_of(&self, claim: &str) -> Option<PathBuf> {
+    pub(crate) fn directory_of(&self, claim: &str) -> Option<PathBuf> {
         let path = format!("/api/v1/namespaces/{NAMESPACE}/persistentvolumeclaims/{claim}");
         let metadata = &self.plane.request("GET", &path, &Value::Null).1["metadata"];
         let id = metadata["uid"]

@@ -28,7 +28,8 @@ init:
   # With `false`, there is neither Job nor volume, and you run `synod init` yourself.
   enabled: true
   size: 1Gi
-  className: "" # storage.className
+  # The default is storage.className. The volume must survive the loss of machines, so do not use a local class.
+  className: ""
 
 # `required`: at most one node on each machine. `preferred` also works with fewer machines than nodes, but one failure
 # may then stop the cluster.
@@ -45,6 +46,7 @@ podLabels: {}
 userId: 65532
 
 # The pause between the pods of a rolling update. Peers may have cached the old address of a pod for this long.
+# A pod's first readiness probe waits as long, because Kubernetes before 1.34 may ignore the pause.
 minReadySeconds: 30
 # With `OnDelete`, an upgrade restarts no pod: each gets the new settings when you delete it.
 updateStrategy: RollingUpdate

@@ -127,6 +127,10 @@ impl Release<'_> {
     pub(super) fn assert_unfounded(&mut self) {
         self.wait_for_jobs();
         assert!(self.kubelet.job_log.contains("wait for a restore"));
+        self.assert_nodes_wait();
+    }
+
+    pub(super) fn assert_nodes_wait(&mut self) {
         for pod in ["synod-0", "synod-1", "synod-2"] {
             self.kubelet.run_until(&format!("{pod} waits"), |kubelet| {
                 let log = kubelet.pods.get(pod).map(|pod| pod.container.log());

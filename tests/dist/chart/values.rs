@@ -69,8 +69,10 @@ fn values_that_depend_on_the_platform() {
         output
     };
     assert!(!render("--set image=i,userId=auto,backup.schedule=@daily").contains("65532"));
-    assert!(render("--set image=i --kube-version 1.32.0").contains("initialDelaySeconds: 30"));
-    assert!(!render("--set image=i --kube-version 1.34.0").contains("initialDelaySeconds"));
+    // Otherwise the first change after an upgrade of Kubernetes would restart all pods.
+    let older = render("--set image=i --kube-version 1.25.0");
+    assert!(older.contains("initialDelaySeconds: 30"));
+    assert!(older == render("--set image=i --kube-version 1.99.0"));
     assert!(!render("--set image=i,init.enabled=false").contains("synod-init"));
 }
 

@@ -4,8 +4,8 @@
 {{- end }}
 
 {{/*
-Not empty if the Job may found the cluster: at an installation, and at an upgrade that repairs one whose Job has not
-finished. Maintenance mode is for data that exists. To `helm template`, every render is an installation, so the last word
+Not empty if the Job may found the cluster: at an installation, and at an upgrade that repairs one whose Job is still
+trying. Maintenance mode is for data that exists. To `helm template`, every render is an installation, so the last word
 is with the Job's volume.
 */}}
 {{- define "synod.mayFound" -}}
@@ -14,7 +14,11 @@ is with the Job's volume.
 true
 {{- else -}}
 {{- range (lookup "batch/v1" "Job" .Release.Namespace "").items -}}
-{{- if and (eq (dig "metadata" "annotations" "synod-founds" "" .) (include "synod.name" $)) (not (.status).succeeded) }}true{{ end -}}
+{{- $hasEnded := or (.status).succeeded .metadata.deletionTimestamp -}}
+{{- range (.status).conditions -}}
+{{- if and (has .type (list "Failed" "FailureTarget")) (eq .status "True") }}{{ $hasEnded = true }}{{ end -}}
+{{- end -}}
+{{- if and (eq (dig "metadata" "annotations" "synod-founds" "" .) (include "synod.name" $)) (not $hasEnded) }}true{{ end -}}
 {{- end -}}
 {{- end -}}
 {{- end }}

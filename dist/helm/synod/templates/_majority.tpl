@@ -13,7 +13,7 @@ replaced first.
 {{- $before := dig "spec" "replicas" 0 (lookup "apps/v1" "StatefulSet" $namespace $name) | int }}
 {{- $down := list }}
 {{- $leaving := list }}
-{{- $restarting := 0 }}
+{{- $restarts := false }}
 {{- range $ordinal := until (max $replicas $before | int) }}
   {{- $podName := printf "%s-%d" $name $ordinal }}
   {{- $pod := lookup "v1" "Pod" $namespace $podName }}
@@ -22,7 +22,7 @@ replaced first.
   {{- else if ge $ordinal $replicas }}
     {{- $leaving = append $leaving $podName }}
   {{- else if and $.isRolling (ne $.template (dig "metadata" "annotations" "synod-template" "" $pod)) }}
-    {{- $restarting = 1 }}
+    {{- $restarts = true }}
     {{- if $down }}
       {{- $isOlderChart := not (dig "metadata" "annotations" "synod-template" "" $pod) }}
       {{- $note := ternary ". Coming from an older chart, Helm 4 needs --server-side=false with OnDelete" "" $isOlderChart }}
@@ -30,9 +30,13 @@ replaced first.
     {{- end }}
   {{- end }}
 {{- end }}
-{{- /* A removed node is not ready, so those that leave while they are ready are still members. */}}
-{{- if and $leaving (le (mul 2 (sub $replicas (add (len $down) $restarting))) (add $replicas (len $leaving))) }}
-  {{- fail (printf "replicas=%d would stop members (%s), and leave no majority. Run `synod members remove` first, and repeat the upgrade when their pods are no longer ready" $replicas (join ", " $leaving)) }}
+{{- /* A removed node is not ready, so these are still members. Other members may be down or gone, so none can be spared. */}}
+{{- if $leaving }}
+  {{- fail (printf "replicas=%d would stop members (%s), which could stop the cluster. Run `synod members remove` first, and repeat the upgrade when their pods are no longer ready" $replicas (join ", " $leaving)) }}
+{{- end }}
+{{- /* A pod that leaves while it is not ready may be a member that is down. */}}
+{{- if and $restarts (lt $replicas $before) }}
+  {{- fail "this upgrade would lower replicas and restart pods, which could stop the cluster. Run `synod members remove`, and change only replicas first. If other changes must come with it, add --set updateStrategy=OnDelete, and upgrade with --set updateStrategy=RollingUpdate afterwards" }}
 {{- end }}
 {{- end }}
 

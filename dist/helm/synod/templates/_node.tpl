@@ -35,10 +35,9 @@ containers:
       httpGet: { path: /readyz, port: http }
       periodSeconds: 2
       timeoutSeconds: 2
-      {{- if semverCompare "<1.34.0-0" .Capabilities.KubeVersion.Version }}
-      # Older controllers may ignore minReadySeconds for Parallel pods.
+      # Kubernetes before 1.34 may ignore minReadySeconds for Parallel pods. A template that depended on the version
+      # would restart all pods after an upgrade of Kubernetes.
       initialDelaySeconds: {{ int .Values.minReadySeconds }}
-      {{- end }}
     {{- end }}
     env:
       {{- if .Values.maintenance }}

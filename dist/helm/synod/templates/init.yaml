@@ -15,6 +15,10 @@ metadata:
   annotations: { synod-founds: {{ $name }} }
   {{- end }}
 spec:
+  {{- if $mayFound }}
+  # A Job that is blocked must not found a store long after, when the nodes may have had a cluster and lost it.
+  activeDeadlineSeconds: 3600
+  {{- end }}
   template:
     {{- $pod | nindent 4 }}
 ---
