@@ -1,9 +1,12 @@
 //! `synodd --join` and `synod init`, with real processes.
 
 use crate::support::hosts::Process;
-use crate::support::{self, TLS, TestCluster};
+use crate::support::{self, RawClient, TLS, TestCluster};
 use std::fs;
 use std::process::{Command, Stdio};
+use std::time::Duration;
+use synod::kv::SessionRef;
+use synod::wire::{InitRequest, Outcome, RequestOp, RosterEntry};
 
 /// The exit code of `synod`, and all that it printed.
 fn synod(cluster: &TestCluster, words: &str) -> (i32, String) {
@@ -224,4 +227,41 @@ fn an_empty_node_waits_while_its_id_is_in_use_and_then_replaces_that_node() {
     cluster.kill_node(3);
     expect(&cluster, &format!("members add 3={}", cluster.address(4)), 0, "");
     wait_for_voter(&mut cluster, 4);
+}
+
+#[test]
+fn a_request_waits_for_a_new_look_up_of_a_name() {
+    let mut cluster = support::prepare(1, &[]);
+    let (address, port) = (cluster.address(1).to_string(), cluster.address(1).port());
+    let mut command = Command::new(support::SYNODD);
+    command.args([
+        "--id",
+        "1",
+        "--exit-with-parent",
+        "--segment-bytes",
+        "8MiB",
+        "--data-dir",
+    ]);
+    command
+        .arg(cluster.data_dir(1))
+        .stdin(Stdio::piped())
+        .stderr(Stdio::null());
+    let _node = Process::spawn(command.args(["--join", &format!("localhost:{port}"), "--listen", &address]));
+    wait_for_reason(&mut cluster, 1, "waits for a cluster");
+    let own = synod::client::probe::hello(&address, support::PATIENCE).expect("it answers");
+    let founder = RosterEntry {
+        node: own.node,
+        incarnation: own.incarnation,
+        base: own.base,
+    };
+    let trial = RequestOp::Init(Box::new(InitRequest {
+        is_trial: true,
+        founders: vec![(founder, address.clone())],
+    }));
+    // Each request finds the last result too old, as those of a slow command do.
+    cluster.wait_for("the node would accept", |_| {
+        std::thread::sleep(Duration::from_millis(2_100));
+        let reply = RawClient::connect(&address).request(SessionRef::default(), 0, trial.clone());
+        matches!(reply, Some(Outcome::Done(_)))
+    });
 }

@@ -100,6 +100,11 @@ impl Address {
         is_where_it_was
     }
 
+    /// Whether no address is known yet, and a look-up is under way.
+    pub(crate) fn is_being_looked_up(&self) -> bool {
+        self.known.is_empty() && self.look_up.as_ref().is_some_and(|look_up| look_up.is_pending)
+    }
+
     /// Drops the result of a look-up that ended before `since`, so that the next one begins at once.
     pub(crate) fn forget_before(&mut self, since: Time) {
         if let Some(look_up) = self.look_up.as_mut().filter(|look_up| look_up.found_at < since) {

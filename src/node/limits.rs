@@ -99,5 +99,6 @@ pub(crate) const LAST_LINES_TIMEOUT: Duration = Duration::from_millis(300);
 pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 /// Most addresses that one survey of `--join` dials: one of each family for the largest cluster.
 pub(crate) const PROBES_MAX: usize = 2 * synod_paxos::membership::MEMBERS_MAX;
-/// A survey for `synod init` uses no older result of a look-up. Nodes with data may have joined the name since.
+/// A survey for `synod init` uses no older result of a look-up, since nodes with data may have joined the name. It waits
+/// as long for a new one.
 pub(crate) const RESOLVED_FOR_INIT: Duration = Duration::from_secs(2);

@@ -188,6 +188,11 @@ impl Connections {
         self.surveys.due_at().is_some_and(|at| at <= now)
     }
 
+    /// The survey that is due must wait a little.
+    pub fn postpone_survey(&mut self, now: Time) {
+        self.surveys.postpone(now);
+    }
+
     /// Takes those dials. A probe without a connection has failed already. If all have, the survey is returned at once.
     pub fn begin_survey(&mut self, now: Time, probes: Vec<(Probe, Option<ConnectionId>)>) -> Option<Input> {
         self.surveys.begin(now, probes)

@@ -50,6 +50,10 @@ impl Surveys {
         (self.demand.is_some() && self.current.is_none()).then_some(self.not_before)
     }
 
+    pub(super) fn postpone(&mut self, now: Time) {
+        self.not_before = now + SURVEY_PAUSE_MIN;
+    }
+
     pub(super) fn begin(&mut self, now: Time, probes: Vec<(Probe, Option<ConnectionId>)>) -> Option<Input> {
         self.pause = (2 * self.pause).clamp(SURVEY_PAUSE_MIN, SURVEY_PAUSE_MAX);
         self.not_before = now + self.pause;

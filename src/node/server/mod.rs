@@ -115,6 +115,8 @@ pub struct Server {
     addresses: BTreeMap<NodeId, PeerAddresses>,
     /// The addresses of `--join`.
     join: Vec<Address>,
+    /// Until when the next survey waits for their look-ups.
+    look_ups_until: Option<Time>,
     resolver: Resolver,
     /// Inputs from peers, until the turn fetches them.
     inputs: Vec<TurnInput>,
@@ -204,6 +206,7 @@ impl Server {
             connections,
             addresses: BTreeMap::new(),
             join: Vec::new(),
+            look_ups_until: None,
             resolver: Resolver::new(waker),
             inputs: Vec::new(),
             tls: Tls::new(certificates, config.security()),

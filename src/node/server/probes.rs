@@ -21,17 +21,18 @@ impl Server {
     }
 
     /// Begins a survey, if one is due. It uses the results of earlier look-ups, so a slow name server delays no other
-    /// address.
+    /// address. Only a survey for `synod init` waits for new ones.
     pub(super) fn survey(&mut self, machine: &Machine, now: Time) {
         if !self.connections.is_survey_due(now) {
             return;
         }
+        if machine.identity().is_checking_init() && self.awaits_look_ups(now) {
+            return self.connections.postpone_survey(now);
+        }
+        self.look_ups_until = None;
         let (uses_tls, mut probes) = (self.tls.dials_with_tls(ANYONE), Vec::new());
         for index in 0..self.join.len() {
             let name = self.join[index].text.clone();
-            if machine.identity().is_checking_init() {
-                self.join[index].forget_before(now - RESOLVED_FOR_INIT);
-            }
             self.join[index].look_up(now, true, |name| self.resolver.ask(ANYONE, name));
             let probe = |address: String, reason: String| Probe {
                 name: name.clone(),
@@ -60,6 +61,18 @@ impl Server {
         }
         let ended = self.connections.begin_survey(now, probes);
         self.inputs.extend(ended.map(Into::into));
+    }
+
+    /// Looks up again the names whose results are too old for `synod init`. Returns whether to wait for one.
+    fn awaits_look_ups(&mut self, now: Time) -> bool {
+        let until = *self.look_ups_until.get_or_insert_with(|| {
+            for address in &mut self.join {
+                address.forget_before(now - RESOLVED_FOR_INIT);
+                address.look_up(now, false, |name| self.resolver.ask(ANYONE, name));
+            }
+            now + RESOLVED_FOR_INIT
+        });
+        now < until && self.join.iter().any(Address::is_being_looked_up)
     }
 
     fn dial_probe(&mut self, remote: SocketAddr, session: Option<Session>, now: Time) -> io::Result<u64> {

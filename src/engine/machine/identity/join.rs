@@ -103,10 +103,10 @@ impl Survey {
         Vec::from_iter(BTreeSet::from_iter(found.chain(missed)))
     }
 
-    /// The address of a running member with the id `node`.
-    fn running_member(&self, node: NodeId) -> Option<String> {
+    /// The address of a running member with the id `node`, in a cluster of this name.
+    fn running_member(&self, node: NodeId, name: &str) -> Option<String> {
         self.answers()
-            .filter(|(.., peer)| peer.founded)
+            .filter(|(_, answer, peer)| peer.founded && answer.hello.cluster_name == name)
             .find_map(|(_, answer, peer)| {
                 let mut linked = answer.addresses.iter().filter(|_| answer.connected.contains(&node));
                 let linked = linked.find_map(|(id, address)| (*id == node).then_some(address));
@@ -219,7 +219,7 @@ impl Identity {
             found.entry(*node).or_default().push(address);
         }
         let is_empty = self.founding.roster().is_empty() && self.lost_state().is_none();
-        let rival = survey.running_member(own).filter(|_| is_empty && !invited.is_empty());
+        let rival = survey.running_member(own, &self.info.cluster_name).filter(|_| is_empty);
         invited.retain(|_| rival.is_none());
         if let Some(join) = &mut self.join {
             join.rival = rival;
